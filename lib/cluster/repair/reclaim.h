@@ -1,5 +1,5 @@
 /*
- * Has the engine free the disk space of values that were deleted or have expired. By itself the
+ * Makes the engine free the disk space of values that were deleted or have expired. By itself the
  * engine collects only garbage in tables, and only from half a memtable of garbage upward
  * (lsm/garbage.h). So without further writes such a value could stay in the log or in a table for
  * ever.

@@ -34,7 +34,6 @@ typedef struct kvi_refetch_slice {
     uint32_t objects;       /* number of objects that are being repaired */
 } slice;
 
-/* An object that is being repaired. */
 typedef struct piece {
     slice *slice;
     kvi_object theirs; /* borrows from the page */
@@ -57,8 +56,6 @@ static void fail(kvi_refetch *f, int err)
     f->err = f->err ? f->err : err;
 }
 
-/* --- positions -------------------------------------------------------------------------------- */
-
 /* Moves the position to the start of the partition after that of `token`. */
 static void pass(slice *s, uint64_t token)
 {
@@ -67,7 +64,6 @@ static void pass(slice *s, uint64_t token)
     s->state = token >= s->last ? SLICE_ENDED : SLICE_WAITING;
 }
 
-/* Releases the page of a slice, which then waits for its next one. */
 static void end_page(slice *s)
 {
     kvi_buf_deinit(&s->request.entries);
@@ -90,8 +86,6 @@ static void leave_page(slice *s)
     else
         s->token = kvi_get_be64(s->after.data);
 }
-
-/* --- objects ---------------------------------------------------------------------------------- */
 
 static void begin_objects(slice *s);
 
@@ -122,9 +116,9 @@ static int decide(kvi_update *u)
     unsigned merged = 0;
     int err;
 
-    /* Write only a lost object. A readable one is left to anti-entropy, and a missing one may have
-     * been deleted and collected. This node must not store objects of a partition that does not
-     * list it. */
+    /* Write only an object that the damage has made unreadable. Anti-entropy repairs a readable
+     * one, and a missing one may have been deleted. Skip partitions that this node must not
+     * store. */
     if (!item->lost || !kvi_placement_allows(u->owner, u->token))
         return KV_OK;
     err = kvi_object_merge(&item->object, &p->theirs, &merged);
@@ -213,8 +207,6 @@ static void begin_objects(slice *s)
         leave_page(s);
 }
 
-/* --- pages ------------------------------------------------------------------------------------ */
-
 /* Returns true if the page is of an earlier generation than this node's, and has to be requested
  * again. That also applies to an empty page of a strong keyspace, because this node may have lost a
  * proposal that the others have not accepted yet. */
@@ -294,7 +286,7 @@ static void page_done(kvi_request *request)
     fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
                        allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
-    /* Invalidate the timers here: the node does not, as it treats this scan as a client request. */
+    /* The node takes this scan for a client request, and so does not invalidate the timers. */
     kvi_timers_invalidate(f->replica->cluster);
     kvi_wire_items_begin(&s->it,
                          (kvi_wire_items){request->entry_count, kvi_buf_slice(&request->entries)});
@@ -337,8 +329,6 @@ static int ask_page(slice *s)
     kvi_coordinator_begin(f->coordinator, q);
     return KV_OK;
 }
-
-/* --- slices ----------------------------------------------------------------------------------- */
 
 static void init_slice(kvi_refetch *f, slice *s, uint64_t first, uint64_t last)
 {

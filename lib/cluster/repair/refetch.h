@@ -14,7 +14,7 @@
  *    limit when it is requested, so that no burst of them exceeds the rate.
  * 4. The first failure ends all slices. Nothing is synced here.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPAIR_REFETCH_H
 #define KVI_REPAIR_REFETCH_H

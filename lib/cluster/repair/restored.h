@@ -6,8 +6,8 @@
  * 1. Until the node has compared its data with all other replicas, its votes are marked as
  *    restored. They count only where all replicas of a key vote, because then one of them knows the
  *    newest version (strong/electorate.h). So if all nodes were restored from backups of different
- *    moments, all clients see the same version of each key. The node's answers to surveys of strong
- *    keyspaces are marked too, because it may lack keys.
+ *    moments, all clients see the same version of each key. The node's answers to iterators over
+ *    strong keyspaces are marked too, because it may lack keys.
  * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
  *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
  *    differ, also in a promise, a version is decided again. After that any majority knows it, and
@@ -21,7 +21,7 @@
  *    until the requests with the default timeout have ended. Longer ones start again when their
  *    proposer learns of the restart (strong/strong.h).
  *
- * Functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPAIR_RESTORED_H
 #define KVI_REPAIR_RESTORED_H
@@ -58,8 +58,6 @@ typedef struct kvi_restored {
 int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
                       kvi_donor_floors *floors, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** The timer that starts the comparison, and repeats it after a failure. Its module is the
- *  kvi_restored. */
 extern const kvi_timer kvi_restored_timer;
 
 #endif

@@ -27,8 +27,6 @@ void kvi_scrub_deinit(kvi_scrub *s)
     kvi_buf_deinit(&s->write.bytes);
 }
 
-/* --- the positions ---------------------------------------------------------------------------- */
-
 void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm)
 {
     kvi_buf *bytes = &s->write.bytes;
@@ -81,8 +79,6 @@ void kvi_scrub_save(kvi_scrub *s)
     s->write.done = written;
     kvi_record_begin(s->identity, KVI_RECORD_SCANS, &s->write);
 }
-
-/* --- the passes ------------------------------------------------------------------------------- */
 
 static void run(kvi_storage_job *job)
 {

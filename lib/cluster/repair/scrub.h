@@ -49,8 +49,6 @@ void kvi_scrub_deinit(kvi_scrub *s);
 void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm);
 /** Begins to write the record of the scan positions, unless they are unchanged or being written. */
 void kvi_scrub_save(kvi_scrub *s);
-/** The timer that starts the next read of the scrubber, or the next write of the record. Its module
- *  is the kvi_scrub. */
 extern const kvi_timer kvi_scrub_timer;
 
 #endif

@@ -100,7 +100,6 @@ static bool tokens_of(const kvi_table_repair *r, uint32_t space, uint64_t *first
     return true;
 }
 
-/* Returns true if the lost range may include keys of this keyspace. */
 static bool reaches(const kvi_table_repair *r, uint32_t space)
 {
     uint64_t first, last;
@@ -206,7 +205,6 @@ static void begin_strong(kvi_table_repair *r)
         end_table(r);
 }
 
-/* Begins the repair of the next keyspace that has lost keys. */
 static void next_space(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -241,7 +239,6 @@ static void refetched(kvi_refetch *f, int err)
 
 /* --- data that no other node has ---------------------------------------------------------- */
 
-/* Continues after this node's own records and generations were written again. */
 static void recorded(kvi_table_repair *r, int err)
 {
     if (err || r->local->closing) {
@@ -300,8 +297,8 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
-    /* Begin a new fence (table_repair_registers.h). Registers that this node has voted on since the
-     * last fence cannot be copied, and they may be many by now. */
+    /* Make the next repair begin a new generation (table_repair_registers.h). Registers voted on
+     * since the last one began cannot simply be copied, and may be many by now. */
     r->renewed = 0;
 }
 

@@ -24,7 +24,7 @@
  * 7. Every other register is decided again. The proposer of this node proposes its version with a
  *    ballot of the new generation, and this replica accepts it (kvi_strong_regain()).
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPAIR_TABLE_REPAIR_REGISTERS_H
 #define KVI_REPAIR_TABLE_REPAIR_REGISTERS_H
