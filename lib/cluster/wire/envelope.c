@@ -18,8 +18,6 @@ static uint64_t checksum(const uint8_t *envelope, size_t len)
     return kvi_hash64(envelope + KVI_WIRE_AT_UUID, len - KVI_WIRE_AT_UUID, 0);
 }
 
-/* ---- labels ------------------------------------------------------------------------------ */
-
 kvi_wire_label kvi_wire_label_of(const kvi_wire_message *m)
 {
     unsigned use = kvi_wire_row_of(m->kind)->id_use;
@@ -49,8 +47,6 @@ kvi_wire_label kvi_wire_peek(kvi_slice beginning)
     label.background = kvi_wire_is_background(label.id);
     return label;
 }
-
-/* ---- writing ----------------------------------------------------------------------------- */
 
 int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header)
 {
@@ -163,8 +159,6 @@ void kvi_wire_finish(kvi_buf *b)
     kvi_put_u32(b->data + KVI_WIRE_AT_BODY_LEN, (uint32_t)(b->len - KVI_WIRE_HEADER_LEN));
     kvi_put_u64(b->data + KVI_WIRE_AT_CHECKSUM, checksum(b->data, b->len));
 }
-
-/* ---- reading ----------------------------------------------------------------------------- */
 
 static int corrupt(const char *why)
 {

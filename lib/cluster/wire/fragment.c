@@ -53,7 +53,6 @@ static uint64_t add_saturating(uint64_t a, uint64_t b)
     return a > UINT64_MAX - b ? UINT64_MAX : a + b;
 }
 
-/* Returns the timeout of a fragment that was sent again `resends` times. */
 static uint64_t patience(const kvi_wire_fragmenter *s, uint32_t resends)
 {
     unsigned shift = resends < KVI_WIRE_RESEND_SHIFT ? resends : KVI_WIRE_RESEND_SHIFT;
@@ -63,7 +62,6 @@ static uint64_t patience(const kvi_wire_fragmenter *s, uint32_t resends)
     return s->resend_ns > UINT64_MAX >> shift ? UINT64_MAX : s->resend_ns << shift;
 }
 
-/* Returns the fragment that has been overdue for longest at now_ns; NULL: none is due. */
 static kvi_wire_fragment_in_flight *overdue(kvi_wire_fragmenter *s, uint64_t now_ns)
 {
     kvi_wire_fragment_in_flight *first = NULL;
@@ -266,7 +264,6 @@ static void note_done(kvi_wire_reassembler *g, uint64_t id)
         g->done_count++;
 }
 
-/* Takes a free slot for the envelope of f, and allocates its bytes. */
 static int begin(kvi_wire_reassembler *g, const kvi_wire_fragment *f, kvi_wire_reassembly **out)
 {
     size_t bits_len = ((size_t)f->count + 7) / 8, bytes_len = f->total_len + bits_len;
@@ -325,7 +322,6 @@ static bool put(kvi_wire_reassembly *slot, const kvi_wire_fragment *f, uint32_t 
     return true;
 }
 
-/* Moves the ownership of the slot's bytes to whole. */
 static void hand_over(kvi_wire_reassembler *g, kvi_wire_reassembly *slot, kvi_buf *whole)
 {
     kvi_buf_deinit(whole);
@@ -368,7 +364,6 @@ int kvi_wire_reassembler_add(kvi_wire_reassembler *g, const kvi_wire_fragment *f
     return KV_OK;
 }
 
-/* Returns when the incomplete envelope in this slot expires. */
 static uint64_t end_of(const kvi_wire_reassembler *g, const kvi_wire_reassembly *slot)
 {
     return add_saturating(slot->touched_ns, g->limits.age_ns);

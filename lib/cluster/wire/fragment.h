@@ -29,7 +29,7 @@
  *
  * Fragments are never nested: the caller refuses a FRAGMENT inside a reassembled envelope.
  *
- * Pure: time comes in as now_ns. Used by node, on its owner thread.
+ * Pure: the caller passes the time. Runs on the node's owner thread.
  */
 #ifndef KVI_WIRE_FRAGMENT_H
 #define KVI_WIRE_FRAGMENT_H
@@ -52,9 +52,9 @@
 /* ---- sending ----------------------------------------------------------------------------- */
 
 enum kvi_wire_fragmenter_state {
-    KVI_WIRE_FRAGMENTER_SENDING, /* some fragments are unsent or unacknowledged */
-    KVI_WIRE_FRAGMENTER_DONE,    /* all fragments are acknowledged */
-    KVI_WIRE_FRAGMENTER_FAILED   /* a fragment was sent too often without an acknowledgement */
+    KVI_WIRE_FRAGMENTER_SENDING,
+    KVI_WIRE_FRAGMENTER_DONE,
+    KVI_WIRE_FRAGMENTER_FAILED /* a fragment was sent too often without an acknowledgement */
 };
 
 typedef struct kvi_wire_fragment_in_flight {
@@ -72,7 +72,7 @@ typedef struct kvi_wire_fragmenter {
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
     uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
-    uint32_t window;    /* the limit of `fresh` */
+    uint32_t window;    /* the most fragments in flight that were sent only once */
     uint32_t count;
     uint32_t unsent;  /* index of the first fragment that was never sent */
     uint32_t flights; /* fragments in flight */
@@ -130,7 +130,6 @@ typedef struct kvi_wire_reassembler_limits {
     kvi_wire_reassembly_pool *pool; /* the shared memory, or NULL */
 } kvi_wire_reassembler_limits;
 
-/** An envelope that is being reassembled. */
 typedef struct kvi_wire_reassembly {
     bool used;
     uint64_t id;

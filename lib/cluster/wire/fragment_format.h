@@ -8,7 +8,6 @@
 
 #include "cluster/wire/codec.h"
 
-/** A part of an envelope that exceeds the transport's message limit. */
 typedef struct kvi_wire_fragment {
     uint64_t id; /* the envelope's id, chosen by its sender */
     uint32_t index, count, total_len;

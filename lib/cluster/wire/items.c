@@ -185,7 +185,6 @@ static inline int append_counted(kvi_buf *b, kvi_field_writer *w, const char *wh
     return KV_OK;
 }
 
-/* Defines the functions of a list whose items have this type and codec. */
 #define LIST(type, codec, put, next, valid)                                  \
     KVI_FLATTEN int put(kvi_buf *b, const type(*item))                       \
     {                                                                        \

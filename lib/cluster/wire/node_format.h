@@ -18,8 +18,6 @@ KVI_WIRE_CODEC kvi_wire_code_gossip(kvi_wire_io io, kvi_wire_gossip *m)
     return NULL;
 }
 
-/** Announces the sender's features. Each session of each peer gets this message
- *  (peers/features.h). */
 typedef struct kvi_wire_features {
     uint64_t features; /* KVI_FEATURE_…; unknown bits belong to later versions */
     bool answer;       /* the sender knows the receiver's features */

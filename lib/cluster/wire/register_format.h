@@ -8,15 +8,14 @@
 
 #include "cluster/wire/codec.h"
 
-/** The kinds of requests, for kvi_wire_register.what. */
 enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGISTER_ACCEPT = 3 };
 
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE of a put: refused if the disk is full */
-    /* In an ACCEPT: rebalancing of the key waits for this version, so a replica stores it even if
-     * its disk is full. Needs KVI_FEATURE_NEEDED. */
+    /* In an ACCEPT: the key cannot move to its new owners without this version, so a replica stores
+     * it even if its disk is full. Needs KVI_FEATURE_NEEDED. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
     /* In a READ or PREPARE: the message includes expired_ms. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
@@ -30,13 +29,12 @@ enum {
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
-/** Asks a replica for its vote on a register. */
 typedef struct kvi_wire_register {
     uint64_t id, epoch; /* epoch is that of the sender's ring document */
     uint32_t space;
     uint64_t token;
     uint8_t what, flags;
-    uint32_t floor; /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
+    uint32_t floor; /* the highest bound known below which a replica refuses ballots */
     /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 means that the replica
      *  chooses the counter. */
     uint64_t counter, node;
@@ -44,11 +42,10 @@ typedef struct kvi_wire_register {
     kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
     /* The answer omits the value of a version that has expired by this time; 0: not set. */
     uint64_t expired_ms;
-    uint64_t rank;    /* the rank of the guard that the proposer asks for */
+    uint64_t rank;    /* of competing requests for a guard, the lowest rank wins */
     uint32_t hold_ms; /* how long the proposer needs the guard; 0: it asks for none */
 } kvi_wire_register;
 
-/** Returns the flags that this kind of request may have. */
 static inline unsigned kvi_wire_register_flags(uint8_t what)
 {
     if (what == KVI_WIRE_REGISTER_READ)
@@ -102,7 +99,7 @@ typedef struct kvi_wire_register_answer {
     /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
      *  bound of the ballot counters of the key's removed versions (replica/removals.h). */
     uint64_t epoch;
-    uint32_t floor;   /* the highest ballot floor that the sender knows (replica/ballot_floor.h) */
+    uint32_t floor;   /* the highest bound known below which a replica refuses ballots */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */

@@ -36,9 +36,8 @@ enum {
     KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* A status has one group for each n from 1 to 8, followed by one mask for each n. In a mask,
-     * the kvi_wire_loss_bit() of each keyspace that had this n is clear, and all other bits are
-     * set. */
+    /* A status has one group for each n from 1 to 8, then one mask for each n. A keyspace had this
+     * n at the loss only if its kvi_wire_loss_bit() is clear in the mask. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
@@ -51,7 +50,6 @@ static inline uint64_t kvi_wire_loss_bit(uint32_t space)
     return UINT64_C(1) << space % 64;
 }
 
-/** Returns the index at which the group of loss numbers for the replication factor n begins. */
 static inline size_t kvi_wire_loss_at(size_t n)
 {
     return (n - 1) * KVI_WIRE_LOSS_NUMBERS;
@@ -81,12 +79,12 @@ enum {
     KVI_WIRE_STATUS_BEHIND, /* the node waits for a newer ring document before it serves */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
-    /* The kvi_ring_dropped_count() of the node, plus 1; 0: no exceptions follow. The exceptions
-     * name keyspaces by their index in the ring document, and only dropping a keyspace changes
-     * these. */
+    /* 1 + the node's kvi_ring_dropped_count(); 0: no exceptions follow. The exceptions name
+     * keyspaces by their index in the ring document, and a drop changes these indexes. So they are
+     * valid only for a reader with the same count. */
     KVI_WIRE_STATUS_DROPPED,
-    /* A kvi_wire_exception_bit() for each keyspace that a loss has spared, although the loss's mask
-     * includes it. */
+    /* Keyspaces share the bits of a mask. These numbers have a kvi_wire_exception_bit() for each
+     * keyspace that a mask matches, although the loss did not affect it. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8
 };

@@ -30,8 +30,8 @@ KVI_WIRE_CODEC kvi_wire_code_join(kvi_wire_io io, kvi_wire_join *m)
 }
 
 typedef struct kvi_wire_join_answer {
-    int32_t err;      /* KV_OK or a KV_E… code, as in every message */
-    kvi_slice detail; /* an error text; the encoder truncates it to KVI_WIRE_DETAIL_MAX */
+    int32_t err; /* KV_OK or a KV_E… code, as in every message */
+    kvi_slice detail;
     kvi_slice document;
     uint64_t proof; /* not 0: the JOIN must be repeated with this proof; there is no document yet */
 } kvi_wire_join_answer;
@@ -45,7 +45,6 @@ KVI_WIRE_CODEC kvi_wire_code_join_answer(kvi_wire_io io, kvi_wire_join_answer *m
     return NULL;
 }
 
-/** Asks for the receiver's ring document, which is newer than that of the sender. */
 typedef struct kvi_wire_ring_ask {
     uint64_t epoch_have;
 } kvi_wire_ring_ask;

@@ -14,8 +14,8 @@
 enum {
     KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* for strong keyspaces: report a hash of deleted keys */
     KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
-    /** This survey covers the start of the iterator's page. To ensure progress, its last object may
-     *  exceed the limits. */
+    /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
+     *  so that the iterator advances even if that object is large. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
     KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1
 };

@@ -35,7 +35,6 @@ KVI_WIRE_CODEC kvi_wire_code_collect(kvi_wire_io io, kvi_wire_collect *m)
     return kvi_wire_digests_valid(m->items) ? NULL : "its keys are malformed";
 }
 
-/** A member's answer about one key. */
 enum {
     KVI_WIRE_HAS_NOTHING = 0,
     KVI_WIRE_HAS_IT = 1,   /* the member has that version, and agrees to its removal */
@@ -67,8 +66,6 @@ KVI_WIRE_CODEC kvi_wire_code_collect_answer(kvi_wire_io io, kvi_wire_collect_ans
     return NULL;
 }
 
-/** Names the current tombstone generation of a partition. It is sent to a node that has sent
- *  objects from an earlier generation. */
 typedef struct kvi_wire_generation {
     uint32_t range; /* the partition's token range, as kvi_ring_range() returns it */
     uint64_t generation;
@@ -88,11 +85,10 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
 #define KVI_WIRE_GENERATION_LEN 12u /* length of an item of GENERATIONS or HANDOVER */
 #define KVI_WIRE_FORMER_LEN     4u  /* length of a former partition in HOLDERS */
 
-/** Requests or returns a member's tombstone generations of all partitions. */
 typedef struct kvi_wire_generations {
     bool answer;
-    /* Empty in a request. An answer has an item (range u32, generation u64) for each range that has
-     * a higher generation than its parent range before the split. */
+    /* Empty in a request. An answer has an item (token range u32, generation u64) for each range
+     * whose generation is higher than that of the range from which it was split. */
     kvi_slice list;
 } kvi_wire_generations;
 

@@ -60,8 +60,8 @@ typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
     uint64_t witness_session_id; /* only this session of the witness handles the offer */
     bool strict; /* accept only if the objects cover all versions that the witness stores */
-    /* The offer is for a direct write, whose arbiter is this witness
-     * (coordinator/origin/origin_direct.c). It implies `strict`. */
+    /* The offer is for a direct write (coordinator/origin/origin_direct.c), and the receiver is its
+     * first witness, the arbiter. It implies `strict`. */
     bool direct;
     /* The writes that the offer contains, a list of kvi_wire_offered. Older versions omit a write
      * whose origin is the coordinator itself. */
@@ -159,8 +159,7 @@ KVI_WIRE_CODEC kvi_wire_code_claim_answer(kvi_wire_io io, kvi_wire_claim_answer 
     return NULL;
 }
 
-/** The coordinator asks the origin not to claim a write at its witnesses, nor retry it
- *  elsewhere. */
+/** The coordinator asks the origin to promise that no other node will get to finish the write. */
 typedef struct kvi_wire_keep {
     uint64_t id, seq; /* seq is that of the FORWARD_WITNESSED */
 } kvi_wire_keep;
