@@ -35,8 +35,8 @@ int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
     return KV_OK;
 }
 
-/* Completes the write of a bound. After a failure the old bound stays, and promises above it are
- * synced. The write must still be retried, because a new owner of registers waits for the new bound
+/* If the write has failed, the old bound stays, and promises above it need a sync. That is safe,
+ * but the write must be retried: a node that takes over this replica's keys waits for the new bound
  * (donor_floors.h). */
 static void raised(kvi_record_write *w, int err)
 {

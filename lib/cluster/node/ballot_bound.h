@@ -1,9 +1,9 @@
 /*
- * Stores the bound below which this replica promises ballots without a sync
- * (replica/ballot_floor.h), as one of the node's own records. A node that has never voted on a
- * register has no such record.
+ * Stores the ballot bound (replica/ballot_floor.h) as one of the node's own records. This replica
+ * promises Paxos ballots below the bound without a sync, and refuses them all after a restart. A
+ * node that has never voted on a register has no such record.
  *
- * Functions of the node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_NODE_BALLOT_BOUND_H
 #define KVI_NODE_BALLOT_BOUND_H
@@ -23,7 +23,7 @@ void kvi_ballot_bound_init(kvi_ballot_bound *b, kvi_identity *identity);
 /** Frees the memory of b. No write may be in progress. */
 void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
 
-/** Reads the stored bound, and makes it the ballot floor of this session. May wait for the disk.
+/** Reads the stored bound; this session refuses all ballots below it. May wait for the disk.
  *  KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 

@@ -22,14 +22,14 @@
  *    not know CLOCK are not asked either. A distant member (peers/neighbours.h) is asked only on
  *    first contact while the time is unknown, or by a client that gets its member list from it.
  * 5. A store without other nodes uses its own clock.
- * 6. A change between right, wrong and disputed is logged once it has lasted for
+ * 6. The verdict on this node's clock (right, wrong or disputed) is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
  * 7. A value has certainly expired if the time is checked and two clocks have agreed on it, or if
  *    no other member has a vote. Otherwise the time may be wrong by any amount, and the *steady*
  *    period decides: the time since the last jump, or since a member with an unknown clock was
  *    heard, whichever is shorter. Expiry is also certain if a value's time to live fits in that
- *    period. A value from before the period is older than its time to live, and a later one got its
- *    expiry from the same time that now judges it.
+ *    period. If the value was written before the period, it has outlived its time to live. If it
+ *    was written later, its expiry was computed from the clock that now judges it.
  *
  * All functions run on the node's owner thread.
  */
@@ -63,7 +63,7 @@ typedef struct kvi_peer_clock {
     int64_t sure_ms;     /* the member's cluster time minus this node's time since boot */
     uint64_t at_ns;      /* when the member answered */
     kvi_retry ask;
-    bool waited;         /* the member's first message has started a wait for its time */
+    bool waited;         /* requests have already been delayed once for this member's clock */
     uint64_t awaited_ns; /* when the wait for this member's answer began; 0: not awaited */
 } kvi_peer_clock;
 
@@ -96,8 +96,8 @@ enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 /** Implements kvi_cluster.sure_lifetime_ms. */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
-/** Handles a sign of life of a member. While the time is unchecked, a member's first sign makes
- *  time-dependent requests wait briefly for that member's clock. */
+/** Handles a message from a member. Until other clocks have confirmed this node's time, a member's
+ *  first message makes time-dependent requests wait briefly for that member's clock. */
 void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 /** Asks a member for its time, now that its features are known. */
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
@@ -106,8 +106,8 @@ void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *
 /** Asks the members for their time, and judges the clocks. Its module is the kvi_node. */
 extern const kvi_timer kvi_cluster_time_timer;
 
-/** Returns how far this node's clock is ahead of the others' and behind them. Both can be above 0
- *  if the clocks do not agree on a time. 0 and 0: this clock is right. */
+/** Returns how far this node's clock is ahead of the others' and behind them; 0 and 0 if it is
+ *  right. Both can be above 0 if the clocks do not agree on a time. */
 void kvi_cluster_time_clock_offset(const kvi_node *n, uint64_t *ahead_ms, uint64_t *behind_ms);
 
 #endif

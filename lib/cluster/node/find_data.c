@@ -7,7 +7,7 @@
  * 2. The document is dropped if there was such a write, if memory is short, or if a search is
  *    already running. The node keeps asking for admission, so it gets the document again.
  *
- * Thread: the node's owner, except for search_run().
+ * Runs on the node's owner thread, except for search_run().
  */
 #include "cluster/node/impl.h"
 #include "cluster/storage/job.h"

@@ -3,7 +3,8 @@
  * message to the module that it is for. The caller has checked that the sender is allowed to send
  * the message (senders.h). Sender and message are borrowed for the call.
  *
- * handlers.c defines them, except that of FRAGMENT, which is in receive.c. The node's owner thread.
+ * handlers.c defines them, except that of FRAGMENT, which is in receive.c. They run on the node's
+ * owner thread.
  */
 #ifndef KVI_NODE_HANDLERS_H
 #define KVI_NODE_HANDLERS_H

@@ -11,7 +11,6 @@
 /** Memory of a waiting message besides its bytes. */
 #define MAIL_OVERHEAD (sizeof(kvi_mail) + KVI_MAILBOX_ADDRESS_MAX + 1)
 
-/* The bits of kvi_mailbox.contents. */
 #define HAS_MAIL    1u
 #define HAS_LOST    2u
 #define HAS_REFUSED 4u
@@ -53,8 +52,7 @@ static bool note(const kvi_mailbox *m, char **list, uint32_t *count, uint32_t ma
     return copy != NULL;
 }
 
-/** Publishes which lists are not empty, so that the owner can check without the lock. Requires
- *  `lock`. */
+/** Requires `lock`. */
 static void note_contents(kvi_mailbox *m)
 {
     m->contents = (kvi_list_empty(&m->mails) ? 0 : HAS_MAIL) | (m->lost_count > 0 ? HAS_LOST : 0) |
@@ -72,9 +70,7 @@ static void count_refused(kvi_mailbox *m, _Atomic uint64_t *counter, const char 
     m->last_refused_sender[len] = '\0';
 }
 
-/** Refuses a message because the mailbox is full, and remembers the peer for a resume. If the peer
- *  cannot be remembered, drops the message and returns KV_OK, because after KV_EBUSY the peer would
- *  wait forever. Requires `lock`. */
+/** Refuses a message because the mailbox is full, or drops it (mailbox.h, 1). Requires `lock`. */
 static int refuse(kvi_mailbox *m, const char *address)
 {
     bool noted =
@@ -85,7 +81,7 @@ static int refuse(kvi_mailbox *m, const char *address)
     return noted || !address ? KV_EBUSY : KV_OK;
 }
 
-/** Queues a message, and wakes the owner thread. Requires `lock`. */
+/** Requires `lock`. */
 static void add(kvi_mailbox *m, kvi_mail *mail)
 {
     kvi_list_push_back(&m->mails, &mail->link);

@@ -8,8 +8,7 @@
  *    dropped, because KV_EBUSY without a resume would silence the peer forever.
  * 2. Addresses that were reported by kv_unreachable() also wait here. If the list is full, further
  *    ones are dropped: gossip detects these failures a little later.
- * 3. A message is kept with the address and the role that the transport named, and with whether the
- *    transport has authenticated the peer.
+ * 3. Each message keeps the sender's address, role and authentication, as the transport gave them.
  * 4. A report of kv_connect_failed() waits among the messages. It is dropped if the mailbox is
  *    full, because the next attempt to connect repeats it.
  */

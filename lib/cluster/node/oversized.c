@@ -1,8 +1,8 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
- * (peers/peers.h). The first refusal for each session of the receiver is logged, and so is each
- * later one of a shorter message. A request that waits for the message fails at once, instead of
- * resending it until the timeout. Only an OFFER is left to time out.
+ * (peers/peers.h). A refusal is logged if the message is the shortest that the receiver's session
+ * has refused so far. A request that waits for the message fails at once, instead of resending it
+ * until the timeout. Only an OFFER is left to time out.
  *
  * Runs on the owner thread.
  */
@@ -42,7 +42,6 @@ static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
     kvi_coordinator_receive(n->coordinator, u->node, kvi_node_open_id_of(n, u->node), &m);
 }
 
-/** Sends KV_ETOOBIG in place of an answer that was too long to send. */
 static void answer(kvi_node *n, const kvi_peers_oversized *u)
 {
     kvi_wire_message m = {.kind = u->label.kind};

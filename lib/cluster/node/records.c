@@ -1,6 +1,6 @@
 /*
- * Encodes the node's own records (identity/record.h) from the state of the modules that keep them,
- * because the disk may have lost some (repair/table_repair.h).
+ * Encodes the node's own records (identity/record.h) from the modules' state in memory, to rewrite
+ * records that a damaged table has lost (repair/table_repair.h).
  */
 #include "cluster/node/impl.h"
 #include "system/base/bytes.h"

@@ -122,7 +122,8 @@ void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_
     uint64_t silent;
 
     kvi_incoming_progress(&r->incoming, out);
-    /* A forming cluster has no data to move. Its plans are staged only to let voters leave. */
+    /* A cluster that does not serve yet has no data to move, even if it has a plan. Such a plan has
+     * stages only so that voters can leave. */
     if (ring && kvi_ring_stage(ring) == KVI_RING_FORMING) {
         out->complete = true;
         return;

@@ -8,7 +8,7 @@
  *   tombstones/   removes deleted and expired keys when no node can bring them back
  *   rebalance/    moves partitions to their new owners when the ring changes
  *
- * It needs only a port (port/effects.h), and no other part of a node. The node's owner thread.
+ * It uses the node only through port/effects.h. Runs on the node's owner thread.
  */
 #ifndef KVI_NODE_REPLICATION_H
 #define KVI_NODE_REPLICATION_H
@@ -64,7 +64,6 @@ void kvi_replication_tick(kvi_replication *r);
 /** Returns when tick is next due, monotonic ns; UINT64_MAX: never. */
 uint64_t kvi_replication_deadline(const kvi_replication *r);
 
-/** Reports the progress of partitions that move to or from this node. */
 void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_progress *out);
 
 #endif

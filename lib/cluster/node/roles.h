@@ -2,9 +2,8 @@
  * Enforces roles (KV_ROLE_…). The transport names the role of each envelope's credential. The
  * holder of a node's credential is trusted to follow the protocol. Other holders are not:
  *
- * 1. They are clients (clients/client_session.h), and have no other standing (senders.h). If they
- *    send under a member's node id, the whole envelope is refused, and does not count as a sign of
- *    life.
+ * 1. They are clients (clients/client_session.h), never members. If they send under a member's node
+ *    id, the whole envelope is refused, and does not count as a sign of life.
  * 2. Each message needs the role that the row of its kind names (wire/kinds.h). For some kinds, the
  *    content of the message can require a stronger role.
  * 3. A reader cannot choose data for a replica to store. So it does no read repair, and proposes
@@ -15,7 +14,7 @@
  * A refused message is counted and dropped. libkv never sends one that its role forbids
  * (port/role.h).
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_NODE_ROLES_H
 #define KVI_NODE_ROLES_H
@@ -30,7 +29,6 @@ int kvi_roles_take_own(kvi_node *n, bool is_client) KVI_NODISCARD;
  *  if the envelope claims the node id of a member. */
 bool kvi_roles_admit_envelope(kvi_node *n, const kvi_sender *from);
 
-/** Returns true if a sender with this role may send the message. */
 bool kvi_roles_allow(unsigned role, const kvi_wire_message *m);
 
 /** Handles a reader's request for a keyspace that the reader does not know. Never creates one. */

@@ -87,8 +87,8 @@ static int restore_generations(kvi_node *n, kvi_lsm *lsm, bool copies)
     return err == KV_ENOTFOUND ? KV_OK : err ? err : restored;
 }
 
-/* Losing both a generation's record and its copy is no error: other nodes send the generation
- * again, and the stored objects are already valid in that generation. */
+/* It is no error if both the record of a tombstone generation and its copy are lost. Other nodes
+ * send the generation again, and the stored objects are already valid in it. */
 int kvi_node_restore_generations(kvi_node *n, kvi_lsm *lsm)
 {
     int err = restore_generations(n, lsm, false);

@@ -14,7 +14,6 @@ static bool uuid_is_zero(const uint8_t *uuid)
     return memcmp(uuid, ZERO, sizeof ZERO) == 0;
 }
 
-/** Returns true if the sender is in another cluster. */
 static bool is_foreign(const kvi_node *n, const kvi_wire_header *h)
 {
     return n->cluster.ring && !uuid_is_zero(h->uuid) &&
@@ -61,8 +60,6 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     return address_fits(n, member, from) ? KVI_WIRE_FROM_MEMBER : KVI_WIRE_FROM_ELSEWHERE;
 }
 
-/** Returns true if a message passes the extra check that some kinds have for a sender of this
- *  standing. */
 static bool meets_condition(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (from->standing == KVI_WIRE_FROM_HOST && m->kind == KVI_WIRE_WATERMARKS)
@@ -84,9 +81,9 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
         return true;
     if (from->standing == KVI_WIRE_FROM_CLIENT)
         return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
-    /* After a restore from a backup, members address this node's lost session until the node
-     * refutes it, which takes their gossip. Accept that gossip from unknown members too, because
-     * all current members may have joined after the backup. */
+    /* After a restore from a backup, members address the session that was lost, until this node
+     * learns of it from their gossip and refutes it. Accept that gossip from unknown members too,
+     * because all current members may have joined after the backup. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
         return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);

@@ -1,12 +1,12 @@
 /*
- * The sender of an envelope: its standing at this node, and which messages it may send. The
+ * The sender of an envelope: its *standing* at this node, such as member, client or stranger. The
  * standings are those of enum kvi_wire_sender, and the rows of wire/kinds.h say what each may send.
  *
  * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
  * which (decisions/addresses.c). Until that is known, its gossip is accepted only if the sender
  * address inside the gossip equals the one that the transport reports.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_NODE_SENDERS_H
 #define KVI_NODE_SENDERS_H
@@ -25,11 +25,10 @@ typedef struct kvi_sender {
     enum kvi_trail_verdict history; /* valid only if the sender is of this cluster */
 } kvi_sender;
 
-/** Classifies the sender of an envelope by its header and address. The result is never CLIENT or
- *  NEWER: only receive.c promotes a stranger to one of these. */
+/** Classifies the sender of an envelope by its header and address. Never returns CLIENT or NEWER:
+ *  such a sender is a STRANGER here, and receive.c reclassifies it after further checks. */
 enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *from);
 
-/** Returns true if the sender is a member at its own address. */
 static inline bool kvi_sender_is_member(const kvi_sender *from)
 {
     return from->standing >= KVI_WIRE_FROM_RETURNING;
@@ -40,8 +39,7 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
 
 /** Counts a refused message in *counter, and remembers its sender for the log. */
 void kvi_sender_refuse(kvi_node *n, const kvi_sender *from, uint64_t *counter);
-/** Refuses a message from an unknown sender, and counts it as foreign, misdirected or a
- *  stranger's. */
+/** Refuses a message from an unknown sender, and counts it under the most likely cause. */
 void kvi_sender_refuse_unknown(kvi_node *n, const kvi_sender *from);
 
 #endif

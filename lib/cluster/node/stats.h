@@ -47,7 +47,7 @@ typedef struct kvi_node_stats {
     _Atomic int64_t time_ms;       /* cluster time minus kvi_os_mono_ns() */
 } kvi_node_stats;
 
-/** Returns the cluster time (cluster_time.h), by which the values of a placed store expire. */
+/** Returns the cluster time (cluster_time.h), by which the values of a cluster expire. */
 static inline int64_t kvi_node_stats_cluster_ms(const kvi_node_stats *f, kvi_os_clock *clock)
 {
     return atomic_load_explicit(&f->time_ms, memory_order_relaxed) +
