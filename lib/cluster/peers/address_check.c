@@ -78,7 +78,6 @@ static void answer(kvi_local *local, const kvi_wire_header *h, const char *addre
     kvi_peers_send_to_session(local->peers, address, h->from_session_id, &msg);
 }
 
-/** Handles an answer which shows that the address of `peer` leads to the node `other`. */
 static void reroute(kvi_local *local, kvi_peer *peer, uint64_t other)
 {
     if (!peer->misrouted)

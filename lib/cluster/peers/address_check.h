@@ -3,11 +3,10 @@
  *
  * Addresses change hands: a container gets the former address of another one, a name service has
  * old data, or a host name stands for several nodes. A connection made at such a time leads to the
- * wrong node. It would stay open, because both ends work. So a node sends IDENTIFY, which asks for
- * the receiver's node id, along with its other messages to a member. It does so after a lost
- * connection, a new address or a restart of the member, and otherwise every
- * KVI_ADDRESS_CHECK_PERIOD_NS. If another node answers, the transport is told to reconnect
- * (kv_transport.reroute).
+ * wrong node. It would stay open, because both ends work. So a node asks each member that it sends
+ * to for its node id (IDENTIFY). It does so after a lost connection, a new address or a restart of
+ * the member, and otherwise every KVI_ADDRESS_CHECK_PERIOD_NS. If another node answers, the
+ * transport is told to reconnect (kv_transport.reroute).
  *
  * 1. Only the node that has received a request can answer it, because its token is random. So no
  *    node can end the connection between two others, and a late answer does not end a later

@@ -12,8 +12,8 @@
  * count as sent. After REFUSALS_MAX refusals in a row it counts, so that the envelope can fail. */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
-/* The number of fragments of requests that may always be in flight. A link without a queue gets
- * twice as many. */
+/* However small its window is, a link may have this many fragments of client requests in flight;
+ * twice as many if it has no queue. */
 #define FLIGHTS_MIN      2u
 /* The most fragments of a background envelope, unless the transport's message limit forces more. */
 #define PIECES_MAX       512u
@@ -103,8 +103,8 @@ static bool waits_for_acks(const kvi_peer *peer)
     return false;
 }
 
-/** Returns true if there is space for another long envelope of len bytes to the peer. A peer that
- *  already has one may hold, with the new one, at most as many bytes as are still free. */
+/** Returns true if there is memory for another long envelope of len bytes to the peer. For
+ *  fairness, a peer gets a further one only if its total then fits into the bytes now free. */
 static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
 {
     size_t share =
@@ -113,14 +113,12 @@ static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
     return len <= share && (peer->fragmenter_count == 0 || peer->fragmenter_bytes + len <= share);
 }
 
-/** Drops all long envelopes to the peer, and counts them as lost. */
 static void give_up(kvi_peers *p, kvi_peer *peer)
 {
     p->dropped += peer->fragmenter_count;
     kvi_peer_drop_fragmented(p, peer);
 }
 
-/** Drops the envelopes to peers that have acknowledged nothing for KVI_PEERS_STALLED_NS. */
 static void drop_stalled(kvi_peers *p)
 {
     KVI_MAP_EACH(i, &p->map) {
@@ -183,7 +181,6 @@ static uint64_t flying_bytes(const kvi_peer *peer, bool background)
     return bytes;
 }
 
-/* Returns true if the window of the link has space for another fragment of the envelope. */
 static bool has_space(const kvi_peers *p, const kvi_peer *peer, const kvi_peer_fragmenter *s,
                       uint64_t now_ns)
 {
@@ -363,7 +360,6 @@ void kvi_peers_expire(kvi_peers *p)
     p->reassembly_pool.refused = false;
 }
 
-/** Drops the envelope with this id, which the peer has refused as too long. */
 static void too_long(kvi_peers *p, kvi_peer *peer, uint64_t id)
 {
     KVI_LIST_EACH(n, &peer->fragmenters) {

@@ -13,9 +13,8 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p)
     return kvi_min_size(p->transport->max_message, KVI_PEERS_FRAGMENT_MAX);
 }
 
-/** Returns the window of a link for the large messages of background work. While requests wait for
- *  a saturated link, returns the minimum: a larger burst would not fit into the gaps between
- *  requests. */
+/** Returns how many bytes of background work may be in flight on a link. While requests wait for a
+ *  saturated link, that is the minimum, because a larger burst would delay them. */
 static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
 {
     return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)
@@ -42,7 +41,6 @@ void kvi_peer_note_oversized(kvi_peers *p, kvi_peer *peer, kvi_wire_label label,
 void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer);
 /** Drops incomplete incoming envelopes that have made no progress for too long. */
 void kvi_peers_expire(kvi_peers *p);
-/** The type of kvi_peers_is_queued(). */
 typedef bool kvi_peers_queued_fn(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
 /** Sends the fragments that are due, except repetitions of those that are still queued. */
 void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns);

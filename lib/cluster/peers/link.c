@@ -8,8 +8,6 @@
 /* The bytes of a ping and its answer together. */
 #define PING_BYTES 256u
 
-/* --- estimates -------------------------------------------------------------------------------- */
-
 /* Returns the interval over which `carried` is measured: the least round trip plus the target
  * queueing delay. */
 static uint64_t span_ns(const kvi_link *l, uint64_t now_ns)
@@ -38,15 +36,15 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
         return 2 * window;
     if (l->took_ns > span)
         window = window * 2 * aim_ns / (aim_ns + l->took_ns - least_ns);
-    /* The window is halved periodically to drain the queue. A standing queue would otherwise become
-     * part of least_ns. */
+    /* Halve the window periodically to drain the queue. Otherwise even the shortest round trip
+     * would include a standing queue, which would then be mistaken for distance. */
     if (now_ns % KVI_RECENT_NS < span)
         window /= 2;
     return kvi_max_u64(window, KVI_LINK_MIN_BYTES);
 }
 
-/* Light traffic underestimates the capacity of a link without a queue. So for such a link, the
- * result is capped by the rate that a ping's round trip implies. */
+/* A link that was never saturated may be much faster than `carried` says. It is assumed to carry at
+ * least PING_BYTES per round trip, which caps the result. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
@@ -81,8 +79,6 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
     }
 }
 
-/* --- receipts --------------------------------------------------------------------------------- */
-
 void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
                     uint64_t now_ns)
 {
@@ -108,7 +104,8 @@ static bool awaits_receipt(const kvi_link *l)
  * arrived. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    /* Ignore an outdated took_ns. Only longest_ns shows that: urgent receipts renew least_ns. */
+    /* took_ns is outdated if longest_ns has expired. least_ns cannot tell, because urgent receipts
+     * renew it without updating took_ns. */
     uint64_t took_ns = kvi_recent_greatest(&l->longest_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;

@@ -20,8 +20,8 @@
  *    returning, the queue is known and no probes are sent; they would use a fifth of a slow link.
  * 5. Some queues, such as a socket's, let no urgent message overtake. So the wait for a receipt
  *    also includes twice the transmission time of the bytes ahead of it, in both directions. Bytes
- *    that arrive during the wait extend it by their transmission time, not by twice that. Otherwise
- *    a peer that can send but not receive would prolong the wait faster than time passes.
+ *    that arrive during the wait extend it by their transmission time only once. Otherwise a peer
+ *    that can send but not receive could postpone the deadline faster than time passes.
  *
  * Pure. Times are monotonic. known_ns: the round trip as gossip has measured it; 0: unknown.
  */
@@ -43,14 +43,14 @@
 typedef struct kvi_link {
     kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    /* The recent maximum of the bytes delivered in one least round trip plus the target queue. */
+    /* Capacity: the most bytes delivered lately in one least round trip plus the target queue. */
     kvi_recent carried;
     uint64_t counted, counted_ns; /* `counted` bytes have arrived since counted_ns */
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
     uint64_t sent;                  /* bytes of envelopes, without fragments */
     uint64_t flying;                /* bytes of unacknowledged fragments; fragments.c sets it */
-    uint64_t unasked;               /* bytes in both directions since the last receipt */
+    uint64_t unasked;               /* bytes in both directions since the last receipt was sent */
     uint64_t asked_ns, asked_bytes; /* time and byte count of the last receipt that was sent */
     /** Time and byte count of the last receipt that returned. */
     uint64_t confirmed_ns, confirmed_bytes;
@@ -107,7 +107,6 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns);
 /** Returns the longest time that these bytes are expected to take. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns);
 
-/** Counts an envelope that was sent or received. */
 void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
                     uint64_t now_ns);
 /** Updates the estimates when the peer has confirmed `bytes`, the last of which was sent at

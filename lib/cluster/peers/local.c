@@ -10,7 +10,7 @@
 #include "system/base/error.h"
 
 #define UNWRITTEN_QUIET_NS (10 * KVI_SECOND_NS)
-#define SPACES             " \t\r\n" /* the white space that is trimmed from a seed */
+#define SPACES             " \t\r\n"
 
 void kvi_local_set_why(kvi_local *local, const char *format, ...)
 {
@@ -50,8 +50,6 @@ bool kvi_local_is_switching(const kvi_local *local)
            memcmp(kvi_ring_uuid(local->next), kvi_ring_uuid(local->cluster->ring),
                   KVI_WIRE_UUID_LEN) != 0;
 }
-
-/* --- asking for admission --------------------------------------------------------------------- */
 
 static char *copy_string(const kvi_mem *mem, const char *s)
 {

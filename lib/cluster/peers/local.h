@@ -6,7 +6,7 @@
  * which points to this one. The ring document in force, the time, the ids of this node and whether
  * it is a client are in kvi_cluster.
  *
- * The node's owner thread.
+ * Used on the node's owner thread.
  */
 #ifndef KVI_PEERS_LOCAL_H
 #define KVI_PEERS_LOCAL_H
@@ -80,19 +80,20 @@ typedef struct kvi_local {
 
     /* The ring document that is being written (membership/document.c); NULL: none. */
     kvi_ring *next;
-    /* Why there is no ring, or why this node is no member any more. */
+    /* A text that says why this node has no ring, or is no longer a member. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     bool why_is_silence; /* `why` says only that no seed has answered (membership/seeds.c) */
     /* The last node with a forked ring history that has sent something, and until when the health
      * report mentions it. */
     uint64_t forked_node, forked_until_ns;
-    uint64_t restarts_announced; /* kvi_cluster.restarts when clients were last told of them */
+    uint64_t restarts_announced; /* kvi_cluster.restarts as last announced to clients */
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
     /* `losses` describes when all replicas of some partitions were last lost
-     * (wire/remote_format.h). loss_exceptions lists the keyspaces that the masks of these losses
-     * include wrongly (membership/losses.c). */
+     * (wire/remote_format.h). It names the affected keyspaces by a bit mask, in which several share
+     * a bit. loss_exceptions lists those that the mask matches although they were not affected
+     * (membership/losses.c). */
     uint64_t losses[KVI_WIRE_LOSSES_NUMBERS];
     kvi_buf loss_exceptions;
 } kvi_local;
@@ -160,11 +161,9 @@ static inline bool kvi_local_is_voter(const kvi_local *local)
     return local->cluster->ring && kvi_ring_is_voter(local->cluster->ring, local->cluster->self);
 }
 
-/** Logs an event, with one field or more (base/log_line.h). */
 #define kvi_local_log(local, level, event, ...) \
     kvi_effects_log((local)->effects, level, event, __VA_ARGS__)
 
-/** Sets `why`, and clears `why_is_silence`. */
 void kvi_local_set_why(kvi_local *local, const char *format, ...) KVI_PRINTF(2, 3);
 
 #endif

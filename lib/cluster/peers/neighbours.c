@@ -56,7 +56,6 @@ static void link_pair(const choice *c, candidate *a, candidate *b)
     b->wards++;
 }
 
-/** Connects the owner of each partition with the next owner. */
 static void link_owners(const choice *c, const kvi_ring *ring)
 {
     for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++) {
@@ -72,8 +71,6 @@ static void link_owners(const choice *c, const kvi_ring *ring)
     }
 }
 
-/** Connects each candidate that has no watcher yet with those 1, 2, 4, … places before and after it
- *  in the order of node ids. */
 static void link_others(const choice *c)
 {
     for (uint32_t i = 0; i < c->count; i++) {

@@ -9,8 +9,9 @@
  * 3. A member without partitions is the neighbour of the members that stand 1, 2, 4, 8, … places
  *    before and after it in the order of node ids. So any number of members may wait for
  *    partitions, and no member gets more than its share of their probes.
- * 4. The choice depends on the ring document alone, and is mutual. Each member is the ward
- *    (gossip/gossip.h) of exactly one of its neighbours, its watcher. Lost members take no part.
+ * 4. The choice depends on the ring document alone, and is mutual. Exactly one neighbour of a
+ *    member, its *watcher*, pings it in every period; the member is that neighbour's *ward*. Lost
+ *    members take no part.
  * 5. To a client that is not a member, all members of a larger ring are distant.
  *
  * All functions run on the node's owner thread.
@@ -24,10 +25,9 @@
  * neighbours, support no larger ring. */
 #define KVI_NEIGHBOURS_ALL_MAX 64u
 
-/** Returns true if the ring has more than KVI_NEIGHBOURS_ALL_MAX members. */
 bool kvi_neighbours_are_chosen(const kvi_ring *ring);
 
-/** Finds the neighbours of a node by invariants 2 to 4, sorted by node id. The caller frees *out
+/** Finds the neighbours that a node has in a large ring, sorted by node id. The caller frees *out
  *  with mem. KV_ENOMEM. */
 int kvi_neighbours_find(const kvi_mem *mem, const kvi_ring *ring, uint64_t node,
                         kvi_gossip_neighbour **out, uint32_t *count) KVI_NODISCARD;

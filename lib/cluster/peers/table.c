@@ -73,7 +73,6 @@ void kvi_peer_set_address(kvi_peer *peer, const char *address)
     peer->address[len] = '\0';
 }
 
-/** Returns true if the peer is neither a member nor a client. */
 static bool is_stranger(const kvi_peer *peer)
 {
     return !peer->member && !peer->client;

@@ -30,8 +30,8 @@ typedef struct kvi_trail_entry {
 } kvi_trail_entry;
 
 enum kvi_trail_verdict {
-    KVI_TRAIL_SAME,   /* no fork, as far as the trails reach back */
-    KVI_TRAIL_FORKED, /* the histories have forked */
+    KVI_TRAIL_SAME, /* no fork, as far as the trails reach back */
+    KVI_TRAIL_FORKED,
     KVI_TRAIL_UNKNOWN /* the available entries are not enough to decide */
 };
 
@@ -52,21 +52,19 @@ static inline kvi_trail_entry kvi_trail_last(kvi_slice trail)
     return kvi_trail_at(trail, kvi_trail_count(trail) - 1);
 }
 
-/** Returns the entries from `first` up to, but not including, `end`. */
 static inline kvi_slice kvi_trail_part(kvi_slice trail, size_t first, size_t end)
 {
     return kvi_slice_of(kvi_slice_bytes(trail) + first * KVI_WIRE_TRAIL_ENTRY_LEN,
                         (end - first) * KVI_WIRE_TRAIL_ENTRY_LEN);
 }
 
-/** Returns the number of entries whose epoch is at most this one. */
 size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
 
 /** Looks a document up. KVI_TRAIL_UNKNOWN: its epoch is outside the trail. */
 enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
 
-/** Returns the HISTORY for a node whose last shown epoch is `shown` (0: none). It borrows from the
- *  trail, which must not be empty. whole: a whole ring document follows it. */
+/** Returns the HISTORY for a receiver that was last seen at ring epoch `shown` (0: unknown). It
+ *  borrows from the trail, which must not be empty. whole: a whole ring document follows it. */
 kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
 
 /** Compares a trail, which must not be empty, with the HISTORY of another node of the same
