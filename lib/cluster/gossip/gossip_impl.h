@@ -33,8 +33,8 @@
 #define KVI_GOSSIP_TIMEOUT_MAX(period)   ((period) / 2)
 #define KVI_GOSSIP_TIMEOUT_RELAY(period) ((period) / 4)
 
-/** The shortest suspicion, in periods. Half the binary logarithm of the number of members is added.
- *  A suspicion lasts twice as long while no other node confirms it. */
+/** The least time from suspicion to death, in periods; log2(members) / 2 is added. The time doubles
+ *  while no other node confirms the suspicion. */
 #define KVI_GOSSIP_SUSPICION_PERIODS 3u
 
 /** A suspect is pinged in the last KVI_GOSSIP_LAST_PERIODS periods before it is declared dead. The
@@ -58,14 +58,13 @@
 /** A stranger that has been dead for this time is forgotten. */
 #define KVI_GOSSIP_FORGET_NS KVI_HOUR_NS
 
-/** A seed is pinged every KVI_GOSSIP_SEED_PERIODS periods, even if other members are alive. */
 #define KVI_GOSSIP_SEED_PERIODS 32u
 
 /** If a tick is late by more than this number of periods, this node was suspended. */
 #define KVI_GOSSIP_SUSPENDED_PERIODS 1u
 
-/** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. With more than
- *  BEATS_MEMBERS members it carries none, because they would be too old to be useful. */
+/** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. In a cluster of more
+ *  than BEATS_MEMBERS it carries none: each would be passed on too rarely to be useful. */
 #define KVI_GOSSIP_MESSAGE_BEATS 8u
 #define KVI_GOSSIP_BEATS_MEMBERS 64u
 
@@ -83,7 +82,7 @@
  *  Answers may use the rest; once half of the rest is used, answers carry no records. */
 #define KVI_GOSSIP_PERIOD_OWN 12u
 
-/** Limit of the wards that are pinged. Further ones are probed like other neighbours. */
+/** The most wards: neighbours that are pinged in every period. Further ones wait their turn. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
 /** The most times per period that a node with neighbours sends a change of state immediately,
@@ -189,12 +188,11 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 
 /* ---- neighbours.c ---- */
 
-/** Updates neighbours_away and neighbours_rtt_us. */
 void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
-/** Returns the node to probe in this period, or NULL if there is none. `any` is the next candidate
- *  among all known nodes, or NULL. `any` is chosen if it is a stranger or has no record, or if the
- *  next neighbour is dead. */
+/** Returns the node to probe in this period, or NULL. That is normally the next neighbour. It is
+ *  `any`, the next of all known nodes (may be NULL), if that neighbour is dead, or if `any` is not
+ *  in the ring or has no record. */
 kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 
 /** Pings the wards that are alive, except the one that is being probed. */
@@ -204,8 +202,8 @@ void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
 /** The result of merging a record. */
 enum kvi_gossip_merge_result {
-    KVI_GOSSIP_MERGE_OLD,   /* the record is older than the stored one */
-    KVI_GOSSIP_MERGE_KNOWN, /* the record equals the stored one */
+    KVI_GOSSIP_MERGE_OLD,
+    KVI_GOSSIP_MERGE_KNOWN,
     KVI_GOSSIP_MERGE_ACCEPTED,
     KVI_GOSSIP_MERGE_IGNORED, /* the record is about this node itself, or cannot be stored */
 };
@@ -228,7 +226,6 @@ void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *po
 
 /* ---- send.c ---- */
 
-/** An outgoing message. */
 typedef struct kvi_gossip_outgoing {
     enum kvi_gossip_kind kind;
     uint32_t seq;
@@ -248,7 +245,6 @@ void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const cha
  *  dead, the ping carries that record, so that the member can refute it. */
 void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
 
-/** Returns true if the sums of the message differ from those of this node. */
 bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m);
 
 /** Returns a random live member with an address, other than `except`, and prefers neighbours.

@@ -45,7 +45,6 @@ static void read_beat(kvi_field_reader *in, uint64_t *node, uint64_t *beat)
     *beat = kvi_field_get_padded64(in);
 }
 
-/* Reads the count of a section, which is at most max. */
 static uint32_t read_count(kvi_field_reader *in, uint32_t max)
 {
     uint32_t count = kvi_field_get_u16(in);
@@ -135,7 +134,6 @@ static size_t space_left(const kvi_gossip_writer *w)
     return (size_t)(w->end - w->at);
 }
 
-/* Starts a section. Its count is updated as elements are added. */
 static void open_section(kvi_gossip_writer *w)
 {
     KVI_ASSERT(space_left(w) >= KVI_GOSSIP_COUNT_LEN);

@@ -15,7 +15,6 @@
 #include "system/base/bytes.h"
 #include "system/base/slice.h"
 
-/** A node's record. */
 typedef struct kvi_gossip_record {
     uint64_t node, session_id;
     uint64_t by; /* SUSPECT: the suspecting node; else 0 */

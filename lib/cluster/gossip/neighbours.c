@@ -1,6 +1,6 @@
 /*
- * The neighbours and wards of a node in a large cluster: which of them is probed next. See
- * gossip.h, invariants 9 and 10.
+ * Chooses which neighbour a node of a large cluster probes next, and pings its wards: the
+ * neighbours that it checks in every period. See gossip.h, invariants 9 and 10.
  *
  * With probes in random order alone, one member in twenty would go unprobed for more than three
  * periods. Pinging each ward in every period bounds that time.
@@ -35,7 +35,6 @@ static void mark(const kvi_gossip *g, bool neighbour)
     }
 }
 
-/* Returns when a node was pinged as a ward in the last period; 0: it was not. */
 static uint64_t pinged_ns(const kvi_gossip *g, uint64_t node)
 {
     for (uint32_t i = 0; i < g->neighbour_count; i++)
@@ -85,7 +84,6 @@ void kvi_gossip_measure_neighbours(kvi_gossip *g)
     g->neighbours_rtt_us = measured > 0 ? sum_us / measured : 0;
 }
 
-/* Returns a ward that has not answered its last ping; NULL: there is none. */
 static kvi_gossip_slot *silent_ward(const kvi_gossip *g)
 {
     for (uint32_t i = 0; i < g->neighbour_count; i++) {
@@ -103,7 +101,8 @@ kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any)
 
     if (s)
         return s;
-    /* A stranger is the neighbour of no node. Without probes it would never be forgotten. */
+    /* A node outside the ring is nobody's neighbour. Unless it is probed here, it is never found
+     * dead, and so never forgotten. */
     if (any && (!any->in_ring || any->state == KVI_GOSSIP_UNKNOWN))
         return any;
     if (g->neighbour_cursor == g->neighbour_count)

@@ -19,8 +19,8 @@ typedef struct reply_to {
 static void reply(kvi_gossip *g, const reply_to *to, const kvi_gossip_outgoing *letter,
                   const kvi_gossip_port *port)
 {
-    /* Send to the named address as node 0, so that a failure there does not count against the known
-     * node. */
+    /* If the address is not the known one, send to node 0 (any node), so that a failure does not
+     * count against the known node. */
     uint64_t node = to->address == to->named ? 0 : to->node;
 
     kvi_gossip_send(g, to->slot, node, to->address, letter, port);
@@ -166,8 +166,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* A short digest has few, large parts, so the answer seldom has space for the record that
-         * differs. Fetch again with a full digest. */
+        /* After a calm time this node sends a coarse digest. Each part then covers more records
+         * than an answer can hold, so fetch again with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -187,7 +187,6 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
         kvi_gossip_ping_now(g, to->slot, port);
 }
 
-/* Returns true if this node has no record of this member. */
 static bool lacks(const kvi_gossip *g, uint64_t node)
 {
     const kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, node);
@@ -230,7 +229,6 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
     return fresh;
 }
 
-/* Merges the sender's record of itself. Returns its slot. */
 static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
                                      const kvi_gossip_port *port)
 {
@@ -250,9 +248,8 @@ static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
     return s;
 }
 
-/* Returns true if the slot has the sender's session and address. The addresses can differ: a
- * session that recall() in merge.c has entered has the ring document's address, which may be
- * outdated. */
+/* Returns true if the slot has the sender's session and address. They can differ in the address
+ * alone: a session remembered from before this node's restart has the ring document's address. */
 static bool is_known_sender(const kvi_gossip_slot *s, const kvi_gossip_record *sender)
 {
     return s && s->session_id == sender->session_id &&
@@ -315,8 +312,8 @@ void kvi_gossip_sign_of_life(kvi_gossip *g, uint64_t now_ns, uint64_t node, uint
         if (s->state == KVI_GOSSIP_ALIVE && s->misses < KVI_GOSSIP_MISSES_MAX)
             return;
     }
-    /* The node does not know that it is suspected, or this node does not know of its restart, or
-     * the link may work again. A ping resolves each of these. */
+    /* The member seems to be away, but has sent a message. It may not know that it is suspected, it
+     * may have restarted, or the link may work again. A ping resolves each case. */
     kvi_gossip_ping_now(g, s, port);
 }
 

@@ -21,8 +21,8 @@ static kvi_gossip_record record_of(const kvi_gossip_slot *s)
     return r;
 }
 
-/* Returns the number of parts of an outgoing digest: one for about eight members. While no records
- * have differed lately, the shortest digest suffices to confirm that. */
+/* Returns the number of parts of an outgoing digest: one for about eight members, or the minimum if
+ * no records have differed lately. */
 static uint32_t parts_reported(const kvi_gossip *g)
 {
     uint32_t n = 4;
@@ -44,7 +44,6 @@ static uint32_t own_sum(const kvi_gossip *g, uint32_t part)
     return sum;
 }
 
-/* Computes this node's sums over `count` parts. */
 static void fold(const kvi_gossip *g, uint32_t count, uint32_t *sums)
 {
     KVI_ASSERT(count > 0 && (count & (count - 1)) == 0);

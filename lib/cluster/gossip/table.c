@@ -95,7 +95,6 @@ void kvi_gossip_table_deinit(kvi_gossip_table *t)
     kvi_mem_free(t->mem, t->index);
 }
 
-/* Returns the first position in by_id whose node is not lower. */
 static uint32_t place_of(const kvi_gossip_table *t, uint64_t node)
 {
     uint32_t low = 0, high = t->count;
@@ -214,7 +213,6 @@ int kvi_gossip_table_add(kvi_gossip_table *t, uint64_t node, uint64_t where, kvi
     return KV_OK;
 }
 
-/* Removes slot i from the probing order, and keeps the order of the others. */
 static void leave_order(kvi_gossip_table *t, uint32_t i)
 {
     uint32_t at = 0;

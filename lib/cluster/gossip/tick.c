@@ -76,7 +76,6 @@ static void probe_again(kvi_gossip *g, const kvi_gossip_port *port)
     }
 }
 
-/* Evaluates the last period's probe, and suspects its target if that has not answered. */
 static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
 {
     kvi_gossip_probe *p = &g->probe;
@@ -268,7 +267,6 @@ static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
         g->tick_ns = g->now_ns + length;
 }
 
-/* Sends one nack for each relayed ping that was not answered in time. */
 static void give_up_relays(kvi_gossip *g, const kvi_gossip_port *port)
 {
     for (uint32_t i = 0; i < KVI_GOSSIP_RELAYS_MAX; i++) {
@@ -292,7 +290,6 @@ static void give_up_relays(kvi_gossip *g, const kvi_gossip_port *port)
         g->relays_end--;
 }
 
-/* Sends a refutation or other news at once, without waiting for the next period. */
 static void spread_news(kvi_gossip *g, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing tell = {.kind = KVI_GOSSIP_TELL};
