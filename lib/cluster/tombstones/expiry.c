@@ -4,7 +4,7 @@
 #include "cluster/tombstones/expiry.h"
 
 typedef struct expired_key {
-    kvi_list link; /* in kvi_expiry.waiting */
+    kvi_list link;
     kvi_expiry *expiry;
     size_t bytes;
     kvi_refresh refresh;

@@ -4,20 +4,20 @@
  * (strong/strong.h, 5), which needs only a majority of the key's replicas. A collection removes the
  * tombstone later (gc.h).
  *
- * 1. Each key that is added gets a refresh, however many keys there are. Keys beyond the limit of
- *    concurrent refreshes wait in a queue.
+ * 1. Each key that is added gets such a proposal, a *refresh*, however many keys there are. Keys
+ *    beyond the limit of concurrent refreshes wait in a queue.
  * 2. A scan reads no further page while keys wait. So the queue holds at most one page of each
  *    scan, and a scan goes as fast as the replicas decide.
  * 3. If a refresh fails, the value stays, and the next scan finds it again.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_EXPIRY_H
 #define KVI_TOMBSTONES_EXPIRY_H
 
 #include "cluster/replica/replica.h"
 
-/* The limits of the refreshes in progress: their number, and the total size of their objects. A
+/* The most tombstone proposals (refreshes) in progress, and the total size of their objects. A
  * single object may exceed the size. */
 #define KVI_EXPIRY_REFRESHES_MAX 64u
 #define KVI_EXPIRY_BYTES_MAX     ((size_t)1 << 20)
@@ -33,7 +33,7 @@ typedef struct kvi_expiry {
 /** Initializes x. There is nothing to release when no refresh is in progress. */
 void kvi_expiry_init(kvi_expiry *x, kvi_replica *r);
 
-/** Queues a refresh that replaces the value of a key by a tombstone, if it has expired. The key is
+/** Queues a proposal to replace the value of a key by a tombstone, if it has expired. The key is
  *  copied. `bytes` is the size of the stored object. */
 void kvi_expiry_add(kvi_expiry *x, uint32_t space, kvi_slice key, size_t bytes);
 

@@ -53,8 +53,6 @@ void kvi_gc_deinit(kvi_gc *c)
     kvi_buf_deinit(&c->items);
 }
 
-/* --- pauses ----------------------------------------------------------------------------------- */
-
 static void rest(kvi_gc *c, uint64_t ns)
 {
     kvi_mem_free(c->replica->mem, c->members);
@@ -79,15 +77,15 @@ static void hold_up(kvi_gc *c, uint64_t node)
     c->blocked_by = node;
 }
 
-/* Returns true if a collection needs the answer of this member. That includes a missed member: it
- * may have a value on its disk that was deleted since, or the only copy of a write. */
+/* Returns true if a collection needs this member's answer. That includes one that was replaced
+ * while away: its disk may have a value that was deleted since, or the only copy of a write. */
 static bool is_asked(const kvi_ring_member *member)
 {
     return !member->lost; /* other nodes ignore a lost member, so it can bring nothing back */
 }
 
-/* Returns true if a member can take part in a collection. A missed member cannot, even if it is
- * reachable, because it may still have an older ring document. */
+/* Returns true if a member can take part in a collection. One that was replaced while away
+ * (`missed`) cannot, even if it is reachable, because it may still have an older ring document. */
 static bool is_here(const kvi_cluster *cluster, const kvi_ring_member *member)
 {
     return !member->missed && cluster->reachable(cluster->user, member->node_id);
@@ -101,8 +99,8 @@ static bool is_away(const kvi_cluster *cluster, uint64_t node)
     return member && is_asked(member) && !is_here(cluster, member);
 }
 
-/* Like hold_up(), but keeps the recorded member while it is still away. Otherwise each batch of a
- * partition that it does not block would clear the record, and the member would be logged again. */
+/* Records `node` as the member that blocks collection, unless the one on record is still away.
+ * Otherwise batches of different partitions would keep changing the record, and flood the log. */
 static void hold_up_next(kvi_gc *c, uint64_t node)
 {
     hold_up(c, is_away(c->replica->cluster, c->blocked_by) ? c->blocked_by : node);
@@ -115,7 +113,6 @@ static void give_up(kvi_gc *c, uint64_t node)
     rest(c, KVI_GC_RETRY_NS);
 }
 
-/* Returns the first member that has not answered. */
 static uint64_t missing(const kvi_gc *c)
 {
     for (uint32_t i = 0; i < c->member_count; i++)
@@ -124,10 +121,8 @@ static uint64_t missing(const kvi_gc *c)
     return 0;
 }
 
-/* --- requests --------------------------------------------------------------------------------- */
-
-/* Sends the request to each member that has not answered. Must be the last call of its caller,
- * because the answer of this node itself may end the batch. */
+/* Sends the request to each member that has not answered. The caller must not use the batch
+ * afterwards: this node answers itself by a direct call, which may end the batch. */
 static void send_question(kvi_gc *c)
 {
     kvi_replica *r = c->replica;
@@ -163,10 +158,8 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
     send_question(c);
 }
 
-/* --- a batch ---------------------------------------------------------------------------------- */
-
-/* Returns a generation that is new in all partitions of the batch, and above the highest one that
- * any member has reported. Members that are not asked may have begun one, too (holders.h, 4). */
+/* Returns a generation above those of all partitions in the batch, and above any that a member has
+ * reported, because a member that is not asked may have begun one (holders.h, 4). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
@@ -239,8 +232,7 @@ static int list_members(kvi_gc *c)
     return KV_OK;
 }
 
-/* Returns true if a batch in a ring with bounded lists cannot be collected now: one of its holders
- * is away, or there are too many of them. */
+/* Returns true if a member that may hold the batch's keys is away, or there are too many to ask. */
 static bool is_blocked(kvi_gc *c)
 {
     for (uint32_t i = 0; i < c->member_count; i++)
@@ -286,7 +278,6 @@ static void gathered(kvi_gc_scan *g)
     begin_batch(c);
 }
 
-/* Lists the keys that all members have agreed to. */
 static int list_agreed(kvi_gc *c)
 {
     const kvi_gc_scan *g = &c->garbage;
@@ -359,8 +350,6 @@ static void all_answered(kvi_gc *c)
     ask(c, KVI_GC_REMOVING);
 }
 
-/* --- answers ---------------------------------------------------------------------------------- */
-
 static void take(kvi_gc *c, kvi_gc_member *member, kvi_slice has)
 {
     const uint8_t *of = has.data;
@@ -409,8 +398,6 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
     if (--c->waiting == 0)
         all_answered(c);
 }
-
-/* --- time ------------------------------------------------------------------------------------- */
 
 /* Returns true if a collection may begin: the ring serves, has no plan, and each member that may
  * hold keys of any partition is reachable. */

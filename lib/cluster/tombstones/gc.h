@@ -48,8 +48,8 @@
  *    no collection. A member refuses if it learns of a newer ring before its check ends, because
  *    that ring may have further holders. So if all members were asked, a node that joins later
  *    receives no object of an earlier generation. A node that was not asked may still send one. The
- *    receiver refuses that object: either the key is not placed on it (replica/placement.h), or it
- *    was given the generation (handover.h).
+ *    receiver refuses that object, because it either may not store the key (replica/placement.h),
+ *    or was told the current generation (handover.h).
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
  *    context covers is issued again (kvi_object_next_dot_from()).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
@@ -76,8 +76,8 @@
  * write is on its coordinator's disk. A strong write has to restart, which takes longer than a
  * batch. So the leader pauses after a batch that has interrupted a strong write.
  *
- * gc.c leads, gc_member.c is the part of every member. Used by replication alone; the
- * node's owner thread.
+ * gc.c is the leader's side, gc_member.c that of every member. Runs on the node's owner thread, and
+ * is used by replication alone.
  */
 #ifndef KVI_TOMBSTONES_GC_H
 #define KVI_TOMBSTONES_GC_H
@@ -91,8 +91,8 @@
 #include "system/base/retry.h"
 
 #define KVI_GC_CHECKS_MAX          8u /* batches that a member checks at a time */
-/* The most members that are asked about a batch if preference lists are bounded. If more members
- * may hold its keys, the leader waits for their reports (reports.h). */
+/* In a ring whose partitions were split, the most members that are asked about a batch. If more may
+ * hold its keys, the leader waits until some report that they hold none (reports.h). */
 #define KVI_GC_ASKED_MAX           64u
 /** Pause after a search that found nothing. */
 #define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
@@ -148,7 +148,7 @@ typedef struct kvi_gc {
     kvi_list checks; /* checks in progress */
     uint32_t check_count;
     kvi_map answers; /* node -> the last answer sent to it, in case it repeats the request */
-    kvi_map held;    /* counts the keys in kvi_replica.held by their tokens */
+    kvi_map held;    /* token -> number of kvi_gc_hold_begin() calls not yet ended */
 } kvi_gc;
 
 /** Statistics of the tombstone collections that this node leads. */
@@ -189,10 +189,10 @@ void kvi_gc_asked(kvi_gc *c, uint64_t from, const kvi_wire_collect *m);
 /** Forgets the answers that were sent. No check may be in progress. */
 void kvi_gc_forget_answers(kvi_gc *c);
 
-/** Blocks the collection of a key, given by kvi_key_hash(), on all nodes. Call it when a version is
- *  decided under the key's lock; end the hold when the version is readable here, or abandoned. The
- *  version can then be sent with the store's current generation, even if collections have begun
- *  meanwhile. KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
+/** Keeps all nodes from collecting a key, given by kvi_key_hash(), while a new version of it is in
+ *  no store yet. Call it under the key's lock when the version is decided; end the hold when the
+ *  version is readable here, or abandoned. The version may then be sent with the latest generation.
+ *  KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
 int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash) KVI_NODISCARD;
 void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash);
 

@@ -19,7 +19,6 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** One key of a COLLECT. */
 typedef struct checked_key {
     struct key_check *key_check;
     uint64_t digest; /* digest of the leader's object */
@@ -28,7 +27,6 @@ typedef struct checked_key {
     kvi_update update;
 } checked_key;
 
-/** A COLLECT that is being handled. */
 typedef struct key_check {
     kvi_list link;
     kvi_gc *collect;
@@ -38,7 +36,7 @@ typedef struct key_check {
     kvi_buf items;        /* copy of the request's keys */
     uint32_t count, left; /* number of keys, and of those not checked yet */
     checked_key *keys;
-    uint32_t *ranges; /* the ranges of the keys' partitions, in the order of the keys */
+    uint32_t *ranges; /* the token ranges of the keys' partitions, in key order */
     uint32_t range_count;
     kvi_generations_write write;
 } key_check;
@@ -48,8 +46,6 @@ typedef struct given {
     uint64_t id; /* the request's id; 0: the answer was not kept */
     kvi_buf has;
 } given;
-
-/* --- answers ---------------------------------------------------------------------------------- */
 
 static void answer(kvi_gc *c, uint64_t to, const kvi_wire_collect_answer *a)
 {
@@ -101,8 +97,6 @@ void kvi_gc_forget_answers(kvi_gc *c)
     kvi_map_deinit(&c->answers);
 }
 
-/* --- versions that hold their keys ------------------------------------------------------------ */
-
 int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash)
 {
     int err = kvi_placement_check(c->replica->updates, token);
@@ -128,8 +122,6 @@ static bool is_held(const kvi_gc *c, const kvi_update *u)
     return kvi_map_find(&c->replica->held,
                         kvi_key_hash(u->items[0].space, u->token, u->items[0].key)) != NULL;
 }
-
-/* --- the end ---------------------------------------------------------------------------------- */
 
 static void free_check(key_check *l)
 {
@@ -177,9 +169,9 @@ static bool is_of_ring(const kvi_replica *r, uint64_t epoch)
            kvi_ring_stage(ring) == KVI_RING_SERVING;
 }
 
-/* Ends a check when its generation is durable. The check fails if the ring has changed meanwhile,
- * because this node may have sent objects from before the generation to a member that has joined
- * since. That member has no floor yet, and would accept them. */
+/* Ends a check when its generation is durable. The check fails if the ring has changed meanwhile:
+ * this node may have sent older objects to a new member, which does not know the generation and
+ * would accept them. */
 static void kept(kvi_generations_write *w)
 {
     key_check *l = KVI_CONTAINER_OF(w, key_check, write);
@@ -215,10 +207,8 @@ static void check_done(key_check *l)
         end(l, KV_EBUSY, 0);
 }
 
-/* --- a key ------------------------------------------------------------------------------------ */
-
-/* Returns true if a register may be removed: it has no value, and all its ballots are of earlier
- * generations. Voters refuse such ballots even without the register (replica/vote.h). */
+/* Returns true if a key of a strong keyspace may be removed: it has no value, and all its ballots
+ * are of earlier generations. Voters refuse those even after the removal (replica/vote.h). */
 static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
@@ -283,15 +273,13 @@ static void key_done(kvi_update *u, int err)
         check_done(l);
 }
 
-/* --- the beginning ---------------------------------------------------------------------------- */
-
 static int check(const kvi_gc *c, const kvi_wire_collect *m)
 {
     if (!is_of_ring(c->replica, m->epoch))
         return kvi_error_set(KV_EBUSY,
                              "this node's ring is not of the requested epoch, or is being changed");
-    /* The node saves its time with the generation as a bound of its stamps, so it must have checked
-     * its clock first (gc.h, 8). */
+    /* The node saves its time with the generation, and stamps writes above that time after a
+     * restart. So other clocks must have confirmed the time first (gc.h, 8). */
     if (c->replica->cluster->now_ns < c->replica->cluster->time_ns)
         return kvi_error_set(KV_EBUSY, "this node is checking its clock");
     if (c->check_count >= KVI_GC_CHECKS_MAX)
@@ -339,9 +327,9 @@ static int take_keys(key_check *l)
     return err;
 }
 
-/* Begins the generation of a check by raising the floors of its partitions. KV_ECONFLICT: that
- * generation or a later one has begun already; *generation is the latest. For a removal, only
- * checks that this node has reached the generation. */
+/* Begins a check's generation: from now on, its partitions refuse objects of earlier ones.
+ * KV_ECONFLICT: that generation or a later one has begun already; *generation is the latest. For a
+ * removal, only checks that this node has reached the generation. */
 static int begin_generation(key_check *l, uint64_t *generation)
 {
     kvi_generations *all = &l->collect->replica->generations;

@@ -45,11 +45,9 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g)
     kvi_buf_deinit(&g->items);
 }
 
-/* --- ripe objects ----------------------------------------------------------------------------- */
-
 /* Returns when the last value of o expires or was deleted; INT64_MAX: some value never expires. The
- * result is at least the time of o's last-write-wins stamp. A write after the removal must get a
- * greater stamp, because a crash may have left o on some member (gc.h, 4). */
+ * result is never before o's last-write-wins stamp, so that writes after the removal get a greater
+ * stamp. They must, because a crash may have left o on some member (gc.h, 4). */
 static int64_t end_ms(const kvi_object *o)
 {
     int64_t last = o->lww ? kvi_hlc_ms(kvi_object_max_stamp(o, NULL)) : 0;
@@ -84,8 +82,8 @@ static int64_t prune_ms(const kvi_object *o)
     return later(last, KVI_GC_PRUNE_PAUSE_MS);
 }
 
-/* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. The history of a
- * register is never pruned. */
+/* Returns when o may be removed or pruned; INT64_MAX: never, unless it changes. Objects of strong
+ * keyspaces are never pruned. */
 static int64_t ripe_ms(const kvi_gc_scan *g, uint32_t space, const kvi_object *o)
 {
     int64_t gone = later(end_ms(o), KVI_GC_GRACE_MS);
@@ -98,8 +96,6 @@ bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms)
 {
     return later(end_ms(o), KVI_GC_GRACE_MS) <= wall_ms;
 }
-
-/* --- ranges ----------------------------------------------------------------------------------- */
 
 static uint64_t id_of(uint32_t space, uint32_t partition)
 {
@@ -148,7 +144,7 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     kvi_gc_scan_range *range;
 
     if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
-        return; /* a register with nothing but a promise: usually a write follows */
+        return; /* the key has only a Paxos promise, and usually a write follows */
     if (item->drop)
         range = range_of(g, item->space, partition);
     else
@@ -221,8 +217,6 @@ void kvi_gc_scan_follow(kvi_gc_scan *g)
     g->led = led;
 }
 
-/* --- choosing a range ------------------------------------------------------------------------- */
-
 static void end_walk(kvi_gc_scan *g, bool through);
 
 /* Begins the scan of a range. Returns false if it has nothing to read, or if there is no memory. */
@@ -257,7 +251,6 @@ bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t parti
                                ripe || kvi_cluster_refuses_puts(g->cluster));
 }
 
-/* Forgets a range that has no garbage. */
 static void remove_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
 {
     set_count(g, range, 0);
@@ -308,7 +301,6 @@ static bool begin_first_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
     return !range && begin_walk(g, space, partition);
 }
 
-/* Chooses the next partition for the first scan, of those that this node leads. */
 static bool choose_first(kvi_gc_scan *g)
 {
     const kvi_ring *ring = g->cluster->ring;
@@ -348,8 +340,6 @@ static bool choose(kvi_gc_scan *g)
         return false; /* the next partition has other holders */
     return choose_first(g) || choose_range(g);
 }
-
-/* --- scanning --------------------------------------------------------------------------------- */
 
 static bool is_full(const kvi_gc_scan *g)
 {
@@ -404,7 +394,6 @@ static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_s
     return KV_OK;
 }
 
-/* Checks the objects of a page, until the batch is full. */
 static int check_page(kvi_gc_scan *g, bool *more)
 {
     kvi_slice physical, object;
@@ -474,7 +463,6 @@ static void end_walk(kvi_gc_scan *g, bool through)
 
 static void next_page(kvi_gc_scan *g);
 
-/* Continues to gather, or reports the batch if it is complete. */
 static void go_on(kvi_gc_scan *g)
 {
     if (!is_full(g) && kvi_expiry_is_behind(&g->expiry)) {

@@ -10,7 +10,7 @@
  *    depends on no clock: it waits for a pause between writes, because all nodes must have the same
  *    object.
  * 2. Ranges with garbage are recorded when it is written, and found by a first scan after each
- *    start. Scans read only where transient objects are (transient.h), so other data costs nothing.
+ *    start. Scans skip the spans of tokens in which no object can become garbage (transient.h).
  * 3. A range is scanned when an object in it should be ripe. The cost stays in proportion to the
  *    result: if a scan has read much and found little garbage, the pause before the next one grows
  *    (kvi_gc_scan_pause()).
@@ -21,7 +21,7 @@
  * 6. An expired value of a strong keyspace is not taken into a batch, but replaced by a tombstone
  *    (expiry.h). For the pause between scans, that counts like a key taken into the batch.
  *
- * Used by replication alone; the node's owner thread.
+ * Used by replication alone, on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_GC_SCAN_H
 #define KVI_TOMBSTONES_GC_SCAN_H
@@ -46,14 +46,14 @@
 #define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* wait after the node starts */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
 
-/* The keys of a batch take at most the memory budget divided by this number. A node holds six
- * copies of them. */
+/* The keys of a batch take at most the memory budget divided by this number, which allows for the
+ * six copies that a node holds of them. */
 #define KVI_GC_BATCH_DIVISOR 128u
 
 /** A partition of a keyspace that has garbage, or will have. */
 typedef struct kvi_gc_scan_range {
     uint32_t space, partition;
-    uint64_t count;       /* objects without a value: found by the last scan, plus changes */
+    uint64_t count;       /* tombstones: those of the last scan, corrected by later writes */
     uint64_t fresh, gone; /* objects without a value added and removed since the last scan began */
     bool noted;           /* present or future garbage was written since the last scan began */
     bool unread;          /* the first scan skipped it, because its Merkle tree was not ready */
@@ -79,8 +79,8 @@ typedef struct kvi_gc_scan {
     /* The current scan, of one range. */
     bool gathering, walking, scanning;
     uint32_t space, partition;
-    /** The numbers of objects that the scan has read (`seen`), that will become ripe (`due`), that
-     *  have no value (`found`), and that are in the batch (`taken`). */
+    /** The numbers of objects that the scan has read (`seen`), that can be collected now or later
+     *  (`due`), that have no value (`found`), and that are in the batch (`taken`). */
     uint64_t seen, due, found, taken;
     uint64_t seen_bytes, taken_bytes;
     int64_t ripe_ms; /* when the next object that was not taken can be collected */
@@ -108,18 +108,18 @@ void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
 /** Frees the memory of g. No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
-/** Returns true if the scan of a partition has to wait until its Merkle tree has counted the
- *  transient objects (transient.h). The tree is verified early if the partition is known to have a
- *  `ripe` object, or if the disk is full. */
+/** Returns true if the scan of a partition must wait until its Merkle tree knows where garbage may
+ *  be (transient.h). The tree is verified early if the disk is full, or if `ripe` says that some
+ *  object can be collected now. */
 bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe);
 
-/** Starts the pause after a scan that has read objects of this weight (kvi_scan_weight()).
- *  paid_off: at least 1 / KVI_GC_SCAN_WORTH_FACTOR of them were garbage. Returns true if the scan
- *  was wasteful: it has read more than a page of keys, and has not paid off. The pause then
- *  doubles, and also grows with the weight. */
+/** Starts the pause after a scan. weight: the scan's cost, in objects or KiB (kvi_scan_weight()).
+ *  paid_off: at least 1 / KVI_GC_SCAN_WORTH_FACTOR of that was garbage. Returns true if the scan
+ *  has read more than a page and has not paid off. The pause then doubles, and grows with
+ *  `weight`. */
 bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
-/** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, the part of the pause
- *  that is due to the scan's weight is skipped. */
+/** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, the pause is not
+ *  lengthened for the size of the last scan. */
 bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c);
 
 /** Returns true if o, which is not empty, may be removed. */
@@ -155,7 +155,6 @@ bool kvi_gc_scan_gather(kvi_gc_scan *g);
 /** Postpones the next scan of the batch's range, because the batch was not collected. */
 void kvi_gc_scan_postpone(kvi_gc_scan *g);
 
-/** Continues to gather the batch that is in progress. */
 void kvi_gc_scan_tick(kvi_gc_scan *g);
 uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g);
 

@@ -50,10 +50,8 @@ static void send_list(const kvi_handover *h, uint64_t to, bool answer, const kvi
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* --- asking ----------------------------------------------------------------------------------- */
-
-/* Returns a donor of a partition, another one in each round. A reachable one is preferred. 0: there
- * is none. */
+/* Returns a node of the partition's old preference list to ask, another one in each round. A
+ * reachable one is preferred. 0: there is none. */
 static uint64_t pick_donor(const kvi_handover *h, uint32_t partition)
 {
     const kvi_cluster *c = h->replica->cluster;
@@ -167,8 +165,6 @@ static void store_answers(kvi_handover *h)
         h->poll.due_ns = UINT64_MAX;
 }
 
-/* --- messages --------------------------------------------------------------------------------- */
-
 static void answer(const kvi_handover *h, uint64_t to, kvi_slice asked)
 {
     const kvi_replica *r = h->replica;
@@ -221,8 +217,6 @@ void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handove
     else if (h->epoch == m->epoch && h->count > 0)
         take_answer(h, from, m->list);
 }
-
-/* --- time ------------------------------------------------------------------------------------- */
 
 static uint64_t due_ns(const void *module)
 {

@@ -4,16 +4,16 @@
  * old lists for the generations. Without them it would accept a late message with a deleted value
  * whose tombstone is gone.
  *
- * 1. A donor is a node of the old list that is neither lost nor missed. One donor is enough,
- *    because each takes part in every collection. It answers only after it has adopted the plan.
- *    From then on it refuses collections of earlier documents, so the generation cannot rise any
- *    more.
+ * 1. A donor is a node of the old list that was neither declared lost nor replaced while away. One
+ *    donor is enough, because each takes part in every collection. It answers only after it has
+ *    adopted the plan. From then on it refuses collections of earlier documents, so the generation
+ *    cannot rise any more.
  * 2. This node stores nothing of the new partitions until all their generations are durable here
  *    (replica/placement.h), and the plan does not cut over earlier. So every node of a list has the
  *    generation of the partition's last collection.
  * 3. The progress is not stored. After a restart the node asks again, unless the plan has cut over.
  *
- * Used by gc.c alone; the node's owner thread.
+ * Used by gc.c alone, on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_HANDOVER_H
 #define KVI_TOMBSTONES_HANDOVER_H
@@ -51,7 +51,6 @@ void kvi_handover_deinit(kvi_handover *h);
  *  kvi_handover. */
 extern const kvi_timer kvi_handover_timer;
 
-/** Handles a HANDOVER request or answer. */
 void kvi_handover_receive(kvi_handover *h, uint64_t from, const kvi_wire_handover *m);
 
 #endif

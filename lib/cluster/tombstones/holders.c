@@ -30,14 +30,13 @@ static bool has_former(const kvi_holders_member *m, uint32_t partition)
     return false;
 }
 
-/* Makes a member known without former partitions, or unknown. */
 static void reset(kvi_holders_member *m, bool known)
 {
     kvi_buf_deinit(&m->former);
     m->known = known;
 }
 
-/* Adds a former partition to a member. If that fails, the member becomes unknown, which is safe. */
+/* Notes that a member may hold keys of a partition. On failure it may hold any, which is safe. */
 static void add_former(kvi_holders_member *m, uint32_t partition)
 {
     uint8_t item[2];
@@ -74,9 +73,7 @@ void kvi_holders_deinit(kvi_holders *h)
     h->epoch = 0;
 }
 
-/* --- the next document ------------------------------------------------------------------------ */
-
-/* Copies the knowledge on a member, splitting each of its former partitions `splits` times. */
+/* Copies what a member may hold, splitting each of its former partitions `splits` times. */
 static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_holders_member *to)
 {
     to->known = from->known;
@@ -85,7 +82,6 @@ static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_hold
             add_former(to, former_at(from, i) << splits | part);
 }
 
-/* Adds `partition` to the former partitions of each node that is in list a, but not in list b. */
 static void add_difference(kvi_holders *h, uint32_t partition, const kvi_preference *a,
                            const kvi_preference *b)
 {
@@ -98,8 +94,8 @@ static void add_difference(kvi_holders *h, uint32_t partition, const kvi_prefere
     }
 }
 
-/* Adds former partitions for a new plan. The plan may be completed or aborted. So any node that is
- * in only one of a partition's old and new lists may be left with keys that it should not store. */
+/* Notes which keys a new plan may leave behind. The plan may be completed or aborted, so any node
+ * that is in only one of a partition's old and new preference lists may be left with its keys. */
 static void add_plan(kvi_holders *h, const kvi_ring *ring)
 {
     for (uint32_t p = 0; p < UINT32_C(1) << h->bits; p++) {
@@ -160,8 +156,6 @@ bool kvi_holders_follow(kvi_holders *h)
     return true;
 }
 
-/* --- questions and reports -------------------------------------------------------------------- */
-
 bool kvi_holders_may_hold(const kvi_holders *h, uint32_t member, uint32_t partition)
 {
     return kvi_holders_is_unknown(h, member) || has_former(&h->members[member], partition);
@@ -183,8 +177,6 @@ void kvi_holders_report(kvi_holders *h, uint64_t generation)
     h->generation = kvi_max_u64(h->generation, generation);
     h->changes++;
 }
-
-/* --- the knowledge of other nodes ------------------------------------------------------------- */
 
 static bool is_away(const kvi_holders *h, uint64_t node)
 {
@@ -254,8 +246,6 @@ static bool is_of_document(const kvi_holders *h, const kvi_wire_holders *theirs)
     return true;
 }
 
-/* Adopts another node's list of a member's former partitions, if the member is unknown here or the
- * list is shorter. */
 static void merge_member(kvi_holders *h, kvi_holders_member *m, const uint8_t *items, size_t count)
 {
     if (count > KVI_HOLDERS_FORMER_MAX || (m->known && former_count(m) <= count))

@@ -5,8 +5,9 @@
  * other rings a node stores new objects only for the partitions whose lists name it
  * (replica/placement.h). But it may still have objects from earlier rings or from a copied
  * directory. So it reports when no such object is left (reports.h). This file keeps the knowledge
- * from these reports. A member is either unknown, and may hold any key, or it is known to hold keys
- * only of the partitions that list it, and of its `former` partitions.
+ * from these reports. An *unknown* member may hold any key. A *known* one holds keys only of the
+ * partitions that list it, and of its *former* partitions: those of which a plan may have left keys
+ * on it.
  *
  * 1. A report stays true while the member is offline and when it restarts, because it was durable.
  *    So an offline member blocks only the partitions that it may hold.
@@ -24,7 +25,7 @@
  * tests/models/collection.py checks these rules in all schedules. With --show it prints, for each
  * rule, a schedule that fails without it.
  *
- * Pure, except that it allocates memory; the node's owner thread.
+ * Pure, except that it allocates memory. Runs on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_HOLDERS_H
 #define KVI_TOMBSTONES_HOLDERS_H
@@ -32,7 +33,7 @@
 #include "cluster/port/cluster.h"
 #include "cluster/wire/message.h"
 
-#define KVI_HOLDERS_FORMER_MAX 2048u /* a member with more former partitions counts as unknown */
+#define KVI_HOLDERS_FORMER_MAX 2048u /* with more former partitions, a member may hold any key */
 
 typedef struct kvi_holders_member {
     uint64_t node;
@@ -44,11 +45,11 @@ typedef struct kvi_holders {
     const kvi_mem *mem;
     const kvi_cluster *cluster;
 
-    /* The ring document that the knowledge is about. Epoch 0: none, and `members` is empty. */
+    /* The ring document that `members` refers to. Epoch 0: none, and `members` is empty. */
     uint64_t epoch;
     uint8_t uuid[KVI_WIRE_UUID_LEN];
     unsigned bits;
-    bool planned; /* the document has a target */
+    bool planned; /* the document has a plan in progress */
 
     kvi_holders_member *members; /* in the order of the document */
     uint32_t count;
@@ -59,9 +60,9 @@ typedef struct kvi_holders {
 void kvi_holders_init(kvi_holders *h, const kvi_mem *mem, const kvi_cluster *cluster);
 void kvi_holders_deinit(kvi_holders *h);
 
-/** Carries the knowledge over to the cluster's current document. Call it after each document, and
- *  before the functions below. Returns false if there is no knowledge: the lists are not bounded,
- *  the ring does not serve, or there is no memory. */
+/** Updates h for the cluster's current ring document. Call it after each document, and before the
+ *  functions below. Returns false if every member must be assumed to hold any key: the preference
+ *  lists are not bounded, the ring does not serve, or there is no memory. */
 bool kvi_holders_follow(kvi_holders *h);
 
 /** Returns true if the member with this index may hold keys of a partition, although it is not in

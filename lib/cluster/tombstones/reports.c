@@ -51,13 +51,10 @@ static void pause_scan(kvi_reports *s)
     s->scan_ns = cluster_of(s)->now_ns + KVI_REPORTS_RESCAN_NS;
 }
 
-/* Returns true if the document of the scan is still in force. */
 static bool is_current(kvi_reports *s)
 {
     return kvi_holders_follow(&s->holders) && s->holders.epoch == s->epoch;
 }
-
-/* --- the record ------------------------------------------------------------------------------- */
 
 static void record_read(kvi_store_read *read)
 {
@@ -166,14 +163,11 @@ static void save(kvi_reports *s)
     s->replica->effects->ops->write(s->replica->effects, &s->write);
 }
 
-/* --- the scan --------------------------------------------------------------------------------- */
-
 static bool is_listed(const kvi_cluster *c, uint64_t token)
 {
     return kvi_preference_names(c->ring, kvi_ring_partition(c->ring, token), c->self);
 }
 
-/* Returns true if all keys of the map are tokens of partitions that list this node. */
 static bool are_listed(const kvi_cluster *c, const kvi_map *tokens)
 {
     KVI_MAP_EACH(i, tokens)
@@ -205,8 +199,8 @@ static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
                         kvi_slice_of(NULL, 0));
 }
 
-/* Moves the scan past the key that it has found. Returns false if the key prevents a report, as an
- * object of a partition that does not list this node does. */
+/* Moves the scan past the key that it has found. Returns false if this node cannot report yet, for
+ * example because the key belongs to a partition that does not list this node. */
 static bool pass_key(kvi_reports *s, kvi_slice physical)
 {
     kvi_slice key;
@@ -270,8 +264,6 @@ static bool has_to_report(const kvi_reports *s)
 {
     return !s->holders.planned && !kvi_holders_has_reported(&s->holders, cluster_of(s)->self);
 }
-
-/* --- exchanges -------------------------------------------------------------------------------- */
 
 static void send_knowledge(kvi_reports *s, uint64_t to, bool answer)
 {
@@ -343,8 +335,6 @@ void kvi_reports_receive(kvi_reports *s, uint64_t from, const kvi_wire_holders *
         !m->answer)
         send_knowledge(s, from, true);
 }
-
-/* --- time ------------------------------------------------------------------------------------- */
 
 static uint64_t due_ns(const void *module)
 {

@@ -1,6 +1,7 @@
 /*
- * Reports: makes this node's report that it holds only keys of the partitions that list it, and
- * spreads and stores the knowledge of all reports (holders.h). Does nothing in a ring whose
+ * A node *reports* when it holds only keys of the partitions whose preference lists name it.
+ * Tombstones of all other partitions can then be collected without asking it (holders.h). This file
+ * makes that report, and spreads and stores those of all nodes. Does nothing in a ring whose
  * preference lists are not bounded.
  *
  *   PAUSED -> SCANNING (for an object of another partition) -> SYNCING -> report
@@ -16,7 +17,7 @@
  * 4. The knowledge is stored, so that it survives if all nodes restart and one of them does not
  *    return. Losing the record is safe: members then count as unknown.
  *
- * Used by gc.c alone; the node's owner thread.
+ * Used by gc.c alone, on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_REPORTS_H
 #define KVI_TOMBSTONES_REPORTS_H

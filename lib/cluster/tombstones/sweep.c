@@ -20,8 +20,6 @@ void kvi_sweep_init(kvi_sweep *s, kvi_replica *r, kvi_gc_scan *garbage, const ui
     kvi_updates_listen(r->updates, sweep_updated, s);
 }
 
-/* --- ranges ----------------------------------------------------------------------------------- */
-
 static uint64_t range_id(uint32_t space, uint32_t partition)
 {
     return (uint64_t)space << 32 | partition;
@@ -130,8 +128,6 @@ static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
         set_tombstones(s, range, range->tombstones + 1, range->acts);
 }
 
-/* --- following updates ------------------------------------------------------------------------ */
-
 /* Returns true if the first sweep has already passed a key, and so will not count its object. */
 static bool is_passed(const kvi_sweep *s, const kvi_update_item *item)
 {
@@ -192,8 +188,6 @@ static void sweep_updated(void *user, const kvi_update *u)
         note_update(s, u);
 }
 
-/* --- stripping one object --------------------------------------------------------------------- */
-
 typedef struct stripping {
     kvi_sweep *sweep;
     kvi_update update;
@@ -250,8 +244,6 @@ static void begin_stripping(kvi_sweep *s, uint64_t token, kvi_slice key)
     s->updates++;
     kvi_update_begin(s->replica->updates, u);
 }
-
-/* --- scanning --------------------------------------------------------------------------------- */
 
 static void sweep_object(kvi_sweep *s, kvi_object *o, uint64_t token, kvi_slice key, size_t bytes)
 {
@@ -375,7 +367,7 @@ static void begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
     if (range->unread)
         set_tombstones(s, range, 0, range->acts);
     range->unread = false;
-    /* The scan and concurrent updates lower these times again for the values that are left. */
+    /* Reset both times. The scan and concurrent updates set them from the values that remain. */
     range->ripe_ms = range->sibling_ms = INT64_MAX;
 }
 
@@ -422,8 +414,6 @@ static void choose_scan(kvi_sweep *s)
     }
 }
 
-/* --- time ------------------------------------------------------------------------------------- */
-
 /* Restarts the first sweep if partitions have moved or were split. The counts are invalid then,
  * because whole ranges of objects arrive and disappear without updates. */
 static void follow_owners(kvi_sweep *s)
@@ -453,7 +443,6 @@ static void follow_owners(kvi_sweep *s)
     s->owners = owners;
 }
 
-/* Returns a member that is known to be away; 0: none. */
 static uint64_t find_away(const kvi_cluster *c)
 {
     uint32_t count;
@@ -466,8 +455,6 @@ static uint64_t find_away(const kvi_cluster *c)
     return 0;
 }
 
-/* Finds out whether collections are held up, and of which ranges this node is the first reachable
- * primary. */
 static void check_held(kvi_sweep *s)
 {
     const kvi_cluster *c = s->replica->cluster;

@@ -14,15 +14,15 @@
  *    this node keeps hints. The sweep starts after that has lasted for KVI_SWEEP_HELD_NS, so it
  *    costs a healthy cluster nothing. The exception is an expired value with siblings, which no
  *    collection would remove. It is stripped at any time.
- * 4. The first sweep reads all transient objects of this node (transient.h), and is repeated when
- *    partitions have moved. Afterwards the node tracks its updates, and scans only partitions in
- *    which a value is ripe. If a scan has read many more bytes than were freed in its partition,
- *    the pause before the next one grows (kvi_gc_scan_pause()).
+ * 4. The first sweep reads all objects of this node that may become garbage (transient.h), and is
+ *    repeated when partitions have moved. Afterwards the node tracks its updates, and scans only
+ *    partitions in which a value may be stripped. If a scan has read many more bytes than were
+ *    freed in its partition, the pause before the next one grows (kvi_gc_scan_pause()).
  * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and
  *    expires the values of strong keyspaces. So each partition counts once, even if its owner is
  *    away.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_SWEEP_H
 #define KVI_TOMBSTONES_SWEEP_H
@@ -55,17 +55,18 @@ typedef struct kvi_sweep {
     uint64_t epoch, owners; /* epoch of the ring that `ranges` is for, and digest of its owners */
     unsigned bits;          /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
-    uint64_t held_ns; /* since when collections are held up; 0: they are not */
+    uint64_t held_ns; /* since when collections have been blocked; 0: they are not */
     bool held;        /* collections have been held up for KVI_SWEEP_HELD_NS or longer */
     uint64_t away;    /* a member that is away; 0: none */
     uint64_t waiting; /* tombstones in the ranges that have `acts` set */
 
-    /* The state of the first sweep, which reads all transient objects. It has finished the
-     * keyspaces with ids below first_space. */
+    /* The first sweep reads all objects that may become garbage. follows: it has begun, so updates
+     * are tracked. It has finished the keyspaces with ids below first_space. */
     bool follows, first_done;
     uint32_t first_space;
 
-    /* The current scan: of a keyspace in the first sweep, otherwise of one range. */
+    /* walking: a scan is in progress. whole: it covers a keyspace, not just one range. reading: a
+     * page is being read. */
     bool walking, whole, reading;
     bool more;   /* the pager has not reached the end of its span */
     bool counts; /* the scan counts the tombstones, because it is the first of its range */
@@ -88,7 +89,6 @@ extern const kvi_timer kvi_sweep_timer;
 /** Records when the values of a stored object expire, so that its partition is swept then. */
 void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o);
 
-/** Returns the number of tombstones that wait because collections are held up. */
 static inline uint64_t kvi_sweep_waiting(const kvi_sweep *s)
 {
     return s->held ? s->waiting : 0;

@@ -9,7 +9,7 @@
  *    verified. Scans wait for that instead of reading the partition once more.
  * 3. A partition without a tree is scanned whole.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_TOMBSTONES_TRANSIENT_H
 #define KVI_TOMBSTONES_TRANSIENT_H
@@ -40,7 +40,6 @@ typedef struct kvi_transient_cursor {
     uint64_t first, last;
 } kvi_transient_cursor;
 
-/** Returns a cursor over one partition. */
 kvi_transient_cursor kvi_transient_cursor_of(const kvi_ring *ring, uint32_t space,
                                              uint32_t partition);
 
