@@ -10,7 +10,6 @@
  * arrives in time. */
 #define REPAIR_MARGIN_PART 8u
 
-/** A task that this node has been asked for. */
 typedef struct record {
     uint64_t from, id; /* the record is unused if `from` is 0 */
     kvi_task_result result;
@@ -24,8 +23,6 @@ typedef struct kvi_remote_tasks {
     unsigned oldest;
 } kvi_remote_tasks;
 
-/* --- reports ---------------------------------------------------------------------------------- */
-
 static void send_report(kvi_remote *r, uint64_t to, const kvi_wire_report *report)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_REPORT, .u.report = *report};
@@ -36,7 +33,6 @@ static void send_report(kvi_remote *r, uint64_t to, const kvi_wire_report *repor
         kvi_local_send(r->local, to, &m);
 }
 
-/** Reports err with this thread's detail. */
 static void send_error(kvi_remote *r, uint64_t to, uint64_t id, int err)
 {
     send_report(
@@ -63,8 +59,6 @@ static int unknown_call_error(const kvi_wire_call *call)
     return kvi_error_set(KV_ENOTSUP, "its version of libkv does not know call %u; upgrade it",
                          call->what);
 }
-
-/* --- inquiries -------------------------------------------------------------------------------- */
 
 #define NUMBERS_MAX                                                                \
     (KVI_REMOTE_STATS_NUMBERS > KVI_WIRE_STATUS_NUMBERS ? KVI_REMOTE_STATS_NUMBERS \
@@ -133,9 +127,9 @@ static void probe_ended(kvi_disk_probe *probe)
     }
 }
 
-/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The answer is
- *  deferred only if the caller has time to repeat the inquiry. The caller's next pause is estimated
- *  from the age of the probe. */
+/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The probe may
+ *  hang, so the caller must have time to repeat the inquiry before its timeout. The caller's next
+ *  pause is estimated from the age of the probe. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;
@@ -153,8 +147,6 @@ static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call
         r->waiting[r->waiting_count++] = (struct kvi_remote_inquiry){from, call->id};
     return true;
 }
-
-/* --- tasks ------------------------------------------------------------------------------------ */
 
 static void send_record(const kvi_remote_tasks *all, const record *asked)
 {
@@ -202,7 +194,6 @@ int kvi_remote_check_name(kvi_slice name)
                          KVI_WIRE_CALL_NAME_MAX);
 }
 
-/** Sets the path of a checkpoint, directly below kv_options.checkpoint_dir. */
 static int set_path(const kvi_remote *r, kvi_slice name, kvi_task *task)
 {
     int err = kvi_remote_check_name(name);
@@ -254,7 +245,6 @@ static record *find_record(kvi_remote_tasks *all, uint64_t from, uint64_t id)
     return NULL;
 }
 
-/** Replaces the oldest record whose task is not running. */
 static record *add_record(kvi_remote_tasks *all, uint64_t from, uint64_t id)
 {
     record *asked;

@@ -13,8 +13,6 @@ static bool disk_hangs(const kvi_storage *storage, const kvi_disk_probe *p, uint
            (p->running && now_ns - p->began_ns >= KVI_DISK_HANGS_NS);
 }
 
-/* --- the probe -------------------------------------------------------------------------------- */
-
 /* Syncs the directory if that is due, and measures the free space. The sync serves only to detect a
  * hanging disk, so its result is ignored; the engine itself handles a failure. */
 static void probe_disk(kvi_storage_job *job)
@@ -53,8 +51,6 @@ bool kvi_disk_probe_run(kvi_disk_probe *p, const kvi_local *local, kvi_storage *
     }
     return p->running && !disk_hangs(storage, p, now_ns);
 }
-
-/* --- the numbers ------------------------------------------------------------------------------ */
 
 static bool has_stuck_hints(const kvi_hints *hints, const kvi_gossip_member *m)
 {

@@ -10,7 +10,7 @@
  * 3. The hints for a member are *stuck* if the member has been alive for KVI_STATUS_STUCK_NS, and
  *    no hint was delivered in that time.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REMOTE_STATUS_H
 #define KVI_REMOTE_STATUS_H
@@ -22,8 +22,7 @@
 #define KVI_STATUS_PROBE_NS (2 * KVI_SECOND_NS)
 #define KVI_STATUS_STUCK_NS (30 * KVI_SECOND_NS)
 
-/** A job that syncs the store's directory and measures the free space. The owner zeroes it before
- *  use. */
+/** The disk probe. Its owner zeroes it before use. */
 typedef struct kvi_disk_probe {
     kvi_storage_job job;
     bool running, syncs;

@@ -36,8 +36,6 @@ static void set_numbers(kvi_task *t, const uint64_t *numbers, size_t bytes)
     t->result.count = (uint32_t)(bytes / sizeof *numbers);
 }
 
-/* --- a repair --------------------------------------------------------------------------------- */
-
 static void repaired(kvi_repair *repair)
 {
     kvi_task *t = KVI_CONTAINER_OF(repair, kvi_task, repair);
@@ -95,8 +93,8 @@ static void next_table(kvi_task *t)
 
 /* --- steps that the engine runs --------------------------------------------------------------- */
 
-/* The job `job` asks the engine for the step, which may need the disk. The job `woken` is submitted
- * when the step has ended. They return in either order. */
+/* Runs as t->job, and asks the engine for the next flush or compaction, which may need the disk.
+ * t->woken is submitted when that has ended. The two jobs may complete in either order. */
 
 static void ask_engine(kvi_storage_job *job)
 {

@@ -7,7 +7,7 @@
  * 3. Each step counts as a job of the storage. If the node closes, the task ends with KV_ECANCELED
  *    after its current step, and deletes an incomplete checkpoint.
  *
- * The node's owner thread. During a step, the task belongs to that step.
+ * Runs on the node's owner thread, which does not touch the task during a step.
  */
 #ifndef KVI_REMOTE_TASK_H
 #define KVI_REMOTE_TASK_H
@@ -23,7 +23,7 @@ typedef struct kvi_task_result {
     int err;
     uint32_t count; /* how many `numbers` are set (wire/remote_format.h) */
     uint64_t numbers[KVI_TASK_NUMBERS_MAX];
-    char detail[KVI_ERROR_DETAIL_MAX + 1]; /* the error detail */
+    char detail[KVI_ERROR_DETAIL_MAX + 1];
 } kvi_task_result;
 
 /** A task. The owner sets the first fields, and zeroes the others. */
