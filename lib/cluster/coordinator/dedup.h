@@ -35,8 +35,8 @@ int kvi_dedup_new(const kvi_mem *mem, kvi_dedup **out) KVI_NODISCARD;
 /** Frees r, which may be NULL. */
 void kvi_dedup_free(kvi_dedup *r);
 
-/** Checks the sequence number of a FORWARD. Also returns BELOW if there is no memory for a
- *  scoreboard. */
+/** Checks and records the sequence number of a FORWARD. If there is no memory to track a new
+ *  origin, returns BELOW, as for a number that is too old, so that the write is not executed. */
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 

@@ -15,7 +15,7 @@ typedef struct node_disk {
     bool suspect;
     uint64_t answer;   /* value of kvi_full_disks.answers after the node's last answer */
     uint64_t question; /* id of the unanswered DISK request to the node; 0: none */
-    uint64_t asks;     /* id of the node's DISK request that awaits the local trial; 0: none */
+    uint64_t asks;     /* id of the node's DISK request that awaits a local trial write; 0: none */
     kvi_retry resend;
 } node_disk;
 
@@ -170,8 +170,8 @@ static unsigned usable_count(const kvi_disk_put *put)
     return put->flags & KV_PRIMARIES_ONLY ? put->preflist->holders : put->preflist->count;
 }
 
-/* Returns how many nodes outside the mask `full` can acknowledge the put. `list` is the
- * KVI_PREFLIST_… bit of the primaries to count, with the fallback replicas for the dead ones. */
+/* Returns how many nodes can acknowledge the put, leaving out those in the mask `full`. It counts
+ * the primaries with the KVI_PREFLIST_… bit `list`; a fallback replica can replace a dead one. */
 static unsigned count_able(const kvi_disk_put *put, uint32_t full, unsigned list)
 {
     const kvi_preflist *p = put->preflist;

@@ -36,7 +36,7 @@ typedef struct kvi_full_disks {
     uint32_t suspects;
     uint64_t answers; /* number of DISK answers accepted so far */
     kvi_list checks;  /* the checks that wait for answers */
-    bool trying;      /* this node's trial write is in progress */
+    bool trying;      /* a local trial write, which tests for disk space, is in progress */
     uint8_t key[KVI_RECORD_KEY_LEN];
     kvi_store_put puts[2];
     kvi_store_write trial;

@@ -31,7 +31,7 @@ enum kvi_origin_state {
 
 enum kvi_origin_way { KVI_ORIGIN_UNDECIDED, KVI_ORIGIN_DIRECT, KVI_ORIGIN_INDIRECT };
 
-/** A message to one session of a node, which is answered by a FORWARD_ANSWER. */
+/** The destination and the state of a FORWARD or FINISH, which a FORWARD_ANSWER will answer. */
 typedef struct kvi_route {
     uint64_t node, session_id;
     uint64_t seq; /* the message's sequence number; 0: no answer is expected */
@@ -80,7 +80,7 @@ typedef struct kvi_origin_job {
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
     bool kept;               /* the write must never be retried at another coordinator */
-    uint64_t overdue_ns;     /* when the answer became overdue; valid only if after sent_ns */
+    uint64_t overdue_ns;     /* when the coordinator's answer became overdue; stale if < sent_ns */
     uint64_t claim_ns;       /* when the witnesses are asked, or asked again */
     kvi_route finisher;      /* a witness that has taken the write and now replicates it */
     /** The job that replicates the write here, if this node is a witness that has taken it. */
@@ -122,8 +122,8 @@ void kvi_origin_fill_forward(const kvi_origin_job *o, kvi_wire_forward *f);
 int kvi_origin_forward(kvi_origin_job *o) KVI_NODISCARD;
 /** Retransmits the write if that is due, and schedules the job for the next retransmission. */
 void kvi_origin_resend(kvi_origin_job *o);
-/** Assigns a sequence number for the node of a route. KVI_AGAIN: too many are in use there.
- *  KV_ENOMEM. */
+/** Assigns route->seq, the next sequence number for messages to the route's node. KVI_AGAIN: too
+ *  many messages to that node are unanswered. KV_ENOMEM. */
 int kvi_route_open(kvi_origin_job *o, kvi_route *route) KVI_NODISCARD;
 void kvi_route_close(kvi_route *route);
 /** Returns when to check again on a large write that is still in transit to its coordinator. This

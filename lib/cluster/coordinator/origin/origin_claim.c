@@ -55,7 +55,7 @@ static bool is_crowded_elsewhere(const origin *o)
 }
 
 /* Returns the size of the write, or of the whole burst that it belongs to. The writes of a burst
- * share envelopes, so the coordinator answers none of them before all have reached a witness. */
+ * share network messages, so the coordinator answers none before all have reached a witness. */
 static uint64_t burst_bytes(const origin *o)
 {
     const kvi_lane *lane = o->request->place.lane;
@@ -66,7 +66,8 @@ static uint64_t burst_bytes(const origin *o)
 }
 
 /* Returns the time to transmit the write, and those sent with it, to the coordinator and on to a
- * witness. The result is capped, because queued_ns() allows for longer transmissions. */
+ * witness. The result can be capped, because queued_ns() extends the wait while links have
+ * queues. */
 static uint64_t sending_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -77,10 +78,10 @@ static uint64_t sending_ns(const origin *o)
                        KVI_ORIGIN_HEDGE_MAX_NS);
 }
 
-/* Returns when the answer is due, after a trip through the coordinator and a witness. The path
- * between those two is assumed to be no longer than the detour through this node. A witness that is
- * asked before it has received the write refuses it. So the wait doubles with each failed
- * coordinator, in case asking too early was the cause. */
+/* Returns when the coordinator's answer is due, allowing for its round trip to a witness. That path
+ * is assumed to be no longer than the detour through this node. The wait doubles with each failed
+ * coordinator, in case this node caused the failure by asking too early: a witness that is asked
+ * about a write before it has received it refuses that write. */
 static uint64_t way_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;
@@ -94,9 +95,9 @@ static uint64_t way_ns(const origin *o)
                        kvi_jobs_peer_answer_ns(o->job.jobs, o->to.node, o->sent_ns));
 }
 
-/* Returns when to check again if the link to the coordinator or to a witness has a queue; else the
- * current time. The answer may have been sent just before it became overdue, so only a probe of the
- * link from after that moment shows that the answer is not queued. */
+/* Returns when to check again if the link to the coordinator or to a witness has a queue; otherwise
+ * returns the current time. The coordinator's answer may have entered a queue just before it became
+ * overdue, so only a link probe that was sent after that moment can rule this out. */
 static uint64_t queued_ns(origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

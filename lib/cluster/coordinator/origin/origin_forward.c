@@ -132,8 +132,9 @@ uint64_t kvi_origin_after_transit(const origin *o, uint64_t pause_ns)
            2 * (cluster->now_ns - o->sent_ns);
 }
 
-/* Returns extra time for a large write if links have queues, or the coordinator answers no probes.
- * This node cannot measure the links from the coordinator to the replicas. */
+/* Returns extra time to wait for the answer to a large write, because this node cannot measure the
+ * coordinator's links to the replicas. It applies only if this node's links have queues, or the
+ * coordinator's release does not answer link probes. */
 static uint64_t bytes_ns(const origin *o)
 {
     const kvi_cluster *c = o->job.cluster;

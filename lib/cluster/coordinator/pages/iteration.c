@@ -1,5 +1,6 @@
 /*
- * The job of a page: its position, its span, and its end; see iteration.h for the contract.
+ * The job that reads one page of an iterator: where the page starts, how many partitions it covers,
+ * and its result; see iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 
@@ -36,7 +37,7 @@ static uint16_t next_span(const kvi_iteration *it)
     uint64_t cells = it->merged;
 
     if (cells == 1 && it->start.key.len > 0)
-        return 1; /* a part of one partition is no sample of the density */
+        return 1; /* the page began mid-partition, so it cannot tell how full partitions are */
     if (cells < it->cell_count)
         cells = cells * FILL_PERCENT / 100;
     else
@@ -87,9 +88,9 @@ static int position_of(kvi_iteration *it, kvi_position *out)
     return KV_OK;
 }
 
-/* Clamps a position to the keys with the scan's prefix, which has a hash tag. Only keys are
- * compared, because a bound with another tag has an arbitrary token. KV_ENOTFOUND: the position is
- * past all keys with the prefix. */
+/* Clamps a position to the keys with the scan's prefix, which has a hash tag, so they all share one
+ * token. The position's own token is ignored, because it is arbitrary if its key has another tag.
+ * KV_ENOTFOUND: the position is past all keys with the prefix. */
 static int clamp_to_prefix(const kvi_iteration *it, kvi_position *at)
 {
     kvi_slice prefix = it->request->scan.prefix;
@@ -128,9 +129,9 @@ static int set_start(kvi_iteration *it)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Returns the time against which the surveys judge expiry. Until this node has checked its clock, a
- * KV_AP keyspace uses 0, so that all values are returned for the caller to judge. A strong keyspace
- * uses the maximum, so that gets decide on all values with a TTL. */
+/* Returns the time against which the replicas judge expiry for this page. Until this node has
+ * checked its clock, it is 0 in a KV_AP keyspace, so that all values are returned for the caller to
+ * judge. In a strong keyspace it is then the maximum, so that a get decides on each TTL value. */
 static uint64_t expiry_time_ms(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -202,7 +203,7 @@ static void end_round(kvi_iteration *it)
     bool moved = it->through || kvi_iteration_cmp(it, it->at, it->start) > 0;
 
     if (err == KVI_AGAIN && !moved && !it->names_deleted) {
-        it->names_deleted = true; /* the voters differ in deleted keys: have them listed */
+        it->names_deleted = true; /* replicas differ in deleted keys: ask for each such key */
         repeat_round(it);
     } else if (err && err != KVI_AGAIN) {
         finish(it, err);
@@ -225,7 +226,7 @@ static void run_asking(kvi_iteration *it)
     int err;
 
     if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring)) {
-        repeat_round(it); /* former owners may have deleted their keys */
+        repeat_round(it); /* the ring has changed: the asked nodes may have dropped keys */
         return;
     }
     err = kvi_iteration_gather(it);
@@ -239,8 +240,8 @@ static void run_asking(kvi_iteration *it)
         it->no_objects = true;
         repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
-        /* Each replica may have failed on a different partition after the first, so retry with
-         * fewer partitions. */
+        /* A replica fails its whole request for one bad partition, and each may have failed on a
+         * different one. The first partitions may still be readable, so retry with fewer. */
         it->span = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
         repeat_round(it);
     } else if (err != KVI_PENDING) {

@@ -8,9 +8,9 @@
 
 /* --- the replicas of a cell ------------------------------------------------------------------- */
 
-/* The states of a cell's replicas. Each mask has a bit for each replica. */
+/* The states of the replicas of one partition. Each mask has a bit for each replica. */
 typedef struct cell_census {
-    kvi_electorate replicas; /* the fallback replicas are in no group */
+    kvi_electorate replicas; /* includes fallback replicas, but they count for no quorum */
     uint32_t fallbacks;
     uint32_t asked, failed;
     uint32_t answered, incomplete;
@@ -19,10 +19,10 @@ typedef struct cell_census {
     bool strong;
     uint32_t hoped; /* answered, or expected in time */
     uint32_t open;  /* not answered, but reachable */
-    bool cut;       /* an answer ends before the end of the cell */
+    bool cut;       /* an answer was truncated before the end of the partition */
 } cell_census;
 
-/* Finds the replicas of a cell. In a KV_AP keyspace they form one group with the quorum r. */
+/* Finds the replicas of a partition and their quorum, which in a KV_AP keyspace is any r. */
 static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorate *e)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -31,7 +31,7 @@ static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorat
     if (it->strong) {
         int err = kvi_electorate_find(c, it->request->space, token, e);
 
-        KVI_ASSERT(err == KV_OK); /* the round has found the keyspace in this document */
+        KVI_ASSERT(err == KV_OK); /* begin_round() has found the keyspace in the same ring */
         return;
     }
     memset(e, 0, sizeof *e);
@@ -41,13 +41,13 @@ static void find_replicas(const kvi_iteration *it, uint64_t token, kvi_electorat
 }
 
 /* Returns true if it is worth waiting for a node that has not answered. `part` is the number of the
- * survey sent to the node, or 0 if it was not asked. */
+ * request sent to the node, or 0 if it was not asked. */
 static bool may_answer(const kvi_iteration *it, uint32_t part, uint64_t node)
 {
     const kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
 
-    /* A node that is too old for this survey is still waited for, because it may be the only one
-     * that has a write. */
+    /* A node whose release cannot iterate in reverse is still waited for, although its request has
+     * failed, because it may be the only one that has a write. */
     if (a && !a->too_old &&
         (a->state == KVI_ASK_ANSWERED || a->state == KVI_ASK_FAILED ||
          a->refusals == KVI_ASK_REFUSALS_MAX))
@@ -99,8 +99,9 @@ static void count_cell(const kvi_iteration *it, uint32_t cell, cell_census *out)
                         << i;
 }
 
-/* Returns true if the answers of these replicas are enough for the cell. An answer that may lack
- * writes counts only if all voters have answered, or in a KV_AP keyspace all reachable replicas. */
+/* Returns true if the answers of these replicas are enough for the partition. Normally a quorum
+ * is enough. If that quorum needs an answer that may lack writes, all replicas must have answered
+ * (in a KV_AP keyspace, all reachable ones). */
 static bool are_enough(const cell_census *n, uint32_t replicas)
 {
     kvi_electorate all;
@@ -115,9 +116,9 @@ static bool are_enough(const cell_census *n, uint32_t replicas)
     return kvi_electorate_is_quorum(&all, replicas);
 }
 
-/* Returns the replica of a cell that is asked next; KVI_NEAREST_NONE: none is left. While the ring
- * changes, nodes that are both old and new voters go first, because the others do not have all keys
- * yet, or will not keep them. Fallback replicas go last. */
+/* Returns the next replica to ask for a partition; KVI_NEAREST_NONE: none is left. While the ring
+ * changes, nodes that are both old and new replicas go first, because the others do not have all
+ * keys yet, or will not keep them. Fallback replicas go last. */
 static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
 {
     const kvi_electorate *e = &n->replicas;
@@ -133,7 +134,7 @@ static unsigned choose_replica(const kvi_iteration *it, const cell_census *n)
     return i != KVI_NEAREST_NONE ? i : kvi_nearest(it->job.jobs, e->nodes, left);
 }
 
-/* Returns the part number of a node's unsent ask, and adds such an ask if necessary. Returns 0 if
+/* Returns the number of the node's unsent request, which is created if necessary. Returns 0 if
  * there is no memory. `fresh` maps each node to that number. */
 static uint32_t new_ask_of(kvi_iteration *it, kvi_map *fresh, uint64_t node, bool fallback)
 {
@@ -186,8 +187,8 @@ static int plan_cell(kvi_iteration *it, uint32_t index, cell_census *n, kvi_map 
     return KV_OK;
 }
 
-/* Chooses replicas for the cells that still lack answers. It stops at a cell in which the page must
- * end, because an answer ends there or too few replicas can answer. */
+/* Chooses replicas for the partitions that still lack answers. It stops at a partition in which the
+ * page must end, because an answer ends there or too few replicas can answer. */
 static int plan_cells(kvi_iteration *it)
 {
     kvi_map fresh[2];
@@ -211,7 +212,7 @@ static int plan_cells(kvi_iteration *it)
 
 /* --- the round -------------------------------------------------------------------------------- */
 
-/* Returns the error of the first cell that lacks answers; KVI_PENDING: they may still come. */
+/* Returns the error for the first partition that lacks answers, or KVI_PENDING if they may come. */
 static int first_cell_error(kvi_iteration *it, const cell_census *n)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -232,8 +233,8 @@ static int first_cell_error(kvi_iteration *it, const cell_census *n)
     return KVI_PENDING;
 }
 
-/* Marks the first cell that lacks answers as a hole, which the page skips. Returns KVI_PENDING
- * instead if the answers may still come, or a replica's error if another round may get them. */
+/* Makes the page skip the first partition that lacks answers. Returns KVI_PENDING instead if the
+ * answers may still come, or a replica's error if a retry with a smaller request may get them. */
 static int make_hole(kvi_iteration *it, const cell_census *n)
 {
     int err = first_cell_error(it, n);

@@ -1,6 +1,6 @@
 /*
- * The errors of a round that lacks answers. If a node's release is too old for the round, the error
- * names that node; see iteration.h for the contract.
+ * The errors of an iterator page for which too few replicas have answered. If a node's release is
+ * too old for the request, the error names that node; see iteration.h for the contract.
  */
 #include "cluster/coordinator/pages/iteration.h"
 #include "system/base/error.h"
@@ -38,7 +38,8 @@ int kvi_iteration_timeout_error(const kvi_iteration *it)
     const kvi_cluster *c = it->job.cluster;
     bool same_ring = c->ring && it->preflist.epoch == kvi_ring_epoch(c->ring);
 
-    /* This is not KV_ENOTSUP, because the silent replicas may answer the next attempt. */
+    /* Name the node that is too old, but do not return KV_ENOTSUP: the other replicas, which were
+     * silent, may answer the next attempt. */
     if (same_ring && has_version_error(it, KV_ENOTSUP))
         return kvi_error_set(KV_EUNAVAILABLE, "too few replicas have answered in time, and %s",
                              kvi_error_detail());

@@ -10,17 +10,17 @@
 typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    uint64_t last;  /* the last token of the cell */
-    bool unsure;    /* an answer may show votes that are not durable */
+    uint64_t last;  /* the last token of the partition */
+    bool unsure;    /* an answer may show Paxos state that is not durable */
     bool fallbacks; /* some answers come from fallback replicas */
     bool cut;       /* the answers are complete only up to `end` */
     kvi_position end;
 } cell_answers;
 
 typedef struct key_verdict {
-    kvi_wire_finding found; /* one replica's finding, if possible one with the object */
-    bool agreed;            /* all replicas have the same finding */
-    bool named;             /* some replica names a key here, and not only a position */
+    kvi_wire_finding found; /* one replica's result for the key, if possible with the object */
+    bool agreed;            /* all replicas have reported the same result for the key */
+    bool named;             /* some replica reports a real key here, not just a position marker */
     bool gaps_differ;       /* the replicas may differ in the deleted keys before this key */
     uint64_t bytes;         /* size of the largest object */
 } key_verdict;
@@ -63,8 +63,8 @@ static bool has_head(const cell_answers *c, const kvi_ask *a)
     return a->has_head && a->head.token <= c->last;
 }
 
-/* Moves all answers past a position. Returns the answer with the cell's next finding; NULL: none is
- * left. */
+/* Advances all answers beyond the position `past`. Returns the answer whose next key comes first;
+ * NULL: the partition has no further key. */
 static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kvi_position past)
 {
     const kvi_ask *least = NULL;
@@ -81,9 +81,9 @@ static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kv
     return least;
 }
 
-/* Compares the answers at the position of least->head. A finding's `gap` is a hash of the deleted
- * keys since the previous finding, so gaps can be compared only if all answers have a finding
- * here. */
+/* Compares the answers at the key least->head. Each reported key carries `gap`, a hash of the
+ * deleted keys since the answer's previous key. So these hashes can be compared only if all answers
+ * report this key. */
 static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_ask *least,
                     key_verdict *v)
 {
@@ -140,7 +140,7 @@ static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_
 }
 
 /* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
- * object, it records a dispute, which a get resolves. A mere position or an agreed deletion adds
+ * object, the key is recorded for a get. A position marker, or a deletion on which all agree, adds
  * nothing. */
 static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict *v)
 {
@@ -175,8 +175,8 @@ static bool is_beyond(const kvi_iteration *it, kvi_slice key)
     return until.len > 0 && (kvi_slice_cmp(key, until) < 0) == it->reverse;
 }
 
-/* Merges the answers for one cell. KVI_PENDING: the page ends within the cell. KVI_AGAIN: it ends
- * there because the voters differ in their deleted keys. */
+/* Merges the answers for one partition. KVI_PENDING: the page ends within the partition. KVI_AGAIN:
+ * it ends there because the replicas differ in their deleted keys. */
 static int merge_cell(kvi_iteration *it, const cell_answers *c)
 {
     const kvi_ask *least;

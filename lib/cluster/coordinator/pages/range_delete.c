@@ -28,7 +28,7 @@
 #define PAGE_BYTES ((size_t)32 << 10)
 #define IN_FLIGHT  32u /* most concurrent deletes of one job */
 #define READERS    2u
-#define PADDING    8u /* 0xff bytes that pad the start position, just below the first key */
+#define PADDING    8u /* 0xff bytes appended to make a key just below the range's first key */
 
 enum state { WAITING, READING, DELETING };
 
@@ -43,13 +43,13 @@ typedef struct range_delete {
     kvi_request *request;
     enum state state;
     kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING */
-    uint64_t deadline_ns; /* when the wait for a turn to read times out */
+    uint64_t deadline_ns; /* when the wait to become one of the READERS times out */
     kvi_request page;
     kvi_request last; /* the reverse read that finds the last key of the range */
     bool asked_last;
-    kvi_buf until; /* the least key above the last one */
+    kvi_buf until; /* exclusive end of the range: just above its last existing key */
     kvi_buf after; /* where the next page begins */
-    kvi_buf keys;  /* kvi_wire_entry items, with a sealed context in place of each object */
+    kvi_buf keys;  /* kvi_wire_entry items, with the key's client context in place of each object */
     kvi_wire_items_iter left;
     size_t charged;     /* bytes that are charged to the memory budget */
     uint32_t running;   /* number of requests in flight, including the page */
@@ -163,7 +163,7 @@ static int set_first_position(range_delete *d)
     return err;
 }
 
-/* Seals the context that a get of this entry would have returned. */
+/* Encodes the client context that a get of this entry would have returned. */
 static int seal_entry(const range_delete *d, const kvi_wire_entry *e, kvi_object *o, kvi_buf *out)
 {
     uint32_t space = d->request->space;
@@ -332,8 +332,8 @@ static void run_waiting(range_delete *d)
 
 /* --- deletes ---------------------------------------------------------------------------------- */
 
-/* Adds the acknowledgements of one delete to the result. A range reports those of its weakest
- * delete. */
+/* Merges the acknowledgement counts of one delete into the result. The range reports the worst case
+ * of its deletes: the fewest acknowledgements, and the most fallback replicas. */
 static void add_receipt(kvi_request *r, const kvi_request *q, bool first)
 {
     r->acks = first || q->acks < r->acks ? q->acks : r->acks;

@@ -128,7 +128,7 @@ static void ask(kvi_scanner *s, kvi_replica_page *p)
     p->state = KVI_PAGE_ASKED;
     p->slow = false;
     kvi_retry_forgive(&p->resend);
-    /* The latency is that of reading a single key. A page takes longer. */
+    /* usual_ns is the latency of reading a single key. A page takes longer, so allow more. */
     p->slow_ns = jobs->cluster->now_ns + 4 * kvi_max_u64(usual_ns, KVI_REQUEST_HEDGE_MIN_NS);
     send(s, p);
 }
@@ -213,9 +213,9 @@ static void pass_through(kvi_scanner *s)
         finish_here(s);
 }
 
-/* Counts the other primaries that must answer. Members that were declared lost, or replaced while
- * away, are left out. The ring change that replaces them may wait for this scan, so waiting for
- * them could deadlock. */
+/* Counts the other primaries that must answer. Members that were declared permanently lost, or were
+ * replaced while away, are left out. The ring change that replaces them may wait for this scan, so
+ * waiting for them could deadlock. */
 static unsigned count_others(const kvi_scanner *s)
 {
     const kvi_cluster *cluster = s->job.cluster;
@@ -242,8 +242,8 @@ static void begin_round(kvi_scanner *s)
     kvi_preflist_fill(cluster, s->token, &s->preflist);
     s->token_to = partition_end(cluster->ring, s->token);
     s->token_to = kvi_min_u64(s->token_to, last_token(s));
-    /* Skip partitions that this node need not store. A partition that it is fetching is scanned, or
-     * the lost keys would be missing when this node becomes its owner. */
+    /* Skip partitions that this node need not store. One that it is still receiving is scanned, or
+     * the keys that its store has lost would be missing when it becomes the owner. */
     if (!kvi_cluster_holds(cluster, r->space, s->token)) {
         pass_through(s);
         return;
@@ -264,8 +264,8 @@ static void begin_round(kvi_scanner *s)
     s->asking = true;
 }
 
-/* Repeats the request for each page that may predate a tombstone collection which another page has
- * seen. Returns false if there is no such page. */
+/* Asks again for each page that may have been read before a tombstone collection, if another page
+ * was read after it. Returns false if there is no such page. */
 static bool ask_outdated(kvi_scanner *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -383,7 +383,7 @@ static void give_up(kvi_scanner *s)
     if (s->job.canceled)
         finish(s, kvi_error_set(KV_ECANCELED, "the request was canceled"));
     else if (s->rounds > 0)
-        finish_here(s); /* the entries so far are complete */
+        finish_here(s); /* timed out: return the entries of the finished rounds */
     else if (!s->begun)
         finish(s, kvi_preflist_not_serving_error(s->job.cluster));
     else

@@ -51,7 +51,7 @@ typedef struct kvi_scanner {
     uint64_t token;
     kvi_buf after;
     uint64_t token_to;           /* the last token of the partition */
-    unsigned partitions, rounds; /* partitions and rounds that this page has completed */
+    unsigned partitions, rounds; /* partitions finished, and rounds of requests completed */
     kvi_preflist preflist;
     kvi_replica_page pages[KVI_RING_N_MAX];
     int failure;
@@ -66,7 +66,7 @@ enum kvi_scanner_end {
 /** Merges the answers of the round, appends the entries to the request, and moves the position. */
 int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
 
-/** Returns the highest generation of the pages received. */
+/** Returns the highest tombstone generation of the pages received. */
 uint64_t kvi_scanner_latest(const kvi_scanner *s);
 /** Returns true if p differs from the page of the highest tombstone generation, and may predate a
  *  tombstone collection. Merging the two could bring deleted values back. */

@@ -40,7 +40,7 @@ static void add_others(kvi_reader *r)
             r->others[r->other_count++] = (kvi_reader_other){preflist.nodes[i], true, 0};
 }
 
-/* Returns the generation of the merged object: the lowest of its parts. */
+/* Returns the tombstone generation of the merged object: the lowest of the objects in it. */
 static uint64_t oldest(const kvi_reader *r)
 {
     uint64_t least = KVI_GENERATION_FRESH;
@@ -198,7 +198,7 @@ bool kvi_reader_repair(kvi_reader *r)
     bool due = kvi_retry_is_due(&r->repair, now_ns) && !awaits_answer(r), waits = false;
 
     if (r->generation < kvi_generations_own(&jobs->replica->generations, r->preflist.token))
-        /* A node must not send an object that was read before a tombstone collection. */
+        /* Give up: the object predates a tombstone collection, and could revive deleted values. */
         return true;
     for (unsigned i = 0; i < r->preflist.n; i++) {
         kvi_read_replica *p = &r->replicas[i];

@@ -14,7 +14,7 @@
 
 #define POLL_FACTOR   10u /* a poll waits this many times as long as the last listing took */
 #define RETRY_NS      (100 * KVI_MS_NS)
-#define EXPIRY_MAX_MS 60000 /* longest sleep until an expiry, because clocks drift */
+#define EXPIRY_MAX_MS 60000 /* longest timer for a value's expiry, because clocks drift */
 #define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
 
 /* --- events ----------------------------------------------------------------------------------- */
@@ -25,13 +25,13 @@ typedef struct found {
     kvi_object_room room;
     bool strong;
     int64_t now_ms;     /* the time against which expiry is judged */
-    uint64_t version;   /* a hash of the values' dots, so that a repair causes no event */
-    int64_t expires_ms; /* when the key is to be read again; 0: never */
+    uint64_t version;   /* hash of the values' dots, which a repair leaves unchanged; 0: no value */
+    int64_t expires_ms; /* when a value expires, so that the key must be read again; 0: never */
 } found;
 
-/* Decodes the result of a read into *f. In a strong keyspace, a value expires only when the
- * replicas have agreed on a tombstone. So if a read returns a value that has expired by the local
- * clock, the key is read again after a growing pause. */
+/* Decodes the result of a read into *f. In a strong keyspace, a read returns a value until the
+ * replicas have agreed that it has expired. If it has expired by the local clock already, the key
+ * is scheduled for another read, after a pause that grows with the time since the expiry. */
 static int judge(const kvi_cluster_watch *w, kvi_slice key, kvi_slice encoded, found *f)
 {
     const kvi_cluster *c = w->job.cluster;
@@ -86,7 +86,7 @@ static int copy_event(const kvi_cluster_watch *w, found *f)
         if (!err)
             err = kvi_buf_append(&wait->values, &v, sizeof v);
     }
-    if (f->strong) /* the context names the version, not its history */
+    if (f->strong) /* a strong keyspace's context is only the dot of the current value */
         seen = (kvi_vv){.entries = f->version ? &f->object.siblings->dot : NULL,
                         .count = f->version != 0};
     return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
@@ -165,8 +165,8 @@ static int take_get(kvi_cluster_watch *w, kvi_watch_read *read)
     return err;
 }
 
-/* Handles one entry of a page. If its version differs from the last one reported, the key must be
- * read; the entry itself then serves as the result of that read. */
+/* Handles one entry of a listed page. If the key's version differs from the last one reported, the
+ * event is made from the entry itself, without a further get. */
 static int take_entry(kvi_cluster_watch *w, const kvi_wire_entry *e)
 {
     found f;
@@ -195,8 +195,8 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
             kvi_buf_deinit(&q->entries); /* free the page now: the next wait may come much later */
         return err;
     }
-    /* If no part of the range could be listed, end the listing as failed, because gets of the known
-     * keys would fail, too. */
+    /* The end of a listing triggers gets for the known keys that it has not found. If no part of
+     * the range was readable, those gets would fail, too, so the listing is abandoned instead. */
     w->listed = w->listed || q->scan.read_any;
     goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
     q->err = q->err ? q->err : q->scan.skipped;
@@ -234,8 +234,8 @@ static uint64_t pause_ns(kvi_cluster_watch *w)
     return w->retry_ns;
 }
 
-/* Returns true if it is time for a poll or a retry. Those of all watches begin at least
- * KVI_WATCH_PACE_NS apart. */
+/* Returns true if it is time for this watch to poll, or to retry failed reads. The polls and
+ * retries of all watches of the node are spaced at least KVI_WATCH_PACE_NS apart. */
 static bool repeats(kvi_cluster_watch *w)
 {
     kvi_watch_hub *hub = w->follower.topic->hub;
@@ -363,9 +363,9 @@ static void init_rounds(kvi_cluster_watch *w)
                           w->forgets ? flags | KV_WATCH_CHANGES : flags, w->limit);
 }
 
-/* Returns true once the first round may begin: the subscriptions are confirmed, or the time for
- * that has passed. Changes that were marked until then are dropped. That loses nothing even with
- * KV_WATCH_CHANGES, because kv_watch_open() has not returned yet. */
+/* Returns true once the watch may begin to read: the replicas have confirmed its subscriptions, or
+ * that wait has timed out. Change notices received until then are discarded. Even a watch that
+ * reports only changes (KV_WATCH_CHANGES) loses nothing: kv_watch_open() has not returned yet. */
 static bool settles(kvi_cluster_watch *w)
 {
     const kvi_topic *t = w->follower.topic;

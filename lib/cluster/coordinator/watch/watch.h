@@ -44,16 +44,17 @@
 #define KVI_WATCH_PACE_NS     (2 * KVI_MS_NS)
 #define KVI_WATCH_TURNS       32u
 #define KVI_WATCH_TURN_BYTES  ((size_t)16 << 10)
-#define KVI_WATCH_BATCH_BYTES ((size_t)256 << 10) /* largest batch; a small budget lowers it */
+/* Size limit of one batch of gets; a small memory budget lowers it. */
+#define KVI_WATCH_BATCH_BYTES ((size_t)256 << 10)
 #define KVI_WATCH_PAGE_KEYS   1024u
 #define KVI_WATCH_PAGE_BYTES  ((size_t)64 << 10) /* a page has at least one entry, however large */
 
 /** A wait for the next event. It belongs to the watch until `done` has begun. */
 typedef struct kvi_watch_wait {
     uint64_t wait_ns;                      /* KVI_NEVER: no limit */
-    const _Atomic ptrdiff_t *result_space; /* the caller's space for results, as in kvi_request */
-    /* If set, the wait returns no event. It ends as soon as later changes are sure to be
-     * noticed. */
+    const _Atomic ptrdiff_t *result_space; /* free bytes for results; reads pause at 0 or less */
+    /* Set for the wait of kv_watch_open(). That wait returns no event, and ends as soon as later
+     * changes are sure to be noticed. */
     bool opens;
     /** Called once, from the job or from a cancellation. err is the result for kv_watch_next(), and
      *  kvi_error_detail() has its text. The callback must not call the watch. */
@@ -72,13 +73,13 @@ typedef struct kvi_cluster_watch {
     bool forgets;             /* the watch was opened with KV_WATCH_CHANGES */
     bool alone;               /* only this node's replica answers, as in kvi_request */
     uint64_t timeout_ns;      /* timeout of each read */
-    kvi_watch_memory *memory; /* `memory` and `limit` go to kvi_watch_rounds_init() */
+    kvi_watch_memory *memory; /* for the keys that it tracks; see kvi_watch_rounds_init() */
     size_t limit;
     /** Starts a read, like kvi_coordinator_begin(). It may call `done` at once. */
     void (*begin)(void *user, kvi_request *request);
     void *user;
 
-    /* kvi_coordinator_cancel_all() does not end this job, but makes its reads fail. */
+    /* The watch's job. It outlives kvi_coordinator_cancel_all(), which only fails its reads. */
     kvi_job job;
     kvi_follower follower;
     kvi_watch_rounds rounds;
@@ -87,28 +88,28 @@ typedef struct kvi_cluster_watch {
     int ended;            /* the error that has ended the watch */
     bool settled;         /* the initial wait for the subscriptions is over */
     bool wanted;          /* the application has asked for an event, so the watch may read */
-    bool probed;          /* this round's test get (KV_WATCH_CHANGES) is done or needless */
-    bool yields;          /* read the changed keys before the next page or batch */
-    bool listed;          /* this round has listed at least a part of the range */
-    uint64_t round_ns;    /* when the last round began */
+    bool probed;          /* the get that tests reachability (KV_WATCH_CHANGES) is not due */
+    bool yields;          /* keys with change notices are read before the next page or batch */
+    bool listed;          /* the current listing has read at least a part of the range */
+    uint64_t round_ns;    /* when the last round of reads began */
     uint64_t again_ns;    /* time of the next poll or retry; 0: none is planned */
-    uint64_t paced_ns;    /* start time of the paced poll or retry (KVI_WATCH_PACE_NS); 0: none */
-    uint64_t retry_ns;    /* the last pause after a failure */
+    uint64_t paced_ns;    /* again_ns, delayed to keep different watches' polls apart; 0: none */
+    uint64_t retry_ns;    /* the current backoff after failed reads */
     uint64_t listing_ns;  /* total duration of the reads of the last listing */
 
-    /* watch_reads.c */
+    /* Used by watch_reads.c. A watch needs a *turn*, a permit from a node-wide pool, to read. */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
     kvi_list turn;               /* link in the queue of watches that wait for a turn to read */
-    uint8_t lane;   /* enum kvi_watch_lane; fixed while the watch has a read or a turn */
-    uint32_t turns; /* number of turns that the watch holds */
-    size_t flying;  /* total weight of the reads in flight, in bytes */
-    kvi_buf after;  /* the position of the listing; empty: its beginning */
-    size_t page_bytes, batch_bytes;  /* size limits of the next page and the next batch */
-    bool batch_is_full;              /* the last batch has reached its limit of keys */
-    size_t received, received_count; /* the bytes and the keys of the last results */
+    uint8_t lane;   /* enum kvi_watch_lane: the pool of its turns; fixed while it reads or waits */
+    uint32_t turns; /* number of read permits that the watch holds */
+    size_t flying;  /* estimated bytes of the reads in flight */
+    kvi_buf after;  /* cursor of the next page of the range; empty: its beginning */
+    size_t page_bytes, batch_bytes;  /* size limits of the next page and next batch of gets */
+    bool batch_is_full;              /* the last batch had as many keys as its size limit allows */
+    size_t received, received_count; /* bytes and keys of recent results, for their mean size */
 } kvi_cluster_watch;
 
-/** Starts a watch, which must not move. KV_ENOENT, KV_ENOMEM: nothing has begun. */
+/** Starts a watch; *w must stay at its address. On KV_ENOENT or KV_ENOMEM nothing has begun. */
 int kvi_cluster_watch_begin(kvi_coordinator *c, kvi_cluster_watch *w) KVI_NODISCARD;
 /** Starts to wait for the next event. The watch must have no other wait. */
 void kvi_cluster_watch_wait(kvi_cluster_watch *w, kvi_watch_wait *wait);

@@ -1,6 +1,6 @@
 /*
- * The reads of a watch, and the turns that limit the concurrent reads of all watches; see watch.h
- * for the contract.
+ * The reads of a watch, and the permits (*turns*) that limit the concurrent reads of all watches;
+ * see watch.h for the contract.
  */
 #include "cluster/coordinator/watch/watch_reads.h"
 
@@ -10,15 +10,15 @@
 /* The first read is small, because the links may have low bandwidth. */
 #define FIRST_BYTES   (KVI_WATCH_PAGE_BYTES / 4)
 #define LEAST_BYTES   (KVI_WATCH_PAGE_BYTES / 32)
-#define GET_BYTES     256u  /* the cost of a get beside its key and its value */
+#define GET_BYTES     256u  /* estimated overhead of a get, in addition to key and value */
 #define GUESSED_BYTES 1024u /* assumed size of a key with its value, until the watch has read one */
 #define POOL_DIVISOR  8u    /* a batch uses at most 1/POOL_DIVISOR of the memory for changed keys */
-#define QUICK_DIVISOR 8u    /* a read is quick if it takes less than this part of its timeout */
+#define QUICK_DIVISOR 8u    /* a read is quick if it takes less than timeout / QUICK_DIVISOR */
 #define SLOW_DIVISOR  4u
 
 /* --- turns ------------------------------------------------------------------------------------ */
 
-/* Passes the turns that w no longer needs for its reads to the watches that have waited longest. */
+/* Releases the read permits (turns) that w no longer needs, to the longest-waiting watches. */
 static void pass_turns(kvi_cluster_watch *w)
 {
     kvi_watch_hub *hub = w->follower.topic->hub;
@@ -38,9 +38,9 @@ static void pass_turns(kvi_cluster_watch *w)
     }
 }
 
-/* Returns true if the watch may start a further read of this weight. A turn allows
- * KVI_WATCH_TURN_BYTES in flight. Taking a free turn is fair, because no watch waits while one is
- * free. */
+/* Returns true if the watch may start a further read of `weight` bytes. Each permit (turn) allows
+ * KVI_WATCH_TURN_BYTES in flight, and the watch takes another one if necessary. That overtakes
+ * nobody, because watches queue only while no permit is free. */
 static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {
     uint32_t *taken = &w->follower.topic->hub->lanes[w->lane].taken;
@@ -141,7 +141,7 @@ static void read_ended(kvi_request *q)
         measure_get(w, read, now_ns - q->begun_ns);
     w->flying -= read->weight;
     pass_turns(w);
-    if (w->received > 2 * batch_bytes_max(w)) /* the values are larger than expected */
+    if (w->received > 2 * batch_bytes_max(w)) /* values are larger than expected: save memory */
         drop_all(w, &w->reads);
     kvi_job_wake(&w->job, now_ns);
 }
@@ -156,7 +156,7 @@ static kvi_slice keep(uint8_t **at, kvi_slice s)
     return kvi_slice_of(copy, s.len);
 }
 
-/* Starts a get of key, or a page of the keys with that prefix. The watch has a turn for it. */
+/* Starts a get of `key`, or a page of the keys with that prefix. The watch holds a read permit. */
 static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slice key,
                       size_t weight)
 {
@@ -179,7 +179,7 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q->space = w->range.space;
     q->flags = KV_PRIMARIES_ONLY; /* fallback replicas send no notices */
     if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
-        /* A notice may arrive while its write is still in progress, so let that write finish. */
+        /* The write that caused the notice may still be in progress: avoid interrupting it. */
         q->flags |= KVI_STRONG_PATIENT;
     q->r = q->alone = w->alone;
     q->timeout_ns = w->timeout_ns;
@@ -222,13 +222,13 @@ static int begin_gets(kvi_cluster_watch *w, size_t expected)
     return err;
 }
 
-/* Starts the next probe, page or batch of gets. The watch must have a turn. */
+/* Starts the next read: a reachability test, a page or a batch of gets. Needs a read permit. */
 static int begin_reads(kvi_cluster_watch *w)
 {
     size_t expected = w->received_count > 0 ? w->received / w->received_count : GUESSED_BYTES;
     kvi_slice key = w->range.key;
 
-    /* Restart the mean size of a result, with the previous mean as its first sample. */
+    /* Begin a new average of the result size. The old average counts as its first sample. */
     w->received = kvi_min_size(expected, batch_bytes_max(w));
     w->received_count = 1;
     w->yields = !kvi_watch_rounds_has_changes(&w->rounds);

@@ -12,22 +12,22 @@ typedef struct kvi_watch_read {
     kvi_cluster_watch *watch; /* NULL: the read was canceled, and frees itself when it ends */
     const kvi_mem *mem;
     kvi_request request;
-    size_t weight; /* estimated bytes, charged to the watch's turns while the read is in flight */
+    size_t weight; /* estimated size in bytes; part of watch->flying while the read is in flight */
     bool ended;
-    bool probes;              /* the get replaces a listing, and only tests that reads work */
-    kvi_wire_items_iter left; /* the entries of a page that the job has not taken */
+    bool probes;              /* the get only tests that the replicas are reachable */
+    kvi_wire_items_iter left; /* the entries of a page that the watch has not processed yet */
     uint8_t bytes[];          /* the key of a get; the prefix and the position of a page */
 } kvi_watch_read;
 
 void kvi_watch_reads_init(kvi_cluster_watch *w);
 
-/** Starts the next reads of the round, or queues the watch until it gets a turn. The watch must
- *  have no read in flight. May fail with KV_ENOMEM. */
+/** Starts the watch's next reads, or queues it if too many reads of watches are in flight. The
+ *  watch itself must have no read in flight. May fail with KV_ENOMEM. */
 int kvi_watch_reads_begin(kvi_cluster_watch *w) KVI_NODISCARD;
 
 /** Frees a read, and cancels it if it has not ended. */
 void kvi_watch_read_drop(kvi_cluster_watch *w, kvi_watch_read *read);
-/** Drops all reads, and gives up the turns. */
+/** Frees or cancels all reads of the watch, and releases its permits to read. */
 void kvi_watch_reads_drop(kvi_cluster_watch *w);
 
 #endif

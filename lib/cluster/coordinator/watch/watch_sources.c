@@ -20,13 +20,13 @@ typedef struct kvi_source {
     uint64_t last_id;
 
     uint64_t stream;               /* the stream's id at the replica; 0: not known yet */
-    bool lost;                     /* the stream has ended, and the job needs a new id */
-    uint64_t number, acknowledged; /* the last notice received, and the last acknowledged */
+    bool lost;                     /* the stream has ended; the next one needs a new job id */
+    uint64_t number, acknowledged; /* numbers of the last notices received, and acknowledged */
     uint64_t asked_ns, heard_ns;
     uint64_t pause_ns; /* the pause between the last WATCH and the next one */
 
-    /* Subscriptions that wait to be added to the stream or dropped from it, and those whose edits
-     * are in flight. */
+    /* Subscriptions that wait to be added to the stream, those that wait to be dropped from it, and
+     * those whose add or drop request (an *edit*) is in flight. */
     kvi_list adding, dropping, sent;
     uint64_t batch;
     kvi_buf edits; /* the encoded edits of the subscriptions in `sent` */
@@ -87,8 +87,9 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* Gives a subscription the state of its source, or GAP while it is unconfirmed. On entering GAP the
- * watches begin to poll. On entering another state they reread all keys. */
+/* Recomputes a subscription's state: that of its replica's stream, but GAP until the replica has
+ * confirmed the subscription. If the state changes to GAP, the watches begin to poll. After any
+ * other change they reread all keys, because they may have missed notices. */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;
@@ -168,8 +169,8 @@ static uint64_t batch_ns(const kvi_source *s)
     return kvi_list_empty(&s->adding) ? KVI_NEVER : s->adds_ns;
 }
 
-/* Builds the next batch of edits. Drops come first, because they cannot fail, and free memory at
- * the replica. */
+/* Builds the next batch of requests to add or drop subscriptions. Drops come first, because they
+ * cannot fail, and free memory at the replica. */
 static void begin_batch(kvi_source *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -183,7 +184,7 @@ static void begin_batch(kvi_source *s)
         s->adds_ns = now_ns + KVI_SOURCE_ASK_NS;
 }
 
-/* Ends the batch in flight, of which the stream has applied the first `taken` edits. */
+/* Ends the batch of adds and drops in flight. The replica has applied the first `taken`. */
 static void end_batch(kvi_source *s, uint32_t taken)
 {
     for (uint32_t i = 0; i < s->edit_count; i++) {
@@ -304,7 +305,7 @@ static void take_answer(kvi_source *s, const kvi_wire_watch_answer *a)
     if (a->number > s->number)
         take_notices(s, a);
     else if (a->changes.count == 0 && s->edit_count == 0)
-        s->pause_ns = KVI_SOURCE_ASK_NS; /* the stream answers again at the next change */
+        s->pause_ns = KVI_SOURCE_ASK_NS; /* idle: the replica pushes the next change unasked */
 }
 
 void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer)

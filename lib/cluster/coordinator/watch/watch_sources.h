@@ -33,7 +33,8 @@
 #include "watch/rounds.h"
 
 #define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
-#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS) /* longest silence, plus one round trip */
+/* After this time, plus one round trip, without an answer from a replica, its watches poll. */
+#define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS)
 /* Minimum pause before a WATCH that only acknowledges notices. The replica batches further notices
  * meanwhile. */
 #define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
@@ -51,19 +52,19 @@ enum kvi_watch_lane {
     KVI_WATCH_LANES
 };
 
-/** What the watches of a node share. It exists while there are any. */
+/** The state that all watches of a node share. It exists while the node has a watch. */
 typedef struct kvi_watch_hub {
     kvi_jobs *jobs;
     kvi_list topics;
-    kvi_watch_index index; /* finds the topics of a key */
-    kvi_map sources;       /* node id -> source */
+    kvi_watch_index index; /* finds the watched ranges that contain a key */
+    kvi_map sources;       /* node id -> kvi_source: the stream of change notices from there */
     int64_t clock_ms;      /* wall clock minus monotonic clock, as of the wall clock's last jump */
     /* The remaining fields belong to watch.c and watch_reads.c. */
     struct {
         kvi_list waiting;
-        uint32_t taken; /* number of turns in use */
+        uint32_t taken; /* read permits in use, of KVI_WATCH_TURNS */
     } lanes[KVI_WATCH_LANES];
-    uint64_t paced_ns; /* the next free time for a poll or a retry */
+    uint64_t paced_ns; /* earliest time at which any watch may begin its next poll or retry */
 } kvi_watch_hub;
 
 typedef struct kvi_topic {
@@ -71,8 +72,8 @@ typedef struct kvi_topic {
     kvi_watch_hub *hub;
     kvi_list link; /* in hub->topics */
     kvi_list followers, subscriptions;
-    /* Identifies the ring document from which the sources were chosen; 0 if they are not all chosen
-     * yet. */
+    /* Identifies the ring document by which the replicas to subscribe at were chosen; 0 while some
+     * subscriptions are still to be created. */
     uint64_t document;
     uint32_t gaps;
     uint64_t settled_ns;
@@ -94,11 +95,11 @@ typedef struct kvi_subscription {
     uint64_t node;
     /* Private to watch_sources.c: */
     struct kvi_source *source;
-    kvi_list queued; /* link in a list of its source's edits, until the edit is applied */
+    kvi_list queued; /* link in a list of pending adds or drops, until the replica confirms */
     uint64_t id;
     uint8_t state;
-    bool sent;  /* its edit is in the batch that awaits an answer */
-    bool drops; /* the edit that was sent drops the subscription */
+    bool sent;  /* the request to add or drop this subscription is in flight */
+    bool drops; /* the request that was sent is a drop, not an add */
 } kvi_subscription;
 
 /* --- watch_topics.c --------------------------------------------------------------------------- */
@@ -120,11 +121,11 @@ static inline bool kvi_topic_has_gap(const kvi_topic *t)
 
 /* --- watch_sources.c -------------------------------------------------------------------------- */
 
-/** Adds a subscription at a node to the topic. KV_ENOMEM. */
+/** Subscribes to the changes of the topic's key range at a node. KV_ENOMEM. */
 int kvi_source_subscribe(kvi_topic *t, uint64_t node) KVI_NODISCARD;
-/** Removes a subscription from its topic. A source ends with its last subscription. */
+/** Cancels a subscription. If it was the last one at its node, the stream from there is closed. */
 void kvi_source_unsubscribe(kvi_subscription *sub);
-/** Implements kvi_streams.answer_self. user is the hub. */
+/** Handles an answer to a WATCH from this node's own replica. `user` is the kvi_watch_hub. */
 void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer);
 
 /** Makes the watches of a topic read all its keys again, because changes may have been missed. */

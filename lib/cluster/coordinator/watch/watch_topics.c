@@ -4,11 +4,11 @@
 #include "cluster/coordinator/watch/watch_sources.h"
 #include "system/base/error.h"
 
-#define SETTLE_ROUND_TRIPS 3u /* a new stream needs two round trips to confirm a range */
+#define SETTLE_ROUND_TRIPS 3u /* round trips to wait for new subscriptions, which need two */
 
 /* --- the sources of a topic ------------------------------------------------------------------- */
 
-/* Returns true if the keys of a range may have any token. */
+/* Returns true if the keys of a range can lie in any partition, because no hash tag fixes one. */
 static bool is_wide(const kvi_watch_range *range)
 {
     return range->prefix &&
@@ -22,8 +22,8 @@ static bool has_partitions(const kvi_ring *ring, uint64_t node)
     return m && m->weight > 0;
 }
 
-/* Sets wanted[i] for each member i that is a primary for keys of the topic, now or after the
- * current plan. */
+/* Sets wanted[i] for each member i that is a primary for keys of the watched range, now or once the
+ * current ring change is complete. */
 static void choose_sources(const kvi_topic *t, const kvi_ring *ring, unsigned placement,
                            bool *wanted)
 {
@@ -94,9 +94,9 @@ static int subscribe(kvi_topic *t, const kvi_ring_space *space)
     return err;
 }
 
-/* Returns a nonzero number that changes with each ring document after which watches must read their
- * keys again. A document that only adds or drops a keyspace, or that starts the cluster, raises
- * both the epoch and `harmless` by one, and so keeps the number. Comparing the owners would not be
+/* Returns a nonzero fingerprint of the ring; watches reread their keys when it changes. It hashes
+ * the epoch minus `harmless`, which counts the documents that only added or dropped a keyspace, or
+ * started the cluster, so those leave it unchanged. Comparing the partitions' owners would not be
  * enough, because a partition may have moved away and back since the last check. */
 static uint64_t document_of(const kvi_ring *ring)
 {

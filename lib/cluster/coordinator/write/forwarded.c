@@ -163,8 +163,8 @@ static void refuse(const served *s, int err)
 }
 
 /* Returns true if a forwarded write should be refused because this node's disk is stalled. Without
- * witnesses the origin could not retry it elsewhere later, so it is refused at once. With witnesses
- * it is refused only once the disk hangs, which saves the time of a takeover. */
+ * witnesses the origin could not retry it elsewhere later, so any stall suffices. With witnesses
+ * the disk must hang (KVI_DISK_HANGS_NS); refusing is then faster than a takeover by the origin. */
 static bool would_strand(const kvi_cluster *c, enum kvi_write_kind kind,
                          const kvi_wire_forward *forward)
 {

@@ -148,7 +148,7 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
     if (m->kind == KVI_WIRE_OFFER_ANSWER) {
         unsigned witness = 0;
 
-        /* Every bit of `refused` is set if the witness could not store the version. */
+        /* A witness that could not store the version sets every bit of `refused`. */
         if (m->u.offer_answer.refused == UINT64_MAX)
             kvi_full_disks_suspect(&kvi_coordinator_of(job)->full_disks, from);
         if (kvi_write_offer_receive(&w->offer, from, &m->u.offer_answer, &witness) && replicating)
@@ -178,8 +178,8 @@ static void run_waiting(kvi_writer *w)
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
-        /* End a write that nobody waits for, or it would wait forever. give_up() does not end one
-         * that this node finishes as a witness. */
+        /* End a write that nobody waits for, or it would wait forever. For example, if this node
+         * finishes the write as a witness, give_up() only answers it at the timeout. */
         if (!w->on_outcome)
             set_state(w, KVI_WRITER_ENDING);
     } else if (err) {
@@ -254,7 +254,7 @@ static void update_done(kvi_update *u, int err)
     w->updating = false;
     if (err == KV_ENOSPC)
         kvi_writer_met_full_disk(w, w->job.cluster->self);
-    if (w->state == KVI_WRITER_REPLICATING) { /* the version was stored, and is now durable */
+    if (w->state == KVI_WRITER_REPLICATING) { /* the version is readable, and its sync has ended */
         kvi_replicator_count_own(&w->replicator, err);
     } else if (err) {
         update_failed(w, err);
@@ -314,7 +314,7 @@ static void update_written(kvi_update *u)
                          kvi_writer_stores_as_offered(u) ? &w->offer.version : NULL);
     kvi_write_queue_leave(w);
     set_state(w, KVI_WRITER_REPLICATING);
-    step(&w->job); /* does not free w before update_done() */
+    step(&w->job); /* cannot free w: `updating` is set until update_done() */
 }
 
 /* --- 5. replicate it, and answer -------------------------------------------------------------- */
@@ -358,7 +358,7 @@ static void end(kvi_writer *w)
     KVI_ASSERT(!w->on_outcome);
     kvi_coordinator_of(&w->job)->writers--;
     kvi_coordinator_of(&w->job)->writer_bytes -= w->bytes;
-    requeue_group(w); /* members remain only if the version was not offered */
+    requeue_group(w); /* a group still has members only if its version was never offered */
     kvi_write_offer_release(&w->offer);
     kvi_write_queue_leave(w);
     kvi_disk_check_end(&w->disk_check);
@@ -468,8 +468,9 @@ static void refuse_direct(kvi_writer *w)
     refuse(w, kvi_error_set(KV_EUNAVAILABLE, "another node is writing the same key"));
 }
 
-/* Refuses the direct writes that wait for w, so that their origins forward them. The callbacks may
- * begin other writes meanwhile, but those do not run before the next tick. */
+/* Refuses the direct writes queued behind w, so that their origins forward them to the first
+ * primary. Their callbacks may begin new writes during the loop, but those do not run before the
+ * next tick. */
 static void refuse_all_direct(kvi_writer *w, bool members)
 {
     kvi_list writes;
@@ -571,7 +572,7 @@ static void leave_group(kvi_writer *w)
     kvi_job_wake(&w->job, w->job.cluster->now_ns);
 }
 
-/* Returns the members to their key's queue, because no witness will take the group's version. */
+/* Dissolves w's group, because no witness will take its version. The members queue again. */
 static void requeue_group(kvi_writer *w)
 {
     while (!kvi_list_empty(&w->group.members)) {

@@ -7,7 +7,7 @@
 #include "system/base/error.h"
 #include "system/base/key_text.h"
 
-/* Bytes of an envelope that are reserved for all but the objects. This is a generous bound. */
+/* Bytes of a network message that are reserved for everything but the objects; a generous bound. */
 #define ENVELOPE_EXTRA (UINT32_C(1) << 20)
 /* Bytes of version vectors and dots that are exempt from the size limit of a write, so that the
  * largest value always fits. This is enough for KVI_VV_ACTORS_MAX actors, and far below the
@@ -110,9 +110,9 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
         birth = ++cluster->next_birth;
         err = kvi_hlc_stamp_after(known, &stamp);
     } else {
-        /* If the hybrid clock is ahead of the wall clock, reset it, but only if the wall clock was
-         * checked. An unchecked one may be behind the previous session's stamps (tombstones/gc.h,
-         * 8). */
+        /* Reset a hybrid clock that is ahead of the wall clock, but only once the wall clock was
+         * checked against the other members. An unchecked one may be behind the stamps that this
+         * node issued before its restart (tombstones/gc.h, 8). */
         if (kvi_cluster_time_trust(cluster) == KVI_TIME_CHECKED &&
             kvi_hlc_reset_if_ahead(&c->hlc, latest_ms))
             c->hlc_birth = ++cluster->next_birth;
@@ -128,8 +128,8 @@ static int stamp(kvi_decision *d, const kvi_object *o, const kvi_vv *context, kv
     return err;
 }
 
-/* The node's clock ignores a stamp that is too far ahead. In that case only this write is stamped
- * above it, through d->newer_stamp. */
+/* The node's hybrid clock does not adopt a stamp that is too far ahead. d->newer_stamp records it
+ * regardless, so that this write alone is still stamped above it. */
 void kvi_decision_learn_stamp(kvi_decision *d, kvi_slice object)
 {
     kvi_coordinator *c = kvi_coordinator_of(d->job);

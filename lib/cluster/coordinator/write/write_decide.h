@@ -16,17 +16,17 @@ typedef struct kvi_decision {
     const kvi_write_request *request;
 
     /* The results of the last update: */
-    bool decided;     /* a version was made, and may be stored or offered at any moment */
-    bool wants_bound; /* the update has failed: its stamp is above the clock's durable bound */
-    bool superseded;  /* the objects to replicate have a newer stamp than this write */
+    bool decided;     /* a version exists, so the write may take effect at any moment */
+    bool wants_bound; /* the update has failed: the clock's persisted upper bound must rise first */
+    bool superseded;  /* the local object already has a newer stamp than this write */
     kvi_dot dot;      /* the version's dot; for a batch, that of one of its keys */
     kvi_buf context;  /* the new version's context, encoded for the client */
 
     kvi_buf written_context;  /* the encoded context of the last version that was stored */
     kvi_buf siblings;         /* after KV_ESIBLINGS: the object with its siblings */
-    kvi_buf siblings_context; /* after KV_ESIBLINGS: the object's sealed context */
+    kvi_buf siblings_context; /* after KV_ESIBLINGS: that object's context, for the client */
     uint64_t newer_stamp;     /* the highest stamp for which a replica has refused the write */
-    uint64_t bound;           /* the clock bound that must be durable before the write goes on */
+    uint64_t bound;           /* upper bound of the hybrid clock that must be persisted first */
 } kvi_decision;
 
 /** Initializes *d, which must be zeroed. */
@@ -42,8 +42,8 @@ static inline void kvi_decision_reset(kvi_decision *d)
 }
 
 /** Adds the write to the objects of u. Sets *bytes to an upper bound of their size in a message.
- *  Errors: KV_ESIBLINGS, KV_ETOOBIG, KV_EINVAL for a wrong context, KV_EBUSY with wants_bound,
- *  KV_ECORRUPT, KV_ENOMEM. */
+ *  Errors: KV_ESIBLINGS, KV_ETOOBIG, KV_EINVAL for a wrong context, KV_ECORRUPT, KV_ENOMEM, and
+ *  KV_EBUSY if the clock's persisted upper bound must rise first (sets wants_bound). */
 int kvi_decision_make(kvi_decision *d, kvi_update *u, size_t *bytes) KVI_NODISCARD;
 /** Adds a write of one key to an object that another write of its group has already changed. Sets
  *  *part if the object now contains this write, which is possible even after an error. */
@@ -71,7 +71,7 @@ void kvi_decision_choose_bound(kvi_decision *d);
  *  detail. */
 int kvi_decision_await_bound(kvi_decision *d) KVI_NODISCARD;
 
-/** Called when a write leaves its group. Its next decision finds out again if it needs a bound. */
+/** Called when a write leaves its group. Its next decision checks the clock's upper bound anew. */
 static inline void kvi_decision_drop_bound(kvi_decision *d)
 {
     d->wants_bound = false;

@@ -49,8 +49,8 @@ static void hint_done(kvi_update *u, int err)
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
     if (err) /* an immediate retry would probably fail in the same way */
         s->hint_ns = r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS;
-    /* This attempt does not count against the limit. The first one always counts, because
-     * step_slot() retries only if hint_tries > 0. */
+    /* An attempt that only has to wait for a new tombstone generation does not count against the
+     * limit. The first one is the exception, because step_slot() retries only if hint_tries > 0. */
     if (s->hint_tries > 1 && awaits_generation(r, s, err)) {
         s->hint_waits++;
         s->hint_tries--;

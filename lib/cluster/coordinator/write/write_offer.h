@@ -49,7 +49,7 @@ enum kvi_offer_result {
     KVI_OFFER_TAKEN,      /* a witness has taken the version, so it may be stored here */
     KVI_OFFER_UNANSWERED, /* the witnesses are silent: ask the origins not to retry elsewhere */
     KVI_OFFER_REFUSED,    /* all witnesses have refused the version */
-    KVI_OFFER_OVERRULED   /* the first primary has refused a direct write, which is final */
+    KVI_OFFER_OVERRULED   /* the first primary has refused a direct write: no further offer */
 };
 
 typedef struct kvi_offer_witness {
@@ -64,8 +64,8 @@ typedef struct kvi_write_offer {
     kvi_decision *decision;
 
     uint8_t witness_count; /* 0: the write needs no offer */
-    bool may_commit;       /* a witness has the version, or none is needed: it may be stored */
-    bool forced;     /* witnesses are asked to store the version even if it does not cover theirs */
+    bool may_commit;       /* a witness has the version, or the offer was waived: store it */
+    bool forced;     /* witnesses must take the version, as a sibling of theirs if necessary */
     uint32_t held;   /* number of keys that are pinned against tombstone collection */
     uint32_t rounds; /* number of versions that were offered, and that a witness may have seen */
 
@@ -73,32 +73,32 @@ typedef struct kvi_write_offer {
     kvi_buf writes; /* kvi_wire_offered items: the writes in the version */
     uint32_t writes_count;
 
-    /* The current round: */
+    /* The state of the current round, that is, of the offer of one version: */
     kvi_offer_witness witnesses[KVI_WIRE_WITNESSES]; /* indexed like request->ask.witnesses */
     kvi_write_objects theirs; /* the conflicting objects that refusing witnesses have sent */
     /** A bit for each write in the version that some witness, or every witness, has promised never
      *  to take. */
     uint64_t barred_by_any, barred_by_all;
     bool outdated;      /* a witness is in a later tombstone generation, and needs a new offer */
-    bool origins_asked; /* the check has returned KVI_OFFER_UNANSWERED in this round */
+    bool origins_asked; /* the witnesses were silent, so the origins were asked not to retry */
     /* Number of objects at the start of `theirs` that the version may replace if it is stored
      * without a witness (kvi_write_offer_replace_theirs()). */
     uint32_t reported;
-    bool extended; /* the stored version covers more than the one that the witnesses were offered */
+    bool extended; /* the stored version vector was extended beyond the one that was offered */
     /** The session id, at the start of the round, of the primary that becomes the second witness if
      *  the first is silent. */
     uint64_t spare_session_id;
-    bool spare_restarted; /* the spare primary has restarted, so its report may lack writes */
+    bool spare_restarted; /* that second witness has restarted, so it may have lost writes */
     uint64_t begun_ns;
     kvi_retry resend;
     uint64_t sending_ns;    /* estimated time to transmit the version to the witnesses */
-    uint64_t unanswered_ns; /* when the check next returns UNANSWERED */
+    uint64_t unanswered_ns; /* when the witnesses count as silent (KVI_OFFER_UNANSWERED) */
     uint64_t probe_ns;      /* when the silent witnesses are probed next */
 } kvi_write_offer;
 
 /** Initializes *o, which must be zeroed. Allocates nothing. */
 void kvi_write_offer_init(kvi_write_offer *o, kvi_decision *decision);
-/** Frees the memory of an offer whose keys were released. */
+/** Frees the memory of an offer. kvi_write_offer_release() must have unpinned its keys. */
 void kvi_write_offer_deinit(kvi_write_offer *o);
 
 static inline bool kvi_write_offer_is_needed(const kvi_write_offer *o)
@@ -134,7 +134,7 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCAR
 /* --- a round ---------------------------------------------------------------------------------- */
 
 void kvi_write_offer_begin(kvi_write_offer *o);
-/** Evaluates the answers and the time. Sends nothing. */
+/** Returns the offer's state, from the witnesses' answers so far and the timers. Sends nothing. */
 enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o) KVI_NODISCARD;
 /** Sends the offers that are due, and schedules the job for the next check. `blind` says that no
  *  write in the version has a context. */

@@ -43,8 +43,8 @@ int kvi_write_queue_enter(kvi_writer *w)
     return w->queue.at_head ? KV_OK : KVI_PENDING;
 }
 
-/* Makes later versions of this token use new actors, so that their dots cannot cover an offered
- * version that this node has not stored. */
+/* Makes later writes of this token use new version vector actors. A higher counter of the old actor
+ * would cover, and so replace, an offered version that this node has not stored. */
 static void raise_min_birth(const kvi_writer *w)
 {
     kvi_cluster *cluster = w->job.cluster;
@@ -101,7 +101,8 @@ static kvi_writer *next_direct(const kvi_writer *w, uint32_t key, bool members)
     return NULL;
 }
 
-/* Adds the next direct write of each key of w to a list that is sorted by queue.number. */
+/* For each key of w, adds the first direct write (origin_direct.c) that is queued behind w to
+ * `list`, which stays sorted by queue.number. */
 static void list_next_direct(const kvi_writer *w, bool members, kvi_list *list)
 {
     for (uint32_t i = 0; i < w->request.count; i++) {
@@ -121,7 +122,7 @@ static void list_next_direct(const kvi_writer *w, bool members, kvi_list *list)
 void kvi_write_queue_take_direct(kvi_writer *w, bool members, kvi_list *out)
 {
     list_next_direct(w, members, out);
-    KVI_LIST_EACH(n, out) /* the writes that are added have higher numbers, so they follow n */
+    KVI_LIST_EACH(n, out) /* new entries sort after n, so this loop visits them, too */
         list_next_direct(kvi_writer_of_link(n), members, out);
     KVI_LIST_EACH(n, out)
         leave_places(kvi_writer_of_link(n));

@@ -23,7 +23,7 @@ typedef struct kvi_write_item {
     /* A delete without a context (write_read_context.h): */
     bool needs_read;
     bool was_read; /* `seen` is the context of the object that was read */
-    bool missing;  /* the object does not exist */
+    bool missing;  /* the read has found no version, so there is nothing to delete */
     kvi_vv seen;
     struct kvi_context_read *read;
 } kvi_write_item;
@@ -56,7 +56,7 @@ int kvi_write_request_place(kvi_write_request *r) KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE unless this node may store the write, and w nodes are reachable. */
 int kvi_write_request_check_reachable(const kvi_write_request *r) KVI_NODISCARD;
 bool kvi_write_request_may_store(const kvi_write_request *r);
-/** Computes the preference list by a new ring document. On failure it is unchanged. */
+/** Recomputes the preference list for a new ring document. On failure the list is unchanged. */
 int kvi_write_request_renew_preflist(kvi_write_request *r) KVI_NODISCARD;
 /** Returns true if the ring document has changed, and the preference list now follows it. */
 static inline bool kvi_write_request_follow_ring(kvi_write_request *r)
@@ -66,12 +66,13 @@ static inline bool kvi_write_request_follow_ring(kvi_write_request *r)
 }
 
 int kvi_write_request_init_update(const kvi_write_request *r, kvi_update *u) KVI_NODISCARD;
-/** Removes from r and u the keys that u has not found: deletes of a batch that had nothing to
- *  delete. u->count stays, so that the update frees all its items. */
+/** For a witness that finishes a batch: removes from r and u the keys that its store lacks. They
+ *  are deletes that had nothing to delete. u->count stays, so that the update frees all its
+ *  items. */
 void kvi_write_request_drop_missing(kvi_write_request *r, kvi_update *u);
 
-/** Returns true if this node is the write's origin, so that no other node can get the write
- *  meanwhile. Valid only for a write that has witnesses. */
+/** Returns true if this node is the write's origin, and so can rule out a retry at another node.
+ *  Valid only for a write that has witnesses. */
 static inline bool kvi_write_request_is_own(const kvi_write_request *r)
 {
     return r->ask.write.origin == r->job->cluster->self;

@@ -148,10 +148,10 @@ void kvi_replicator_follow_ring(kvi_replicator *r)
 
 /* --- acknowledgements ------------------------------------------------------------------------- */
 
-/* Returns true if a fallback replica's copy counts in place of this primary. It never does for a
- * full primary, which would answer reads without the write. A silent primary that was full earlier
- * may be compacting before it refuses, so it gets one more retransmission. It gets no more, because
- * its disk may hang. */
+/* Returns true if a fallback replica's copy counts in place of this primary. It never does if the
+ * primary's disk is full, because that primary would answer reads without the write. A silent
+ * primary whose disk was full earlier may be compacting, and refuse afterwards, so it is awaited
+ * for one more retransmission. It is not awaited longer, because its disk may hang. */
 KVI_NOINLINE static bool is_replaceable(const kvi_replicator *r, const kvi_holder *h)
 {
     if (h->full)
@@ -208,7 +208,8 @@ kvi_write_acks kvi_replicator_count(const kvi_replicator *r)
         return reads;
     other = count_list(r, 1);
     more = (other.wanted - other.acks) - (reads.wanted - reads.acks);
-    /* With KV_ALL, the two lists need different counts while the ring grows or shrinks. */
+    /* If both lists lack equally many, report the larger quorum. With KV_ALL, the quorums differ
+     * while the ring grows or shrinks. */
     if (more == 0 && other.wanted != reads.wanted)
         return other.wanted > reads.wanted ? other : reads;
     return more > 0 || (more == 0 && other.fallbacks > reads.fallbacks) ? other : reads;

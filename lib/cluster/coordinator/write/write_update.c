@@ -107,7 +107,7 @@ static bool has(const kvi_object *o, const kvi_dot *dot)
 
 /* Finds the version that this node has taken as a witness, or a later one that has replaced it, and
  * changes nothing. KV_EUNAVAILABLE: the store has lost it. For a batch it is enough to find the dot
- * in one key, because no other key has an actor of the same birth. */
+ * in any one key, because no other key has the dot's actor (session id and birth number). */
 static int find_taken(kvi_update *u)
 {
     kvi_writer *w = u->user;
