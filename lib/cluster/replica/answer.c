@@ -96,9 +96,9 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Warns the reader that the next answer may lack writes, because this node refuses puts
- * (coordinator/read/read.h, 7). The warning is a separate message, which older versions skip,
- * because the reader may be a new client whose version is unknown. */
+/* Warns the reader that the following READ_ANSWER may be stale, because this node refuses puts
+ * (coordinator/read/read.h, 7). The warning is a separate message, which older releases skip,
+ * because this node might not know which release the reader runs. */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,

@@ -26,7 +26,7 @@ typedef struct kvi_apply_job {
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
     kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    /* The item with the newest stored stamp that beats the incoming one; UINT32_MAX: none. */
+    /* Of the items whose stored stamp beats the incoming one, the newest; UINT32_MAX: none. */
     uint32_t newer;
     uint64_t newer_stamp; /* the stamp of `newer` */
     kvi_update update;

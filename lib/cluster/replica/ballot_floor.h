@@ -60,8 +60,8 @@ static inline uint64_t kvi_ballot_floor_highest(const kvi_cluster *c, uint64_t g
     return kvi_register_first_of(generation) + c->ballots.highest;
 }
 
-/** Returns true if later sessions will refuse a ballot with this counter, and all lower ones.
- *  `generation` must be durable on this node. */
+/** Returns true if this node will refuse all ballots up to this counter after a restart, so that a
+ *  promise of them need not be synced. `generation` must be durable on this node. */
 static inline bool kvi_ballot_floor_covers(const kvi_cluster *c, uint64_t generation,
                                            uint64_t counter)
 {
@@ -88,8 +88,8 @@ static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
     kvi_ballot_floor_extend(c);
 }
 
-/** Returns true if later sessions will have at least this floor. Also returns true if this node
- *  persists no bound, because the votes of later sessions are not trusted then. */
+/** Returns true if this node will have at least this ballot floor after a restart. Also returns
+ *  true if it persists no bound, because its votes are then not trusted after a restart. */
 static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
 {
     return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;

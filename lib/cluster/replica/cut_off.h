@@ -4,7 +4,7 @@
  * (decisions/abandon.c), and then write to the old owners alone. So such a node answers no reads of
  * the partitions that it has gained, or whose policy changes. The node notices within seconds that
  * it is cut off, whereas the others abort only after KVI_ABANDON_HOSTAGE_NS. The same holds for a
- * newcomer that cannot write ring documents (kvi_cluster.may_be_abandoned).
+ * joining node that cannot write ring documents (kvi_cluster.may_be_abandoned).
  *
  * Strong keyspaces do not depend on this, because they also ask the old owners during a plan.
  *

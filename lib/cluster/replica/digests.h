@@ -15,7 +15,7 @@
 #include "cluster/port/pager.h"
 #include "cluster/ring/ring.h"
 
-#define KVI_DIGESTS_LIMIT_MAX      1024u                 /* keys in a page */
+#define KVI_DIGESTS_LIMIT_MAX      1024u                 /* most keys in a page */
 #define KVI_DIGESTS_BYTES_MAX      (size_t)(1024u << 10) /* bytes of objects read for a page */
 /* A page reads at most the memory budget divided by this number. With long keys the digests are
  * nearly as large as the objects, and they are copied several times while they are sent. */

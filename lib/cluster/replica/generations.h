@@ -36,18 +36,18 @@
 #include "system/base/map.h"
 
 /** The generation of objects that this node has just made without merging any from other nodes. It
- *  passes every floor. */
+ *  is the highest number, so such objects are never refused as outdated. */
 #define KVI_GENERATION_FRESH UINT64_MAX
 
 #define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
 
 typedef struct kvi_generation {
-    uint32_t range; /* kvi_ring_range() */
-    uint64_t own, floor;
-    uint64_t kept;      /* the highest generation that is durable or being written */
-    uint32_t writes;    /* writes in progress that include this partition */
-    uint64_t raised_ns; /* when the floor was last raised */
-    /** Epoch of this node's ring when the floor was last raised; 0: in an earlier session. */
+    uint32_t range;      /* kvi_ring_range() */
+    uint64_t own, floor; /* the generation that this node sends, and the least that it accepts */
+    uint64_t kept;       /* the highest generation that is durable or being written */
+    uint32_t writes;     /* writes in progress that include this partition */
+    uint64_t raised_ns;  /* when the floor was last raised */
+    /** Ring epoch when `floor` was last raised; 0 if that was before this node's last start. */
     uint64_t epoch;
 } kvi_generation;
 
@@ -79,11 +79,11 @@ void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *e
 /** Frees the memory of g. No write may be in progress. */
 void kvi_generations_deinit(kvi_generations *g);
 
-/** Returns the own generation and the floor of a range; zeros if it has none. `ring` is the
- *  document that defines the range, and may be newer than the cluster's. */
+/** Returns the generations that this node sends and accepts for a range; zeros if it has none.
+ *  `ring` is the document that defines the range, and may be newer than the cluster's. */
 kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range);
 
-/** Returns the own generation and the floor of a token's partition. */
+/** Returns the generations that this node sends and accepts for a token's partition. */
 static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64_t token)
 {
     const kvi_ring *ring = g->cluster->ring;
@@ -115,7 +115,7 @@ static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t 
  *  requester has not yet. */
 uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
 
-/** Raises the floor of a range to at least this generation. KV_ENOMEM. */
+/** Raises the least generation that this node accepts for a range, in memory only. KV_ENOMEM. */
 int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 
 /** Persists the generation of these ranges, whose floors must have reached it already. When the
@@ -132,13 +132,13 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_N
 
 /** Begins a generation above that of every partition between two tokens, and persists it as
  *  kvi_generations_save() does. This node then refuses the operations that other nodes began
- *  earlier, until those nodes learn the new generation. The new generation is above g->voted, skips
- *  at least `skipped` numbers, and is one that no other member would choose. */
+ *  earlier, until those nodes learn the new generation. It is above that of any ballot voted for in
+ *  this session, skips at least `skipped` numbers, and is one that no other member would choose. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
-/** Sends the floor of a token's partition to a node whose object was refused as outdated. Does
- *  nothing for KVI_GENERATION_SEND_AFTER_NS after the floor was raised. */
+/** Tells a node whose object was refused as outdated the least generation that is accepted for the
+ *  token. Does nothing for KVI_GENERATION_SEND_AFTER_NS after that generation was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
 /** Calls kvi_generations_send() for each owner of the partitions between two tokens. Used when
  *  objects read from those owners were outdated. */
@@ -151,8 +151,8 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
  * generation u64 little-endian. The same write puts a copy into KVI_KEYSPACE_COPIES, under the
- * whole key of the record, so one damaged block loses no generation. Earlier versions have written
- * no copies. */
+ * whole key of the record, so one damaged block loses no generation. Older releases wrote no
+ * copies. */
 
 #define KVI_GENERATION_FORMAT 1u
 

@@ -22,27 +22,27 @@
 #include "system/base/map.h"
 #include "system/base/retry.h"
 
-#define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints of this node, for all owners */
+#define KVI_HINTS_COUNT_MAX  (1u << 20)          /* hints kept here, for all nodes together */
 #define KVI_HINTS_BYTES_MAX  (UINT64_C(1) << 30) /* size of the objects that hints refer to */
 #define KVI_HINTS_AGE_MAX_MS (7 * KVI_DAY_MS)    /* older hints are dropped */
 
 typedef struct kvi_hint_owner {
-    uint64_t node;
+    uint64_t node; /* the hints' *owner*: the node that they are to be delivered to */
     uint64_t count, bytes;
     int64_t oldest_ms; /* no hint is older than this; wall clock */
     uint64_t moved_ns; /* when `count` last fell, or rose from 0 */
 
-    /* Private to lib/cluster/handoff: the scan of this node's hints. */
+    /* Private to lib/cluster/handoff: the scan that delivers the hints to `node`. */
     struct kvi_handoff *handoff;
     kvi_pager pager;
     bool scanning;         /* a page is being read */
     bool walking;          /* a scan has read its first page, but not its last */
-    bool judged;           /* the next scan may start without another backoff */
+    bool judged;           /* the next scan needs no backoff: one was just applied or reset */
     bool was_reachable;    /* the owner was reachable at the last tick */
     uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
     uint32_t active_max;   /* limit of `active`; 0: not set yet */
-    uint64_t bytes_max;    /* limit of active_bytes, computed for the last page */
+    uint64_t bytes_max;    /* limit of active_bytes; recomputed before each page */
     uint64_t resume_ns;    /* when the next page may be read (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
@@ -80,11 +80,11 @@ void kvi_hints_count(kvi_hints *h);
 /** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
  *  The owners of lost hints get the missing objects through anti-entropy. */
 void kvi_hints_recount(kvi_hints *h);
-/** The timer that retries a failed count, or starts a recount. Its module is the kvi_replica. */
+/** The timer that retries a failed count, or starts a recount. Its argument is the kvi_replica. */
 extern const kvi_timer kvi_hints_timer;
 
-/** Parks u until the hints are counted. KVI_PENDING: kvi_update_unpark() continues it. KV_EBUSY: no
- *  count is in progress. */
+/** Makes u wait until the stored hints are counted. KVI_PENDING: kvi_update_unpark() will continue
+ *  u. KV_EBUSY: u cannot wait, because no counting scan is running. */
 int kvi_hints_park(kvi_hints *h, kvi_update *u) KVI_NODISCARD;
 
 /** Returns true if `count` more hints of `bytes` more bytes would exceed no limit. */
@@ -104,7 +104,7 @@ int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t
 
 /** Returns the record of a node, or NULL if no hint was ever kept for it. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
-/** Returns the number of hints kept for a member; 0: for all members. */
+/** Returns the number of hints kept for `node`, or for all nodes if `node` is 0. */
 uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node);
 
 /* --- update.c, hint_records.c ---------------------------------------------------------------- */
@@ -124,7 +124,7 @@ struct kvi_updates {
     kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* Ring epoch at which this node last received a plan's generations (placement.h); 0: never. */
+    /* Ring epoch at which a ring change last sent this node generations (placement.h); 0: never. */
     uint64_t handed_epoch;
 };
 
@@ -151,7 +151,7 @@ uint32_t kvi_hint_records_puts_max(const kvi_update *u);
 /** Appends the writes and deletes of u's hints to `puts`, and counts the new hints. KV_ENOSPC,
  *  KV_ENOMEM. */
 int kvi_hint_records_put(kvi_update *u, kvi_store_put *puts, uint32_t *count) KVI_NODISCARD;
-/** Corrects the counts after the write of u has ended with err. */
+/** Updates the counts of hints once the write of u has ended; err is its result. */
 void kvi_hint_records_written(kvi_update *u, int err);
 void kvi_hint_records_release(kvi_update *u, const kvi_mem *mem);
 

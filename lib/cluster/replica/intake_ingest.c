@@ -183,7 +183,7 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
 static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_intake_page *b)
 {
     if (a->space < KVI_KEYSPACE_PLACED_NAMED && b->space != a->space)
-        return true; /* the keyspaces of hints and generations lie between them */
+        return true; /* the keyspaces of hints and generations sort between those of the pages */
     if (!in->expects)
         return false;
     if (a->space == b->space)
@@ -238,8 +238,7 @@ static void offer_all(kvi_intake *in)
     kvi_object_deinit(&scratch);
 }
 
-/* Allocates the entries of the ingestion, their keys and their locks. Returns false if there is no
- * memory. */
+/* Allocates the ingestion's entries, keys and token locks. Returns false if that fails. */
 static bool allocate_entries(kvi_intake *in)
 {
     uint32_t count = 0;

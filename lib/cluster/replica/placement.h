@@ -18,9 +18,9 @@
 #include "cluster/ring/preference.h"
 #include "system/base/error.h"
 
-/** Returns true if a ring change (a plan) is in progress, and this node may not have received its
- *  partitions' generations yet. Those received one epoch ago still count, because consecutive ring
- *  documents with a target belong to the same plan. */
+/** Returns true if a ring change is in progress, and this node might still lack the generations of
+ *  the partitions that it gains. Generations received in the previous epoch still count, because
+ *  consecutive ring documents with a target belong to the same ring change. */
 static inline bool kvi_placement_awaits_handover(const kvi_updates *all)
 {
     const kvi_ring *ring = all->cluster->ring;

@@ -30,10 +30,11 @@ typedef struct kvi_promises {
     const kvi_mem *mem;
     kvi_cluster *cluster;
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
-    uint32_t floor;    /* the least floor that is above all promises in `ballots` */
+    uint32_t floor;    /* raising the ballot floor to this would cover all of `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* Proposals made under ring epoch plan_epoch need only reach plan_floor, not the floor
-     * inherited from the old owners, who vote on them too. plan_epoch 0: no such exemption. */
+    /* plan_floor is this node's ballot floor before kvi_promises_inherit() raised it. It still
+     * applies to the ACCEPTs of ring epoch plan_epoch (0: none), because the old owners vote on
+     * them too. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -49,12 +50,12 @@ kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash);
 bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, uint64_t generation)
     KVI_NODISCARD;
 
-/** Drops the promise for a register, unless it is above the ballot that was stored. */
+/** Drops the in-memory promise for a register, unless it is above the ballot now on disk. */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
-/** Raises the floor above the promises that the old owners hold in memory. Proposals made under
- *  ring epoch plan_epoch are exempt from the new floor. Pass 0 unless each decision of that epoch
- *  needs a majority of the old owners. */
+/** Raises a new owner's ballot floor above the promises that the old owners hold in memory.
+ *  Proposals made under ring epoch plan_epoch are exempt from the new floor. Pass 0 unless each
+ *  decision of that epoch needs a majority of the old owners. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

@@ -115,8 +115,8 @@ static uint32_t seconds_of(int64_t ms)
     return (uint32_t)((uint64_t)ms / 1000);
 }
 
-/* Returns true if the times are more than KVI_REGISTER_KEEP_MS apart, in either direction. So the
- * time of a clock that was far ahead does not keep entries for ever. */
+/* Returns true if the times are more than KVI_REGISTER_KEEP_MS apart, in either direction.
+ * Otherwise a time from a clock that was far ahead would keep history entries for ever. */
 static bool are_far_apart(uint32_t seconds, uint32_t other)
 {
     return kvi_min_u64((uint32_t)(seconds - other), (uint32_t)(other - seconds)) >
@@ -129,7 +129,7 @@ static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
 {
     kvi_vv *seen = &o->seen;
     uint64_t old = are_far_apart(seconds_of(last->written_ms), now) ? last->dot.counter : 0;
-    bool marked = old > 0; /* if the last version is old, no entry needs a mark */
+    bool marked = old > 0; /* if the last version is old, all entries are, so none needs dating */
     int err = KV_OK;
 
     for (uint32_t i = 0; i < seen->count; i++) {
@@ -168,9 +168,10 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        /* The horizon starts at the generation's first counter. If the oldest writer has that very
-         * counter, the horizon goes above it: a node of an older release might otherwise drop that
-         * writer and keep the horizon. */
+        /* Add the horizon entry (register.h, 6), at the generation's first counter. If the oldest
+         * writer has that very counter, the horizon goes above it. On a tie, an older release might
+         * drop the writer but keep the horizon, which would then claim that no writer was
+         * dropped. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

@@ -103,9 +103,9 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s) KVI_NODISCARD;
 
 /** What the history tells about a write. */
 enum kvi_register_found {
-    KVI_REGISTER_ABSENT,   /* the write has not led to this version */
-    KVI_REGISTER_INCLUDED, /* the write has led to this version */
-    KVI_REGISTER_FORGOTTEN /* too many others have written since, or the register was removed */
+    KVI_REGISTER_ABSENT,   /* this version does not descend from the write */
+    KVI_REGISTER_INCLUDED, /* this version is the write, or descends from it */
+    KVI_REGISTER_FORGOTTEN /* unknown: the history was truncated, or the register removed */
 };
 
 /** Searches the history for the write that a session has proposed with ballot counters from `first`

@@ -32,8 +32,8 @@ int kvi_register_take_foreign(kvi_object *o, kvi_register *out)
     return KV_OK;
 }
 
-/* Returns true if this replica could accept a proposal with this ballot, were it not for its
- * floors. */
+/* Returns true if this ballot is above the accepted one, and breaks no promise on disk or in
+ * memory. Unlike a vote, this ignores the floors of ballots and generations. */
 static bool may_accept(const kvi_replica *r, uint64_t hash, const kvi_register *own,
                        kvi_paxos_ballot ballot)
 {
@@ -75,7 +75,7 @@ int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi
         *theirs = old;
         own.accepted = other.accepted;
     }
-    /* A copied version always comes with a higher promise, so this also detects a new version. */
+    /* If the version was copied, the other's promise is higher too, so one test covers both. */
     item->changed = is_below(own.promised, other.promised);
     if (item->changed)
         own.promised = other.promised;

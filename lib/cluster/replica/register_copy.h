@@ -53,7 +53,7 @@
 #include "cluster/replica/register.h"
 #include "cluster/replica/replica.h"
 
-/** Returns true if a plan gives this token to this node, and reads have not cut over yet. */
+/** Returns true if a ring change moves this token to this node, and reads have not cut over yet. */
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
 /** Copies the version and the promise of another replica's register into the item, as far as the

@@ -42,8 +42,8 @@ static note *add(const kvi_removals *r, kvi_map *notes, uint64_t id, note conten
     return n;
 }
 
-/* Returns the bound of removed counters for a partition without a note: the first ballot of its
- * generation. */
+/* Returns an upper bound for the ballot counters of a partition's removed registers, if nothing was
+ * noted for the partition: the first ballot of its current generation. */
 static uint64_t floor_of(const kvi_removals *r, uint32_t range)
 {
     const kvi_generations *g = r->generations;

@@ -31,8 +31,8 @@
 
 typedef struct kvi_removals {
     const kvi_generations *generations;
-    kvi_map keys;   /* hash of a register -> its note */
-    kvi_map ranges; /* kvi_ring_range() -> the note for all other registers of the partition */
+    kvi_map keys;   /* hash of a register -> highest ballot counter of its removed versions */
+    kvi_map ranges; /* kvi_ring_range() -> that bound for the partition's other registers */
 } kvi_removals;
 
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
@@ -50,8 +50,8 @@ int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t c
 /** Returns an upper bound for the counters of the register's removed versions. Requires a ring. */
 uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
 
-/** Extracts the bound of removed counters from a vote's epoch field. Returns UINT64_MAX if the vote
- *  has none. */
+/** Extracts from a vote's epoch field the upper bound for the ballot counters of the register's
+ *  removed versions. Returns UINT64_MAX if the vote has none. */
 static inline uint64_t kvi_removals_reported(uint64_t epoch)
 {
     return epoch & KVI_REMOVALS_REPORTED ? epoch & ~KVI_REMOVALS_REPORTED : UINT64_MAX;

@@ -20,10 +20,10 @@ typedef struct stream {
     kvi_map ranges;
     uint64_t batch;
     uint32_t taken; /* number of edits of the last batch that were applied */
-    kvi_list queue; /* the notices, by their numbers */
+    kvi_list queue; /* the unacknowledged notices, in the order of their numbers */
     size_t key_bytes;
     uint64_t number, sent; /* numbers of the last notice made, and of the last one sent */
-    bool waits;            /* the last answer had no notices, so the next change is sent at once */
+    bool waits;            /* the last answer was empty, so the next change is sent at once */
 } stream;
 
 typedef struct notice {

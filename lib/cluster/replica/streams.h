@@ -44,7 +44,7 @@ typedef struct kvi_streams {
     kvi_watch_index index; /* the ranges of all streams */
     kvi_map by_origin;
     kvi_list leased; /* the streams of other nodes, the least recently asked first */
-    kvi_list due;    /* the streams that wait for a change, and now have a notice to send */
+    kvi_list due;    /* the streams whose last answer was empty, and that now have a notice */
     uint64_t made;   /* number of streams created in this session */
     /** Delivers an answer whose origin is this node, possibly inside an update. It must not call
      *  the replica. Set while this node has watches. */

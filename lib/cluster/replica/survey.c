@@ -13,7 +13,7 @@
 #define UNIT_BYTES   512u
 #define WORK_PER_KEY 128u   /* units of work allowed for each key that a survey may find */
 #define WORK_MAX     65536u /* so that a survey keeps the executor for milliseconds only */
-#define RUNS         32u    /* a survey that only passes keys adds about this many marks */
+#define RUNS         32u    /* a survey that skips all keys reports its position about this often */
 
 /* If a page is divided among many nodes, one node's byte limit may be less than one object. So a
  * survey may always report FEW_KEYS keys without their objects, and exceed its byte limit by
@@ -126,7 +126,7 @@ static int end_cells(kvi_survey *s)
     return err ? err : KVI_AGAIN;
 }
 
-/* Moves to the first cell that does not end before this token. */
+/* Moves to the first requested partition (cell) that does not end before this token. */
 static int reach(kvi_survey *s, uint64_t token)
 {
     while (token > s->last) {
@@ -186,8 +186,8 @@ static int take_in_cell(kvi_survey *s, const kvi_wire_entry *e)
         return pass_key(s, e);
     if (kvi_object_values(&s->object, INT64_MIN) == 0)
         return take_deleted(s, e);
-    /* An expired value is never sent, so its bytes do not count. The exception is a now_ms of
-     * INT64_MAX, at which a value that is live, and may be sent, looks expired too. */
+    /* An expired value is never sent, so its bytes do not count. But if now_ms is INT64_MAX, even
+     * live values look expired, and those may still be sent. */
     if (s->ask.now_ms < INT64_MAX)
         f.bytes -= s->object.siblings[0].value.len;
     return add_finding(s, &f, e->object, false);
@@ -364,7 +364,7 @@ static int set_range(kvi_survey *s)
     return KV_OK;
 }
 
-/* Sets the physical range of a reverse survey: the keys with the prefix below its position. */
+/* Sets the physical range of a reverse survey: the keys with the prefix that precede key_after. */
 static int set_reverse_range(kvi_survey *s)
 {
     const kvi_wire_survey *a = &s->ask;

@@ -45,15 +45,15 @@ typedef struct kvi_survey {
     kvi_replica *replica;
     kvi_wire_survey ask; /* the request; its slices point into `asked` */
     kvi_buf asked;
-    kvi_wire_items_iter cells; /* the cells after the current one */
+    kvi_wire_items_iter cells; /* the requested partitions (cells) after the current one */
     uint64_t partition_next;
-    uint64_t first, last; /* the tokens of the current cell */
-    bool full;            /* the current cell wants objects */
+    uint64_t first, last; /* the token range of the current partition */
+    bool full;            /* the current partition's objects are wanted, not only digests */
     bool ended;
-    uint32_t keys;      /* number of findings that are not marks */
-    uint64_t weight;    /* bytes of the findings, as if they had their objects */
+    uint32_t keys;      /* number of keys found, not counting position marks */
+    uint64_t weight;    /* size that the findings would have with all their objects */
     uint64_t work, run; /* units of reading work: in total, and since the last finding */
-    uint64_t gap;       /* sum of the deleted registers passed since the last finding */
+    uint64_t gap;       /* sum of the hashes of deleted registers since the last finding */
     uint64_t passed_token;
     kvi_buf passed; /* the key of the last deleted register that `gap` includes */
     kvi_object object;

@@ -17,7 +17,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define TOMBSTONE_BYTES 64u /* the largest size of a tombstone with a new actor */
+#define TOMBSTONE_BYTES 64u /* most bytes that a tombstone adds, with a new version vector entry */
 
 static void start(kvi_update *u);
 
@@ -326,7 +326,7 @@ KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
     uint32_t max = u->count + kvi_hint_records_puts_max(u), hints = 0, objects;
     int err;
 
-    /* The update's own array of puts has one entry for each item, and none for hints. */
+    /* The preallocated array has one put for each item, so allocate one with room for the hints. */
     u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts);
     if (!u->puts)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u writes", (unsigned)max);
@@ -483,7 +483,8 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
     int err;
 
     item->lost = r->err == KV_ECORRUPT && u->regains;
-    if (item->lost) /* never issue the dots of the lost object again */
+    /* Switch to new actors, so that no dot of the corrupt object is issued again. */
+    if (item->lost)
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     if (r->err == KV_ENOTFOUND || item->lost)
         kvi_buf_clear(&item->found);

@@ -8,8 +8,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define SWEEP_MIN   64u /* number of an origin's writes, or of origins, before the first sweep */
-#define ENTRY_BYTES 32u /* size of a map entry, for each write */
+#define SWEEP_MIN   64u /* least size of a map (origins, or writes) at which it is purged */
+#define ENTRY_BYTES 32u /* estimated memory of the map entry of one write */
 
 typedef struct taken {
     kvi_dot dot; /* counter 0: it is unknown whether the write was taken */
@@ -20,10 +20,11 @@ typedef struct origin {
     uint64_t node, session_id;
     uint32_t incarnation;
     uint64_t least;
-    /* Maps the number of a write to its `taken`, or to this record for a promise. Entries below
-     * `least` stay until the next sweep. */
+    /* Maps the number of a write to its `taken`, or to this struct itself if the witness has
+     * promised never to take it. Entries below `least` are obsolete, and stay until
+     * sweep_writes(). */
     kvi_map writes;
-    uint32_t sweep_at; /* number of writes at which those below least are removed */
+    uint32_t sweep_at; /* size of `writes` at which its obsolete entries are removed */
 } origin;
 
 void kvi_witness_init(kvi_witness *w, const kvi_mem *mem, kvi_witness_origin_kind_fn *standing,
@@ -141,7 +142,7 @@ static origin *origin_new(kvi_witness *w, const kvi_wire_write_id *write, uint64
     o->node = write->origin;
     o->session_id = write->session_id;
     o->incarnation = write->incarnation;
-    o->least = first; /* records of earlier writes may have been dropped */
+    o->least = first; /* a client's earlier writes may have been forgotten, so are unknown */
     o->sweep_at = SWEEP_MIN;
     kvi_map_init(&o->writes, w->mem);
     if (kvi_map_insert(&w->origins, o->node, o)) {
@@ -235,8 +236,8 @@ static bool is_same(const known *k, const kvi_wire_offered *offered)
     return k->taken && kvi_dot_eq(&k->taken->dot, &dot);
 }
 
-/* Raises each origin's `least` from all writes of the offer before any is checked, because a later
- * write may raise it above an earlier one. */
+/* Looks up all writes of the offer before any is checked. A lookup can raise the origin's `least`,
+ * below which writes are unknown, and so change the verdict on an earlier write of the offer. */
 static void look_up_all(kvi_witness *w, kvi_witness_offer offered)
 {
     for (uint32_t i = 0; i < offered.count; i++)
