@@ -57,8 +57,9 @@ int kvi_strong_bundle_begin(kvi_strong *s)
 }
 
 /* Returns true if a write may join a bundle. A delete may not, because a full disk could refuse it
- * along with the puts. A large put passes admission control on its own. A context, or a condition
- * with KV_RETURN_CURRENT, needs a stored version, and a bundle stores only its last. */
+ * along with the puts. Nor may a large put, which admission control handles separately. Nor may a
+ * write with a context, or with a condition and KV_RETURN_CURRENT: it needs a stored version, and a
+ * bundle stores none of its intermediate results. */
 static bool may_share(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
@@ -195,8 +196,8 @@ void kvi_strong_bundle_sent(kvi_strong *s)
         if (seat->member && seat->member != s) {
             seat->member->first = s->first;
             seat->member->writer = s->writer;
-            /* Should the member return to the queue, it counts as a write that was interrupted
-             * once. */
+            /* If the member later proposes alone, it must outbid this ballot, as after a
+             * conflict. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
             KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");

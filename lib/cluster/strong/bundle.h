@@ -25,7 +25,7 @@
 #include "cluster/strong/impl.h"
 
 #define KVI_STRONG_BUNDLE_MAX    512u /* most members of a bundle */
-#define KVI_STRONG_PROPOSALS_MAX 32u  /* verdicts are kept for this many recent proposals */
+#define KVI_STRONG_PROPOSALS_MAX 32u  /* members' results are kept for this many proposals */
 
 /** The result that a member of the bundle gets if one particular proposal is decided. */
 typedef struct kvi_strong_verdict {
@@ -70,9 +70,9 @@ int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
 /** Adds the writes that are queued after the leader s to its bundle, in order, up to the first that
  *  cannot join. No proposal may be pending. If memory runs out, it adds fewer. */
 void kvi_strong_bundle_gather(kvi_strong *s);
-/** Makes space for the verdicts of the next proposal. KV_ENOMEM. */
+/** Reserves memory in b->sent for the members' results of the next proposal. KV_ENOMEM. */
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
-/** Saves the members' current verdicts under the ballot that the leader s is now proposing. */
+/** Saves the members' results, keyed by the ballot that the leader s is now proposing. */
 void kvi_strong_bundle_sent(kvi_strong *s);
 /** Looks up in the history of o which proposal of the bundle took effect, and restores the members'
  *  results (verdicts) for it. Returns false if those are no longer kept. */

@@ -4,21 +4,21 @@
  * A proposer needs one undisturbed round trip between its promises and its proposal. Among many
  * distant proposers (a *crowd*), random pauses that fit into the timeout rarely achieve that. So
  * ballot counters are divided into ranges, the *levels*. A proposer that has lost in one level
- * picks a ballot in the next, at an offset (its rank) that does not grow while it waits. So few
- * PREPAREs outbid all earlier ones, and the highest stays undisturbed until the next level.
+ * picks a random ballot in the next; its age only selects a coarse part of the level, a *class*. So
+ * few PREPAREs outbid all earlier ones, and the highest stays undisturbed until the next level.
  *
  * A request that does not know of the crowd can still interrupt the winner. So writes that must
  * learn their outcome also ask the voters for a guard. Voters of older versions grant no guards.
  */
 #include "cluster/strong/impl.h"
 
-#define RANKS         UINT64_C(256) /* the number of random ranks in each class */
-#define CLASSES       4u /* classes by age; the highest is for writes that are about to time out */
+#define RANKS         UINT64_C(256) /* a level has CLASSES classes of this many ballots each */
+#define CLASSES       4u /* older requests bid in higher classes; the top one is for late writes */
 #define LEVEL         (RANKS * CLASSES)
-#define CLASS_ROUNDS  8u  /* a request rises by one class after this many rounds */
-#define PAUSE_ROUNDS  2u  /* the least pause, which lets the winner of a level finish */
-#define LEARN_ROUNDS  14u /* rounds to learn an outcome: three levels and a read */
-#define MEMORY_ROUNDS 16u /* rounds for which later requests expect the same crowd */
+#define CLASS_ROUNDS  8u  /* a request rises by one class after this many round trips */
+#define PAUSE_ROUNDS  2u  /* least backoff in round trips, so that the highest ballot can finish */
+#define LEARN_ROUNDS  14u /* round trips reserved to learn an outcome: three levels and a read */
+#define MEMORY_ROUNDS 16u /* for this many round trips, later requests assume contention too */
 
 /* Returns the longest round trip to a voter that can be reached. */
 static uint64_t distance_ns(const kvi_strong *s)
@@ -89,7 +89,7 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
     uint64_t class =
         s->first && kvi_strong_crowd_is_late(s) ? CLASSES - 1 : kvi_min_u64(age, CLASSES - 2);
 
-    /* RANKS - 2 keeps the ballot, and the next one that an ACCEPT promises, within the level. */
+    /* The caller adds 1, and an ACCEPT promises 1 more. RANKS - 2 keeps both within the level. */
     return (counter / LEVEL + 1) * LEVEL + class * RANKS +
            kvi_rng_below(&s->job.cluster->rng, RANKS - 2);
 }

@@ -73,7 +73,7 @@ static const char *unmet(const kvi_request *r, bool live)
     return NULL;
 }
 
-/* Returns why the write's condition or context fails, or NULL. Sets *err if it cannot tell. */
+/* Returns why the write's condition or context check fails, or NULL. Sets *err on an error. */
 static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live, int *err)
 {
     const kvi_request *r = s->request;
@@ -103,7 +103,7 @@ typedef struct state {
     int64_t expires_ms;
     kvi_number number;
     bool written;
-    size_t writer; /* the seat of the last write */
+    size_t writer; /* index in the bundle of the last member that has written */
 } state;
 
 static void apply(const kvi_strong *s, size_t i, state *key)
@@ -113,7 +113,7 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
-    /* s->why is the leader's result, which is right here: a request with a context is alone. */
+    /* A request with a context is alone in its bundle, so s->why is the result of its check. */
     *v = (kvi_strong_verdict){.outcome = KV_ECONFLICT,
                               .why = r->context.len > 0 ? s->why : unmet(r, key->live)};
     if (!v->why && adds) {
@@ -157,8 +157,9 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
             apply(s, i, &key);
-        /* Other writes join only if the leader writes. Otherwise they would be answered from a
-         * version that may have been read before they arrived, which is a stale read. */
+        /* Other writes join only if the leader's write succeeds, so that a proposal follows.
+         * Without one they would be answered from a version that may have been read before they
+         * arrived. */
         if (i == 0 && !pending && key.written)
             kvi_strong_bundle_gather(s);
     }
@@ -220,7 +221,7 @@ static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 }
 
 /* Returns true if a refresh should skip a value because this node's disk is full. The replica that
- * lacks the value is probably full too, so each comparison would propose the value again and
+ * lacks the value is probably full too, so each anti-entropy pass would propose the value again and
  * interrupt the requests for the key. A replica that has space fetches the value by its own
  * refresh. */
 static bool is_futile(const kvi_strong *s, bool live)
@@ -245,7 +246,7 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter)
     if (s->refresh && s->state == KVI_STRONG_READING &&
         (is_young(s, version) || is_futile(s, live)))
         return KVI_STRONG_ANSWER;
-    /* If a refresh finds only promises and no version, a tombstone makes the replicas equal. */
+    /* A refresh that finds no version writes a tombstone, so that the replicas become equal. */
     if (expired || (s->refresh && !version))
         return sweep(s, o, counter);
     return KVI_STRONG_CONFIRM;
@@ -265,7 +266,7 @@ static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
     kvi_slice physical =
         kvi_key_data_before(s->bytes + KVI_KEY_HEAD_MAX, s->key.len, s->space, s->token);
 
-    if (put && s->replaced) { /* a unique dot, which matches no version */
+    if (put && s->replaced) { /* never stored, so its context must match no version */
         dot.actor.birth = KVI_REGISTER_PROMISED;
         dot.counter = s->begun;
     } else if (put) {
@@ -303,7 +304,7 @@ KVI_NOINLINE static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice enc
     return err ? err : kvi_error_set(s->outcome, "%s", s->why);
 }
 
-/* Ends the request of s with s->outcome. by: the job that has asked the voters. */
+/* Ends the request of s with s->outcome. by: the job that ran the rounds, s or its leader. */
 static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded)
 {
     kvi_request *r = s->request;
@@ -377,7 +378,7 @@ static void finish(kvi_strong *s, int err)
     if (request)
         kvi_request_finish(s->job.jobs, request, err);
     if (refresh) {
-        kvi_timers_invalidate(s->job.cluster); /* a background module owns the refresh */
+        kvi_timers_invalidate(s->job.cluster); /* `done` may change when a timer is due */
         refresh->err = err;
         refresh->done(refresh);
     }
@@ -393,7 +394,7 @@ void kvi_strong_finish(kvi_strong *s, int err)
 
         if (member && member != s) {
             kvi_strong_bundle_dismiss(member);
-            finish(member, KV_EUNCERTAIN); /* keeps the leader's error detail */
+            finish(member, KV_EUNCERTAIN); /* reuses the leader's error message */
         }
     }
 }

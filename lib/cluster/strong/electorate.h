@@ -6,7 +6,6 @@
  *    majority has a voter that knows of it (rebalance/incoming.h).
  * 2. If too few voters are left for a majority because the others were declared lost, the remaining
  *    ones are the quorum. A version that only lost voters had accepted is lost.
- *
  * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
  *    only if all voters have answered, because then one of them knows what was decided.
  *
@@ -23,7 +22,7 @@ typedef struct kvi_electorate {
     uint64_t nodes[KVI_RING_HOLDERS_MAX];
     unsigned count;
     kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* the groups, in which bit i stands for nodes[i] */
-    unsigned living[KVI_PAXOS_GROUPS];        /* members of each group that are not lost */
+    unsigned living[KVI_PAXOS_GROUPS];        /* size of each group, without voters declared lost */
 } kvi_electorate;
 
 /** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace.
@@ -31,7 +30,7 @@ typedef struct kvi_electorate {
 int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t token,
                         kvi_electorate *out) KVI_NODISCARD;
 
-/** Raises the quorum of each group from a majority to all voters that are not lost. */
+/** Raises the quorum of each group from a majority to all voters, except those declared lost. */
 void kvi_electorate_need_all(kvi_electorate *e);
 
 bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);

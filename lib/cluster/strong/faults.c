@@ -89,13 +89,13 @@ static int unconfirmed(const kvi_strong *s, unsigned i)
         member ? member->address : "a replica");
 }
 
-/* Handles KV_ENOSPC from voter i. If no quorum is left, asks the voters to use their reserve, or
- * ends the job. A delete keeps trying, because its own tombstone frees space. */
+/* Handles KV_ENOSPC from voter i. If no quorum is left, asks the voters to use their disk reserve,
+ * or ends the job. A delete that proposes its tombstone keeps trying, because that frees space. */
 static void take_full_disk(kvi_strong *s, unsigned i)
 {
     if (may_insist(s) && !s->insists && lacks_space(s, true)) {
         s->insists = true;
-        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING); /* earlier refusals do not count */
+        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING); /* ask again, and forget the refusals */
         return;
     }
     if (!lacks_space(s, false))

@@ -1,6 +1,5 @@
 /*
- * The job of a request to a strong keyspace, shared by the files of this folder. Numbers in
- * parentheses refer to the rules in strong.h.
+ * The job of a request to a strong keyspace, shared by the files of this folder.
  *
  *   strong.c   the job: its states and its attempts
  *   propose.c  the safety rules: the steps of CASPaxos, and the deviations from them
@@ -30,7 +29,7 @@ enum kvi_strong_state {
     KVI_STRONG_READING,
     KVI_STRONG_PREPARING,
     KVI_STRONG_ACCEPTING,
-    KVI_STRONG_LINGERING /* a refresh is decided, and waits for the other replicas */
+    KVI_STRONG_LINGERING /* a refresh has a quorum of accepts, and waits for the other voters */
 };
 
 typedef struct kvi_strong_voter {
@@ -45,19 +44,19 @@ typedef struct kvi_strong_key {
     uint64_t hash;
     uint32_t space;
     kvi_buf key;
-    struct kvi_strong *writer; /* the request whose turn it is; NULL: the key is idle */
+    struct kvi_strong *writer; /* the only request that may propose; NULL: the key is idle */
     kvi_list waiting;          /* the queued requests (kvi_strong), in order */
-    uint64_t epoch; /* epoch of the ring in which `promised` was given; 0: nothing is known */
-    kvi_paxos_ballot promised; /* the ballot that is promised for the next write */
+    uint64_t epoch;            /* ring epoch in which `promised` was given; 0: no write is cached */
+    kvi_paxos_ballot promised; /* the ballot that a quorum has promised to this node */
     kvi_buf version;           /* the decided version, without its value unless `complete` */
-    uint64_t round;            /* kvi_job_order() in the round that decided `version` */
-    uint64_t round_ns;         /* when the deciding round began */
-    uint64_t decided_ns;       /* when the deciding round ended */
-    uint32_t accepted;         /* the voters that have accepted the writer's version */
+    uint64_t round;            /* that round's kvi_job_order(): later rounds have higher ones */
+    uint64_t round_ns;         /* when the ACCEPT round that decided `version` began */
+    uint64_t decided_ns;       /* when a quorum had accepted `version` */
+    uint32_t accepted;         /* bit mask of the voters that have accepted `version` */
     uint8_t durability;        /* the durability that the accepting voters have reached */
-    bool complete;             /* true if `version` includes the value, which an update needs */
-    uint64_t crowd_ns;         /* the round time of the last request among many distant proposers */
-    uint64_t crowd_until_ns;   /* until this time, new requests expect those proposers too */
+    bool complete;             /* `version` includes the value, which additions and touches need */
+    uint64_t crowd_ns;         /* round-trip time of the last contended request (crowd.c) */
+    uint64_t crowd_until_ns;   /* until then, new requests assume that the key is contended */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
@@ -67,25 +66,25 @@ typedef struct kvi_strong {
     kvi_request *request; /* NULL if the request was answered, or the job is a refresh */
     kvi_refresh *refresh; /* NULL if the refresh has ended, or the job is a request */
     uint64_t deadline_ns, resume_ns;
-    uint64_t since_ns; /* the start of the oldest request that this job will answer */
+    uint64_t since_ns; /* when the request began, or the oldest queued write that it replaces */
     /* No write is first proposed after this time, so that there is time to learn its outcome. */
     uint64_t reserve_ns;
     uint32_t space;
     uint64_t token;
     kvi_slice key;      /* points into `bytes` */
-    uint64_t writer;    /* the proposer id in ballots and dots; changes when a member restarts */
+    uint64_t writer;    /* proposer id in ballots and dots; renewed after any member restarts */
     int64_t expired_ms; /* voters may omit a value that has expired by this time; 0: they may not */
     uint64_t restarts;  /* kvi_cluster.restarts when the attempt began */
-    uint64_t begun;     /* the job's first id, which orders jobs; each round takes a new id */
+    uint64_t begun;     /* the job's id at its start (ids rise, and each round takes a new one) */
     unsigned tries;     /* how often the job has backed off after a conflict */
-    bool reads_first;   /* the attempt reads first, which disturbs no other proposer */
+    bool reads_first;   /* this retry reads before its PREPARE: a read disturbs no proposer */
     uint64_t quorum_ns; /* the latency of the last quorum that answered without a resend */
-    uint64_t crowd_ns; /* the round time among many distant proposers (crowd.c); 0: no such crowd */
-    uint64_t rank;     /* the request's priority for guards, lowest first; 0: not assigned yet */
-    uint32_t guard_ms; /* the duration of the guard that this attempt requests; 0: none */
-    bool recalled;     /* the attempt skips PREPARE, using the promise from the last write */
-    bool hurried;      /* the attempt began right after a refusal, to use its guard */
-    bool queued;       /* a link of this node has had a long queue since the request began */
+    uint64_t crowd_ns;  /* round-trip time if distant proposers contend (crowd.c); otherwise 0 */
+    uint64_t rank;      /* priority for a guard (replica/guards.h): the lowest wins; 0: unset */
+    uint32_t guard_ms;  /* how long PREPARE asks the voters to refuse other proposers; 0: not */
+    bool recalled;      /* the attempt skips PREPARE: this node's last write left a promise */
+    bool hurried;       /* this retry skipped its backoff, because it may still hold the guard */
+    bool queued;        /* a network link has had a long queue since the request began */
 
     /** The key in whose queue the job is. NULL if it has not entered one, or proposes nothing. */
     kvi_strong_key *turn;
@@ -100,13 +99,13 @@ typedef struct kvi_strong {
     /** The highest bound on the ballot counters of removed registers that a voter has reported in
      *  this round (replica/removals.h). */
     uint64_t removed;
-    uint32_t unreadable; /* voters that have lost the register; a bit for each */
+    uint32_t unreadable; /* bit mask of the voters whose stored register is corrupt */
     uint32_t no_space;   /* voters of the current round whose disk is full */
     uint32_t erring;    /* voters that have answered this round with an error other than KV_EBUSY */
     bool insists;       /* the job has asked voters with a full disk to use their reserve */
     bool left_behind;   /* a voter has refused the refresh's ACCEPT in this attempt */
     uint32_t outbid;    /* voters that have refused the refresh's PREPARE in this attempt */
-    uint32_t restored;  /* voters whose answers do not count, because they were restored */
+    uint32_t restored;  /* voters that were restored from a backup: their answers do not count */
     bool needs_all;     /* the quorum is all voters, because some were restored from a backup */
     uint32_t accepted;  /* voters that have accepted the current proposal */
     uint8_t durability; /* the least durability that an accepting voter has reached */
@@ -115,7 +114,7 @@ typedef struct kvi_strong {
      * answers, and `version` its version. The bit masks `heard` and `agreed` hold the voters that
      * have answered, and those that have accepted `top`. */
     unsigned reads;
-    unsigned full; /* the index of the voter that is asked for its version */
+    unsigned full; /* the voter that sends its version in the first read; others send ballots */
     kvi_paxos_ballot top;
     uint32_t agreed, heard;
     kvi_buf version;
@@ -129,17 +128,18 @@ typedef struct kvi_strong {
     int outcome;
     const char *why; /* error detail */
     bool own;        /* the current proposal is the job's own write */
-    bool replaced;   /* a later write of this node has replaced this one before any read saw it */
+    bool replaced;   /* a later write of this node overwrote this one before any read saw it */
     bool updates;    /* the request is an addition or a touch, which is written in a bundle */
-    bool yielded;    /* the job has let other requests enter the queue before its first attempt */
+    bool yielded;    /* the job has paused once, so that more writes can join its bundle */
     bool bundled;    /* the job leads a bundle, or is a member of one */
 
     kvi_electorate voters;
     struct kvi_strong_bundle *bundle; /* set with `bundled`; the leader owns it */
     size_t seat;                      /* the job's index in the bundle */
-    kvi_electorate proposed; /* the voters to which the own write was proposed; set with `first` */
+    /* The voters to which the job's write was last proposed; valid while `first` is set. */
+    kvi_electorate proposed;
     kvi_paxos_proposer paxos;
-    /* Parallel to `voters`; valid once a round has begun. */
+    /* voter[i] is the state of voters.nodes[i] in the current round. */
     kvi_strong_voter voter[KVI_RING_HOLDERS_MAX];
     /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
      * borrows from the request, `version` or paxos.value. */
@@ -155,8 +155,8 @@ typedef struct kvi_strong {
 static inline kvi_story_subject kvi_strong_subject(const void *strong)
 {
     const kvi_strong *s = strong;
-    /* Until the cluster serves, a request may wait in this job even if its keyspace is not
-     * strong. */
+    /* Until the cluster is ready to serve requests, a request may wait in this job even if its
+     * keyspace is not strong. This node is then only its origin. */
     const char *role = kvi_cluster_serves(s->job.cluster) ? "proposer" : "origin";
 
     return kvi_job_subject(&s->job, role, s->space, s->key);
@@ -172,13 +172,15 @@ void kvi_strong_follow_voters(kvi_strong *s);
 /** Chooses a new ballot, and begins the first round of an attempt. It may answer the request. */
 void kvi_strong_begin_attempt(kvi_strong *s);
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Records whether voter i was restored, and the removals and durability that it reports. Returns
- *  true if its vote may count for a quorum. */
+/** Records what voter i reports: whether it was restored from a backup, its bound on the ballots of
+ *  removed registers, and its durability. Returns true if its vote may count for a quorum. */
 bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Counts an admitted answer to a PREPARE or an ACCEPT. Returns true if it decides the version. */
+/** Counts an answer to a PREPARE or an ACCEPT that has passed kvi_strong_admit_vote(). Returns true
+ *  if a quorum has now accepted the version. */
 bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Applies the request to the newest version of a quorum. Then answers, proposes, or goes on from
- *  reads to promises. settled: a quorum has accepted that version with the same ballot. */
+/** Applies the request to `encoded`, the newest version in a quorum's answers. Then it answers the
+ *  request, sends ACCEPT or, if the round was only a read, schedules a PREPARE. settled: a quorum
+ *  has accepted that version with the same ballot. */
 void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled);
 /** For a refresh that recovers a register which this node has lost: once all other voters have
  *  promised, counts this node as a voter that has promised and has no version. */
@@ -193,8 +195,8 @@ void kvi_strong_await_pieces(kvi_strong *s);
 
 /* --- pacing.c --------------------------------------------------------------------------------- */
 
-/** Schedules another attempt after a lost round. A random pause comes first if the job has lost
- *  before, or if its ACCEPT was refused by a recent rival, which needs one round to finish. */
+/** Schedules another attempt after a failed round. A random pause comes first if an earlier round
+ *  has failed too, or if a rival proposer has just outbid the ACCEPT and needs time to finish. */
 void kvi_strong_back_off(kvi_strong *s);
 /** Returns the counter that the next ballot has to exceed, at least `counter`. A retry skips
  *  ballots that other nodes may have used. An older request skips more, so that it outbids younger
@@ -213,10 +215,10 @@ void kvi_strong_end_lost_round(kvi_strong *s);
 
 /* --- faults.c --------------------------------------------------------------------------------- */
 
-/** Returns KV_EUNAVAILABLE if the living voters are too few for a quorum. */
+/** Returns KV_EUNAVAILABLE if so many voters are considered dead that no quorum is left. */
 int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
-/** Records that voter i has answered with an error. It is asked again soon, and the other voters at
- *  once. */
+/** Records that voter i has answered with an error. That voter is asked again after a short pause,
+ *  and the voters that were not asked yet are asked at once. */
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err);
 /** Restarts the attempt with all voters as its quorum, if the voters that were not restored from a
  *  backup are too few for a quorum. */
@@ -233,13 +235,14 @@ void kvi_strong_crowd_guard(kvi_strong *s);
 /** Returns true if an interrupted request should repeat its PREPARE without a pause, because it may
  *  hold the guard. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
-/** Marks s as part of a crowd of proposers (crowd.c) if a recent request for its key was. */
+/** Treats s as contended (crowd.c) from the start, if a recent request for its key was. */
 void kvi_strong_crowd_expect(kvi_strong *s);
 /** Returns true if s competes with many distant proposers, and has only enough time left to learn
  *  the outcome of a proposal. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s);
-/** Returns the counter that the next ballot must exceed: one in the range of counters (the level,
- *  see crowd.c) after that of `counter`, which is the highest one that s knows. */
+/** Returns the counter that the next ballot must exceed under contention. Counters are divided into
+ *  ranges (crowd.c). The result is in the range after that of `counter`, the highest that s
+ *  knows. */
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /* --- overload.c ------------------------------------------------------------------------------- */
@@ -293,7 +296,7 @@ static inline bool kvi_strong_proposes_here_first(const kvi_strong *s)
            s->paxos.value.len >= KVI_STRONG_LONG_BYTES;
 }
 
-/** Returns true for an *update*: an addition or a touch. It depends on the value that it finds. */
+/** Returns true for an *update*: an addition or a touch, which modifies the version it reads. */
 static inline bool kvi_strong_is_update(const kvi_request *r)
 {
     return r->call == KVI_REQUEST_ADD || r->call == KVI_REQUEST_TOUCH;
@@ -310,8 +313,8 @@ static inline bool kvi_strong_wants_current(const kvi_strong *s)
     return s->request->flags & KV_RETURN_CURRENT;
 }
 
-/** Returns the time to live of a put or an update; 0: none. The keyspace may have been dropped
- *  since the request began. */
+/** Returns the time to live of a put or an update: the request's, or else the keyspace's default.
+ *  0: none. A keyspace that was dropped since the request began has no default. */
 static inline uint64_t kvi_strong_ttl_ms(const kvi_strong *s)
 {
     const kvi_ring_space *space = kvi_ring_space_of(s->job.cluster->ring, s->space);
@@ -324,15 +327,15 @@ void kvi_strong_begin_round(kvi_strong *s, enum kvi_strong_state state);
 void kvi_strong_begin_read(kvi_strong *s);
 /** Sends the messages that are due, and returns when the next one is due. */
 uint64_t kvi_strong_ask_due(kvi_strong *s);
-/** Returns how long a round of promises takes, unless a voter is late. */
+/** Estimates the duration of a PREPARE round: the usual latency of the fastest voter. */
 uint64_t kvi_strong_votes_ns(const kvi_strong *s);
 /** Records the answer of voter i to a read, and keeps the version with the highest ballot.
  *  KV_ENOMEM. */
 int kvi_strong_take_read(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
     KVI_NODISCARD;
-/** Records that voter i has answered. Once a quorum has answered, the other voters get as long
- *  again as the quorum took. Without that limit, a hanging replica would delay requests until it is
- *  suspected. */
+/** Records that voter i has answered. If the quorum took time t to answer, the other voters count
+ *  as late after another t. Otherwise a hanging voter would delay requests until the failure
+ *  detector suspects it. */
 void kvi_strong_hear(kvi_strong *s, unsigned i);
 /** Returns true if every reachable voter has answered. A voter that has lost the register cannot
  *  answer until a version is decided, so it is awaited only from then on. */
@@ -350,28 +353,28 @@ enum kvi_strong_next {
  *  the ballot counter for a new version. Sets s->own for a write, and s->outcome unless that is
  *  KV_OK. Returns enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter) KVI_NODISCARD;
-/** Ends the request with s->outcome, or each member of its bundle with its verdict. The answer
- *  shows s->object. encoded: its bytes, which only a get and KV_RETURN_CURRENT need. */
+/** Ends the request with s->outcome, or each member of its bundle with its own result. s->object is
+ *  the decided version, and `encoded` its encoding, which only a get and KV_RETURN_CURRENT need. */
 void kvi_strong_answer(kvi_strong *s, kvi_slice encoded);
-/** Ends the job, and the members of its pending proposal. err: this thread's last error, or KV_OK
- *  for a refresh. */
+/** Ends the job with err, which is this thread's last error, or KV_OK for a refresh. If the job has
+ *  proposed a bundle whose outcome is unknown, the other members end with KV_EUNCERTAIN. */
 void kvi_strong_finish(kvi_strong *s, int err);
 
 /* --- keys.c ----------------------------------------------------------------------------------- */
 
-/** Enters the queue of the key. KV_OK: it is the turn of s. KVI_PENDING: it waits. KV_ENOMEM. */
+/** Adds s to its key's queue. KV_OK: s may propose now. KVI_PENDING: it must wait. KV_ENOMEM. */
 int kvi_strong_enter(kvi_strong *s) KVI_NODISCARD;
 /** Leaves the queue. The next request is woken. */
 void kvi_strong_leave(kvi_strong *s);
 /** Retrieves the promised ballot and the version that this node remembers from its last write of
  *  the key. The version may lack its value. Returns false if nothing usable is remembered. */
 bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o);
-/** Returns true if the remembered version of the key was proposed after s had begun. */
+/** Returns true if this node's cached last write of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);
 /** Completes the unconditional writes that began before s and still wait in the queue. s is an
  *  unconditional write that has taken effect, so they count as overwritten by it. */
 void kvi_strong_replace_waiting(const kvi_strong *s);
-/** Remembers that this version was decided with this ballot, in the current round of s. */
+/** Caches o as this node's last write of the key: the current round of s has just decided it. */
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);
 /** Returns true for a put or delete without a condition. */
 bool kvi_strong_is_blind(const kvi_strong *s);

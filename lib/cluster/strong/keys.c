@@ -119,9 +119,9 @@ int kvi_strong_enter(kvi_strong *s)
     return KV_OK;
 }
 
-/* Returns the waiting request whose turn is next, normally the first. If the queue begins with
- * several unconditional writes, returns the last of those, which replaces the others and inherits
- * their age. */
+/* Returns the waiting request that proposes next, normally the first. If the queue begins with
+ * several unconditional writes, returns the last of those. That one overwrites the others, and
+ * takes their earliest start time, because older requests get higher ballots. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {
     kvi_strong *next = KVI_LIST_FIRST(&k->waiting, kvi_strong, waits);
@@ -154,9 +154,9 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        /* The callbacks of a bundle often submit more additions. The next bundle waits one step of
-         * the node to include them. Otherwise the additions would split into two alternating
-         * bundles. */
+        /* The completion callbacks of a bundle often submit more additions. The next bundle waits
+         * for one iteration of the main loop to include them. Otherwise the additions would split
+         * into two alternating bundles. */
         if (s->updates && k->writer->updates)
             k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
         kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
@@ -172,9 +172,10 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* the cached promise may be stale */
+    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* contention outdates the cache */
         return false;
-    if (s->updates && !k->complete) /* an update needs the value, so it must send a new PREPARE */
+    /* An addition or a touch needs the value. If that is not cached, it must send a PREPARE. */
+    if (s->updates && !k->complete)
         k->epoch = 0;
     if (k->epoch != s->voters.epoch || k->promised.node != s->writer || !is_key(k, s) ||
         kvi_object_decode(o, kvi_buf_slice(&k->version)))
@@ -198,7 +199,7 @@ void kvi_strong_replace_waiting(const kvi_strong *s)
         if (w->space != s->space || !kvi_slice_eq(w->key, s->key))
             continue;
         w->replaced = true;
-        /* If only a read has shown that the write of s is decided, count the voters that agreed. */
+        /* If s has learned its outcome without an ACCEPT, count the voters that had the version. */
         w->accepted = s->accepted ? s->accepted : s->agreed;
         w->durability = s->durability;
         kvi_job_wake(&w->job, kvi_strong_now(s));

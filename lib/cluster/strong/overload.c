@@ -11,7 +11,7 @@
 /* The rounds that a proposal must have time for. If the ring changes, it takes three: ACCEPT,
  * PREPARE and a second ACCEPT. The fourth is a margin. */
 #define OUTCOME_ROUNDS 4u
-#define GIVE_WAY_PART  4u /* a write waits for a jammed link for at most timeout / GIVE_WAY_PART */
+#define GIVE_WAY_PART  4u /* a write waits for a congested link for a quarter of its timeout */
 
 static bool is_get(const kvi_strong *s)
 {
@@ -29,7 +29,7 @@ int kvi_strong_check_time(const kvi_strong *s)
     if (!s->request || is_get(s) || s->first ||
         (kvi_strong_now(s) < s->reserve_ns && !kvi_strong_crowd_is_late(s)))
         return KV_OK;
-    /* KV_EBUSY is allowed only if the value was never sent. */
+    /* KV_EBUSY promises that nothing was sent, so it is wrong once there has been an ACCEPT. */
     return kvi_error_set(s->last == 0 && is_busy(s) ? KV_EBUSY : KV_EUNAVAILABLE,
                          "cannot write the key in time: other writers of it were ahead, or its "
                          "replicas answered late; nothing was written");

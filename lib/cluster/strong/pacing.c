@@ -4,13 +4,13 @@
  */
 #include "cluster/strong/impl.h"
 
-#define BUSY_PART    3u /* a get waits for a busy voter for its remaining time / BUSY_PART */
-#define RIVAL_ROUNDS 4u /* a refresh pauses for up to this many times the round that it lost */
+#define BUSY_PART    3u /* a get waits for a busy voter for a third of its remaining time */
+#define RIVAL_ROUNDS 4u /* a refresh backs off for up to this many durations of its failed round */
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
 
-/* Returns true if the refused proposal used a cached promise that was more than one round old.
+/* Returns true if the refused ACCEPT relied on a cached promise that was over one round trip old.
  * Another node may have finished a write since then, so the refusal does not imply contention. */
 static bool had_old_promise(const kvi_strong *s)
 {
@@ -50,7 +50,7 @@ uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter)
 {
     uint64_t age_ms = (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS;
 
-    /* Accepting the last proposal implicitly promised the next ballot, so skip that one too. */
+    /* Voters that accepted the last proposal have also promised the ballot after it: skip that. */
     if (s->last > 0 && s->tries == 0)
         counter = kvi_max_u64(counter, s->last + 1);
     if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
@@ -78,9 +78,9 @@ void kvi_strong_end_reads(kvi_strong *s)
     kvi_strong_retry_at(s, 0);
 }
 
-/* Returns true if the voter's answer with the version is probably still queued, and was overtaken
- * by the other voters' short answers. Reading again would only lengthen that queue. A queue inside
- * a busy voter cannot be seen, so such a voter gets 1 / BUSY_PART of the time left. */
+/* In a first read, one voter sends the version and the others only their ballots. Returns true if
+ * that long answer is probably still queued, so that reading again would only lengthen the queue. A
+ * busy voter's internal queue cannot be seen, so it gets 1 / BUSY_PART of the time left. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -100,7 +100,7 @@ void kvi_strong_fetch_version(kvi_strong *s)
 {
     if (s->state == KVI_STRONG_READING && s->request && s->top.counter > 0 && s->version.len == 0 &&
         kvi_electorate_is_quorum(&s->voters, s->agreed) && !awaits_version(s))
-        kvi_strong_begin_read(s); /* all voters send their versions */
+        kvi_strong_begin_read(s); /* in a repeated read, all voters send their versions */
 }
 
 /* If a missing answer may be waiting in a long queue, returns when to check again; otherwise 0. A
@@ -122,8 +122,8 @@ static uint64_t queued_ns(const kvi_strong *s)
     return next;
 }
 
-/* Returns until when a refresh waits for the missing promises of a refused round. They carry a
- * large version, which a new round would request again. The wait delays no client. */
+/* Returns until when a refresh, which is not urgent, waits for the outstanding answers to a refused
+ * PREPARE; 0: no wait. They carry a large version, which a retry would request again. */
 static uint64_t promises_ns(const kvi_strong *s)
 {
     uint64_t until_ns = 0;
@@ -174,9 +174,9 @@ void kvi_strong_end_lost_round(kvi_strong *s)
         return;
     }
     if (reading && (late || !(s->heard & ~s->agreed & s->voters.groups[0].members))) {
-        /* Another read would find the same: a voter is late, or only new owners are behind. Go on
-         * to PREPARE, above `top` + 1, which the voters implicitly promised when they accepted
-         * `top`. */
+        /* Reading again would not help: a voter is late, or the only voters without the newest
+         * version are new owners of the key. Go on to PREPARE, with a ballot above `top` + 1, which
+         * the voters implicitly promised when they accepted `top`. */
         s->reads = KVI_STRONG_READS;
         s->paxos.highest = kvi_max_u64(s->paxos.highest, s->top.counter + 1);
     }

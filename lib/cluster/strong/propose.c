@@ -48,8 +48,8 @@ void kvi_strong_follow_voters(kvi_strong *s)
     if (s->voters.epoch != kvi_ring_epoch(c->ring)) {
         if (s->needs_all || kvi_electorate_find(c, s->space, s->token, &now) ||
             !kvi_electorate_equal(&now, &s->voters)) {
-            /* Reset the count, because only in a first read does a single voter send the value.
-             * Otherwise a ring change would make all voters send their values for every get in
+            /* Let the retry count as the first read again. In a first read one voter sends the
+             * value, in later ones all do, and a ring change would trigger that for every get in
              * flight. */
             if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
                 s->reads = 0;
@@ -60,7 +60,7 @@ void kvi_strong_follow_voters(kvi_strong *s)
         for (unsigned i = 0; i < s->voters.count; i++) /* resend now: voters refuse the old epoch */
             s->voter[i].resend.due_ns = 0;
     }
-    if (s->restarts != c->restarts) /* a voter may have been restored since its promise */
+    if (s->restarts != c->restarts) /* a voter may have lost its promise by restoring a backup */
         kvi_strong_retry_at(s, 0);
 }
 
@@ -107,14 +107,15 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
 
     s->own = false;
     s->outcome = KV_OK;
-    if (s->first && counter > s->first) /* an older read tells nothing about the proposal */
+    /* A read that shows only ballots below s->first tells nothing about the proposal's outcome. */
+    if (s->first && counter > s->first)
         found = kvi_register_find(o, s->writer, s->first, counter);
     if (found == KVI_REGISTER_FORGOTTEN && !is_complete(s, o))
         return kvi_error_set(KV_EUNCERTAIN, "the write was proposed, and so many others have "
                                             "written the key since that its outcome is lost");
     if (found != KVI_REGISTER_INCLUDED) {
         if (settled && s->top.counter > s->last)
-            s->first = 0; /* all later versions derive from this one, which lacks the write */
+            s->first = 0; /* the write has failed: a higher ballot was decided without it */
         settled = settled && !s->first;
         next = kvi_strong_decide(s, o, counter);
     } else if (s->updates && !kvi_strong_bundle_recall(s, o)) {
@@ -129,10 +130,10 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
 /* Proposes paxos.value. If that is the job's own write, any later error means KV_EUNCERTAIN. */
 static void send_accept(kvi_strong *s)
 {
-    (void)!kvi_paxos_propose(&s->paxos); /* the first proposal of an attempt is always sent */
+    (void)!kvi_paxos_propose(&s->paxos); /* cannot fail: this is the attempt's first ACCEPT */
     s->accepted = 0;
     s->durability = KV_DISK;
-    if (s->turn) /* the cached promise must not serve a second version */
+    if (s->turn) /* invalidate the cached promise: a ballot may carry only one version */
         s->turn->epoch = 0;
     if (s->own) {
         s->first_epoch = s->first ? s->first_epoch : s->voters.epoch;
@@ -159,20 +160,20 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
         err = kvi_strong_check_time(s);
     if (!err && promised && next != KVI_STRONG_ANSWER)
         err = kvi_strong_check_queue(s);
-    if (!err && promised && next == KVI_STRONG_WRITE) { /* otherwise paxos.value is reproposed */
+    if (!err && promised && next == KVI_STRONG_WRITE) { /* propose the new version, not the old */
         kvi_buf_clear(&s->paxos.value);
         err = kvi_object_encode(&s->object, &s->paxos.value);
     }
     if (err) {
         kvi_strong_finish(s, err);
     } else if (next == KVI_STRONG_ANSWER) {
-        s->accepted = 0; /* the result then counts the voters that have this version */
+        s->accepted = 0; /* so the result counts s->agreed, the voters that have this version */
         kvi_strong_answer(s, encoded);
     } else if (promised) {
         send_accept(s);
-    } else { /* a read gives no right to propose, so the new version is discarded */
+    } else { /* the round was only a read, so discard the new version and go on to PREPARE */
         if (s->turn)
-            s->turn->epoch = 0; /* another node has written since this one */
+            s->turn->epoch = 0; /* invalidate the cached write: another node has written since */
         kvi_strong_end_reads(s);
     }
 }
@@ -205,11 +206,11 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
         return true;
     }
     if (next != KVI_STRONG_WRITE) {
-        s->reads = 0; /* the version may be stale, or lack its value */
+        s->reads = 0; /* read from the voters: the cached version may be stale, or lack its value */
         return false;
     }
     if (kvi_strong_now(s) - s->turn->round_ns >= KVI_STRONG_PROMISE_NS)
-        return false; /* the history may no longer reach back to so old a ballot */
+        return false; /* so old a ballot may leave the history before the outcome is known */
     (void)!kvi_paxos_begin_promised(&s->paxos, promised);
     s->recalled = kvi_object_encode(&s->object, &s->paxos.value) == KV_OK;
     if (s->recalled)
@@ -258,7 +259,8 @@ static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
 
     if (s->state != KVI_STRONG_PREPARING || !s->paxos.open || !answer->granted)
         return;
-    if (theirs > chosen) { /* a promise must not count without its version */
+    if (theirs > chosen) {
+        /* Discard the versions shown so far, and their promises, which must not count alone. */
         s->paxos.refused |= s->paxos.granted;
         s->paxos.granted = 0;
         s->paxos.top = (kvi_paxos_ballot){0, 0};
@@ -283,7 +285,7 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
         s->accepted |= UINT32_C(1) << i;
     drop_older_generation(s, &answer);
     next = kvi_paxos_receive(&s->paxos, s->voters.nodes[i], &answer);
-    if (next == KVI_PAXOS_CHANGE) { /* a quorum has promised; a refresh always proposes */
+    if (next == KVI_PAXOS_CHANGE) { /* a quorum has promised; a refresh never skips its ACCEPT */
         s->top = s->paxos.top;
         s->agreed = s->paxos.agreed;
         kvi_strong_change(s, kvi_buf_slice(&s->paxos.value), s->paxos.settled && s->request);
@@ -295,8 +297,8 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     return next == KVI_PAXOS_DONE;
 }
 
-/* Unlike in CASPaxos, a read asks for no promise. If a quorum has accepted the same ballot, that
- * version is decided. A newer one decided before the read would be at one of these voters. */
+/* Unlike in CASPaxos, a read asks for no promise. A version that a quorum has accepted with the
+ * same ballot is decided. No newer one was decided before the read, because quorums overlap. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     if (!kvi_strong_admit_vote(s, i, a))
@@ -330,7 +332,8 @@ void kvi_strong_regain(kvi_strong *s)
         s->answered |= UINT32_C(1) << own;
         (void)kvi_strong_tally(s, own, &promise);
     } else if (s->restored) {
-        /* A voter that refused may have the only copy of the decided version. */
+        /* Retry with all voters as the quorum, so that restored voters count. No voter can be left
+         * out: one that refused may have the only copy of the decided version. */
         s->needs_all = true;
         kvi_strong_retry_at(s, 0);
     }

@@ -65,7 +65,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     uint32_t bit = UINT32_C(1) << i;
 
     if (!a->granted && s->state == KVI_STRONG_ACCEPTING && !s->refresh->moves &&
-        !s->refresh->regains) { /* a restored voter needs the version, too */
+        !s->refresh->regains) { /* also for a restored voter, although its vote does not count */
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         s->left_behind = true;
     }
@@ -74,7 +74,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     if (!a->granted && s->state == KVI_STRONG_PREPARING)
         s->outbid |= bit;
     if (!a->granted && s->asked == bit && kvi_strong_proposes_here_first(s)) {
-        if (s->outbid & bit) /* the rival's promise predates this refresh, so it may be dead */
+        if (s->outbid & bit) /* the higher ballot predates our PREPARE: its proposer may be dead */
             kvi_strong_back_off(s);
         else
             kvi_strong_finish(s, KV_OK); /* the other proposer sends the version to all voters */

@@ -136,9 +136,9 @@ static kvi_latency *latency_of(kvi_strong *s, unsigned i)
     return voter->latency;
 }
 
-/* Returns how long to wait for the voters that were asked first: their usual latency, but at most a
- * quarter of the remaining time. by_distance: also consider their zones and round trips. That
- * lookup is deferred, because most rounds end without it. */
+/* Returns how long to wait for the voters asked first, before asking the rest: their usual latency,
+ * but at most a quarter of the remaining time. by_distance: also consider their zones and round
+ * trips. That lookup is made only after the first wait has run out, which is rare. */
 static uint64_t patience_ns(kvi_strong *s, bool by_distance)
 {
     uint64_t longest = KVI_REQUEST_HEDGE_MIN_NS;
@@ -167,9 +167,9 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s)
     return shortest;
 }
 
-/* Returns true if queues explain why these voters have not accepted the proposal yet, so that more
- * copies would only delay it. This holds for at most half of the remaining time, because a voter's
- * disk may hang. */
+/* Returns true if congestion explains why these voters have not accepted the proposal yet, so that
+ * sending it to more voters would only delay it. Returns false after half of the remaining time,
+ * because a voter's disk may hang. */
 static bool is_sending(const kvi_strong *s, uint32_t voters)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -215,7 +215,7 @@ uint64_t kvi_strong_ask_due(kvi_strong *s)
         uint64_t node = s->voters.nodes[i];
 
         if (!((s->asked & ~s->answered) >> i & 1) || !kvi_node_reachable(cluster, node))
-            continue; /* the job runs when a node has become reachable */
+            continue; /* no timer is needed: the job is woken when a node becomes reachable */
         if (voter->resend.tries == 0 ||
             kvi_retry_is_overdue(&voter->resend, cluster, node, s->job.id))
             ask(s, i);

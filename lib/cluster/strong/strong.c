@@ -10,16 +10,16 @@
 
 /* --- attempts --------------------------------------------------------------------------------- */
 
-/* Keeps a wrong clock from ending or prolonging a value, such as a lock. KVI_PENDING: this node
- * awaits the time of other members (node/cluster_time.h, 3). If clocks disagree, an expiry is set
- * by the latest clock and checked by the earliest, which prolongs the value. A put with a time to
- * live is refused if the clocks differ by more than KVI_HLC_DRIFT_MAX_MS. */
+/* Keeps a wrong clock from expiring a value, such as a lock, too early or too late. KVI_PENDING:
+ * this node has yet to learn the other members' time (node/cluster_time.h, 3). If clocks disagree,
+ * an expiry is set by the fastest clock and checked by the slowest, so the value lives longer. If
+ * they differ by more than KVI_HLC_DRIFT_MAX_MS, a put with a time to live is refused. */
 static int check_clock(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
 
     if (kvi_cluster_time_trust(c) == KVI_TIME_AWAITED) {
-        for (unsigned i = 0; i < s->voters.count; i++) /* pings the voters not met yet */
+        for (unsigned i = 0; i < s->voters.count; i++) /* reachable() pings any unknown voter */
             (void)c->reachable(c->user, s->voters.nodes[i]);
         s->resume_ns = c->now_ns + CLOCK_POLL_NS;
         return KVI_PENDING;
@@ -118,7 +118,7 @@ static void give_up(kvi_strong *s)
                                            disk));
 }
 
-/* Gives the request back, so that another kind of job begins it again. */
+/* Ends this job's part in the request, and dispatches the request again to another kind of job. */
 static void hand_over(kvi_strong *s)
 {
     kvi_request *r = s->request;
@@ -131,8 +131,8 @@ static void hand_over(kvi_strong *s)
     s->job.jobs->former_id = 0;
 }
 
-/* Returns when a waiting job continues. KVI_NEVER: it is woken by a ring change, or when its turn
- * comes. */
+/* Returns when a waiting job continues. KVI_NEVER: it waits for a ring change, or to reach the head
+ * of its key's queue. */
 static uint64_t resumes_at(const kvi_strong *s)
 {
     if (s->state == KVI_STRONG_LINGERING)
@@ -142,8 +142,8 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
-/* Returns true the first time that an update has its turn. The update then runs again after the
- * other jobs that are due now, so that writes of its key can join its bundle. */
+/* Returns true once for an addition or a touch, when it first heads its key's queue. It then runs
+ * again after the other jobs that are due now, so that writes of its key can join its bundle. */
 static bool yields(kvi_strong *s)
 {
     if (!s->updates || s->yielded)
@@ -167,7 +167,7 @@ static void run_waiting(kvi_strong *s)
         kvi_strong_finish(s, kvi_cluster_no_space_error(cluster, s->space));
         return;
     }
-    /* A request that began before this node had a ring may turn out not to be strong. */
+    /* A request that began before this node had a ring may be for a keyspace of another mode. */
     if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
         hand_over(s);
         return;
@@ -178,10 +178,10 @@ static void run_waiting(kvi_strong *s)
         return;
     }
     s->token = kvi_ring_token(cluster->ring, s->key);
-    /* Checked only now, because the options may be right for another kind of keyspace. */
+    /* The options are checked only now that the keyspace is known to be strong. */
     if (s->request)
         err = kvi_strong_check(s->request);
-    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* the request may propose a version */
+    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* it has to propose, so queue it */
         err = kvi_strong_enter(s);
     if (err && err != KVI_PENDING)
         kvi_strong_finish(s, err);
@@ -306,7 +306,7 @@ static int begin(kvi_strong_proposer *proposer, uint32_t space, kvi_slice key, u
     s->key = kvi_slice_of(s->bytes + KVI_KEY_HEAD_MAX, key.len);
     if (key.len > 0)
         memcpy(s->bytes + KVI_KEY_HEAD_MAX, key.data, key.len);
-    kvi_buf_init(&s->version, jobs->mem); /* a single block costs less without the arena */
+    kvi_buf_init(&s->version, jobs->mem); /* allocated once, so the arena would only add cost */
     kvi_object_init_in(&s->object, &s->arena.mem, &s->room);
     kvi_paxos_init(&s->paxos, &s->arena.mem, jobs->cluster->session_id, 0, s->voters.nodes, 1);
     err = kvi_job_begin(jobs, &s->job, &strong_ops, counted);

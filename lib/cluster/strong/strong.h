@@ -57,8 +57,8 @@
  *     its writes gets the dot or context of a lost write. A write that is pending keeps its writer.
  * 12. A refresh decides the newest version again, so that all voters accept it. The refresh of a
  *     moving key writes nothing if all voters answer its read, and a quorum has the newest version.
- *     At a newcomer, a quorum of the old owners is enough: the version is then the newest decided
- *     one, and the newcomer copies it (replica/register_copy.h). So a replica that is only behind
+ *     At a new owner, a quorum of the old owners is enough: the version is then the newest decided
+ *     one, and the new owner copies it (replica/register_copy.h). So a replica that is only behind
  *     costs no proposal.
  * 13. If voters with full disks leave the refresh of a moving key without a quorum, the refresh
  *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
@@ -113,29 +113,30 @@
 #include "cluster/replica/register.h"
 
 /* These are flags of a get in kvi_request.flags, in addition to those of kv_op.
- * KVI_STRONG_MAY_HAVE_EXPIRED lets the voters omit an expired value. KVI_STRONG_PATIENT makes the
- * get use all its reads before it interrupts a writer. */
+ * KVI_STRONG_MAY_HAVE_EXPIRED lets the voters omit an expired value. With KVI_STRONG_PATIENT, a get
+ * tries KVI_STRONG_READS read rounds before it sends a PREPARE, which interrupts a writer. */
 #define KVI_STRONG_MAY_HAVE_EXPIRED (UINT32_C(1) << 31)
 #define KVI_STRONG_PATIENT          (UINT32_C(1) << 30)
 
-#define KVI_STRONG_READS         3u        /* rounds of READING before PREPARING */
-#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* first pause after an interruption; it doubles */
+#define KVI_STRONG_READS         3u        /* most read rounds before a get sends PREPARE */
+#define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* first backoff after a conflict; it doubles */
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
-#define KVI_STRONG_SKIP_MAX      4096u /* most ballots that a retry skips; one per ms of age */
-/** The end of a timeout, at most a quarter of it, is reserved for learning a write's outcome. */
+/* A retry skips one ballot per millisecond of its request's age, up to this many. */
+#define KVI_STRONG_SKIP_MAX      4096u
+/** This much of a timeout, but at most a quarter, is reserved for learning a write's outcome. */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
-#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* the least round trip of a distant voter */
-/* How long the promise implied by an accepted write may spare the next write its PREPARE. */
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* from this round trip on, a voter is distant */
+/* For this long after a write, the same node's next write of the key can skip PREPARE. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
 #define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
-#define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least time for the last voters of a round */
-/* Longest wait of a refresh for all replicas. */
+#define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least wait for other voters after a quorum */
+/* How long a refresh waits for the remaining voters after a quorum has accepted. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
 #define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* timeout of a refresh */
-#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a refresh avoids resending such a version */
-#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* memory for remembering idle keys */
+#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a version this long is costly to resend */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* cache of the last writes of idle keys */
 
 _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
                    KVI_REGISTER_KEEP_MS / 2,
@@ -145,7 +146,7 @@ _Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
 typedef struct kvi_strong_proposer {
     kvi_jobs *jobs;
     kvi_map keys;      /* kvi_strong_key by the hash of the key */
-    kvi_list idle;     /* the keys without a request, the least recently used first */
+    kvi_list idle;     /* the keys that have no request in progress, least recently used first */
     size_t idle_bytes; /* memory of the idle keys */
 } kvi_strong_proposer;
 
