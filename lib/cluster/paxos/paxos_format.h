@@ -14,7 +14,7 @@
 #ifndef KVI_PAXOS_PAXOS_FORMAT_H
 #define KVI_PAXOS_PAXOS_FORMAT_H
 
-#define KVI_PAXOS_VERSION 1u /* in the upper four bits */
+#define KVI_PAXOS_VERSION 1u /* stored in the upper four bits of the first byte */
 
 enum {
     KVI_PAXOS_ACCEPTED = 1u << 0,

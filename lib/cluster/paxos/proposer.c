@@ -176,7 +176,7 @@ static bool weigh(kvi_paxos_proposer *p, const kvi_paxos_answer *answer, uint32_
     return true;
 }
 
-/** Returns true if the top value was proposed by this change, in any of its attempts. */
+/** Returns true if the value with the highest accepted ballot was proposed by this change. */
 static bool top_is_own(const kvi_paxos_proposer *p)
 {
     for (unsigned i = 0; i < p->sent_count; i++)

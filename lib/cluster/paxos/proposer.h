@@ -38,7 +38,7 @@
 #include "cluster/paxos/acceptor.h"
 
 #define KVI_PAXOS_VOTERS_MAX 16u
-#define KVI_PAXOS_SENT_MAX   16u /* a change is UNCERTAIN after this many accepts */
+#define KVI_PAXOS_SENT_MAX   16u /* a change is UNCERTAIN after this many ACCEPT rounds */
 #define KVI_PAXOS_GROUPS     2u
 
 typedef struct kvi_paxos_group {
@@ -78,7 +78,7 @@ typedef struct kvi_paxos_proposer {
     kvi_buf value; /* the value of `top`; the caller replaces it before kvi_paxos_propose() */
     kvi_paxos_ballot top; /* the highest accepted ballot in the answers; zeros: there is no value */
     uint32_t agreed;      /* the voters that have accepted `top`, a bit for each */
-    bool settled;         /* at CHANGE: true if `value` is decided even without a proposal */
+    bool settled;         /* with KVI_PAXOS_CHANGE: `value` is already known to be decided */
     /* private */
     const uint64_t *voters;
     unsigned voter_count;
