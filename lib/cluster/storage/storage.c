@@ -257,7 +257,7 @@ bool kvi_storage_complete(kvi_storage *s)
         r->done(r);
     }
     if (!kvi_list_empty(&s->write_queue))
-        kvi_storage_write_next(s); /* groups the writes that these reads have queued */
+        kvi_storage_write_next(s); /* writes what the reads' callbacks have queued, in groups */
     for (; (l = take(&s->writes)) != NULL; any = true) {
         kvi_store_write *w = KVI_CONTAINER_OF(l, kvi_store_write, link);
 
@@ -314,7 +314,7 @@ void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool 
 void kvi_storage_deinit(kvi_storage *s)
 {
     KVI_ASSERT(kvi_storage_idle(s));
-    kvi_os_mutex_lock(&s->lock); /* waits for a worker that still holds the lock after its result */
+    kvi_os_mutex_lock(&s->lock); /* a worker may still be unlocking after its last result */
     kvi_os_mutex_unlock(&s->lock);
     kvi_os_mutex_deinit(&s->lock);
     kvi_mem_free(s->env->mem, s->ops);

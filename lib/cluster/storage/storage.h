@@ -35,8 +35,8 @@ typedef struct kvi_storage {
     const kvi_os_env *env; /* env and lsm are borrowed */
     kvi_lsm *lsm;
     bool logged;
-    /* If true, jobs append to the log, so that the owner thread never blocks on it. Set it before
-     * the first write. */
+    /* If true, executor jobs write to the write-ahead log, so that the owner thread never blocks on
+     * it. Must be set before the first write. */
     bool offloads;
     void (*wake)(void *user); /* called when a job has returned; any thread */
     void *user;
@@ -58,14 +58,14 @@ typedef struct kvi_storage {
     kvi_lsm_delay delay;
     uint64_t held_until_ns; /* when the throttled group may be written; 0: no group is delayed */
     uint64_t held_ns;       /* total throttling delay */
-    uint64_t measure_at_ns; /* when the owner may next request a measurement of disk space */
+    uint64_t measure_at_ns; /* earliest time for the next measurement of free disk space */
     kvi_list sync_queue;    /* the requests for the next sync */
     kvi_list sync_now;      /* the requests that the running sync serves */
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
-    uint64_t synced_seq; /* highest sequence number of a sync request that has succeeded */
-    const kvi_store_sync *unnoted; /* a sync request that leaves synced_seq unchanged */
+    uint64_t synced_seq; /* highest sequence number of a successful sync: the node's watermark */
+    const kvi_store_sync *unnoted; /* the pending kvi_storage_sync_unnoted(), or NULL */
     bool syncing;
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
@@ -88,7 +88,8 @@ typedef struct kvi_storage {
     int write_result, sync_result;
     /** True if another thread has left a result. The owner reads this without the lock. */
     atomic_bool any_back;
-    /* Set when a job, or a request without `for_client`, has completed. The owner clears it. */
+    /* Set when a job, or a request without `for_client`, has completed. The node then recomputes
+     * when its timers are due, and clears the flag. */
     bool background_done;
 } kvi_storage;
 
@@ -100,7 +101,8 @@ void kvi_storage_deinit(kvi_storage *s);
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
 void kvi_storage_write(kvi_storage *s, kvi_store_write *w);
 void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
-/** Like kvi_storage_sync(), but leaves synced_seq unchanged. One such request at a time. */
+/** Like kvi_storage_sync(), but does not raise synced_seq, the node's watermark. It syncs the
+ *  stored record of watermarks (identity/watermarks.h). Only one such request may be pending. */
 void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
 void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
@@ -119,8 +121,8 @@ KVI_NODISCARD static inline int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, boo
 /** Calls `done` of the completed requests, and of some that complete during the call. Returns true
  *  if there were any. The main loop repeats the call until it returns false. */
 bool kvi_storage_complete(kvi_storage *s);
-/** Starts the sync that is due, unless one is running. Called at the end of an iteration, so that
- *  the sync covers all of its writes. */
+/** Starts one sync for the queued requests, unless a sync is running. Called at the end of an
+ *  iteration of the main loop, so that the sync covers all writes of that iteration. */
 void kvi_storage_start_sync(kvi_storage *s);
 /** Returns true if kvi_storage_complete() or kvi_storage_start_sync() has something to do. */
 bool kvi_storage_ready(kvi_storage *s);
@@ -135,7 +137,7 @@ static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
 }
 bool kvi_storage_idle(const kvi_storage *s);
 
-/** Returns how long the disk has kept the write or the reads in progress waiting; 0: none waits. */
+/** Returns how long the current write or the pending reads have waited for the disk, or 0. */
 static inline uint64_t kvi_storage_access_wait_ns(const kvi_storage *s, uint64_t now_ns)
 {
     uint64_t since = now_ns;
@@ -147,8 +149,8 @@ static inline uint64_t kvi_storage_access_wait_ns(const kvi_storage *s, uint64_t
     return now_ns - since;
 }
 
-/** Returns how long the disk has kept the sync in progress waiting; 0: none waits. Without a log a
- *  sync does not count, because a flush may take long on a sound disk. */
+/** Returns how long the running sync has taken so far, or 0. Also returns 0 without a write-ahead
+ *  log: a sync is then a memtable flush, which can take long even on a healthy disk. */
 static inline uint64_t kvi_storage_sync_wait_ns(const kvi_storage *s, uint64_t now_ns)
 {
     return s->syncing && s->logged ? now_ns - kvi_min_u64(now_ns, s->sync_began_at) : 0;
@@ -176,7 +178,7 @@ void kvi_storage_submit_pages(kvi_storage *s);
 
 /** Passes waiting writes to the engine until one is stalled or throttled. */
 void kvi_storage_write_next(kvi_storage *s);
-/** Handles the engine's decision about a stalled write. */
+/** Retries or completes the pending write, when the engine or the write's job reports `result`. */
 void kvi_storage_write_decided(kvi_storage *s, int result);
 
 #endif
