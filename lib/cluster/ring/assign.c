@@ -32,7 +32,7 @@
  * penalties for nearby partitions of the same zone together. */
 #define OWN_STRAIN 128
 
-/* A partition too near others of its owner or zone tries at most this many swaps of owners. */
+/* The most swaps of owners to try for a partition that is too near others of its owner or zone. */
 #define TRADES_MAX 512u
 
 typedef struct plan {
@@ -102,8 +102,8 @@ static bool is_more(uint32_t a, uint16_t of_a, uint32_t b, uint16_t of_b)
     return (uint64_t)a * of_b > (uint64_t)b * of_a;
 }
 
-/* Determines how many partitions each member gives to taker, `count` in all. Returns the number
- * found. */
+/* Sets p->moves to how many partitions each member gives to taker. Returns their sum, which is at
+ * most `count`. */
 static uint32_t settle_donors(plan *p, uint32_t taker, uint32_t count)
 {
     const kvi_ring_member *m = p->ring->members;
@@ -125,7 +125,7 @@ static uint32_t settle_donors(plan *p, uint32_t taker, uint32_t count)
     return found;
 }
 
-/* Determines how many of `count` partitions each member gets. */
+/* Sets p->moves to how many of giver's `count` partitions each other member gets. */
 static void settle_takers(plan *p, uint32_t giver, uint32_t count)
 {
     const kvi_ring_member *m = p->ring->members;
@@ -166,9 +166,9 @@ static int strain(const plan *p, uint32_t at, uint16_t member)
 
 /* --- choosing partitions --------------------------------------------------------------------- */
 
-/* Moves `count` partitions to taker, from each member as many as it gives, starting with those that
- * relieve most strain. A move can only add strain to other partitions, so one pass for each value
- * of `level` is enough. */
+/* Moves `count` partitions to taker, p->moves[i] of them from member i. The moves that lower
+ * strain() most go first: each pass makes those that change it by at most `level`. A move can only
+ * make later ones worse, so one pass for each value of `level` is enough. */
 static void take(plan *p, uint16_t taker, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;

@@ -23,7 +23,7 @@
 
 #define LOAD_SCALE (INT64_C(1) << 20)
 
-/* The cost of a zone that a walk does not reach: more than any load. */
+/* The cost of each replica for which a walk finds no further zone. It exceeds any cost of load. */
 #define MISSED_COST (INT64_C(1) << 40)
 
 typedef struct evening {
@@ -31,13 +31,13 @@ typedef struct evening {
     uint32_t mask;      /* Q - 1 */
     unsigned spread, n; /* wanted gap between an owner's partitions; zones for a walk to reach */
     uint32_t walk_max;  /* most places that a walk visits */
-    int64_t cost;       /* total cost of the counted walks, up to a constant */
-    int64_t *load;      /* for each member: walks in which it is a primary */
+    int64_t cost;       /* sum(load^2 / weight), scaled, plus MISSED_COSTs; up to a constant */
+    int64_t *load;      /* for each member: the number of partitions of which it is a primary */
     int64_t *scale;     /* for each member: cost factor of its load */
 } evening;
 
-/* Adds the walk from partition `from` to the loads (sign 1), or subtracts it (-1). Returns its
- * length in partitions. */
+/* Finds the primaries of partition `from` by walking clockwise, and adds one to their loads (sign
+ * 1) or subtracts one (-1). Updates the cost. Returns the number of places visited. */
 static uint32_t count_walk(evening *e, uint32_t from, int sign)
 {
     const kvi_ring *ring = e->ring;
@@ -98,8 +98,8 @@ int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint1
     return sum;
 }
 
-/* Returns true if a and b may trade owners: no counted walk passes both, no more partitions have
- * moved than before, and partitions of the same owner do not come nearer to each other. */
+/* Returns true if partitions a and b may swap owners: they are at least walk_max apart, the swap
+ * adds no moves relative to `before`, and it brings no owner's partitions closer together. */
 static bool may_trade(const evening *e, const uint16_t *before, uint32_t a, uint32_t b)
 {
     const uint16_t *owners = e->ring->owners;
@@ -114,8 +114,8 @@ static bool may_trade(const evening *e, const uint16_t *before, uint32_t a, uint
                    kvi_ring_proximity(e->ring, e->spread, b, of_b);
 }
 
-/* Tries to swap the owner of the partition at index `place` of the order with those of later ones.
- * Returns the number of attempts. */
+/* Tries to swap the owner of the partition that is visited at step `place` of `order` with the
+ * owners of later ones. Keeps the swaps that lower the cost. Returns the number of attempts. */
 static uint32_t try_trades(evening *e, const uint16_t *before, kvi_ring_order order, uint32_t place)
 {
     uint32_t a = kvi_ring_visit(order, e->mask, place), tries = 0;

@@ -1,6 +1,6 @@
 /*
  * The changes of a document. Each copies what stays the same, changes one thing and, if the members
- * change, moves partitions by the rule of ownership. See the header for the contract.
+ * change, moves partitions as assign.c chooses. See the header for the contract.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -166,15 +166,15 @@ static bool same_member(const kvi_ring_member *a, const kvi_ring_member *b)
            strcmp(a->address, b->address) == 0;
 }
 
-/* Makes a document of the next epoch in which the member at index `at` is removed (drop), another
- * one is inserted there (put is not NULL), or both. Partitions keep their owners, except that those
- * of a removed member get none. */
+/* Makes a document of the next epoch in which the member at index `at` is removed (drop), `put` is
+ * inserted there (unless NULL), or both. The partitions of a removed member go to `put`, or else
+ * become unowned. All others keep their owners. */
 static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_member *put,
                   kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
-    uint32_t after = at + drop;            /* index in ring of the first member after the change */
+    uint32_t after = at + drop;            /* index in ring of the first member behind the edit */
     uint32_t ahead = at + (put ? 1u : 0u); /* index of that member in the new document */
     kvi_ring_member *members;
     kvi_ring *made;

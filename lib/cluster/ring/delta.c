@@ -104,8 +104,8 @@ static void match_members(writer *w, part *next, part *source)
         source->at += member_len(source, k++);
 }
 
-/* Writes the runs of consecutive members that both documents have. Sets `index` to map their
- * indexes in source to those in next. */
+/* Writes each run of consecutive members that `source` and `next` share. Sets index[i] to the index
+ * in `next` of member i of `source`. */
 static void put_runs(writer *w, const kvi_ring *next, const kvi_ring *source, uint16_t *index)
 {
     for (uint32_t from = 0; from < source->member_count;) {

@@ -50,7 +50,7 @@ typedef struct kvi_ring_member {
     bool missed;
 } kvi_ring_member;
 
-/** The options of a keyspace. Lookups take kvi_ring_space.placement, not n. */
+/** The options of a keyspace. To look up its replicas, pass kvi_ring_space.placement, not n. */
 typedef struct kvi_ring_policy {
     uint8_t n;              /* 1 to KVI_RING_N_MAX */
     uint8_t r, w;           /* 1 to n, KV_QUORUM or KV_ALL */
@@ -92,12 +92,12 @@ struct kvi_ring {
     uint32_t member_count, space_count;
     uint32_t weighted;                      /* members with weight */
     uint32_t zone_count;                    /* zones of members with weight */
-    uint8_t primaries[KVI_RING_PLACEMENTS]; /* number of primaries, by placement */
+    uint8_t primaries[KVI_RING_PLACEMENTS]; /* for each kvi_ring_space.placement: its effective n */
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* For each member with weight, the index of the first member in its zone. */
-    uint16_t *owners;  /* for each place (kvi_ring_place()): its owner's index in `members` */
-    /* Maps the low bits of a node id to the index into `members` to try before a search. */
+    uint16_t *owners;  /* index in `members` of each partition's owner, by kvi_ring_place() */
+    /* A lookup hint: entry node_id % KVI_RING_GUESSES is that node's likely index in `members`. */
     uint8_t guesses[KVI_RING_GUESSES];
 
     /* The lookup index. For each place, near_list has the first `near` distinct owners clockwise,

@@ -53,8 +53,8 @@ static uint32_t beside(const kvi_ring *ring, uint32_t member)
     return count;
 }
 
-/* Returns the number of members that may vote. If no such member stays after the plan, sets *any,
- * and counts the leaving members instead. */
+/* Returns the number of members that may vote and will stay after the plan. If there is none, sets
+ * *any, meaning that leaving members may vote too, and returns the number of those. */
 static uint32_t count_able(const kvi_ring *ring, bool *any)
 {
     uint32_t count = 0;
@@ -94,7 +94,7 @@ static void drop_one(kvi_ring *ring)
     drop(&ring->head, worst);
 }
 
-/* Returns how good a member would be as an additional voter. The lowest rank is the best. */
+/* Returns a member's rank as a new voter: the number of voters in its zone. The lowest is best. */
 static uint32_t rank_of(const kvi_ring *ring, uint32_t member, kvi_ring_member_test *is_down,
                         const void *user)
 {

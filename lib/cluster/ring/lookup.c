@@ -171,7 +171,7 @@ int kvi_ring_index(kvi_ring *ring)
 
 /* --- the walk -------------------------------------------------------------------------------- */
 
-/* The members of a walk, each once: indices into the ring's members. */
+/* The nodes of a preference list, in order, as indexes into the ring's members. */
 typedef struct found {
     const uint16_t *member; /* in the ring's index, or in the caller's buffer */
     unsigned count;
@@ -193,8 +193,8 @@ static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsig
     return have;
 }
 
-/* Collects the members of a walk from a place in buffer: at most n owners of different zones, then
- * the nearest others. Returns their number. */
+/* Writes the preference list that starts at `place` to buffer: at most n owners of different zones,
+ * then the nearest other owners. Returns their number. */
 KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, unsigned n,
                                          unsigned max, uint16_t *buffer)
 {
@@ -209,8 +209,8 @@ KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, uns
     return add(buffer, have, ring->owners, (unsigned)place, max);
 }
 
-/* Returns the members of a walk. Most walks are a prefix of one list of the index, and then nothing
- * is copied to buffer. */
+/* Returns the first `max` members of a partition's preference list. Usually they are a prefix of a
+ * precomputed list (near_list or zoned_list), and then nothing is copied to buffer. */
 static inline found walk_from(const kvi_ring *ring, uint32_t partition, unsigned n, unsigned max,
                               uint16_t buffer[KVI_RING_LIST_MAX])
 {

@@ -10,7 +10,7 @@
 
 typedef struct risks {
     uint64_t receiver; /* a lost member to which the plan gives keys; 0: none */
-    bool of_abort;     /* an abort may lose a write that only a new owner has */
+    bool of_abort;     /* aborting the plan could lose a write that only a new owner has */
 } risks;
 
 static void add_risks(const kvi_ring *ring, const kvi_ring *target, uint64_t lost,

@@ -52,8 +52,8 @@ static void mark_lost(kvi_ring_member *member, const void *user)
         member->missed = true;
 }
 
-/* Checks that a voter remains without the members in `lost` and those flagged `missed` in
- * target. */
+/* Checks that some member could still vote once the members in `lost` are marked as lost, and those
+ * that lost->target flags as `missed` are marked as absent. */
 static int check_left(const kvi_ring *ring, const nodes *lost)
 {
     uint32_t left = kvi_ring_eligible_voters(ring);

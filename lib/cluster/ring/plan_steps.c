@@ -6,8 +6,8 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-/* Returns the result of the steps so far: `made`, after freeing `last`, or `last` if the step has
- * changed nothing. Its epoch is one above that of ring, however many steps there are. */
+/* Folds one step into the running result `last`. Returns `last` if `made`, the step's result, is
+ * NULL. Otherwise frees `last`, and returns `made` with ring's epoch + 1, which all steps share. */
 static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 {
     if (!made)
@@ -143,8 +143,8 @@ static bool same_places(const kvi_ring *a, const kvi_ring *b)
     return true;
 }
 
-/* Returns true if the preference lists are not bounded, or have the same nodes in both
- * documents. */
+/* Returns true if each partition's preference list has the same nodes in both documents. Always
+ * true in a ring that was never split, where any member can be a fallback replica. */
 static bool same_lists(const kvi_ring *a, const kvi_ring *b)
 {
     for (uint32_t p = 0; kvi_preference_is_bounded(a) && p < a->partitions; p++) {

@@ -32,7 +32,7 @@ static inline bool kvi_preference_is_bounded(const kvi_ring *ring)
     return kvi_ring_splits(ring) > 0;
 }
 
-/** Returns the bounded list of a partition. ring may be the target of a plan. */
+/** Returns the only nodes that may store a partition's keys in a split ring, or in its target. */
 static inline kvi_preference kvi_preference_of(const kvi_ring *ring, uint32_t partition)
 {
     kvi_preference list;
@@ -56,8 +56,8 @@ static inline bool kvi_preference_names(const kvi_ring *ring, uint32_t partition
     return kvi_preference_has(&list, node);
 }
 
-/** Returns true if a node may be sent keys of a partition: always in a ring that was never split,
- *  otherwise only if the node is in the preference list of the ring or of its target. */
+/** Returns true if a node is allowed to store keys of a partition. In a ring that was never split,
+ *  any node is. Otherwise it must be in the preference list of the ring or of the plan's target. */
 static inline bool kvi_preference_admits(const kvi_ring *ring, uint32_t partition, uint64_t node)
 {
     const kvi_ring *target = kvi_ring_target(ring);

@@ -51,9 +51,9 @@ int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
                        void (*alter)(kvi_ring_member *member, const void *user), const void *user,
                        kvi_ring **out) KVI_NODISCARD;
 
-/** Completes a change that is allowed during a plan: the plan continues in `made`, with `target`,
- *  or with a copy of its old target if that is NULL. `err` is the result of making target, and is
- *  returned if it is an error. Takes over made and target, also on failure. */
+/** Carries the plan of `ring` over to `made`, the result of a change during that plan. `target`
+ *  becomes made's target; NULL: a copy of the old one does. If `err`, the result of making
+ *  `target`, is an error, returns it. Takes over made and target, also on failure. */
 int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
                            kvi_ring **out) KVI_NODISCARD;
 
@@ -94,8 +94,8 @@ const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
 
 /** Returns the place of a partition: its position in the clockwise order. A split appends a copy of
- *  the table of owners, and puts one half of each partition in each copy. So a walk from either
- *  half meets the same nodes in the same order as before. */
+ *  the table of owners, and puts one half of each partition in each copy. So both halves keep the
+ *  preference list that the whole partition had. */
 static inline uint32_t kvi_ring_place(const kvi_ring *ring, uint32_t partition)
 {
     unsigned splits = ring->head.splits, created = ring->head.bits - splits;
@@ -121,7 +121,7 @@ int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 /** Moves partitions from `member` to the least loaded ones, until it has no more than its share. */
 int kvi_ring_assign_shed(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 
-/** Gives the former partitions of `leaver`, which have no owner, to the least loaded members. */
+/** Gives the partitions that `leaver` has left unowned to the least loaded members. */
 int kvi_ring_assign_unowned(kvi_ring *ring, uint64_t leaver) KVI_NODISCARD;
 
 /** The order in which a change visits the partitions. */

@@ -128,8 +128,9 @@ static void take_from_pool(const kvi_ring *ring, kvi_ring *made, uint32_t *load,
 
 /* --- giving partitions back ------------------------------------------------------------------- */
 
-/* Finds the partitions for which an existing member becomes a primary in `tried`. For each one,
- * undoes in `made` the nearest move clockwise. Returns false if there is no such partition. */
+/* Finds the partitions of which the trial assignment `tried` makes an existing member a new
+ * primary. For each, returns the nearest reassigned partition clockwise to its old owner, in
+ * `made`. Returns false if there is no such partition. */
 static bool give_back(const kvi_ring *ring, const kvi_ring *tried, kvi_ring *made, uint32_t *load)
 {
     bool any = false;
@@ -157,7 +158,8 @@ static bool all_own_partitions(const kvi_ring *made, const uint32_t *load)
     return true;
 }
 
-/* Sets the owners of made, and *out to a copy with an index, unless a newcomer gets nothing. */
+/* Assigns partitions in `made` so that only joining members gain replicas, and sets *out to an
+ * indexed copy. Leaves *out unchanged if a joining member would get no partition. */
 static int assign_sparingly(const kvi_ring *ring, kvi_ring *made, uint32_t *load, kvi_ring **out)
 {
     for (uint32_t at = 0; at < ring->partitions; at++) {

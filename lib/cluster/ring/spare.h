@@ -19,8 +19,8 @@
  *  replica; 0: there is none. */
 uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, const void *user);
 
-/** Returns the same document, but with a sparing join as its plan. *out is NULL if the plan does
- *  more than give joining members their weight, or if one would get no partition. KV_ENOMEM. */
+/** Returns the same document, but with a plan in which only the joining members gain replicas. *out
+ *  is NULL if the plan is more than a join, or a joining member would own nothing. KV_ENOMEM. */
 int kvi_ring_spare(const kvi_ring *ring, kvi_ring **out) KVI_NODISCARD;
 
 #endif
