@@ -34,12 +34,12 @@ typedef struct kvi_change {
     /* For a join, the address of the joining node. Otherwise the requester's address, copied
      * because the requester may be gone when the change is decided. */
     char address[KVI_RING_ADDRESS_MAX + 1];
-    uint64_t logged_epoch; /* epoch of the last document for which the author was logged */
+    uint64_t logged_epoch; /* last epoch for which the requester was logged (authors.c) */
     /* The fields of a KVI_CHANGE_JOIN. */
     uint64_t node_id;
     uint16_t weight;
     char zone[KVI_RING_ZONE_MAX + 1];
-    enum kvi_join_level level; /* the level that the joining node has proved */
+    enum kvi_join_level level; /* the ring formats that the node has proved it can read */
     /* The fields of a KVI_CHANGE_SPACE. */
     char name[KVI_RING_NAME_MAX + 1];
     kvi_ring_policy policy;

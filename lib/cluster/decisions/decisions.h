@@ -56,7 +56,7 @@ typedef struct kvi_contest {
 
 /** The ring document that this voter proposes as the next one (propose.c). */
 typedef struct kvi_proposal {
-    uint64_t epoch; /* the register's epoch; 0: no proposal is in progress */
+    uint64_t epoch; /* the epoch that Paxos is deciding; 0: no proposal is in progress */
     kvi_buf wanted; /* the document, encoded */
     uint64_t voters[KVI_RING_VOTERS_MAX];
     uint32_t voter_count;
@@ -115,7 +115,7 @@ struct kvi_decisions {
         char address[KVI_RING_ADDRESS_MAX + 1], error[KVI_ERROR_DETAIL_MAX];
     } refused_join; /* the last join that was refused */
     kvi_proposal proposal;
-    kvi_list votes; /* requests that wait until the previous document is durable (vote.c) */
+    kvi_list votes; /* Paxos requests held until this node has adopted the epoch before theirs */
     /** The number of vote requests in progress, and how many of them are waiting for the disk. */
     uint32_t vote_count, votes_unsynced;
     kvi_buf voted; /* the record of this node's last vote; empty: there is none */
@@ -130,7 +130,7 @@ struct kvi_decisions {
      *  that this node has adopted. */
     uint64_t plan, plan_epoch;
     uint64_t log_blocked_at; /* the earliest time to log again which member a plan waits for */
-    uint64_t ask_adopted_at; /* when to ask again whether all have adopted the document */
+    uint64_t ask_adopted_at; /* next time to ask if all members have this node's document */
     int adopt_err;           /* result of this node's last attempt to adopt a document */
     struct {
         int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
@@ -140,7 +140,8 @@ struct kvi_decisions {
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    uint64_t watch_since;           /* since when this voter has run and reached a majority */
+    /* Since when this voter has run without a suspension, and with a majority in reach. */
+    uint64_t watch_since;
     /** The member whose failure made this voter propose to abandon the plan. */
     uint64_t abandoned_for;
     uint64_t turned_plan; /* id of the plan in progress if it has ever cut over; otherwise 0 */
@@ -261,14 +262,14 @@ bool kvi_delegates_are_used(const kvi_decisions *d);
 bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
 
 void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
-/** Finds out whether all members have the document, when a module has asked for that. */
+/** When kvi_cluster.asks_adopted_by_all is set, finds out if all members have this node's epoch. */
 extern const kvi_timer kvi_adopted_by_all_timer;
 
 /* --- regular checks of the members ------------------------------------------------------------ */
 
-/** Schedules an update of the ring document if this member is alive at another address. */
+/** Schedules an update of the ring document if member `node` is alive at another address. */
 void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
-/** Announces this node's new address again, because members ignored it during its probation. */
+/** Announces this restored node's new address again: members ignored it during the probation. */
 void kvi_addresses_announce(kvi_decisions *d);
 /** The timer that pings the members after this node has moved, and proposes a document with the
  *  members' new addresses. */
@@ -277,8 +278,8 @@ extern const kvi_timer kvi_addresses_timer;
 /** Handles a FORMER message, in which a joining member reports its directory's former node id. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if the sender has a newer document of this
- *  cluster. A member then pings `address`, so that the sender passes on the document. A client
- *  needs no ping, because its SESSION message has the same effect. */
+ *  cluster. If this node is a member, it then pings `address`, which makes the sender pass on the
+ *  document. If it is a client, its SESSION messages have that effect, so it sends no ping. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 extern const kvi_timer kvi_missed_timer;
 

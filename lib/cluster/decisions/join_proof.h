@@ -24,17 +24,17 @@
 
 enum kvi_join_level {
     KVI_JOIN_ANY,    /* any version: the proof equals the challenge */
-    KVI_JOIN_STRONG, /* ring format 4: the proof is the challenge with bit 0 set */
-    /* Ring format 5: the challenge comes with KV_ENOTSUP, and the proof has bit 1 flipped. */
+    KVI_JOIN_STRONG, /* reads ring format 4: the node sets bit 0, which the challenge lacks */
+    /* Reads ring format 5: the challenge comes with KV_ENOTSUP, and the node flips its bit 1. */
     KVI_JOIN_SPLIT,
-    KVI_JOIN_POLICY /* ring format 6: like SPLIT, but the challenge comes with KV_EFORMAT */
+    KVI_JOIN_POLICY /* reads ring format 6: like SPLIT, but with KV_EFORMAT */
 };
 
-/** Returns the level that a new member of this ring needs. */
+/** Returns the level, that is, the support for ring formats, that a joining node must prove. */
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring);
 
-/** Returns the proof of a node at this address, which is never 0. A notice of removal has a proof,
- *  too, for which the address is "". */
+/** Returns the value, never 0, with which a node proves that it receives messages at `address`.
+ *  With the address "", it is the value that authenticates a notice of the node's removal. */
 uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_t node_id,
                         const char *address);
 

@@ -47,12 +47,12 @@ static uint64_t add_node(text *t, uint64_t node)
 /* --- the members that may be the cause -------------------------------------------------------- */
 
 typedef struct suspects {
-    uint64_t silent;   /* a silent member that is neither lost nor missed */
+    uint64_t silent;   /* an unreachable member that plans must wait for */
     uint64_t bad_disk; /* a member whose disk has failed or hangs */
     uint64_t failing;  /* a member that reports an error */
-    uint64_t restored; /* a member that continues from a backup */
-    uint64_t missed;   /* a silent missed member that still owns partitions */
-    uint32_t missing;  /* the number of silent missed members that own partitions */
+    uint64_t restored; /* a member that was restored from a backup */
+    uint64_t missed;   /* an unreachable member with the `missed` flag that still owns partitions */
+    uint32_t missing;  /* the number of members that qualify for the field `missed` */
 } suspects;
 
 static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker)

@@ -5,10 +5,10 @@
  * 1. A vote changes the state in memory at once, and is answered when its record is durable.
  *    Records become durable in the order in which they are written. So no answer depends on a state
  *    that a crash could undo.
- * 2. An older image of the disk lacks votes. So the batch of each vote also raises the incarnation,
- *    and other members recognize such an image by its lower incarnation.
- * 3. A request that arrives before the previous document is in force here waits for it. Otherwise
- *    the proposer would wait for its next attempt.
+ * 2. A disk that is reset to a snapshot forgets votes. So the write of each vote also raises the
+ *    node's stored incarnation, and other members recognize such a disk by its lower incarnation.
+ * 3. A request for an epoch is held until this node has adopted the epoch before. If it were
+ *    dropped, the proposer would lose the time until its next attempt.
  */
 #include "cluster/decisions/impl.h"
 #include "cluster/decisions/skip.h"
@@ -18,9 +18,9 @@
 
 #define EPOCH_LEN 8u /* bytes of the epoch, which precedes the state in the record */
 
-/** A request of a proposer, while it waits for the previous document, or for the disk. */
+/** A Paxos request that waits for this node to adopt the preceding epoch, or to fsync its vote. */
 typedef struct vote {
-    kvi_list link; /* in kvi_decisions.votes while it waits for the previous document */
+    kvi_list link; /* in kvi_decisions.votes, until this node has adopted `epoch` - 1 */
     kvi_decisions *d;
     uint64_t from, from_session_id; /* node (0: this one) and session of the proposer */
     kvi_vote_done *done;            /* takes the answer if the proposer is this node */
@@ -130,7 +130,7 @@ static void written(kvi_record_write *w, int err)
     vote_free(v);
 }
 
-/** Votes on a request, after the previous document has come into force here. Takes over v. */
+/** Votes on a request, once this node has adopted the document of v->epoch - 1. Takes over v. */
 static void cast_vote(vote *v)
 {
     kvi_decisions *d = v->d;
@@ -178,10 +178,10 @@ int kvi_vote_check_document(const kvi_decisions *d, uint64_t epoch, kvi_slice do
     return is ? KV_OK : KV_ECORRUPT;
 }
 
-/** Returns true if the request is for the epoch after the next, and may be held until this node has
- *  the document in between. If that document has not arrived, it may never come, so only one
- *  request of each voter is held, which leaves most of KVI_VOTES_MAX free. A cluster that was never
- *  used holds none, because a held vote keeps this node from switching to another cluster
+/** Returns true if the request is for the epoch after the next, and can be held until this node has
+ *  adopted the document in between. If that document has not arrived, it may never come. Then only
+ *  one request of each voter is held, which leaves most of KVI_VOTES_MAX free; and none is held in
+ *  an unused cluster, where it would keep this node from switching to another cluster
  *  (membership/bootstrap.c). */
 static bool is_early(const kvi_decisions *d, uint64_t from, uint64_t epoch)
 {
