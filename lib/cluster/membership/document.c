@@ -17,10 +17,10 @@ int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **o
     return err;
 }
 
-/* Returns true if the first ring document must stay in memory only. A store that had no document in
- * an earlier session may be waiting to join a cluster. Merely opening it without a network must not
- * turn it into a cluster of its own. The first request makes a second document, which is
- * written. */
+/* Returns true if the first ring document must stay in memory only. A store that was opened before
+ * and still has no document may be waiting to join a cluster. Merely opening it without a network
+ * must not turn it into a cluster of its own. Only its first request does that, by making a second
+ * document, which is written. */
 static bool is_provisional(const kvi_membership *m)
 {
     return !m->ring && !m->local->has_network && m->identity->stored.incarnation > 1;

@@ -46,8 +46,8 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
 }
 
 /** Sets m->history.next to the history of ring documents that ends in `document`. This node's
- *  entries, `own`, are kept only if the document descends from them. The received entries, `other`,
- *  settle that question; if they are inconclusive, is_child does. */
+ *  history, `own`, is kept only if `document` descends from it. The received history, `other`,
+ *  shows whether it does; if `other` is inconclusive, the caller's `is_child` is used. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {
@@ -150,12 +150,14 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
     if (verdict == KVI_TRAIL_FORKED)
         report_fork(m, h, address);
     else if (!m->ring && address[0] == '\0')
-        return false; /* a copy with no address to reply to checks its first document instead */
+        /* A copied directory that is joining cannot ask this sender for its history. It accepts the
+         * envelope, and checks the history of its first ring document instead. */
+        return false;
     if (m->cluster->now_ns >= *answer_at && !kvi_local_is_out(m->local)) {
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)
             kvi_peers_send_urgent(m->local->peers, address, 0, NULL);
-        else if (verdict == KVI_TRAIL_UNKNOWN) /* a later session may be in another cluster */
+        else if (verdict == KVI_TRAIL_UNKNOWN) /* the sender may restart in another cluster */
             kvi_local_send_join_to(m->local, address, h->from_session_id);
     }
     return true;

@@ -73,7 +73,7 @@ int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm)
                        (bytes->len - LOSSES_LEN) / KVI_LOSS_EXCEPTION_LEN * KVI_LOSS_EXCEPTION_LEN);
 }
 
-/** Returns true if a primary of the token in `document` is a member of `now`, and is not lost. */
+/** Returns true if one of the token's primaries in `document` is in `now`, and is not lost. */
 static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t token,
                         const kvi_ring_space *space)
 {
@@ -120,8 +120,9 @@ static uint64_t bits_of_spaces(const kvi_ring *ring, unsigned n)
     return bits;
 }
 
-/** Rebuilds the exceptions for this n: the keyspaces with another n whose bit is in `bits`. If
- *  memory runs out, such a keyspace is wrongly reported as affected. */
+/** Rebuilds the list of false positives in `bits`, the mask of the keyspaces with n replicas that
+ *  have lost keys: keyspaces with another n whose bit is set. If memory runs out, such a keyspace
+ *  is wrongly reported as affected. */
 static void list_exceptions(kvi_buf *list, const kvi_ring *ring, unsigned n, uint64_t bits)
 {
     uint32_t count;
@@ -174,7 +175,7 @@ static bool has_lost_member(const kvi_ring *ring)
 
 void kvi_losses_adopted(kvi_membership *m, const kvi_ring *old)
 {
-    /* A member that restarts without the lost majority (force_new.c) has no `old` document. */
+    /* `old` is NULL if this member was reopened after the loss of most voters (force_new.c). */
     bool was_member = (old || m->identity->opened_epoch != 0) && !m->cluster->outside;
     bool seen[KVI_RING_PLACEMENTS] = {false};
     uint32_t count;

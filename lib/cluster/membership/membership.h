@@ -51,7 +51,7 @@
 #include "cluster/port/timer.h"
 #include "system/base/retry.h"
 
-#define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes */
+#define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes of the lost nodes' record */
 #define KVI_SPREAD_DELTAS   4u
 /** How long messages are still expected from a member that has left, but may not know it yet. */
 #define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS)
@@ -120,7 +120,7 @@ typedef struct kvi_lost {
 
 /** The request that the cluster begin to serve (requests.c). */
 typedef struct kvi_serve_request {
-    bool wanted; /* a client's request waits until the cluster serves */
+    bool wanted; /* a read or write waits for the cluster to start serving */
     uint64_t id, at;
     unsigned tries;
     char why[KVI_ERROR_DETAIL_MAX + 1]; /* why the cluster does not serve yet */
@@ -139,7 +139,7 @@ struct kvi_membership {
     kvi_ring *ring; /* the current ring document, owned here; cluster->ring borrows it */
     kvi_record_write ring_write; /* the write of the next ring document, local->next */
     kvi_timers timers; /* includes the timers of identity and decisions; the node runs them */
-    /* When to pass the members to gossip and peers again, after a failure; UINT64_MAX: never. */
+    /* When to retry kvi_adopt_update_peers() after a failure; UINT64_MAX: never. */
     uint64_t adopt_retry_at;
     /* The deltas that have led to this node's last documents, and the received ones that wait to be
      * applied, each with the oldest first. */
@@ -168,7 +168,7 @@ struct kvi_membership {
         uint64_t quiet_ns; /* when the wait for members without a gossip record ends; 0: not set */
         bool pings;        /* the next tick must ping the members of which gossip has no record */
         bool any_alive;    /* this session has found a living member */
-        bool check_was_silent; /* no member answered the startup watermark check */
+        bool check_was_silent; /* no member answered the startup check (identity/watermarks.h) */
         bool check_timed_out;  /* some members answered the startup check, but others timed out */
     } meeting;                 /* the state of meeting.c */
 
@@ -208,7 +208,7 @@ typedef struct kvi_membership_config {
     size_t seed_count;
     const char *zone;
     uint16_t weight;
-    bool restored;          /* KV_RESTORED: may continue without a lost majority (force_new.c) */
+    bool restored;          /* KV_RESTORED: may go on after losing most voters (force_new.c) */
     bool create;            /* KV_CREATE; not needed by a store that has never had a network */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     bool has_policy;        /* the application has passed `policy` */
@@ -233,7 +233,7 @@ void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const 
 /** Sends this node's ring document to a member or client, as deltas if possible. epoch: that of the
  *  receiver's document; 0: it has none. */
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
-/** Handles an encoded document of another node: decodes it, and adopts it if this node may. */
+/** Decodes a ring document from another node, and decides whether to adopt it. */
 void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
 /** Handles a RING_DELTA message: passes it on, and keeps it for kvi_adopt_delta(). */
 void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
@@ -282,9 +282,9 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
  *  documents. Returns true if the envelope must be dropped. address: the sender's; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member waits for a seed to report its epoch. send: also repeats
- *  the question. late: the wait for members has timed out, so this waits only for seeds that are
- *  not members. */
+/** Returns true while a starting member waits for a seed to report its ring epoch. send: also asks
+ *  those seeds again. late: the startup check's wait for the members has timed out, so only seeds
+ *  that are not members are still awaited. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);

@@ -31,7 +31,7 @@ static bool has_uuid(const kvi_wire_header *h)
     return memcmp(h->uuid, NONE, sizeof NONE) != 0;
 }
 
-/** Returns the token of the question to seed 0. Seed i gets it plus i. It is never 0. */
+/** Returns the request id, never 0, of the IDENTIFY sent to seed 0. Seed i gets this id + i. */
 static uint64_t first_token(const kvi_membership *m)
 {
     return (kvi_mix64(m->cluster->session_id) >> 1) + 1;

@@ -34,8 +34,8 @@ static void searched(kvi_store_scan *scan)
     kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, pager.scan);
     kvi_membership *m = KVI_CONTAINER_OF(r, kvi_membership, rejoin);
 
-    /* If there is data, the next notice of removal stops this node. After an error, that notice
-     * repeats the search. */
+    /* A node with data cannot rejoin, so it stops when it is next told that it was removed. After a
+     * failed scan, that message starts the scan again. */
     if (scan->err || scan->count > 0) {
         r->state = scan->count > 0 ? KVI_REJOIN_NEVER : KVI_REJOIN_NONE;
     } else if (kvi_slice_bytes(scan->from)[0] == KVI_KEYSPACE_DEFAULT) {

@@ -28,7 +28,7 @@ void kvi_membership_want_serving(kvi_membership *m)
     m->serve.wanted = true;
     m->serve.id = ++m->next_change_id;
     m->serve.tries = 0;
-    /* The next tick sends the request, because the caller may be in the middle of another one. */
+    /* Leave the sending to the next tick: the caller may be in the middle of a read or write. */
     m->serve.at = m->cluster->now_ns;
     kvi_timers_invalidate(m->cluster);
 }

@@ -134,7 +134,7 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     s->reported_ns[seed] = m->cluster->now_ns;
     if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
-    /* For a copied directory, a refused handshake replaces the usual advice. That advice suggests
+    /* In a copied directory, report a refused handshake in place of the advice to open it with
      * KV_RESTORED, which does not help against a wrong key. */
     if (m->local->why_is_silence ||
         (m->identity->copy.ring && fault == REFUSES && !kvi_local_is_out(m->local)))

@@ -15,10 +15,10 @@
  *    whose backup could be restored with it.
  * 5. A seed may be the only way to the other side of a fork (history.c). So the node keeps asking
  *    its seeds as long as it reports a fork.
- * 6. A backup on probation may have heard the higher epoch from the originals. Once a member or the
- *    ring document has its new address, the backup belongs with the restored nodes, and awaits the
- *    document from them. It must not contact the node that reported the epoch, because the original
- *    cluster would accept the backup and its writes.
+ * 6. A backup on probation may have heard the higher epoch from the cluster that it was taken from.
+ *    Once a member or the ring document has its new address, the backup belongs with the restored
+ *    nodes, and awaits the document from them. It must not contact the node that reported the
+ *    epoch, because the original cluster would accept the backup and its writes.
  *
  * All functions run on the node's owner thread.
  */
@@ -34,7 +34,7 @@
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
     const kvi_directory *d = &m->identity->directory;
-    /* Compare with the epoch from before the change to a new UUID, which raised it by one. */
+    /* Subtract the one epoch that giving a copied directory a new UUID has added. */
     uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
 
     if (m->cluster->status != KVI_STATUS_CHECKING || h->from_node == m->cluster->self ||
@@ -54,9 +54,9 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/** Sets the deadline for the seeds. Seeds that are members have timed out already, and are dropped.
- *  If the transport reports no failures, a dead seed would always cost the full wait, so only a
- *  restored backup waits then, for SEEDS_NS. */
+/** Sets the deadline for the seeds' answers, and stops waiting for seeds that are members, which
+ *  have timed out already. Without KV_TRANSPORT_REPORTS a dead seed would always cost the full
+ *  wait, so then only a restored backup waits, and only for SEEDS_NS. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
