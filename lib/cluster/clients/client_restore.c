@@ -3,8 +3,8 @@
  * backups while the client kept running, or kept its directory.
  *
  * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
- * again from those of the backups. So the higher number is not the newer one, until the cluster
- * has skipped the lost epochs and ids (decisions/skip.h).
+ * again from those of the backups. So a higher epoch or id need not be newer, until the cluster
+ * has skipped those that the restore has lost (decisions/skip.h).
  *
  * 1. A restore restarts most voters. So the client asks a member for the whole ring document after
  *    it has seen as many restarts as a majority of the voters, and after it starts with a stored
@@ -25,7 +25,7 @@
 
 /* --- sessions --------------------------------------------------------------------------------- */
 
-/** Asks a member for its list at the address of a contact, which may be a new one. */
+/** Asks the member in `contact` for its member list, at the possibly new address given there. */
 static void ask_contact(kvi_client *c, kvi_peer *peer, const kvi_wire_contact *contact)
 {
     char address[KVI_PEERS_ADDRESS_MAX + 1];
@@ -80,7 +80,7 @@ void kvi_client_restore_ask(kvi_client *c, uint64_t member)
     kvi_local_send(c->local, member, &whole);
 }
 
-/** Returns true if a living member has shown this client's epoch, or a higher one. */
+/** Returns true if a live member has reported a ring epoch at least as high as this client's. */
 static bool is_confirmed(const kvi_client *c)
 {
     KVI_MAP_EACH(i, &c->local->peers->map) {
