@@ -47,7 +47,7 @@
 #define KVI_WIRE_RESENDS_MAX         16u /* most retransmissions of one fragment */
 #define KVI_WIRE_RESEND_SHIFT        4u  /* most doublings of the retransmission timeout */
 #define KVI_WIRE_REASSEMBLIES_MAX    16u /* envelopes of one peer that are reassembled at a time */
-#define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered ids that are remembered */
+#define KVI_WIRE_REASSEMBLED_IDS_MAX 64u /* delivered envelopes remembered, to drop duplicates */
 
 /* ---- sending ----------------------------------------------------------------------------- */
 

@@ -20,7 +20,7 @@ KVI_WIRE_CODEC kvi_wire_code_gossip(kvi_wire_io io, kvi_wire_gossip *m)
 
 typedef struct kvi_wire_features {
     uint64_t features; /* KVI_FEATURE_…; unknown bits belong to later versions */
-    bool answer;       /* the sender knows the receiver's features */
+    bool answer;       /* the sender has the receiver's features, and wants no reply */
 } kvi_wire_features;
 
 KVI_WIRE_CODEC kvi_wire_code_features(kvi_wire_io io, kvi_wire_features *m)
@@ -63,10 +63,10 @@ KVI_WIRE_CODEC kvi_wire_code_clock(kvi_wire_io io, kvi_wire_clock *m)
     return NULL;
 }
 
-/** How far a session of a node has synced its writes (identity/watermarks.h). */
+/** The point up to which the writes of a node's session are on disk (identity/watermarks.h). */
 typedef struct kvi_wire_watermark {
     uint64_t session_id, era;
-    uint64_t seq; /* a sequence number of its engine; 0: there is no watermark */
+    uint64_t seq; /* a sequence number of the node's storage engine; 0: there is no watermark */
 } kvi_wire_watermark;
 
 /** Carries the sender's own watermark (era and seq), and the receiver's last watermark as the
@@ -96,7 +96,7 @@ typedef struct kvi_wire_receipt {
     uint64_t sent_ns, bytes;
     uint32_t envelope_bytes;
     bool answer;
-    bool urgent;  /* the receipt overtakes the queues, and so does its answer */
+    bool urgent;  /* this probe and its answer bypass the send queues */
     bool waiting; /* the sender has client requests that wait for admission (port/background.h) */
 } kvi_wire_receipt;
 

@@ -12,7 +12,7 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer needs no version */
+    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer omits the version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE of a put: refused if the disk is full */
     /* In an ACCEPT: the key cannot move to its new owners without this version, so a replica stores
      * it even if its disk is full. Needs KVI_FEATURE_NEEDED. */
@@ -24,8 +24,8 @@ enum {
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
     /* In a READ: the answer has the version without its value. Needs KVI_FEATURE_SURVEYS. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
-    /* In a PREPARE: the message includes rank and hold_ms, which ask for a guard against other
-     * proposers (replica/guards.h). Needs KVI_FEATURE_GUARDS. */
+    /* In a PREPARE: the message includes rank and hold_ms. They ask for a guard: a short time in
+     * which the replica refuses other proposers (replica/guards.h). Needs KVI_FEATURE_GUARDS. */
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
@@ -34,7 +34,9 @@ typedef struct kvi_wire_register {
     uint32_t space;
     uint64_t token;
     uint8_t what, flags;
-    uint32_t floor; /* the highest bound known below which a replica refuses ballots */
+    /* The highest ballot floor that the sender has heard of. A replica refuses all ballots below
+     * its own floor (replica/ballot_floor.h). */
+    uint32_t floor;
     /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 means that the replica
      *  chooses the counter. */
     uint64_t counter, node;
@@ -42,8 +44,8 @@ typedef struct kvi_wire_register {
     kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
     /* The answer omits the value of a version that has expired by this time; 0: not set. */
     uint64_t expired_ms;
-    uint64_t rank;    /* of competing requests for a guard, the lowest rank wins */
-    uint32_t hold_ms; /* how long the proposer needs the guard; 0: it asks for none */
+    uint64_t rank;    /* if proposers compete for the key's guard, the lowest rank wins */
+    uint32_t hold_ms; /* how long the replica is to refuse other proposers; 0: not at all */
 } kvi_wire_register;
 
 static inline unsigned kvi_wire_register_flags(uint8_t what)
@@ -99,15 +101,15 @@ typedef struct kvi_wire_register_answer {
     /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
      *  bound of the ballot counters of the key's removed versions (replica/removals.h). */
     uint64_t epoch;
-    uint32_t floor;   /* the highest bound known below which a replica refuses ballots */
+    uint32_t floor;   /* the highest ballot floor known to the sender; see kvi_wire_register */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */
-    uint8_t durability; /* the durability of what the vote has changed */
+    uint8_t durability; /* how durably the replica has stored this vote */
     /* The last ballot that the replica has accepted or, if it refuses, the one that it has
      * promised. */
     uint64_t seen_counter, seen_node;
-    kvi_slice version; /* the version that was accepted with the seen ballot */
+    kvi_slice version; /* the version accepted with the ballot (seen_counter, seen_node) */
 } kvi_wire_register_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_answer *m)

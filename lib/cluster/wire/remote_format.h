@@ -36,8 +36,8 @@ enum {
     KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* A status has one group for each n from 1 to 8, then one mask for each n. A keyspace had this
-     * n at the loss only if its kvi_wire_loss_bit() is clear in the mask. */
+    /* The groups for n = 1 to 8 are followed by one mask for each n, from this index on. If a
+     * keyspace's kvi_wire_loss_bit() is set in the mask, the loss for that n has spared it. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
@@ -74,23 +74,23 @@ enum {
     KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* ring epoch */
     KVI_WIRE_STATUS_LOSSES,
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
-    /* A node with a forked history that the sender has heard from lately; 0: none. */
+    /* A node on the other side of a split brain that the sender has heard lately; 0: none. */
     KVI_WIRE_STATUS_FORKED,
     KVI_WIRE_STATUS_BEHIND, /* the node waits for a newer ring document before it serves */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
-    /* 1 + the node's kvi_ring_dropped_count(); 0: no exceptions follow. The exceptions name
-     * keyspaces by their index in the ring document, and a drop changes these indexes. So they are
-     * valid only for a reader with the same count. */
+    /* 1 + the number of dropped keyspaces; 0: LOSS_EXCEPTIONS is empty. That bitmap uses the
+     * keyspaces' indexes in the ring document, which a drop changes. So it is valid only for a
+     * reader that knows the same number of drops. */
     KVI_WIRE_STATUS_DROPPED,
-    /* Keyspaces share the bits of a mask. These numbers have a kvi_wire_exception_bit() for each
-     * keyspace that a mask matches, although the loss did not affect it. */
+    /* A bitmap of the keyspaces that a loss has spared, although its LOSSES_SPARED mask does not
+     * say so, because they share their bit in that mask with an affected keyspace. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8
 };
 
-/** Returns the bit that excepts the keyspace with this index from the loss for the replication
- *  factor n. It is in the number KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8. */
+/** Returns the bit which says that the loss for the replication factor n has spared the keyspace
+ *  with this index. The bit is in the status number KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8. */
 static inline uint64_t kvi_wire_exception_bit(size_t index, unsigned n)
 {
     return UINT64_C(1) << (index % 8 * 8 + n - 1);

@@ -201,9 +201,9 @@ KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)
 /** The epochs and checksums of some of the sender's last ring documents. The receiver compares them
  *  with its own to detect a split brain (peers/trail.h). */
 typedef struct kvi_wire_history {
-    uint64_t since;   /* the epoch at which the trail begins */
-    kvi_slice older;  /* consecutive entries */
-    kvi_slice recent; /* the last entries, at least one */
+    uint64_t since;   /* the oldest epoch whose checksum the sender still has */
+    kvi_slice older;  /* consecutive (epoch, checksum) entries around the receiver's epoch */
+    kvi_slice recent; /* the sender's newest entries, at least one */
 } kvi_wire_history;
 
 KVI_WIRE_CODEC kvi_wire_code_history(kvi_wire_io io, kvi_wire_history *m)

@@ -12,7 +12,7 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* for strong keyspaces: report a hash of deleted keys */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* strong keyspace: deleted keys are summed in a hash */
     KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
     /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
      *  so that the iterator advances even if that object is large. */
@@ -70,8 +70,8 @@ typedef struct kvi_wire_survey_answer {
     uint64_t id;
     uint32_t part; /* the request's part; 0: an error for all requests with this id */
     int32_t err;
-    /* The answer may lack writes. For registers, the reason is that the replica may have forgotten
-     * votes (repair/restored.h). For other keys, the reason is that the replica refuses puts. */
+    /* The answer might lack writes: in a strong keyspace because the replica was restored and may
+     * have forgotten votes (repair/restored.h), in other keyspaces because it refuses puts. */
     bool incomplete;
     /* A limit has ended the survey. The answer covers all keys up to its last finding, and all
      * tokens below token_next. */

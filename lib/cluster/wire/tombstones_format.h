@@ -44,7 +44,7 @@ enum {
 typedef struct kvi_wire_collect_answer {
     uint64_t id;
     int32_t err;
-    uint64_t generation; /* with KV_ECONFLICT: the later generation that has begun; otherwise 0 */
+    uint64_t generation; /* with KV_ECONFLICT: the member's latest tombstone generation; else 0 */
     kvi_slice has;       /* one byte per key, KVI_WIRE_HAS_…; empty with an error */
 } kvi_wire_collect_answer;
 
@@ -83,7 +83,7 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
 }
 
 #define KVI_WIRE_GENERATION_LEN 12u /* length of an item of GENERATIONS or HANDOVER */
-#define KVI_WIRE_FORMER_LEN     4u  /* length of a former partition in HOLDERS */
+#define KVI_WIRE_FORMER_LEN     4u  /* length of an item of kvi_wire_holders.former */
 
 typedef struct kvi_wire_generations {
     bool answer;

@@ -49,8 +49,8 @@ enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_NOT_COVERED = 3,
     /** The witness does not know whether it took the version, and does not take it now. */
     KVI_WIRE_VERDICT_UNKNOWN = 4,
-    /** Offers only: a later generation has begun. The witness may take the version if it is offered
-     *  again in the new generation. */
+    /** Offers only: the witness has a newer tombstone generation than the offer. It can still take
+     *  the version if that is offered again in the new generation. */
     KVI_WIRE_VERDICT_OUTDATED = 5
 };
 
