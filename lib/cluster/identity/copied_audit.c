@@ -176,7 +176,7 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     if (s->needs_senior ? !ask_senior(s) : s->open == 0)
         return false;
     (void)kvi_ring_members(s->ring, &members);
-    for (uint32_t i = 0; i < s->partition_count + members; i++) /* `members` follows `partitions` */
+    for (uint32_t i = 0; i < s->partition_count + members; i++) /* clears s->members too */
         s->partitions[i] &= (uint8_t)~PENDING;
     s->round++;
     s->next_partition = s->pending = 0;
@@ -184,15 +184,15 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     return true;
 }
 
-/* Marks the partitions of `range` as stale if a member's generation is higher than this store's. A
- * range that the audit's document lacks comes from a later split, and is skipped: no collection can
- * have completed in it without the new node. */
+/* Marks the partitions of `range` as stale if `generation`, which a member has raised in `epoch`,
+ * is higher than this store's. A range that s->ring lacks comes from a later split, and is skipped:
+ * no tombstone collection can have completed since this node was added to the ring. */
 static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
     /* A removed original may have raised its generation without telling anybody, so equal numbers
-     * may hide a collection. Treat each generation raised after the copy's epoch as one. */
+     * prove nothing. Assume a collection if the generation rose after the directory was copied. */
     bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 

@@ -35,19 +35,19 @@
 
 typedef struct kvi_copied_audit_port {
     void *user;
-    /** Sends a member the request for its generations. */
+    /** Asks a member for its tombstone generations. */
     void (*ask)(void *user, const kvi_ring_member *member);
-    /** Returns this store's generation of a range of `ring`. */
+    /** Returns this store's tombstone generation for a token range of `ring`. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
-    /** The original has been removed from the ring, or declared lost. Then a partition is also
-     *  stale if its generation was raised after the copy's epoch. */
+    /** The node whose directory was copied has been removed, or declared lost. A partition is then
+     *  also stale if its tombstone generation was raised in a later epoch than that of the copy. */
     bool removed;
 } kvi_copied_audit_port;
 
 typedef struct kvi_copied_audit kvi_copied_audit;
 
-/** Prepares an audit. ring: a document that names the new node; it is copied. copied: the document
- *  that came with the directory; borrowed, and so is mem. KV_ENOMEM. */
+/** Prepares an audit, which clones `ring`: a ring document that lists the new node. It borrows
+ *  `mem` and `copied`, the ring document found in the copied directory. KV_ENOMEM. */
 int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
                          const kvi_copied_audit_port *port, kvi_copied_audit **out) KVI_NODISCARD;
 /** Frees s, which may be NULL. */
@@ -56,8 +56,8 @@ void kvi_copied_audit_free(kvi_copied_audit *s);
 /** Returns the document whose partitions the audit is about. It lives as long as the audit. */
 const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
-/** Asks for the missing answers, choosing other members than last time. Returns false if no answer
- *  is missing, or if a senior member is needed and there is none. */
+/** Asks for the missing answers, choosing other members than last time. Returns false if none is
+ *  missing, or if one is needed from a member older than the copy, and there is no such member. */
 bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
 /** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not

@@ -41,9 +41,9 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
     return me->local->port->generation(me->local->user, ring, range);
 }
 
-/** Asks members for the generations. Returns false if there is nothing left to wait for. Until a
- * member has answered, the audit restarts with each newer ring document, because the members'
- * addresses may have changed. */
+/** Asks members for their tombstone generations. Returns false if there is nothing left to wait
+ *  for. Until a member has answered, the audit restarts with each newer ring document, because the
+ *  members' addresses may have changed. */
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
     const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
@@ -57,7 +57,7 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
     }
     if (!me->copy.audit &&
         kvi_copied_audit_new(me->mem, ring, me->copy.ring, &port, &me->copy.audit))
-        return true; /* the next answer to JOIN calls this again */
+        return true; /* out of memory; the next JOIN_ANSWER retries */
     if (me->copy.audit_until == 0)
         me->copy.audit_until = now + KVI_COPIED_DATA_ASK_NS;
     return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
@@ -81,8 +81,8 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
             me->local->port->generation_epoch(me->local->user, me->cluster->ring, range);
         uint8_t item[2 * KVI_WIRE_GENERATION_LEN];
 
-        /* The epoch is unknown if an earlier session raised the generation, so report an upper
-         * bound. */
+        /* The epoch in which the generation was raised is unknown (0) if that happened before this
+         * node's last restart. Report an upper bound instead. */
         if (epoch == 0)
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
         kvi_put_u32(item, range | KVI_COPIED_AUDIT_EPOCH);
@@ -301,9 +301,9 @@ static bool is_removed(const kvi_identity *me)
     return !former || (former->lost && former->weight == 0);
 }
 
-/** Returns true if the original has handed the data of a partition over to another owner. The
- *  current ring does not show that for an original that was replaced or removed. The copy's own
- *  document does, if its plan removes the original and has cut reads over to the new owners. */
+/** Returns true if the original node has handed a partition's data over to another owner. If the
+ *  original was replaced or removed, only the ring document in the copied directory can show that:
+ *  its plan removes the original, and has already switched reads to the new owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -316,9 +316,9 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
            kvi_ring_owner(ring, partition) != former->node_id;
 }
 
-/** Returns true if the partition has the same owner now as when the copy was made, and that owner
- *  is neither the original nor lost. The original then held at most an additional replica, from
- *  before n became 1. */
+/** Returns true if the partition has the same owner now as when the directory was copied, and that
+ *  owner is neither the original node nor declared lost. The original then held at most a surplus
+ *  replica, from before the replication factor was lowered to 1. */
 static bool has_same_other_owner(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit), *then = me->copy.ring;
@@ -343,8 +343,8 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** Searches the keyspaces with one replica for data, if this directory may have the only copy of a
- *  stale partition. Returns like kvi_membership_port.find_data. */
+/** Searches unreplicated keyspaces for data, if this directory may have the only copy of a stale
+ *  partition. KV_OK: found, or unreadable; KV_ENOTFOUND: none; KVI_AGAIN: still searching. */
 static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));
@@ -398,7 +398,7 @@ void kvi_copied_data_delete(kvi_identity *me, const kvi_ring *ring)
         return;
     s = kvi_mem_zalloc(mem, 1, sizeof *s);
     if (!s)
-        return; /* the next answer to JOIN calls this again */
+        return; /* the next JOIN_ANSWER retries the deletion */
     me->copy.deleting = true;
     s->me = me;
     s->bits = kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));

@@ -39,8 +39,8 @@ int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, ui
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/* Reads the recorded directory. If there is no record, its numbers are 0, like those of a directory
- * that no checkpoint has made. */
+/* Reads the records that identify the directory. If one is missing, its numbers are 0, which is
+ * also the kvi_lsm_copy() of a directory that is not a checkpoint. */
 static int read_directory(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
 {
     uint64_t numbers[2] = {0, 0}, birth_mark = 0;
@@ -87,8 +87,8 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
            (marks_differ(o, here) && self && strcmp(self->address, ask->address) != 0);
 }
 
-/* Returns true if an earlier session stopped as a duplicate. It then recorded the complement of the
- * directory's copy number (duplicate.c). */
+/* Returns true if an earlier session stopped as a duplicate of another node. Such a session leaves
+ * the bitwise complement of kvi_lsm_copy() in the record, as a marker (duplicate.c). */
 static bool was_called_a_copy(const kvi_directory *o, const directory *here)
 {
     return here->copy == ~o->copy;
@@ -102,15 +102,15 @@ static bool was_contradicted(const kvi_directory *o, const directory *here)
 }
 
 /* Returns true if the directory is the original, but a salvage has dropped some of its files. A
- * salvage changes the copy number, and keeps the birth mark. */
+ * salvage changes kvi_lsm_copy() but, unlike copying, keeps the creation time in birth_mark. */
 static bool is_salvaged(const kvi_directory *o, const directory *here)
 {
     return here->birth_mark != 0 && here->birth_mark == o->birth_mark && here->copy != o->copy &&
            !was_called_a_copy(o, here);
 }
 
-/* For the only member of a ring: returns true if the directory is a copy, and its original may be
- * in use at the member's address. */
+/* Returns true if the directory is a copy that is opened at a new address, so that the original
+ * might still be running at the old one. Called only for a ring with one member. */
 static bool needs_new_uuid(const kvi_ring *ring, const kvi_directory *o,
                            const kvi_directory_options *ask, uint64_t node_id,
                            const directory *here)
@@ -132,7 +132,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ring)
         (void)kvi_ring_members(ring, &members);
     if (!ring || (self && self->weight > 0))
-        o->former = 0; /* the node is in no cluster, or has weight under its present id */
+        o->former = 0; /* only needed until the new node id has weight in the ring */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored ||

@@ -32,20 +32,20 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
-/* The recorded birth mark if the file system has no birth marks. It differs from 0, which is
+/* Recorded as birth_mark if the file system keeps no creation times. It differs from 0, which is
  * recorded only until the store is first opened with a network. */
 #define KVI_DIRECTORY_NO_MARK 1u
 
 /** The directory that the node's identity belongs to. The fields from `salvaged` on describe the
  *  current session, and are not stored. */
 typedef struct kvi_directory {
-    uint64_t copy; /* the recorded kvi_lsm_copy(); a directory with another one is a copy */
+    uint64_t copy; /* kvi_lsm_copy() as recorded; if it differs now, the directory is a copy */
     /* The node id that this directory had before it was recognized as a copy; 0: none. It is kept
      * until the new node has weight in the ring (decisions/missed.c). */
     uint64_t former;
-    uint64_t birth_mark; /* the directory's kvi_lsm_birth_mark(), which has its own record */
-    bool salvaged; /* this is `former`'s own directory after a salvage, so `former` cannot return */
-    bool needs_new_uuid;  /* a copy of a cluster's only member, whose cluster needs another UUID */
+    uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(); a separate record */
+    bool salvaged; /* node `former` cannot return: this is its own directory, after a salvage */
+    bool needs_new_uuid;  /* a one-member cluster was copied, and the copy needs its own UUID */
     uint8_t old_uuid[16]; /* the cluster's previous UUID, if needs_new_uuid is set */
     /** The ring document with old_uuid; the caller frees it once the node is open. */
     kvi_buf old_document;

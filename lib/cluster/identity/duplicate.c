@@ -24,8 +24,8 @@ static void written(kvi_record_write *w, int err)
                       kvi_log_text("record", "origin"), kvi_log_text("error", kvi_error_name(err)));
 }
 
-/* Stops this node, and records that its directory is a copy. It stores the complement of the copy
- * number, so that the next session finds a mismatch. */
+/* Stops this node, and marks its directory as a copy: it records the bitwise complement of
+ * kvi_lsm_copy(), so that the next session finds a mismatch. */
 static void stop_as_duplicate(kvi_identity *me)
 {
     kvi_record_write *w = &me->directory_write;
@@ -36,7 +36,7 @@ static void stop_as_duplicate(kvi_identity *me)
                       ": open the store again, without KV_RESTORED, to join as a new node",
                       me->cluster->self);
     me->local->port->cancel(me->local->user);
-    /* A copy that is still joining keeps `former`: its ring document knows it only by that id. */
+    /* A copy that is still joining keeps its former id: its ring document lacks the new one. */
     me->directory = (kvi_directory){.copy = ~me->copy_number,
                                     .former = me->cluster->ring ? 0 : me->directory.former,
                                     .birth_mark = me->directory.birth_mark};

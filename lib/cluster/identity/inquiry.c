@@ -7,7 +7,7 @@
 
 #include "system/base/hash.h"
 
-/** Returns the node and session id for inquiries with tag 0, never 0. Tag t uses this id + t. */
+/** Returns the made-up node and session id, never 0, of an inquiry with tag 0. Tag t adds t. */
 static uint64_t first_id(const kvi_peers *p)
 {
     return (kvi_mix64(p->header.from_session_id) >> 1) + 1;

@@ -23,7 +23,8 @@
  *  as its tag. */
 #define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX
 #define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* pause between inquiries to one address */
-/* An original counts as gone if it has not answered, and no member has heard it, for this long. */
+/* The original of a copied directory counts as gone if it has not answered an inquiry, and no
+ * member has heard from it, for this long. */
 #define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
 
 /** Sends an inquiry to `address`, as a client of the cluster `uuid`. own: this node's address. */

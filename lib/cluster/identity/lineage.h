@@ -34,8 +34,8 @@
 
 typedef struct kvi_lineage {
     uint64_t node_id, era;
-    uint64_t dropped; /* last sequence number of the newest dropped session; 0: none was dropped */
-    bool unlogged;    /* a session without a log may have voted, and has not closed */
+    uint64_t dropped; /* last sequence number of the newest session evicted from the list, or 0 */
+    bool unlogged;    /* a session without a write-ahead log may have voted, and has not closed */
     uint32_t count;
     struct kvi_lineage_session {
         uint64_t id;

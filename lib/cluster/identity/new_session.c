@@ -6,7 +6,7 @@
 #include "cluster/identity/backup.h"
 #include "cluster/identity/lineage.h"
 
-#define UPGRADED 4u /* number of other records that a store of 0.1.0a may have without copies */
+#define UPGRADED 4u /* number of records whose copies are added when a 0.1.0a store is upgraded */
 
 static const uint8_t version_only[1] = {KVI_RECORD_VERSION};
 
@@ -19,8 +19,8 @@ static int write_batch(kvi_new_session *s, const kvi_record_batch *b)
     return err;
 }
 
-/** Records where the last session has ended. If that session had no log, it may have lost votes,
- *  so the store counts as restored from a backup. */
+/** Records the last sequence number of the previous session. If that session ran without a
+ *  write-ahead log and crashed, it may have lost votes, so the store is marked as restored. */
 static int continue_lineage(kvi_new_session *s, const kvi_node_identity *id)
 {
     uint8_t bytes[KVI_RECORD_LINEAGE_MAX];
@@ -133,7 +133,7 @@ int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directo
     kvi_record_batch_add(&b, KVI_RECORD_IDENTITY, kvi_slice_of(identity, sizeof identity));
     kvi_record_batch_add(&b, KVI_RECORD_DIRECTORY, kvi_slice_of(origin, sizeof origin));
     kvi_record_batch_add(&b, KVI_RECORD_BIRTH_MARK, kvi_slice_of(birth_mark, sizeof birth_mark));
-    if (id->node_id != old_id) /* no cluster has removed the new identity */
+    if (id->node_id != old_id) /* a new id was never removed: the empty value deletes the record */
         kvi_record_batch_add(&b, KVI_RECORD_REMOVED, kvi_slice_of(NULL, 0));
     if (s->options.restored)
         kvi_record_batch_add(&b, KVI_RECORD_RESTORED, kvi_slice_of(version_only, 1));

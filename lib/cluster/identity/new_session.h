@@ -13,7 +13,7 @@ typedef struct kvi_new_session {
     const kvi_os_env *env;
     kvi_directory_options options;
     bool new_cluster; /* the store is opened with KV_NEW_CLUSTER */
-    bool unlogged;    /* this member has no log, so the session may lose its votes */
+    bool unlogged;    /* there is no write-ahead log, so a crash may lose Paxos votes */
     int (*write)(void *user, kvi_lsm_write *w); /* waits until w is readable, or has failed */
     void *user;
     uint64_t last_seq; /* out: the caller syncs up to this sequence number */

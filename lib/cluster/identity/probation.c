@@ -9,8 +9,8 @@
 #include "cluster/identity/identity.h"
 #include "cluster/identity/inquiry.h"
 
-/* A new address is recorded only after this many rounds of inquiries, in which each seed is asked
- * twice. */
+/* The voters record the new addresses of restored backups only after this many rounds of inquiries.
+ * That is enough to ask each seed twice. */
 #define LEAST_ROUNDS 4u
 
 _Static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
@@ -46,8 +46,8 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* Members may remember a later session of this node. On probation that must not stop the node,
-     * even without KV_RESTORED, because its next start would then join as a new node. */
+    /* Members may remember a later session of this node. Even without KV_RESTORED, that must not
+     * stop a node on probation: once stopped, it would join as a new node at its next start. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -61,7 +61,7 @@ static void end(kvi_identity *me, const char *why)
                   kvi_log_id("node", me->cluster->self), kvi_log_text("why", why));
 }
 
-/** Returns the address of the copy of a member, which may be this node; NULL: no copy is known. */
+/** Returns the address of a member's restored backup, which may be this node; NULL: unknown. */
 static const char *address_of_copy(const kvi_identity *me, uint64_t node)
 {
     const kvi_ring_member *member = kvi_ring_member_of(me->cluster->ring, node);
@@ -88,8 +88,8 @@ static bool is_copy_seed(const kvi_identity *me, uint32_t i)
            strcmp(me->local->join.seeds[i], me->local->advertise) == 0;
 }
 
-/** Returns true if all members that are not lost have live copies, and no seed may lead to an
- *  original. */
+/** Returns true if each member that was not declared lost has a restored backup running, and no
+ *  seed address might still belong to an original node. */
 static bool are_complete(const kvi_identity *me)
 {
     uint32_t count;
@@ -121,8 +121,8 @@ static bool is_in_document(const kvi_ring *ring, const char *address)
     return false;
 }
 
-/** Returns true if a seed whose address is not in the ring document has not led to a copy yet. It
- *  may be a copy that has yet to start. */
+/** Returns true if another restored backup might still start: a seed has an address that is not in
+ *  the ring document, and no backup has answered there yet. */
 static bool expects_copies(const kvi_identity *me)
 {
     for (uint32_t i = 0; i < me->local->join.seed_count; i++)
@@ -131,7 +131,7 @@ static bool expects_copies(const kvi_identity *me)
     return false;
 }
 
-/** Returns true if a member is not alive, although this node has known a copy of it. */
+/** Returns true if a member's restored backup was seen earlier, but is not alive now. */
 static bool misses_copy(const kvi_identity *me)
 {
     uint32_t count;
@@ -157,8 +157,8 @@ static bool is_at(const kvi_wire_contact *contact, const char *address)
     return kvi_slice_eq(contact->address, kvi_slice_of_text(address));
 }
 
-/** Returns true if a member's contact list shows the original of some copy: an entry with the
- *  copy's node id and another address, which is not marked dead. */
+/** Returns true if a member's contact list shows that the original node of a restored backup still
+ *  runs: an entry that is not marked dead has the backup's node id, but another address. */
 static bool lists_original(const kvi_identity *me, kvi_wire_items list)
 {
     kvi_wire_items_iter it;
@@ -230,8 +230,8 @@ static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
     if (p->known_since == 0)
         p->known_since = me->cluster->now_ns;
     p->known_epoch = kvi_max_u64(p->known_epoch, epoch);
-    /* Unless all copies are known, wait a while: the sender may have restarted too, and not know
-     * all members yet. */
+    /* Unless the backups of all members are running, delay the end of the probation: the sender may
+     * have restarted too, and not know all members yet. */
     if (!(p->other_seeds && p->original_runs) &&
         (are_complete(me) || me->cluster->now_ns - p->known_since >= KVI_INQUIRY_STEADY_NS))
         end(me, "a member knows it at this address");
@@ -249,7 +249,7 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
         return false;
     if (!on_probation && lists_this_copy(me, list)) {
         if (tag < me->local->join.seed_count && strcmp(me->local->join.seeds[tag], address) == 0)
-            p->other_seeds &= ~(UINT64_C(1) << tag); /* the seed leads to a copy after all */
+            p->other_seeds &= ~(UINT64_C(1) << tag); /* the seed is a restored backup after all */
         resume(me, list, h->epoch);
         return !p->on;
     }
@@ -271,8 +271,8 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
     return !p->on;
 }
 
-/** Returns true if the sender is a client or a joining node, and this node's ring document, which
- *  the sender would get, may still have the addresses of the originals. */
+/** Returns true if the sender is a client or a joining node, and must be refused for now: it would
+ *  get this node's ring document, which may still have the addresses from before the restore. */
 static bool is_too_early(const kvi_identity *me, const kvi_wire_header *h)
 {
     return kvi_ring_epoch(me->cluster->ring) < me->probation.known_epoch &&

@@ -52,17 +52,17 @@ typedef struct kvi_identity kvi_identity;
 
 typedef struct kvi_probation {
     bool on;
-    bool original_runs;   /* the original of a copy has answered */
+    bool original_runs;   /* the original node of some restored backup has answered */
     bool logged;          /* the warning that this node is waiting has been logged */
     uint32_t turn;        /* counts the rounds of inquiries */
-    uint64_t copy_seeds;  /* a bit for each seed that has led to a copy */
-    uint64_t other_seeds; /* a bit for each seed that has led to a node that is no copy */
+    uint64_t copy_seeds;  /* a bit for each seed at which a restored backup has answered */
+    uint64_t other_seeds; /* a bit for each seed at which any other node has answered */
     uint64_t ask_at;      /* when the next round of inquiries is due */
-    /** When the wait for silent members began. The wait restarts when a member that is no copy
-     *  answers, or when a new copy is found while more are expected. */
+    /** When the wait for silent members began. The wait restarts when a member that is not a
+     *  restored backup answers, or when another backup is found while more are expected. */
     uint64_t answered_at;
-    uint64_t together_at; /* the time of the last round in which all known copies were alive */
-    /** Since when no member has reported a live original; 0: the last report named one. */
+    uint64_t together_at; /* the last time at which all known restored backups were alive */
+    /** Since when no member has reported a backup's original as running; 0: the last report did. */
     uint64_t gone_since;
     uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
     /** The highest epoch of a member that knows this node's new address; 0: none. Until this node
@@ -81,12 +81,12 @@ void kvi_probation_set_uuid(kvi_identity *me);
 bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const char *address,
                             unsigned tag, kvi_wire_reader messages);
 
-/** Returns false if an envelope must be refused because of the probation. Replaces the probation
- *  UUID in *h by that of the cluster, if this node works with the sender. */
+/** Returns false if an envelope must be refused because of the probation. Nodes on probation send a
+ *  substitute for the cluster's UUID. If such an envelope is accepted, *h gets the real UUID. */
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 
-/** Returns true if the voters must not record the members' new addresses yet, because a member has
- *  no copy or a seed may still lead to an original. */
+/** Returns true if the voters must not record the members' new addresses yet: some member has no
+ *  restored backup running, or a seed address might still belong to an original node. */
 bool kvi_probation_keeps_addresses(const kvi_identity *me);
 
 /** Returns a static text for the operator: what this node waits for, and how to end the wait. */

@@ -42,8 +42,8 @@ static void written(kvi_store_write *s)
     local->effects->ops->sync(local->effects, &w->sync);
 }
 
-/* Adds the identity with the next incarnation to the batch. By their lower incarnation, other
- * members recognize images of the disk from before this write. */
+/* Adds the identity record to the batch, with the next incarnation. Other members can then
+ * recognize a disk image from before this write, because it has a lower incarnation. */
 static void raise_incarnation(kvi_identity *me, kvi_record_write *w)
 {
     kvi_node_identity id = me->stored;
