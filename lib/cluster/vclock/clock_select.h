@@ -37,10 +37,10 @@ enum kvi_clock_select_state {
 
 typedef struct kvi_clock_select {
     enum kvi_clock_select_state state;
-    /* The bounds of the true time as offsets; equal unless DISPUTED. */
+    /* The bounds of the true time, as offsets like kvi_clock_vote.ms; equal unless DISPUTED. */
     int64_t earliest_ms, latest_ms;
     bool known;       /* true if two or more clocks have agreed on known_ms */
-    int64_t known_ms; /* the last agreed time, as an offset like a vote */
+    int64_t known_ms; /* the last agreed time, as an offset like kvi_clock_vote.ms */
 } kvi_clock_select;
 
 /** Decides which clocks are right, and updates w, which holds the previous verdict or zeros.

@@ -49,8 +49,8 @@ int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp)
 uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms)
 {
     int64_t wall = kvi_hlc_ms(stamp_of(wall_ms));
-    /* If last is already ahead of the wall clock, for example after a restart, the bound allows
-     * only one more millisecond of stamps. A restart continues from the bound, so a larger step
+    /* If h->last is already KVI_HLC_AHEAD_MS ahead of the wall clock, as after a restart, the new
+     * bound is only one millisecond above it. A restart continues from the bound, so a larger step
      * would move the clock further ahead with each crash. */
     int64_t ms = kvi_hlc_ms(h->last) + 1;
 

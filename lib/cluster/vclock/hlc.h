@@ -22,7 +22,8 @@
 
 #include "system/base/base.h"
 
-/* How far a new bound is ahead of the wall clock, and thus how often one is persisted. */
+/* The persisted upper bound of the stamps is set this far ahead of the wall clock, so that it
+ * rarely has to be written. */
 #define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
 
 /* Maximum distance of an accepted stamp from the wall clock. */
@@ -48,9 +49,9 @@ static inline int64_t kvi_hlc_ms(uint64_t stamp)
 /** Initializes the clock. bound is the last persisted one, or 0 for a new store. */
 void kvi_hlc_init(kvi_hlc *h, uint64_t bound);
 
-/** Sets the clock back if it is too far ahead of wall_ms, and returns whether it did. If the
- *  current time is uncertain, wall_ms is the latest possible one. Call this before kvi_hlc_next().
- *  If it returns true, the writer must use an actor that has not stamped anything yet. */
+/** Sets the clock back if it is too far ahead of wall_ms, and returns whether it did. Stamps can
+ *  then repeat, so the writer must switch to an unused actor id. If the current time is uncertain,
+ *  wall_ms is the latest possible one. Call this before kvi_hlc_next(). */
 bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms);
 
 /** Issues the next stamp. If the current time is uncertain, wall_ms is the earliest possible one.
@@ -58,7 +59,7 @@ bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms);
  *  persist kvi_hlc_next_bound() first. */
 int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp) KVI_NODISCARD;
 
-/** Returns the new bound. The caller persists it, then calls kvi_hlc_set_bound(). */
+/** Returns the next upper bound of the stamps. Persist it, then call kvi_hlc_set_bound(). */
 uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
 
 /** Returns true if a new bound should be persisted now, before a put has to wait for it. */

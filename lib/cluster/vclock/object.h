@@ -38,8 +38,8 @@
  * KVI_VV_ACTORS_MAX, at which the key could no longer be written. */
 #define KVI_OBJECT_ACTORS_SHARED (KVI_VV_ACTORS_MAX / 4)
 
-/* Marks the tombstone of an expired value in the birth number of a last-write-wins dot
- * (kvi_object_strip()). No real birth number reaches this bit. */
+/* Set in the actor's `birth` of a last-write-wins dot, if the version is the tombstone that has
+ * replaced an expired value (kvi_object_strip()). No real birth number reaches this bit. */
 #define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
 
 typedef struct kvi_sibling {

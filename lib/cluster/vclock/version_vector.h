@@ -25,9 +25,10 @@
  * allocate. */
 #define KVI_VV_ACTORS_MAX 4096u
 
-/** The session id of a node and a birth number. The node takes a new birth number when it first
- *  writes an object in a session, and again if the object may have lost the node's earlier actor.
- *  An actor is never reused after a crash, a restored disk or a collected tombstone. */
+/** A writer of a key: a node's session id, and a number (`birth`) that this session assigns. The
+ *  node takes a new number when it first writes an object in a session, and again if the object may
+ *  have lost the node's earlier actor. No actor is reused after a crash, a restored disk or a
+ *  collected tombstone. */
 typedef struct kvi_actor {
     uint64_t session_id, birth;
 } kvi_actor;
