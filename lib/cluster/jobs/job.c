@@ -195,8 +195,8 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
                        &request->link);
 }
 
-/* Returns when the requests in `untimed` are answered: at the end of the clock check, or when the
- * first of them times out. */
+/* Returns when the requests in `untimed` are answered: when this newly started node has compared
+ * its wall clock with those of the others, or when the first request times out. */
 static uint64_t untimed_deadline(const kvi_jobs *jobs)
 {
     uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;

@@ -56,7 +56,7 @@ struct kvi_job {
     bool canceled;   /* the job is to end when it is next due */
     bool background; /* if true, kvi_job_renew_id() sets KVI_BACKGROUND_ID in the id */
     bool hurried;    /* the job has answered and must free its memory: it stops waiting for nodes */
-    bool paused;     /* the job waits for space for its results (kvi_job_pauses()) */
+    bool paused;     /* the job waits until its caller has consumed earlier results */
     kvi_list backlog_link;
     size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
 };
@@ -73,7 +73,7 @@ typedef struct kvi_waiter {
     kvi_job job;
     kvi_list *queue; /* the queue for its kind of request */
     kvi_list link;
-    uint64_t turn; /* orders the waiters of all queues */
+    uint64_t turn; /* arrival number, which orders the waiters of all queues */
     kvi_request *request;
 } kvi_waiter;
 
@@ -84,12 +84,12 @@ struct kvi_jobs {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_replica *replica; /* this node's replica */
-    kvi_gc *gc;           /* pins the keys of versions that are not stored yet */
+    kvi_gc *gc;           /* keeps tombstone collection away from keys with unstored versions */
     kvi_budget *budget;   /* limits the memory of the backlog */
-    /** Starts a request that has waited for admission, or that a job has created or returned. */
+    /** Starts a request that has waited, or that a job has created or handed back unfinished. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
-    /* During `restart`, the id under which the request was logged (port/story.h); otherwise 0. */
+    /* During `restart`: the id of the job that has handed the request back, for the log; else 0. */
     uint64_t former_id;
     kvi_list all;
     size_t count;    /* number of jobs in `all` */
@@ -99,7 +99,7 @@ struct kvi_jobs {
     uint32_t counted;
     kvi_backlog backlog;
     kvi_list finished; /* requests whose done is to be called */
-    kvi_list untimed;  /* finished requests that wait for the clock check (cluster->time_ns) */
+    kvi_list untimed;  /* finished requests, held until the wall clock is checked at startup */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     kvi_lane lane;
     /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
@@ -109,7 +109,7 @@ struct kvi_jobs {
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     size_t touched_bytes;   /* the usual size of the value that kv_touch() rewrites */
-    uint64_t stuck_poll_ns; /* private to admission.c */
+    uint64_t stuck_poll_ns; /* the earliest time to search again for stuck requests */
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
     kvi_request_stats stats;
@@ -155,8 +155,8 @@ static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
-/** Pauses the job and returns true if its caller has no space for results. A paused job must read
- *  nothing until kvi_coordinator_resume() wakes it. result_space may be NULL. */
+/** Pauses the job and returns true if unconsumed results have used up *result_space. A paused job
+ *  must read nothing until kvi_coordinator_resume() wakes it. result_space may be NULL. */
 static inline bool kvi_job_pauses(kvi_job *job, const _Atomic ptrdiff_t *result_space)
 {
     return job->paused = result_space && *result_space <= 0;

@@ -4,8 +4,9 @@
 #include "cluster/jobs/lane.h"
 
 #define GROWTH_MAX  4u
-/* Requests may queue for 1/TARGET_PART of their timeout, rising to 1/FEW_PART if only FEW are in
- * flight. That lets a few large requests keep several links busy, and a small window catch up. */
+/* The target for the queueing delay is 1/TARGET_PART of the timeout. It rises to 1/FEW_PART as the
+ * number of requests in flight falls to FEW. So a few large requests can keep several links busy,
+ * and a small window can grow again. */
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4

@@ -40,7 +40,7 @@ enum kvi_lane_kind {
 
 typedef struct kvi_lane kvi_lane;
 
-/** The place of a request in the lane. The owner sets the first three fields. */
+/** A request's entry in the admission window. The caller sets the first three fields. */
 typedef struct kvi_lane_place {
     enum kvi_lane_kind kind;
     uint64_t weight, timeout_ns;
@@ -53,7 +53,7 @@ typedef struct kvi_lane_place {
 
 /** The load of the node at the time when a request ends. */
 typedef struct kvi_lane_load {
-    bool waiting;         /* requests wait for the lane */
+    bool waiting;         /* requests are waiting for admission */
     bool queued;          /* a link has a long queue */
     uint64_t distance_ns; /* the longest round trip on idle links */
 } kvi_lane_load;
@@ -64,7 +64,7 @@ struct kvi_lane {
     uint64_t weights[KVI_LANE_KINDS];
     uint64_t aside; /* total weight of the stuck requests, which the window does not count */
     uint64_t window, target_ns;
-    uint64_t base_ns;      /* the latency with few requests in flight; 0 after a link had a queue */
+    uint64_t base_ns;      /* the latency with few requests in flight; congestion resets it to 0 */
     kvi_recent queued;     /* true if a request has recently ended while a link had a long queue */
     kvi_recent many_ns;    /* the lowest recent latency with a few hundred requests in flight */
     kvi_recent used;       /* the greatest recent weight in flight */
@@ -76,7 +76,7 @@ struct kvi_lane {
          *  the weight in flight at entry, `each` of the request's own weight, timeout_ns of its
          *  timeout. */
         double took_ns, squares, ahead, each, timeout_ns;
-        bool full; /* requests have waited for the lane in this round */
+        bool full; /* requests have waited for admission in this round */
     } round;
 };
 

@@ -4,7 +4,7 @@
 #include "cluster/jobs/peer.h"
 
 #define JAMMED_NS (450 * KVI_MS_NS) /* the least extra delay of a jammed link */
-#define NARROWER  4u /* a link with under 1/NARROWER of another's bandwidth is not jammed */
+#define NARROWER  4u /* a link this many times slower than another is not called jammed */
 
 void kvi_jobs_peers_deinit(kvi_jobs *jobs)
 {
@@ -67,7 +67,7 @@ void kvi_jobs_peer_lost_write(kvi_jobs *jobs, uint64_t node)
 {
     kvi_jobs_peer *p = find(jobs, node);
 
-    /* Writes that were lost at the same time count once. */
+    /* Advance the backoff only if it has expired, so that a burst of lost writes counts once. */
     if (p && kvi_retry_is_due(&p->lost, jobs->cluster->now_ns))
         kvi_retry_tried(&p->lost, AVOID, jobs->cluster->now_ns);
 }

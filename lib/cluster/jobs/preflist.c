@@ -35,7 +35,8 @@ static int check_number(const kvi_ring *ring, const kvi_ring_space *s, uint8_t a
                          s->policy.n);
 }
 
-/* Returns the document that reads do not use; NULL: the ring does not change. */
+/* A ring change has an old and a new ring document, and reads use one of them. Returns the other
+ * one; NULL if no change is in progress. */
 static const kvi_ring *other_of(const kvi_ring *ring)
 {
     const kvi_ring *target = kvi_ring_target(ring);
@@ -96,7 +97,7 @@ static void move_up(kvi_preflist *preflist, unsigned from, unsigned to)
     preflist->nodes[to] = node;
 }
 
-/* Adds a node that is a primary in the ring document that reads do not use. */
+/* During a ring change, adds a primary of the ring (old or new) that only writes use. */
 static void add_holder(kvi_preflist *preflist, uint64_t node)
 {
     unsigned at = kvi_preflist_index(preflist, node);
@@ -123,8 +124,8 @@ static void drop_leaving(const kvi_cluster *cluster, kvi_preflist *preflist)
     preflist->count = (uint8_t)kept;
 }
 
-/* Removes lost primaries as long as w others remain in each ring document, so that no write waits
- * for a lost node or keeps hints for it. */
+/* Removes primaries that were declared lost, so that no write waits or keeps hints for them. At
+ * least w primaries remain in each ring document. */
 static void drop_lost(const kvi_cluster *cluster, kvi_preflist *preflist)
 {
     unsigned reads = preflist->n, others = preflist->other_n, i = 0;
@@ -185,7 +186,7 @@ unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_prefl
 typedef struct census {
     unsigned primaries[LISTS];
     unsigned others;
-    unsigned away; /* nodes that fail the test, and are both old and new primaries */
+    unsigned away; /* nodes that fail take_census()'s test, and are primaries in both rings */
 } census;
 
 static census take_census(const kvi_cluster *cluster, const kvi_preflist *preflist,
@@ -232,7 +233,7 @@ static bool may_live(const kvi_cluster *cluster, uint64_t node)
 int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                  uint32_t flags)
 {
-    /* If there are fewer members than w, the write waits for new ones. */
+    /* If the ring has fewer members than w, do not fail: the write waits for members to join. */
     if (preflist->w > preflist->n || preflist->other_w > preflist->other_n ||
         kvi_preflist_is_enough(cluster, preflist, !(flags & KV_PRIMARIES_ONLY), 0, may_live))
         return KV_OK;

@@ -11,17 +11,17 @@
  * one of the two documents. These bits say in which of them a node is a primary. */
 enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 
-/** The preference list of a key: its primaries, then the fallback replicas, with the quorums. It
- *  follows the document that reads use, which is the ring itself unless the ring changes. */
+/** The preference list of a key: its primaries, then the fallback replicas, with the quorums.
+ *  During a ring change, the list is computed from the ring (old or new) that reads use. */
 typedef struct kvi_preflist {
     uint64_t epoch; /* epoch of the ring */
     uint64_t token;
     uint8_t r, w;  /* the read and write quorums, as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
     uint8_t count; /* number of nodes: primaries and fallback replicas */
-    /* For a write during a ring change: n and w of the document that reads do not use; else 0. */
+    /* For a write during a ring change: n and w in the ring that only writes use; otherwise 0. */
     uint8_t other_n, other_w;
-    /* Number of primaries, old or new during a ring change. They come first in `nodes`. */
+    /* Number of primaries, in both rings during a ring change. They come first in `nodes`. */
     uint8_t holders;
     uint8_t lists[KVI_RING_HOLDERS_MAX]; /* the KVI_PREFLIST_… bits of each holder */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
@@ -39,7 +39,8 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
 /** Extends the list for a write. During a ring change, writes go to the old and the new primaries,
- *  and to no fallback replica that is leaving. Lost primaries are removed while w others remain. */
+ *  and to no fallback replica that is leaving. Primaries that were declared lost are removed, as
+ *  long as w primaries remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
 /** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
