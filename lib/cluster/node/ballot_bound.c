@@ -35,9 +35,9 @@ int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
     return KV_OK;
 }
 
-/* If the write has failed, the old bound stays, and promises above it need a sync. That is safe,
- * but the write must be retried: a node that takes over this replica's keys waits for the new bound
- * (donor_floors.h). */
+/* If the write has failed, the old bound stays, and Paxos promises above it need a sync. That is
+ * safe, but the write must be retried: a node that takes over this replica's keys waits for the new
+ * bound (donor_floors.h). */
 static void raised(kvi_record_write *w, int err)
 {
     kvi_ballot_bound *b = w->user;
@@ -63,7 +63,7 @@ void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
         bound = b->written;
     kvi_put_u32(bytes + 1, bound);
     if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))
-        return; /* the next promise tries again */
+        return; /* out of memory; the next Paxos promise calls this function again */
     b->written = bound;
     b->busy = true;
     b->write.done = raised;

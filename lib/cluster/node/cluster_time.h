@@ -41,10 +41,11 @@
 #include "cluster/port/timer.h"
 #include "cluster/vclock/clock_select.h"
 
-#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS /* pause between checks for nodes to ask */
-/** Pause between checks for nodes to ask, while nothing changes. */
+/* How often a node looks for peers whose time it should request: normally, and while the cluster
+ * time is known and the verdict on its own clock is stable. */
+#define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS
 #define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS)
-/* Pause between two requests to one node. */
+/* Pause between two requests for the time to the same node. */
 #define KVI_CLUSTER_TIME_REQUEST_NS        (20 * KVI_SECOND_NS)
 #define KVI_CLUSTER_TIME_WAIT_NS           KVI_SECOND_NS
 #define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
@@ -52,14 +53,14 @@
 #define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
 /* This node's clock counts as having been set if it has jumped by more than this. */
 #define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
-/* The error of a measurement grows by 1 ms in this many ms. */
+/* The assumed clock drift is 1 ms in this many ms. It widens the error of an old measurement. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
 /** What this node knows of a member's clock, stored in its peer. */
 typedef struct kvi_peer_clock {
     bool known;          /* the member has answered with its time */
     kvi_clock_vote vote; /* the member's own clock */
-    bool sure;           /* the member knows the cluster time */
+    bool sure;           /* the member has also reported the agreed cluster time */
     int64_t sure_ms;     /* the member's cluster time minus this node's time since boot */
     uint64_t at_ns;      /* when the member answered */
     kvi_retry ask;
@@ -90,10 +91,10 @@ static inline kvi_peer_clock *kvi_cluster_time_of(const kvi_cluster_time *t, con
 /** Updates cluster->wall_ms and apart_ms, after cluster->now_ns was set. */
 void kvi_cluster_time_update(kvi_node *n);
 
-/** Implements kvi_cluster.time_trust. */
+/** Returns whether other clocks have confirmed this node's time (kvi_cluster.time_trust). */
 enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 
-/** Implements kvi_cluster.sure_lifetime_ms. */
+/** Returns the longest time to live whose expiry is certain (kvi_cluster.sure_lifetime_ms). */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
 /** Handles a message from a member. Until other clocks have confirmed this node's time, a member's

@@ -70,7 +70,8 @@ static void count_refused(kvi_mailbox *m, _Atomic uint64_t *counter, const char 
     m->last_refused_sender[len] = '\0';
 }
 
-/** Refuses a message because the mailbox is full, or drops it (mailbox.h, 1). Requires `lock`. */
+/** Refuses a message with KV_EBUSY, because the mailbox is full. Drops it instead if the sender
+ *  cannot be remembered, because the transport would never resume that sender. Requires `lock`. */
 static int refuse(kvi_mailbox *m, const char *address)
 {
     bool noted =

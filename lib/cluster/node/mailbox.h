@@ -23,7 +23,7 @@
 #include "system/base/slice.h"
 #include "system/os/lock.h"
 
-#define KVI_MAILBOX_REFUSED_MAX     64u /* refused peers that are remembered for a resume */
+#define KVI_MAILBOX_REFUSED_MAX     64u /* peers that got KV_EBUSY, to be resumed later */
 #define KVI_MAILBOX_UNREACHABLE_MAX 64u /* addresses that were reported as unreachable */
 #define KVI_MAILBOX_ADDRESS_MAX     KVI_INBOX_ADDRESS_MAX
 
@@ -60,7 +60,7 @@ typedef struct kvi_mailbox {
     char last_refused_sender[KVI_MAILBOX_ADDRESS_MAX + 1];
     _Atomic uint64_t unbelieved; /* messages refused because the peer was not authenticated */
     _Atomic uint64_t busy;       /* messages refused with KV_EBUSY, and delivered again later */
-    _Atomic uint64_t forgotten;  /* messages dropped because `refused` could not take the sender */
+    _Atomic uint64_t forgotten;  /* messages dropped: their sender did not fit into `refused` */
     /* The role and the certificate's expiry that kv_report_credential() last reported. */
     atomic_uint own_role;
     _Atomic uint64_t certificate_ends;

@@ -27,8 +27,8 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
     kvi_node_to_asker(n, &from, &m);
 }
 
-/** Fails a forwarded write that is too long to send, as if the receiver had refused it. A write
- *  above the receiver's message limit also exceeds its lower limits for values and batches. */
+/** Fails a forwarded write that is too long to send, as if the receiver had refused it. It would
+ *  have done so, because its limits for values and batches are below its limit for messages. */
 static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
 {
     static const char why[] = "the write is longer than the node accepts: open the nodes with more "

@@ -122,8 +122,8 @@ void kvi_replication_rebalance_progress(const kvi_replication *r, kvi_rebalance_
     uint64_t silent;
 
     kvi_incoming_progress(&r->incoming, out);
-    /* A cluster that does not serve yet has no data to move, even if it has a plan. Such a plan has
-     * stages only so that voters can leave. */
+    /* A cluster that does not serve yet has no data to move, even during a ring change. Such a
+     * change goes through stages only so that voters can leave. */
     if (ring && kvi_ring_stage(ring) == KVI_RING_FORMING) {
         out->complete = true;
         return;
@@ -141,5 +141,5 @@ void kvi_replication_cancel(kvi_replication *r)
 {
     r->replica.closing = true;
     kvi_repair_cancel(&r->exchange);
-    kvi_intake_push(&r->replica.intake); /* flushes the received pages, so that they complete */
+    kvi_intake_push(&r->replica.intake); /* stores buffered incoming objects without delay */
 }

@@ -41,7 +41,7 @@ typedef struct kvi_replication_config {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_budget *budget; /* pays for Merkle trees and the window; NULL: unlimited */
+    kvi_budget *budget; /* pays for Merkle trees and repair pages in flight; NULL: unlimited */
     uint64_t hints_count_max, hints_bytes_max; /* 0: the defaults of replica/hints.h */
     int64_t hints_age_max_ms;
     /** The period of comparisons with all other replicas. 0 means KVI_EXCHANGE_PERIOD_NS.

@@ -27,7 +27,7 @@ bool kvi_roles_admit_envelope(kvi_node *n, const kvi_sender *from)
     return false;
 }
 
-/** Returns the weakest role that may send this message, if its kind allows a reader. */
+/** Returns the role that the content of a message requires, beyond what its kind requires. */
 static unsigned role_for_content(const kvi_wire_message *m)
 {
     if (m->kind == KVI_WIRE_CHANGE && m->u.change.what == KVI_WIRE_CHANGE_DROP_SPACE)

@@ -27,8 +27,8 @@ static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const
            strcmp(from->address, kvi_local_address_of(&n->local, member)) == 0;
 }
 
-/** Returns true if this node may still switch to another cluster: it is a member of an unused
- *  cluster, or a client that is searching for its cluster. */
+/** Returns true if this node may still switch to another cluster: it is a member of a cluster that
+ *  has served no requests yet, or a client that is searching for its cluster. */
 static bool may_change_cluster(const kvi_node *n)
 {
     return kvi_bootstrap_is_unused(&n->membership) || kvi_client_searches_cluster(&n->client);
@@ -40,9 +40,9 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     const kvi_ring *ring = n->cluster.ring;
     const kvi_ring_member *member;
 
-    if (from->role != KV_ROLE_NODE) /* the sender is at most a client */
+    if (from->role != KV_ROLE_NODE) /* without a node's credential it cannot be a member */
         return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
-    if (!ring && uuid_is_zero(h->uuid)) /* nodes that may create a cluster ask each other */
+    if (!ring && uuid_is_zero(h->uuid)) /* neither node is in a cluster; both may be founders */
         return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring)
         return KVI_WIRE_FROM_HOST;
@@ -81,9 +81,9 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
         return true;
     if (from->standing == KVI_WIRE_FROM_CLIENT)
         return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
-    /* After a restore from a backup, members address the session that was lost, until this node
-     * learns of it from their gossip and refutes it. Accept that gossip from unknown members too,
-     * because all current members may have joined after the backup. */
+    /* After a restore from a backup, members still address this node's session from before the
+     * restore, until it sees that session in their gossip and refutes it. Accept that gossip from
+     * unknown members too, because all current members may have joined after the backup. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
         return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);
