@@ -47,7 +47,7 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
         !peer->member)
         return;
     if (is_taken(local, peer)) {
-        kvi_peer_recheck_address(peer); /* so a pending answer is ignored */
+        kvi_peer_recheck_address(peer); /* clears the token, so a late answer is ignored */
         peer->address_check.due_ns = now + KVI_ADDRESS_CHECK_PERIOD_NS;
         return;
     }
@@ -99,7 +99,7 @@ static void answered(kvi_local *local, uint64_t from, uint64_t token)
             reroute(local, peer, from);
             return;
         }
-        kvi_peer_recheck_address(peer); /* the next request has another token */
+        kvi_peer_recheck_address(peer); /* clears the token, which is valid only once */
         peer->address_check.due_ns = local->cluster->now_ns + KVI_ADDRESS_CHECK_PERIOD_NS;
         peer->misrouted = false;
         return;

@@ -103,8 +103,8 @@ static bool waits_for_acks(const kvi_peer *peer)
     return false;
 }
 
-/** Returns true if there is memory for another long envelope of len bytes to the peer. For
- *  fairness, a peer gets a further one only if its total then fits into the bytes now free. */
+/** Returns true if there is memory for another fragmented envelope of len bytes to the peer. For
+ *  fairness, the peer's queued envelopes plus this one must not exceed the memory that is free. */
 static bool fits(const kvi_peers *p, const kvi_peer *peer, size_t len)
 {
     size_t share =
@@ -242,7 +242,7 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     } else {
         err = KV_ENOTFOUND;
     }
-    s->fragmenter.window = s->fragmenter.fresh; /* closes the window until the next ack */
+    s->fragmenter.window = s->fragmenter.fresh; /* only this function lets a new fragment leave */
     if (kvi_wire_fragmenter_state(&s->fragmenter) != KVI_WIRE_FRAGMENTER_SENDING) {
         p->dropped += kvi_wire_fragmenter_state(&s->fragmenter) == KVI_WIRE_FRAGMENTER_FAILED;
         fragmenter_free(p, peer, s);

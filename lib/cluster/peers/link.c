@@ -3,7 +3,7 @@
  */
 #include "cluster/peers/link.h"
 
-/* An urgent receipt may take this much longer than usual. */
+/* Slack that is added to the expected round trip of a receipt before it counts as late. */
 #define MARGIN_NS  (10 * KVI_MS_NS)
 /* The bytes of a ping and its answer together. */
 #define PING_BYTES 256u
@@ -37,14 +37,14 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
     if (l->took_ns > span)
         window = window * 2 * aim_ns / (aim_ns + l->took_ns - least_ns);
     /* Halve the window periodically to drain the queue. Otherwise even the shortest round trip
-     * would include a standing queue, which would then be mistaken for distance. */
+     * would include a standing queue, which would then be mistaken for the link's latency. */
     if (now_ns % KVI_RECENT_NS < span)
         window /= 2;
     return kvi_max_u64(window, KVI_LINK_MIN_BYTES);
 }
 
-/* A link that was never saturated may be much faster than `carried` says. It is assumed to carry at
- * least PING_BYTES per round trip, which caps the result. */
+/* A link that was never saturated may be much faster than measured. So assume that it carries at
+ * least PING_BYTES per round trip, and return no more time than that rate needs. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
@@ -100,12 +100,12 @@ static bool awaits_receipt(const kvi_link *l)
     return l->confirmed_ns < l->asked_ns || l->confirmed_bytes < l->asked_bytes;
 }
 
-/* Sets the deadline for a receipt. arrival_ns: when the bytes before it are expected to have
- * arrived. */
+/* Sets the deadline for a receipt to return. arrival_ns: when the bytes that are queued ahead of
+ * the receipt are expected to have arrived. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    /* took_ns is outdated if longest_ns has expired. least_ns cannot tell, because urgent receipts
-     * renew it without updating took_ns. */
+    /* Use took_ns only if it is recent, which it is while longest_ns has not expired. least_ns
+     * would not show that, because urgent receipts renew it without updating took_ns. */
     uint64_t took_ns = kvi_recent_greatest(&l->longest_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
@@ -114,7 +114,7 @@ static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns)
 {
-    if (!awaits_receipt(l)) /* more receipts do not extend the wait for a failed peer */
+    if (!awaits_receipt(l)) /* else each new receipt would extend the wait for a dead peer */
         await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
     l->asked_ns = now_ns;
     l->asked_bytes = l->sent;
@@ -154,7 +154,7 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t kno
     left = kvi_min_u64(l->sent - l->confirmed_bytes + l->flying, 2 * KVI_LINK_MANY_BYTES);
     l->busy_ns =
         now_ns + kvi_min_u64(2 * kvi_link_time_ns(l, left, known_ns, now_ns), KVI_LINK_STALLED_NS);
-    await(l, l->busy_ns, now_ns); /* the next receipt is among the `left` bytes */
+    await(l, l->busy_ns, now_ns); /* at most `left` bytes are ahead of the next receipt */
 }
 
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t known_ns,
@@ -165,8 +165,8 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
     uint64_t wait_ns = idle_ns + idle_ns / 8 + MARGIN_NS;
     uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_LONG_QUEUE_NS);
 
-    /* A later receipt has returned. If there was a queue, the message has only just arrived, so the
-     * peer gets some more time to answer. */
+    /* A receipt that was sent after the message has returned. If there was a queue, the message has
+     * only just arrived, so the peer gets some more time to answer. */
     if (sent_ns < l->confirmed_ns)
         return queue_ns > 0 && now_ns < sent_ns + idle_ns + queue_ns +
                                             kvi_min_u64(queue_ns, 2 * KVI_LINK_LONG_QUEUE_NS)

@@ -32,10 +32,10 @@
 #include "system/base/recent.h"
 
 #define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the target queueing delay of the window */
-/** A queue of this delay counts as long. It is also the period of receipts. */
+/** A queueing delay of this length counts as long. A busy link gets a receipt at this interval. */
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
 #define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a receipt */
-#define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* every link is assumed to carry this much */
+#define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* the least window and capacity of a link */
 /** A receipt is sent at once after this many bytes without one. */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
@@ -43,16 +43,16 @@
 typedef struct kvi_link {
     kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    /* Capacity: the most bytes delivered lately in one least round trip plus the target queue. */
+    /* Capacity: the most bytes delivered lately within the shortest round trip + target delay. */
     kvi_recent carried;
-    uint64_t counted, counted_ns; /* `counted` bytes have arrived since counted_ns */
+    uint64_t counted, counted_ns; /* bytes delivered since counted_ns, to sample `carried` */
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
-    uint64_t sent;                  /* bytes of envelopes, without fragments */
+    uint64_t sent;                  /* total bytes of the unfragmented envelopes sent */
     uint64_t flying;                /* bytes of unacknowledged fragments; fragments.c sets it */
     uint64_t unasked;               /* bytes in both directions since the last receipt was sent */
-    uint64_t asked_ns, asked_bytes; /* time and byte count of the last receipt that was sent */
-    /** Time and byte count of the last receipt that returned. */
+    uint64_t asked_ns, asked_bytes; /* the time and `sent` when the last receipt left */
+    /** The time and `sent` when the last returned receipt had left. */
     uint64_t confirmed_ns, confirmed_bytes;
     uint64_t returned_ns; /* when the last receipt returned */
     uint64_t busy_ns;     /* when all bytes so far are expected to have arrived */
@@ -113,10 +113,10 @@ void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, ui
  *  sent_ns. */
 void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now_ns);
 
-/** Returns the receipt to send now, after the envelopes that are counted. */
+/** Returns a receipt, to be queued now behind all envelopes that kvi_link_count() has counted. */
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns);
-/** Returns the urgent receipt to send now. probe: true if it directly follows a receipt from
- *  kvi_link_ask(), with which it forms a probe. */
+/** Returns a receipt to be sent past the queues. probe: it directly follows a queued receipt from
+ *  kvi_link_ask(), so that the pair tells a queue from a failed link. */
 kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns);
 /** Handles a receipt that has returned. Ignores one that is older than the last confirmed one, or
  *  that this node cannot have sent. */

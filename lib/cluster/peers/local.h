@@ -54,7 +54,7 @@ typedef struct kvi_unwritten {
 typedef struct kvi_join_request {
     char *zone;
     uint16_t weight;
-    uint64_t proof; /* proves that messages reach this node (decisions/join_proof.h) */
+    uint64_t proof; /* response to a voter's challenge; shows that this node is reachable */
     char **seeds;
     uint32_t seed_count, seed_next;
     uint64_t at; /* when to ask next; UINT64_MAX: this node need not ask */
@@ -90,10 +90,9 @@ typedef struct kvi_local {
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
-    /* `losses` describes when all replicas of some partitions were last lost
-     * (wire/remote_format.h). It names the affected keyspaces by a bit mask, in which several share
-     * a bit. loss_exceptions lists those that the mask matches although they were not affected
-     * (membership/losses.c). */
+    /* `losses` records when all replicas of some partitions were last lost (wire/remote_format.h).
+     * It names the affected keyspaces by a 64-bit mask, so several keyspaces share a bit.
+     * loss_exceptions lists the unaffected keyspaces whose bit is set (membership/losses.c). */
     uint64_t losses[KVI_WIRE_LOSSES_NUMBERS];
     kvi_buf loss_exceptions;
 } kvi_local;

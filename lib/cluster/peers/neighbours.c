@@ -5,7 +5,7 @@
 
 #include "system/base/error.h"
 
-/** A member that is not lost. */
+/** A member of the ring that has not been declared permanently lost. */
 typedef struct candidate {
     uint64_t node;
     struct candidate *watcher; /* the neighbour that is responsible for probing this member */
@@ -42,8 +42,8 @@ static candidate *find(const choice *c, uint64_t node)
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 
-/** Makes a and b neighbours. Also makes b the watcher that probes a, unless the current watcher of
- *  a has at most one ward more than b. */
+/** Makes a and b neighbours. To balance the load, b also takes over pinging a in every period, if
+ *  no node does that yet, or the node that does pings at least two members more than b. */
 static void link_pair(const choice *c, candidate *a, candidate *b)
 {
     a->neighbour |= b->node == c->node;
