@@ -55,7 +55,7 @@
 /** Dead nodes that are checked per period, to find one whose probe is due. */
 #define KVI_GOSSIP_DEAD_SCAN 32u
 
-/** A stranger that has been dead for this time is forgotten. */
+/** A node that is not in the ring is forgotten when it has been dead for this time. */
 #define KVI_GOSSIP_FORGET_NS KVI_HOUR_NS
 
 #define KVI_GOSSIP_SEED_PERIODS 32u
@@ -63,8 +63,8 @@
 /** If a tick is late by more than this number of periods, this node was suspended. */
 #define KVI_GOSSIP_SUSPENDED_PERIODS 1u
 
-/** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. In a cluster of more
- *  than BEATS_MEMBERS it carries none: each would be passed on too rarely to be useful. */
+/** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. With more than
+ *  BEATS_MEMBERS members it carries none, because each member's turn would come too rarely. */
 #define KVI_GOSSIP_MESSAGE_BEATS 8u
 #define KVI_GOSSIP_BEATS_MEMBERS 64u
 
@@ -85,12 +85,12 @@
 /** The most wards: neighbours that are pinged in every period. Further ones wait their turn. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
-/** The most times per period that a node with neighbours sends a change of state immediately,
- *  instead of with its regular messages. */
+/** In a large cluster, a node sends a member's change of state at once, ahead of its regular
+ *  messages, at most this many times per period. */
 #define KVI_GOSSIP_PERIOD_PUSHES 3u
 
-/** A node with neighbours sends a short digest when it has seen no difference between records for
- *  this number of periods. */
+/** In a large cluster, a node sends digests with fewer parts once its records have neither changed
+ *  nor differed from those of other nodes for this number of periods. */
 #define KVI_GOSSIP_CALM_PERIODS 8u
 
 /** In a cluster with more members than this, each node pings the seeds less often, so that the load
@@ -100,7 +100,7 @@
 /** An entry of the list of neighbours, which is kept in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;
-    uint64_t pinged_ns; /* when a ward was pinged in the last period; 0: it was not */
+    uint64_t pinged_ns; /* when it got the last period's extra ping as a `ward`; 0: it got none */
     bool ward;
 } kvi_gossip_near;
 
@@ -126,8 +126,8 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    /** A conflicting session of this node with an id below this value stops the current session
-     *  only if it is still running (kvi_gossip_insist()). */
+    /** Another session of this node, with an id below this value, stops the current session only if
+     *  that other session proves to be still running (kvi_gossip_insist()). */
     uint64_t insists_below;
     uint64_t rival;         /* the other session of this node that this one last refuted */
     uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
@@ -152,8 +152,8 @@ struct kvi_gossip {
     uint32_t neighbour_cursor;
     uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
     uint64_t neighbours_rtt_us; /* the neighbours' mean round trip (kvi_gossip_round_trip_us()) */
-    /** The counts of this period: messages to distant nodes, changes that were sent at once, and
-     *  requests for missing records. */
+    /** How many of these were sent in this period: messages to distant nodes (non-neighbours),
+     *  immediate reports of a member's change of state, and requests for missing records. */
     uint32_t sent_distant, pushes, fetches;
     uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
@@ -170,8 +170,8 @@ static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_s
     return g->neighbour_count > 0 && !s->neighbour;
 }
 
-/** Returns true if this node has neighbours and its records have not changed or differed lately. It
- *  then sends short digests. */
+/** Returns true if the cluster is large, and this node's records have lately neither changed nor
+ *  differed from those of other nodes. Its digests then have fewer parts. */
 static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
 {
     return g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS;
@@ -190,12 +190,12 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 
 void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
-/** Returns the node to probe in this period, or NULL. That is normally the next neighbour. It is
- *  `any`, the next of all known nodes (may be NULL), if that neighbour is dead, or if `any` is not
- *  in the ring or has no record. */
+/** Returns the node to probe in this period, or NULL: normally the next neighbour. `any` is the
+ *  next of all known nodes, or NULL. It is probed instead if it is not in the ring, if it has no
+ *  record, or if the next neighbour is dead. */
 kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 
-/** Pings the wards that are alive, except the one that is being probed. */
+/** Pings the live wards (neighbours that are pinged in every period), except the probe's target. */
 void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
 /* ---- merge.c ---- */
@@ -231,9 +231,9 @@ typedef struct kvi_gossip_outgoing {
     uint32_t seq;
     uint64_t subject;
     bool answer; /* an answer, which is dropped first near the period's limit of messages */
-    bool fetch;  /* a request for missing records, limited by KVI_GOSSIP_PERIOD_FETCHES alone */
-    /** A received digest, or NULL. The outgoing message carries this node's records of each part
-     *  whose sum differs from that digest. */
+    bool fetch;  /* a request for missing records; its only limit is KVI_GOSSIP_PERIOD_FETCHES */
+    /** A message with another node's digest, or NULL. The outgoing message carries this node's
+     *  records from each part of the digest in which the two nodes' hash sums differ. */
     const kvi_gossip_message *differ;
 } kvi_gossip_outgoing;
 

@@ -19,8 +19,8 @@ typedef struct reply_to {
 static void reply(kvi_gossip *g, const reply_to *to, const kvi_gossip_outgoing *letter,
                   const kvi_gossip_port *port)
 {
-    /* If the address is not the known one, send to node 0 (any node), so that a failure does not
-     * count against the known node. */
+    /* An address that is not the sender's known one is sent to with node id 0 (any node), so that a
+     * failure to reach it does not count against the known node. */
     uint64_t node = to->address == to->named ? 0 : to->node;
 
     kvi_gossip_send(g, to->slot, node, to->address, letter, port);
@@ -166,8 +166,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* After a calm time this node sends a coarse digest. Each part then covers more records
-         * than an answer can hold, so fetch again with a full digest. */
+        /* While no records have differed, this node sends digests with few parts. Such a part has
+         * more records than an answer can hold, so ask again with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -248,8 +248,8 @@ static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
     return s;
 }
 
-/* Returns true if the slot has the sender's session and address. They can differ in the address
- * alone: a session remembered from before this node's restart has the ring document's address. */
+/* Returns true if the slot has the sender's session and address. The session alone is not enough: a
+ * slot restored after this node's restart has the address from the ring document. */
 static bool is_known_sender(const kvi_gossip_slot *s, const kvi_gossip_record *sender)
 {
     return s && s->session_id == sender->session_id &&

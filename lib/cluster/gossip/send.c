@@ -34,7 +34,7 @@ static uint32_t parts_reported(const kvi_gossip *g)
     return n;
 }
 
-/* Returns the sum of one part over all records that this node has, including its own. */
+/* Returns the hash sum of one part of the digest, including this node's own record. */
 static uint32_t own_sum(const kvi_gossip *g, uint32_t part)
 {
     uint32_t sum = g->table.sums[part];

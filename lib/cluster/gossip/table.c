@@ -145,8 +145,8 @@ static int grow_array(const kvi_mem *mem, void **array, uint32_t cap, size_t siz
     return KV_OK;
 }
 
-/* Makes space for one more slot. After a failure the arrays may differ in size: each has at least
- * cap entries. */
+/* Makes space for one more slot. After a failure only some arrays may have grown; t->cap is
+ * unchanged, and still fits all of them. */
 static int grow(kvi_gossip_table *t)
 {
     uint32_t cap = t->cap ? t->cap * 2 : FIRST_CAP;
