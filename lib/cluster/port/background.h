@@ -47,7 +47,7 @@ static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, s
 {
     if (c->transfer.rate > 0)
         most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
-    if (c->backpressure.rate > 0) /* client writes are throttled, and would wait behind these */
+    if (c->backpressure.rate > 0) /* throttled client writes would queue behind these bytes */
         most = (size_t)kvi_min_u64(most, c->backpressure.rate / 4 + 1);
     if (!c->link_bytes)
         return most;
@@ -60,7 +60,7 @@ static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
-    /* Background transfers count as repairs, which slow down verification (scan_budget.h, 4). */
+    /* A transfer counts as a repair, which slows down verification scans (scan_budget.h, 4). */
     c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
     if (c->transfer.rate == 0)
         return;
@@ -77,22 +77,22 @@ static inline void kvi_background_note_request(kvi_cluster *c)
     c->load.used_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
 }
 
-/** Makes background work yield, because requests at another node wait for this one. */
+/** Makes background work yield, because this node delays client requests of another node. */
 static inline void kvi_background_note_crowd(kvi_cluster *c)
 {
     c->load.crowded_until_ns =
         kvi_max_u64(c->load.crowded_until_ns, c->now_ns + KVI_BACKGROUND_MEMORY_NS);
 }
 
-/** Makes background work yield, because requests wait for a node that sends data to this one. */
+/** Makes background work yield, because a node that sends data to this one is overloaded. */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    /* The donor reports its overload only with its answers, which are rare while this node yields.
+    /* The sender reports its overload only with its answers, which are rare while this node yields.
      * So yield for longer than usual, until the next report can arrive. */
     c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS;
 }
 
-/** Returns true if requests wait for this node, and one of its links has a long queue. */
+/** Returns true if this node delays client requests, and one of its links has a long queue. */
 static inline bool kvi_background_is_congested(const kvi_cluster *c)
 {
     return kvi_background_yields(c) && c->now_ns < c->load.used_until_ns &&

@@ -20,17 +20,17 @@ enum kvi_data_kind {
 /** The functions of the node that membership calls. */
 typedef struct kvi_membership_port {
     void (*adopted)(void *user);
-    /** Ends all requests, because this node has left the cluster, or its directory is a copy. */
+    /** Ends all requests, because this node has left the cluster, or is a duplicate of another. */
     void (*cancel)(void *user);
-    /** Tells a rejoining client that the members had removed it. They may have forgotten which of
-     *  its writes they have taken as witnesses. */
+    /** Tells a rejoining client that the members had removed it. They may no longer know which of
+     *  its writes they have accepted (replica/witness.h). */
     void (*forgotten)(void *user);
     /** Tells the node that a startup wait is over: for the check whether its directory is an old
      *  copy, or for a newer ring document. */
     void (*directory_checked)(void *user);
-    /** Tells the node that it now knows which members run, so requests may choose replicas. */
+    /** Tells the node that the live members are now known, so requests can choose replicas. */
     void (*serves)(void *user);
-    /** Asks the seeds while the node starts; kvi_startup_ask() describes the arguments. */
+    /** Returns true while a starting node awaits its seeds' ring epochs; see kvi_startup_ask(). */
     bool (*ask_seeds)(void *user, bool send, bool late);
     /** Returns true if no write is in progress. */
     bool (*is_idle)(void *user);
@@ -53,13 +53,13 @@ typedef struct kvi_membership_port {
 
 /** The functions that move data when the ring changes. They get the same `user` as the port. */
 typedef struct kvi_mover {
-    /** All members have adopted the plan in progress, so this node may fetch its incoming
-     *  partitions. Called repeatedly. */
+    /** Lets this node fetch its incoming partitions, because all members have adopted the ring
+     *  change in progress. Called repeatedly. */
     void (*start)(void *user);
-    /** Sets the progress of this node with the plan in progress: all fields except epoch and
-     *  stored. */
+    /** Fills *out with this node's progress in the current ring change, except for the fields
+     *  `epoch` and `stored`. */
     void (*progress)(void *user, kvi_wire_progress *out);
-    /** Returns the member that has data for this node, but does not answer it; 0: none. May be
+    /** Returns an unresponsive member from which this node must fetch data; 0: none. May be
      *  NULL. */
     uint64_t (*unreached)(void *user);
 } kvi_mover;

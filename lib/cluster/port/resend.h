@@ -38,8 +38,8 @@ static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster
     return c->now_ns + kvi_max_u64((c->now_ns - r->sent_ns) / 8, KVI_RESEND_POLL_NS);
 }
 
-/** Returns true if queueing may explain why a member is late: the member answers probes, and some
- *  link of this node has a long queue. The request may then be queued between two other nodes. */
+/** Returns true if queueing may explain why a member is late: it answers probes, and some link of
+ *  this node has a long queue. The member may then be waiting on its own link to a third node. */
 static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
 {
     return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
@@ -53,8 +53,8 @@ static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster
 }
 
 /** Returns true, and postpones the retry, if the request with this id or its answer is in transit.
- *  Under overload, queues are checked even before the retry is due, so that the caller does not
- *  send a queued request to another member as well. */
+ *  Queues are normally checked only when the retry is due. Under overload they are always checked,
+ *  so that the caller does not send a queued request to a second member. */
 static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                             uint64_t id)
 {
@@ -79,9 +79,9 @@ static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint
     return kvi_retry_is_due(r, c->now_ns) && !kvi_retry_awaits_transit(r, c, node, id);
 }
 
-/** Returns true, and postpones the retry, if this member's round trip and the pause have not passed
- *  yet, or if the request or its answer is in transit. The retry must be due, and kvi_retry_tried()
- *  must have counted its last try. */
+/** For a request to several members: returns true, and postpones the retry, if this member's answer
+ *  can still come. That holds for its round trip plus the pause, and while the request or answer is
+ *  in transit. The retry must be due, and its last try counted by kvi_retry_tried(). */
 static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                            uint64_t id)
 {

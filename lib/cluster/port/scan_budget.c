@@ -17,7 +17,7 @@
 /* Scans yield to a disk that has kept a request waiting this long. */
 #define DISK_BEHIND_NS (100 * KVI_MS_NS)
 #define PAUSE_MAX_NS   (10 * KVI_SECOND_NS)
-/* A step this long was delayed by a hanging disk or a suspend, so its pause is HUNG_PAUSE_NS. */
+/* A step of HUNG_NS or more met a hanging disk or a suspend, so only HUNG_PAUSE_NS follows it. */
 #define HUNG_NS        (4 * KVI_SECOND_NS)
 #define HUNG_PAUSE_NS  (2 * KVI_SECOND_NS)
 
@@ -25,8 +25,8 @@ static const uint64_t RATES[] = {[KVI_SCAN_REBUILD] = KVI_SCAN_REBUILD_RATE,
                                  [KVI_SCAN_GARBAGE] = KVI_SCAN_GARBAGE_RATE,
                                  [KVI_SCAN_VERIFY] = KVI_SCAN_VERIFY_RATE};
 
-/* Returns the multiple of its duration that a step is charged. The load counts from the start of
- * the step, not only at its end, because a long step may itself have held requests back. */
+/* Returns the factor by which a step's duration is multiplied to get its cost. Client load at any
+ * time since the step began counts, because a long step may itself have held requests back. */
 static unsigned time_factor(const kvi_cluster *c, enum kvi_scan_kind kind, uint64_t began_ns)
 {
     bool used = began_ns < c->load.used_until_ns;

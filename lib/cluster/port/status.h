@@ -18,12 +18,12 @@ enum kvi_status {
     KVI_STATUS_JOINING,  /* has no ring document: asks its seeds, or creates a cluster */
     KVI_STATUS_CHECKING, /* asks whether its directory is an old copy (identity/watermarks.h) */
     KVI_STATUS_BEHIND,   /* waits for a newer ring document (membership/startup.c) */
-    KVI_STATUS_MEETING,  /* finds out which members run (membership/meeting.c) */
+    KVI_STATUS_MEETING,  /* finds out which members are alive (membership/meeting.c) */
     KVI_STATUS_OUT,      /* was removed, has left, or cannot join without an operator */
     KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
 };
 
-/** The bits for what a status allows. Every status allows a node to tell others its cluster. */
+/** The bits for what a status allows. In every status, a node answers which cluster it is in. */
 enum {
     /* If a status has neither of the next two bits, requests fail with the text kvi_local.why. */
     KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */
@@ -31,7 +31,7 @@ enum {
     KVI_TAKES_WATERMARKS = 1u << 2,
     KVI_TAKES_MEMBERSHIP = 1u << 3, /* handles gossip, ring documents and joins */
     KVI_TAKES_DATA = 1u << 4,       /* handles reads, writes, and votes on keys and the ring */
-    KVI_SENDS = 1u << 5,            /* may send any message, not only watermarks and questions */
+    KVI_SENDS = 1u << 5,            /* sends all messages, not only those of startup checks */
     KVI_RUNS_TIMERS = 1u << 6,      /* timers run, and queued ring changes are decided or fail */
 
     KVI_TAKES_ALL = KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP | KVI_TAKES_DATA
@@ -48,7 +48,7 @@ static inline bool kvi_status_allows(enum kvi_status status, unsigned what)
         [KVI_STATUS_BEHIND] = KVI_HOLDS_REQUESTS | KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP |
                               KVI_SENDS | KVI_RUNS_TIMERS,
         [KVI_STATUS_MEETING] = KVI_STARTS_REQUESTS | KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
-        /* The members refuse the messages of a removed node, so its answers count for nothing. */
+        /* A removed node may keep answering, because the members refuse its messages anyway. */
         [KVI_STATUS_OUT] = KVI_TAKES_ALL | KVI_SENDS | KVI_RUNS_TIMERS,
         [KVI_STATUS_DUPLICATE] = KVI_RUNS_TIMERS,
     };
