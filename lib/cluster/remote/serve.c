@@ -127,9 +127,9 @@ static void probe_ended(kvi_disk_probe *probe)
     }
 }
 
-/** Returns true if the answer to the inquiry is deferred until a disk probe ends. The probe may
- *  hang, so the caller must have time to repeat the inquiry before its timeout. The caller's next
- *  pause is estimated from the age of the probe. */
+/** Returns true if the answer to the inquiry is deferred until a disk probe ends. If the probe
+ *  hangs, only a repeated inquiry gets an answer. So the answer is deferred only if the caller's
+ *  timeout leaves time for a repetition, whose pause is estimated from the age of the probe. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;

@@ -127,7 +127,7 @@ static void note_result(kvi_storage_job *job)
                             err < 0 ? kvi_lsm_restore_failure_detail(t->storage->lsm, err) : err);
 }
 
-/** Lets other compactions begin again (lsm/policy/requested.h, 5). */
+/** Releases the hold that kept background compactions from starting (lsm/policy/requested.h, 5). */
 static void release(kvi_task *t)
 {
     if (t->holds)

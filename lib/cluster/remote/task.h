@@ -26,7 +26,7 @@ typedef struct kvi_task_result {
     char detail[KVI_ERROR_DETAIL_MAX + 1];
 } kvi_task_result;
 
-/** A task. The owner sets the first fields, and zeroes the others. */
+/** A task. The owner sets the fields before `result`, and zeroes the others. */
 typedef struct kvi_task {
     uint8_t what;                                             /* KVI_WIRE_CALL_… */
     uint64_t timeout_ns;                                      /* only for a repair */
@@ -43,7 +43,7 @@ typedef struct kvi_task {
     kvi_lsm_waiter waiter;
     kvi_storage_job job, woken;
     unsigned jobs;  /* how many of `job` and `woken` have not returned */
-    int woken_with; /* the result that the waiter got */
+    int woken_with; /* the engine's result for `waiter`; KVI_PENDING until it arrives */
     bool flushed, holds, canceled;
 } kvi_task;
 
