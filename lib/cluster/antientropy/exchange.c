@@ -62,8 +62,8 @@ static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
     return slot && slot->known && slot->tree.keys <= range->density.keys / KVI_EXCHANGE_BULK_FACTOR;
 }
 
-/* Handles a range within one partition for which one of the two nodes has no tree. empty: this node
- * is known to have no object in it. by_peer: the peer lacks the tree. */
+/* Handles a range within one partition for which one of the two nodes has no tree: the peer if
+ * `by_peer` is set, else this node. `empty` means that this node has no object in the range. */
 static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
 {
     uint64_t first, last;
@@ -79,7 +79,8 @@ static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, 
     return KV_OK;
 }
 
-/* Compares the two sums of a range, and pushes or fetches the range if more has to be done. */
+/* Compares this node's sum of a range with the peer's. Unless they are equal, queues the range for
+ * a finer comparison or for a fetch. */
 static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *theirs)
 {
     kvi_trees *trees = s->trees;
@@ -270,7 +271,7 @@ static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
             break;
         if (!top->listed || !take_listed(s, top, &range))
             s->range_count--;
-        if (range.listed) /* the list had no partition left */
+        if (range.listed) /* take_listed() has found no further partition */
             continue;
         q->asked[q->count].range = range;
         q->asked[q->count++].level = (uint8_t)below;

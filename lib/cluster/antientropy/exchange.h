@@ -52,7 +52,7 @@
 #define KVI_EXCHANGE_SENDS     6u /* the most times that a request is sent to a silent peer */
 #define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 
-#define KVI_EXCHANGE_SOURCE_PEERS 16u /* most exchanges that one source runs at a time */
+#define KVI_EXCHANGE_SOURCE_PEERS 16u /* most concurrent exchanges of a kvi_exchange_source */
 #define KVI_EXCHANGE_SPLIT_BITS   4u  /* each range is split into 2^4 parts */
 #define KVI_EXCHANGE_RANGES_MAX   16384u
 
@@ -169,14 +169,14 @@ typedef struct kvi_exchanges {
      *  half as many. */
     uint64_t bytes_max;
     uint32_t steps_max; /* most pages in flight */
-    uint64_t resume_ns; /* when a rate-limited step may begin; UINT64_MAX: none is waiting */
+    uint64_t resume_ns; /* when rate-limited work can continue; UINT64_MAX: none is waiting */
     kvi_exchange_stream stream;
     kvi_list running;   /* the running exchanges (kvi_exchange) */
     kvi_exchange *own;  /* the running exchange of a round or a repair; NULL: none */
     kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
-    bool woken;         /* a step has ended since the last tick */
+    bool woken;         /* the timer is due, because some work has ended since the last tick */
     uint64_t key_repair_bytes;
-    kvi_list refreshing; /* the key repairs of registers, the oldest first */
+    kvi_list refreshing; /* the repairs of keys that are decided again by Paxos, oldest first */
 
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
@@ -184,7 +184,7 @@ typedef struct kvi_exchanges {
     uint64_t round_last_node; /* the last node that the current round has compared with */
     uint64_t complete_rounds; /* the value of `rounds` after the last round that skipped no node */
     bool skips;               /* the current round has skipped a node that is receiving hints */
-    unsigned postponed;       /* periods for which load has postponed the current round */
+    unsigned postponed;       /* how often load has postponed the current round by period_ns */
     kvi_list repairs;         /* the pending kvi_repair structs, in order of arrival */
 } kvi_exchanges;
 
@@ -195,7 +195,7 @@ struct kvi_exchange {
     kvi_trees *trees;
     uint64_t peer;
     enum kvi_exchange_purpose purpose;
-    const kvi_exchange_source *source; /* NULL for a round or a repair, and after a cancel */
+    const kvi_exchange_source *source; /* NULL in a regular exchange or repair, or if cancelled */
     void *user;                        /* the argument of the source's functions */
     bool without_trees; /* set by the source: compares key by key where a tree is unknown */
     /** The exchange copies registers of strong keyspaces, instead of deciding them again by Paxos.
@@ -221,8 +221,8 @@ struct kvi_exchange {
     kvi_map requests;       /* id -> kvi_exchange_request */
     uint64_t resend_ns;     /* no request is overdue before then */
     uint64_t answers;       /* number of answers so far */
-    uint64_t long_sent_ns;  /* when the request that got the last long answer was sent */
-    uint64_t long_until_ns; /* until when further long answers are expected */
+    uint64_t long_sent_ns;  /* when the request with the last large answer was sent */
+    uint64_t long_until_ns; /* until when later answers may still queue behind a large one */
     bool silent;            /* a request has been sent three times since the peer last answered */
 
     /* The state of exchange_keys.c. */
@@ -234,8 +234,9 @@ struct kvi_exchange {
     kvi_list waiting; /* token ranges (pieces) that are not requested yet, in key order */
     uint32_t waiting_count, piece_count;
     uint64_t asked_bytes;
-    uint64_t held_bytes;   /* bytes of this exchange's pages that are being stored */
-    uint32_t stored_space; /* with stored_token: the furthest end of a stored page */
+    uint64_t held_bytes; /* bytes of this exchange's pages that are being stored */
+    /* The keyspace and token up to which fetched pages have been stored, at the furthest. */
+    uint32_t stored_space;
     uint64_t stored_token;
 
     /* The state of key_repair.c. */
@@ -250,7 +251,7 @@ void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
 bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
 
-/** Starts an exchange for a source. Returns NULL if there is no memory. */
+/** Starts an exchange of the partitions that `source` selects. NULL: there is no memory. */
 kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
                                   const kvi_exchange_source *source, void *user);
 /** Aborts the exchanges of a source. None of its callbacks is called again. */
@@ -332,7 +333,7 @@ struct kvi_exchange_request {
     uint64_t id;
     bool repeated; /* the request has been resent, or is being resent */
     /* `doubted` and the fields after it are private to exchange_request.c. */
-    bool doubted; /* overdue, but resent only after another probe of the link returns */
+    bool doubted; /* the timeout has passed; a resend waits for a probe of the link */
     kvi_retry resend;
     /** When the request was first sent, and the exchange's `answers` at its last send. */
     uint64_t sent_ns, answers;
@@ -346,17 +347,18 @@ int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
 bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m);
 /** Resends the overdue requests. If the exchange is aborted, fails all its requests. */
 void kvi_exchange_request_tick(kvi_exchange *s);
-/** Returns how many bytes each kind of step may have in flight (port/background.h). */
+/** Returns the limit on bytes in flight (port/background.h). It applies separately to key
+ *  comparisons, fetches and key repairs. */
 uint64_t kvi_exchange_allowed(const kvi_exchange *s);
-/** Returns true if the rate limit lets a step begin now, and then charges `bytes` to it. */
+/** Returns true if the rate limit allows more work now, and then charges `bytes` to it. */
 bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes);
 
 /* exchange.c */
 
 /** Starts the comparison by requesting the peer's sum of all shared data. KV_ENOMEM. */
 int kvi_exchange_start(kvi_exchange *s) KVI_NODISCARD;
-/** Starts the steps that can start, or drops those of an aborted exchange. Returns true if the
- *  exchange is over. */
+/** Starts the requests, comparisons and key repairs that the limits allow, or drops them if the
+ *  exchange is aborted. Returns true if the exchange is over. */
 bool kvi_exchange_advance(kvi_exchange *s);
 
 /* exchange_keys.c */

@@ -14,7 +14,8 @@
 #include "system/base/error.h"
 
 #define READS_MAX    4u /* most pages of digests that are being read for other nodes */
-/* Twice the longest pause between the copies of a request (exchange_request.c). */
+/* A waiting request is dropped if it was not resent for this long: twice the longest pause between
+ * resends (exchange_request.c). */
 #define ABANDONED_NS (16 * KVI_EXCHANGE_RESEND_NS)
 
 /* --- TREE ------------------------------------------------------------------------------------ */
@@ -30,9 +31,9 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
         enum kvi_trees_say say =
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
-        /* If the sum of several partitions is not available (COARSE), report it as unknown. On
-         * COARSE, an older peer would compare all keys of the range, even of partitions that the
-         * two nodes do not share. */
+        /* If the sum of several partitions is not available (COARSE), report it as unknown. Given
+         * COARSE, a peer of an older release would compare all keys of the range, even of
+         * partitions that the two nodes do not share. */
         if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
             say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;
@@ -121,7 +122,8 @@ static int read_page(digests_job *job)
                             m->key_after, m->token_to, limit);
 }
 
-/* Drops or starts the oldest waiting requests, up to the first one that has to wait further. */
+/* Starts the disk reads of the oldest DIGESTS requests, up to READS_MAX at a time. Drops the
+ * waiting requests that their senders have stopped resending. */
 static void take_turns(kvi_replica *r)
 {
     unsigned reads = 0;

@@ -20,16 +20,16 @@
 
 #define WIDTH_BITS 20u  /* a range's width is measured in 2^-20 of a partition */
 #define WIDTH_MIN  256u /* the least width to which a piece is cut */
-#define SEEN_PAGES 8u   /* the density estimate averages about this many pages */
+#define SEEN_PAGES 8u   /* window of the moving average of the density, in pages */
 
-/* A piece is cut to 1 / FLIGHT_PAGES of the bytes that the link allows in flight, and to at most
- * PAGE_BYTES_MAX. */
+/* A token range (piece) is cut so that its page has about 1 / FLIGHT_PAGES of the bytes that the
+ * link allows in flight, and at most PAGE_BYTES_MAX. */
 #define FLIGHT_PAGES   4u
-#define PAGE_BYTES_MAX (96u << 10) /* a much longer page needs fragments and mmap() */
+#define PAGE_BYTES_MAX (96u << 10) /* a much longer message needs fragmentation and mmap() */
 #define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
 #define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
 
-#define PUSH_AFTER_NS KVI_SECOND_NS /* longest wait of a page to be stored with others */
+#define PUSH_AFTER_NS KVI_SECOND_NS /* longest time that a page is buffered for a batch */
 
 typedef struct piece {
     kvi_list link; /* in exchange->waiting or stream.asked */
@@ -194,7 +194,8 @@ static bool overlaps(const piece *p, uint32_t space, uint64_t first, uint64_t la
     return p->space == space && p->token_from <= last && p->token_to >= first;
 }
 
-/* Tells the intake whether pages with tokens from first to last are requested or waiting. */
+/* Returns true if pages with tokens from first to last are still to arrive. The intake
+ * (replica/intake.h), which stores the pages, asks this. */
 static bool expects(void *user, uint32_t space, uint64_t first, uint64_t last)
 {
     const kvi_exchanges *all = user;
@@ -288,9 +289,9 @@ static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_en
     return KV_OK;
 }
 
-/* Returns true if the page's generation is below this node's floor, so that all its objects would
- * be refused. The peer has then missed a tombstone collection. Sends it the current generation,
- * because no other node may do so. */
+/* Returns true if the page's tombstone generation is below the least that this node accepts, so
+ * that all its objects would be refused. The peer has then missed a tombstone collection. Sends it
+ * the current generation, because possibly no other node will. */
 static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_generations *g = &p->exchange->replica->generations;
@@ -453,7 +454,7 @@ static bool wants_page(const kvi_exchange *s)
     return s->waiting_count > 0 && !s->aborted.err && !(s->silent && s->asked_bytes > 0);
 }
 
-/* Returns the source's exchange with the first waiting piece in key order; NULL: there is none. */
+/* Returns the rebalancing exchange whose next range to fetch is first in key order, or NULL. */
 static kvi_exchange *lowest_waiting(const kvi_exchanges *all)
 {
     kvi_exchange *lowest = NULL;

@@ -13,7 +13,7 @@
 #include "cluster/port/background.h"
 
 #define SILENT_SENDS 3u
-#define LONG_BYTES   (64u << 10) /* a page of this size may have needed fragments */
+#define LONG_BYTES   (64u << 10) /* an answer of this size may arrive in fragments */
 /* One peer may be asked for at most 1 / PEER_DIVISOR of bytes_max, because it has to queue the
  * answers within its own memory budget. */
 #define PEER_DIVISOR 3u
@@ -107,8 +107,8 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
     return kvi_exchange_here(send_copy(q));
 }
 
-/* Returns the send time of the oldest request whose long answer is arriving, or has just arrived;
- * UINT64_MAX: there is none. Later answers may be queued behind that one. */
+/* Returns the send time of the oldest request whose large answer is arriving in fragments, or has
+ * just arrived; UINT64_MAX: there is none. Later answers may be queued behind that one. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -132,7 +132,7 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
         /* The peer may still be reading its disk. So the request counts as lost only when a probe
-         * of the link (a receipt) that is sent from now on returns before the answer. */
+         * of the link that is sent from now on returns before the answer. */
         q->resend.sent_ns = c->now_ns - 1;
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);

@@ -11,7 +11,7 @@
  * (replica/register_copy.h). Other exchanges start a refresh, which decides the register again by
  * Paxos (strong/strong.h):
  *
- *   refresh -> copy the version, if it is decided and only this newcomer lacks it -> refresh
+ *   refresh -> copy the version, if it is decided and only this new owner lacks it -> refresh
  *
  * Exchanges with several peers may find the same register. Their repairs run one at a time, because
  * a refresh that reads while another one writes would decide the version once more.
@@ -24,7 +24,7 @@
 #include "system/base/error.h"
 
 #define REPAIR_OVERHEAD 1024u /* bytes of memory for a repair, beside its object */
-#define REFRESHES_MAX   64u   /* most refreshes in one exchange; each is a round of Paxos */
+#define REFRESHES_MAX   64u   /* most registers that one exchange decides at a time */
 
 typedef struct key_repair {
     kvi_exchange *sync;
@@ -320,15 +320,15 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* If other replicas were unavailable or full, blame the peer and not this node. */
+    /* If other replicas were unavailable or had a full disk, the error counts as the peer's. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 
 /* Starts to decide a register again by Paxos (a refresh). The first refresh of a key may instead
- * return a version to copy. That copy is stored under this node's current generation, which is safe
- * because no tombstone collection ends without this node. */
+ * return a decided version for this node to copy. The copy is stored under this node's current
+ * tombstone generation, which is safe because no tombstone collection ends without this node. */
 static int refresh(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;

@@ -8,7 +8,7 @@
 #include "system/base/check.h"
 
 #define POSTPONED_MAX  5u   /* most periods for which one round is postponed */
-#define SKIPPING_MAX   360u /* most consecutive rounds that skip nodes receiving hints */
+#define SKIPPING_MAX   360u /* most rounds in a row that leave out peers with a hint backlog */
 /* The exchanges share 1 / BUDGET_DIVISOR of the budget, at most BYTES_MAX. One page may be in
  * flight for each STEP_BYTES of that memory. */
 #define BUDGET_DIVISOR 8u

@@ -19,7 +19,8 @@
 #include "cluster/replica/sum.h"
 #include "system/base/mem.h"
 
-#define KVI_TREE_BUCKET_KEYS       64u /* limit of the mean bucket weight; sets the depth */
+/* A tree gets enough buckets that their mean weight (keys, or KiB if more) is at most this. */
+#define KVI_TREE_BUCKET_KEYS       64u
 /** A tree is too coarse if its mean bucket weight exceeds KVI_TREE_BUCKET_KEYS by this factor. */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u
@@ -55,8 +56,8 @@ void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
 /** Returns the number of transient objects in the bucket of a token, or an upper bound of it. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
-/** Gives a restored tree the byte and transient counts that were not saved with it. `coarse` is a
- *  tree of the same objects with fewer buckets. */
+/** Copies the counts of bytes and of transient objects, which are not saved, into a tree that
+ *  lacks them. `coarse` is a freshly built tree of the same objects with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
 /** Returns the sum of a range in the tree's partition. level: from bits to bits + depth. */
@@ -88,7 +89,7 @@ static inline uint64_t kvi_tree_weight(const kvi_tree *t)
     return kvi_min_u64(kvi_scan_weight(keys, bytes), keys * KVI_TREE_BUCKET_KEYS);
 }
 
-/** Returns the depth for objects of this weight. */
+/** Returns the depth that a tree needs for objects of this total weight (kvi_tree_weight()). */
 unsigned kvi_tree_depth_for(uint64_t weight);
 
 static inline bool kvi_tree_is_too_coarse(const kvi_tree *t)

@@ -1,12 +1,14 @@
 /*
- * Decides which keyspaces have slots, and which only a summary; see trees.h for the contract.
+ * Decides which keyspaces have a tree for each partition, and which only a summary; see trees.h.
  */
 #include "cluster/antientropy/trees.h"
 
-#define DISPLACE_FACTOR 2u /* a keyspace displaces one that is smaller by this factor */
+/* If memory is short, a keyspace takes the per-partition trees' memory from one that is smaller by
+ * this factor. */
+#define DISPLACE_FACTOR 2u
 
-/* Returns the weight of a keyspace that could give up its slots. Returns UINT64_MAX for the default
- * keyspace, and for one that has no slots or an unknown weight. */
+/* Returns the scan cost (kvi_tree_weight()) of a keyspace whose per-partition trees could be freed.
+ * UINT64_MAX: it is the default keyspace, has no such trees, or its size is unknown. */
 static uint64_t weight_in_slots(const kvi_trees_space *space)
 {
     uint64_t weight = 0;
@@ -21,9 +23,9 @@ static uint64_t weight_in_slots(const kvi_trees_space *space)
     return weight;
 }
 
-/* Replaces the slots of keyspaces that have become small by summaries. Returns the smallest
- * remaining keyspace that could give up its slots, and sets *weight to its weight; NULL: there is
- * none. */
+/* Replaces the per-partition trees of keyspaces that have become small by summaries. Returns the
+ * smallest keyspace whose trees could still be freed, or NULL, and sets *weight to its scan
+ * cost. */
 static kvi_trees_space *shrink(kvi_trees *t, uint64_t *weight)
 {
     kvi_trees_space *smallest = NULL;

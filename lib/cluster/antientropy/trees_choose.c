@@ -1,6 +1,6 @@
 /*
- * Chooses the trees of the next run; see trees.h for the contract. Trees that are unknown, awaited
- * or have outgrown their buckets come first. Then all others are verified in turn.
+ * Chooses the trees that the next scan builds; see trees.h. Trees come first that are not built,
+ * were requested early, or have outgrown their buckets. Then all others are verified in turn.
  */
 #include "cluster/antientropy/trees.h"
 
@@ -47,9 +47,9 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     }
 }
 
-/* Returns true if the summary of a keyspace has to be built. The keyspace gets per-partition slots
- * instead if it has outgrown the summary, or if it had slots in the last session, which a resume
- * position `slot` above 0 shows. */
+/* Returns true if the summary of a keyspace has to be built. Gives the keyspace per-partition trees
+ * instead if it has outgrown the summary, or had such trees before the restart. The latter is the
+ * case if `slot`, the saved position of the scan, is above 0. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);
@@ -104,7 +104,7 @@ bool kvi_trees_choose_run(kvi_trees *t)
 
 void kvi_trees_poll_pass(kvi_trees *t)
 {
-    t->maybe_unverified = true; /* a split of partitions also creates unverified trees */
+    t->maybe_unverified = true; /* a partition split may have added unverified trees */
     if (t->cluster->now_ns < t->pass_ns || choose_next(t, true))
         return;
     t->pass_ns = t->cluster->now_ns + KVI_SCAN_VERIFY_PERIOD_NS;

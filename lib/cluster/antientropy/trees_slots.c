@@ -129,8 +129,8 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned placemen
     return mine && count > 1;
 }
 
-/* Adds a partition and its primaries to `hash`. No other part of the ring affects the slots, or the
- * shares of a summary. */
+/* Adds a partition and its primaries to `hash`. Nothing else in the ring affects which trees this
+ * node has, or the per-node sums of a summary. */
 static uint64_t hash_nodes(const kvi_ring *ring, unsigned placement, uint32_t partition,
                            uint64_t hash)
 {
@@ -170,7 +170,7 @@ static bool make_placement(kvi_trees *t, const kvi_ring *ring, unsigned placemen
     return true;
 }
 
-/* Returns true if a known tree is kept although its partition now belongs to other nodes. Until the
+/* Returns true if a built tree is kept although its partition now belongs to other nodes. Until the
  * data is deleted (rebalance/orphans.h), the tree lets this node compare sums with the new owners,
  * instead of all keys. splits: how often the partitions were split since `old` was made. */
 static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned splits)
@@ -388,7 +388,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
 
 /* --- sums ------------------------------------------------------------------------------------ */
 
-/* Returns true if reads ask both nodes for the partition. */
+/* Returns true if this node and `with` are both primaries of the partition for reads. */
 static bool is_shared(const kvi_trees *t, uint64_t with, unsigned placement, uint32_t partition)
 {
     const kvi_ring *reads = kvi_ring_for_reads(t->cluster->ring);
