@@ -81,7 +81,7 @@ static void hold_up(kvi_gc *c, uint64_t node)
  * while away: its disk may have a value that was deleted since, or the only copy of a write. */
 static bool is_asked(const kvi_ring_member *member)
 {
-    return !member->lost; /* other nodes ignore a lost member, so it can bring nothing back */
+    return !member->lost; /* a lost member is ignored, so it cannot revive a deleted key */
 }
 
 /* Returns true if a member can take part in a collection. One that was replaced while away
@@ -158,8 +158,8 @@ static void ask(kvi_gc *c, enum kvi_gc_state state)
     send_question(c);
 }
 
-/* Returns a generation above those of all partitions in the batch, and above any that a member has
- * reported, because a member that is not asked may have begun one (holders.h, 4). */
+/* Returns a generation above those of all partitions in the batch, and above all that members have
+ * reported: a member that is not asked about the batch may have begun a higher one (holders.h). */
 static uint64_t next_generation(const kvi_gc *c)
 {
     const kvi_replica *r = c->replica;
@@ -252,7 +252,7 @@ static void begin_batch(kvi_gc *c)
     }
     if (kvi_preference_is_bounded(c->replica->cluster->ring) && is_blocked(c)) {
         kvi_gc_scan_postpone(&c->garbage);
-        rest(c, 0); /* no pause: other partitions may have other holders */
+        rest(c, 0); /* no pause: other partitions may not depend on the blocking member */
         return;
     }
     for (uint32_t i = 0; i < KVI_GC_BATCH_KEYS; i++)
@@ -343,8 +343,8 @@ static void all_answered(kvi_gc *c)
         c->members[i].answered = !c->members[i].has_some;
         c->waiting += c->members[i].has_some;
     }
-    /* Before any key is removed, save how far each member has synced. That exposes a member whose
-     * directory is later replaced by an older copy (gc.h, 9). */
+    /* Before any key is removed, save up to which write each member has synced its disk. That
+     * exposes a member whose directory is later replaced by an older copy (gc.h, 9). */
     if (c->replica->cluster->save_watermarks)
         c->replica->cluster->save_watermarks(c->replica->cluster->user);
     ask(c, KVI_GC_REMOVING);
@@ -363,8 +363,8 @@ static void take(kvi_gc *c, kvi_gc_member *member, kvi_slice has)
     }
 }
 
-/* Tries the batch again with a higher generation. A member has already learnt the current one from
- * another message, so its check would prove nothing. */
+/* Tries the batch again with a higher generation. A member had reached the batch's generation
+ * before it checked the keys, so its check would prove nothing. */
 static void try_again(kvi_gc *c, uint64_t generation)
 {
     c->least = kvi_max_u64(c->least, generation);
@@ -399,8 +399,8 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
         all_answered(c);
 }
 
-/* Returns true if a collection may begin: the ring serves, has no plan, and each member that may
- * hold keys of any partition is reachable. */
+/* Returns true if a collection can begin: the cluster has formed, no plan is in progress, and each
+ * member that is not known to hold only certain partitions is reachable. */
 static bool is_ready(kvi_gc *c)
 {
     const kvi_cluster *cluster = c->replica->cluster;
@@ -411,7 +411,7 @@ static bool is_ready(kvi_gc *c)
     if (!ring || kvi_ring_stage(ring) != KVI_RING_SERVING || kvi_ring_target(ring))
         return false;
     members = kvi_ring_members(ring, &count);
-    /* If this fails, all members count as unknown, which is safe. */
+    /* If this fails, every member is assumed to hold any key, which is safe. */
     (void)kvi_holders_follow(&c->reports.holders);
     for (uint32_t i = 0; i < count; i++)
         if (is_asked(&members[i]) && kvi_holders_is_unknown(&c->reports.holders, i) &&

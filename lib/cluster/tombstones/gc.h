@@ -103,8 +103,9 @@
 #define KVI_GC_YIELD_TRIPS         12u
 #define KVI_GC_SENDS               6u                /* most times that a request is sent */
 #define KVI_GC_RESEND_NS           (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
-#define KVI_GC_TRIES               4u                /* generations that are tried for one batch */
-#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS       /* a blocking member is logged this often */
+/* Most attempts at one batch, each with a higher generation. */
+#define KVI_GC_TRIES               4u
+#define KVI_GC_LOG_BLOCKED_NS      KVI_HOUR_NS /* a blocking member is logged this often */
 
 enum kvi_gc_state {
     KVI_GC_PAUSED,
@@ -134,7 +135,7 @@ typedef struct kvi_gc {
     uint64_t removed;     /* keys removed by the collections that this node has led */
     uint64_t pruned;      /* version vectors pruned by the collections that this node has led */
 
-    uint64_t id, epoch, generation, least; /* the next generation must be above `least` */
+    uint64_t id, epoch, generation, least; /* a retry needs a generation above `least` */
     unsigned tries;
     kvi_retry resend;
     kvi_gc_member *members;

@@ -36,7 +36,7 @@ typedef struct key_check {
     kvi_buf items;        /* copy of the request's keys */
     uint32_t count, left; /* number of keys, and of those not checked yet */
     checked_key *keys;
-    uint32_t *ranges; /* the token ranges of the keys' partitions, in key order */
+    uint32_t *ranges; /* the keys' partitions, as kvi_ring_range() numbers, in key order */
     uint32_t range_count;
     kvi_generations_write write;
 } key_check;
@@ -66,7 +66,7 @@ static void refuse(kvi_gc *c, uint64_t to, uint64_t id, int err, uint64_t genera
 }
 
 /* Keeps an answer, in case the request is repeated. If memory is short, a repeated request fails,
- * and this generation collects nothing. */
+ * and the leader removes nothing of this batch. */
 static void remember(kvi_gc *c, uint64_t from, uint64_t id, kvi_slice has)
 {
     const kvi_mem *mem = c->replica->mem;
@@ -194,8 +194,8 @@ static void check_done(key_check *l)
     for (uint32_t i = 0; i < l->range_count; i++)
         own = kvi_max_u64(own,
                           kvi_generations_of(&r->generations, r->cluster->ring, l->ranges[i]).own);
-    /* Another message has raised the generation during the check. Then this generation must collect
-     * nothing (gc.h, 3). */
+    /* Another message has made this node reach the batch's generation during the check. The check
+     * then proves nothing, and the leader must retry with a higher one (gc.h, 3). */
     if (own >= l->generation) {
         end(l, KV_ECONFLICT, own);
         return;
@@ -208,13 +208,15 @@ static void check_done(key_check *l)
 }
 
 /* Returns true if a key of a strong keyspace may be removed: it has no value, and all its ballots
- * are of earlier generations. Voters refuse those even after the removal (replica/vote.h). */
+ * are of earlier generations. Voters refuse such ballots even after the removal
+ * (replica/vote.h). */
 static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
 }
 
-/* Records that this member agrees to remove a register. Returns false if recording fails. */
+/* Records that this member agrees to remove a register, so that later votes can tell a removed key
+ * from one never written (replica/removals.h). Returns false if recording fails. */
 static bool note_removal(const key_check *l, const kvi_update *u)
 {
     kvi_replica *r = l->collect->replica;
@@ -292,7 +294,7 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
     return KV_OK;
 }
 
-/* Prepares an update for each key, and lists the partitions. */
+/* Prepares an update that checks each key, and collects the keys' partitions in l->ranges. */
 static int take_keys(key_check *l)
 {
     kvi_replica *r = l->collect->replica;
@@ -327,8 +329,8 @@ static int take_keys(key_check *l)
     return err;
 }
 
-/* Begins a check's generation: from now on, its partitions refuse objects of earlier ones.
- * KV_ECONFLICT: that generation or a later one has begun already; *generation is the latest. For a
+/* Makes the keys' partitions refuse objects from before l->generation. KV_ECONFLICT: that
+ * generation or a later one has begun already; *generation is the latest. If the request is a
  * removal, only checks that this node has reached the generation. */
 static int begin_generation(key_check *l, uint64_t *generation)
 {

@@ -12,7 +12,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The pause after a wasteful scan is multiplied by 1 + weight / PAUSE_WEIGHT, up to a day. */
+/* After a scan that has found little garbage, the pause is multiplied by 1 + its cost
+ * (kvi_scan_weight()) / PAUSE_WEIGHT, up to a day. */
 #define PAUSE_WEIGHT 4096u
 
 _Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
@@ -47,7 +48,7 @@ void kvi_gc_scan_deinit(kvi_gc_scan *g)
 
 /* Returns when the last value of o expires or was deleted; INT64_MAX: some value never expires. The
  * result is never before o's last-write-wins stamp, so that writes after the removal get a greater
- * stamp. They must, because a crash may have left o on some member (gc.h, 4). */
+ * stamp. Otherwise a copy of o that a crash has left on some member could win (gc.h, 4). */
 static int64_t end_ms(const kvi_object *o)
 {
     int64_t last = o->lww ? kvi_hlc_ms(kvi_object_max_stamp(o, NULL)) : 0;
@@ -108,7 +109,7 @@ static kvi_gc_scan_range *range_of(const kvi_gc_scan *g, uint32_t space, uint32_
 }
 
 /* Finds or adds a range. Returns NULL if there is no memory; its garbage is then found only after
- * the next start. */
+ * the node restarts. */
 static kvi_gc_scan_range *add_range(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
     kvi_gc_scan_range *range = range_of(g, space, partition);
@@ -144,7 +145,7 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     kvi_gc_scan_range *range;
 
     if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
-        return; /* the key has only a Paxos promise, and usually a write follows */
+        return; /* only a Paxos promise is stored; it is no garbage if a write follows, as usual */
     if (item->drop)
         range = range_of(g, item->space, partition);
     else
@@ -337,7 +338,7 @@ static bool choose_first(kvi_gc_scan *g)
 static bool choose(kvi_gc_scan *g)
 {
     if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
-        return false; /* the next partition has other holders */
+        return false; /* the next partition may be stored on other members */
     return choose_first(g) || choose_range(g);
 }
 

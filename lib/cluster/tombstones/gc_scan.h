@@ -34,7 +34,7 @@
 #include "system/base/retry.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
-#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* wait after an object's last write */
+#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* no pruning this soon after a write */
 #define KVI_GC_BATCH_KEYS         256u                 /* most keys in a batch */
 /** Most bytes of keys in a batch; the last key may exceed the limit. */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10)
@@ -43,7 +43,7 @@
 #define KVI_GC_SCAN_WORTH_FACTOR  64u
 #define KVI_GC_SCAN_PAUSE_NS      (30 * KVI_SECOND_NS) /* pause between two scans of a range */
 #define KVI_GC_SCAN_PAUSE_MAX_NS  KVI_HOUR_NS
-#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* wait after the node starts */
+#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* delay of the first scan after startup */
 #define KVI_GC_SCAN_PAGE_KEYS     1024u
 
 /* The keys of a batch take at most the memory budget divided by this number, which allows for the
@@ -55,8 +55,8 @@ typedef struct kvi_gc_scan_range {
     uint32_t space, partition;
     uint64_t count;       /* tombstones: those of the last scan, corrected by later writes */
     uint64_t fresh, gone; /* objects without a value added and removed since the last scan began */
-    bool noted;           /* present or future garbage was written since the last scan began */
-    bool unread;          /* the first scan skipped it, because its Merkle tree was not ready */
+    bool noted;           /* a write since the last scan began is, or will become, garbage */
+    bool unread;          /* the startup scan skipped this range: its Merkle tree was not ready */
     int64_t ripe_ms;      /* no object can be removed or pruned before this time */
     kvi_retry rescan;
 } kvi_gc_scan_range;
@@ -95,8 +95,8 @@ typedef struct kvi_gc_scan {
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
     kvi_expiry expiry;
-    /** Called for each scanned object with siblings, which may expire one by one. Only the sweep
-     *  (sweep.h) strips single siblings. May be NULL. */
+    /** Called for each scanned object with siblings, which may expire at different times. Only the
+     *  sweep (sweep.h) frees the value of a single expired sibling. May be NULL. */
     void (*found_siblings)(struct kvi_gc_scan *g, const kvi_object *o);
     kvi_transient_index index;
 } kvi_gc_scan;
@@ -108,15 +108,15 @@ void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
 /** Frees the memory of g. No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
-/** Returns true if the scan of a partition must wait until its Merkle tree knows where garbage may
- *  be (transient.h). The tree is verified early if the disk is full, or if `ripe` says that some
- *  object can be collected now. */
+/** Returns true if the scan of a partition must wait until its Merkle tree has counted the objects
+ *  that may become garbage (transient.h). The tree is rebuilt early if the disk is full, or if
+ *  `ripe` says that some object can be collected now. */
 bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe);
 
-/** Starts the pause after a scan. weight: the scan's cost, in objects or KiB (kvi_scan_weight()).
- *  paid_off: at least 1 / KVI_GC_SCAN_WORTH_FACTOR of that was garbage. Returns true if the scan
- *  has read more than a page and has not paid off. The pause then doubles, and grows with
- *  `weight`. */
+/** Starts the pause after a scan. `weight` is the scan's cost, in objects or KiB
+ *  (kvi_scan_weight()). `paid_off` means that at least 1 / KVI_GC_SCAN_WORTH_FACTOR of the weight
+ *  was garbage. Returns true if the scan has read more than a page and has not paid off. The pause
+ *  then doubles, and grows with `weight`. */
 bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off);
 /** Returns true if the pause of kvi_gc_scan_pause() is over. On a full disk, the pause is not
  *  lengthened for the size of the last scan. */

@@ -76,7 +76,8 @@ static bool enters(const kvi_cluster *c, uint32_t partition)
            !kvi_preference_names(c->ring, partition, c->self);
 }
 
-/* Lists the partitions that this node enters. Returns false if there is no memory. */
+/* Lists the partitions to whose preference lists the plan adds this node. Returns false if there is
+ * no memory. */
 static bool list_items(kvi_handover *h)
 {
     const kvi_cluster *c = h->replica->cluster;

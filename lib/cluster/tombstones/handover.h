@@ -1,8 +1,8 @@
 /*
- * Hands generations over to a node that a plan adds to the bounded preference lists of some
- * partitions (ring/preference.h). The node has missed their collections, so it asks nodes of the
- * old lists for the generations. Without them it would accept a late message with a deleted value
- * whose tombstone is gone.
+ * Hands the tombstone generations (replica/generations.h) over to a node that a plan adds to the
+ * bounded preference lists of some partitions (ring/preference.h). The node has missed their
+ * collections, so it asks nodes of the old lists for the generations. Without them it would accept
+ * a late message with a deleted value whose tombstone is gone.
  *
  * 1. A donor is a node of the old list that was neither declared lost nor replaced while away. One
  *    donor is enough, because each takes part in every collection. It answers only after it has
@@ -27,7 +27,7 @@
 #define KVI_HANDOVER_PAUSE_MAX_NS KVI_SECOND_NS
 #define KVI_HANDOVER_POLL_NS      (2 * KVI_MS_NS) /* between checks that the answers are durable */
 
-/** A partition whose generation is not durable here yet. */
+/** A partition whose tombstone generation this node has not received and synced yet. */
 typedef struct kvi_handover_item {
     uint32_t partition;
     bool asked; /* a donor was asked in the current round */

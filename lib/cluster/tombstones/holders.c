@@ -36,7 +36,8 @@ static void reset(kvi_holders_member *m, bool known)
     m->known = known;
 }
 
-/* Notes that a member may hold keys of a partition. On failure it may hold any, which is safe. */
+/* Notes that a member may hold keys of a partition. If its list is full or memory is short, the
+ * member is assumed to hold keys of all partitions, which is safe. */
 static void add_former(kvi_holders_member *m, uint32_t partition)
 {
     uint8_t item[2];
@@ -47,8 +48,8 @@ static void add_former(kvi_holders_member *m, uint32_t partition)
         reset(m, false);
 }
 
-/* Returns the knowledge on a node, or NULL if it is no member. The knowledge must be about the
- * cluster's current document. */
+/* Returns the entry of a node, or NULL if it is no member. h must be up to date with the cluster's
+ * ring document. */
 static kvi_holders_member *member_of(const kvi_holders *h, uint64_t node)
 {
     uint32_t count;
@@ -73,7 +74,7 @@ void kvi_holders_deinit(kvi_holders *h)
     h->epoch = 0;
 }
 
-/* Copies what a member may hold, splitting each of its former partitions `splits` times. */
+/* Copies a member's entry. Each partition in `former` becomes its 2^splits parts. */
 static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_holders_member *to)
 {
     to->known = from->known;
@@ -107,8 +108,8 @@ static void add_plan(kvi_holders *h, const kvi_ring *ring)
     }
 }
 
-/* Replaces the members by those of the ring. With `follows`, the ring is the next document, and the
- * knowledge is carried over. Returns false if there is no memory. */
+/* Replaces the members by those of the ring. If `follows` is set, the ring directly succeeds h's
+ * document, and remaining members keep their entries. Returns false if there is no memory. */
 static bool take_members(kvi_holders *h, const kvi_ring *ring, bool follows)
 {
     uint32_t count, old = follows ? 0 : h->count;
@@ -226,8 +227,8 @@ int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_aw
     return KV_OK;
 }
 
-/* Returns true if another node's knowledge is about this node's document, and its former partitions
- * are in range and sorted by member. */
+/* Returns true if another node's HOLDERS message is for this node's ring document, and its (member,
+ * partition) pairs are in range and sorted by member. */
 static bool is_of_document(const kvi_holders *h, const kvi_wire_holders *theirs)
 {
     const uint8_t *items = kvi_slice_bytes(theirs->former);

@@ -33,12 +33,15 @@
 #include "cluster/port/cluster.h"
 #include "cluster/wire/message.h"
 
-#define KVI_HOLDERS_FORMER_MAX 2048u /* with more former partitions, a member may hold any key */
+/* Most partitions in a member's `former`. Beyond that, the member is assumed to hold any key. */
+#define KVI_HOLDERS_FORMER_MAX 2048u
 
 typedef struct kvi_holders_member {
     uint64_t node;
     bool known;
-    kvi_buf former; /* if known: partitions, u16 little-endian each */
+    /* If `known`: the partitions of which a plan may have left keys on the member, as u16
+     * little-endian. */
+    kvi_buf former;
 } kvi_holders_member;
 
 typedef struct kvi_holders {
@@ -53,8 +56,8 @@ typedef struct kvi_holders {
 
     kvi_holders_member *members; /* in the order of the document */
     uint32_t count;
-    uint64_t generation; /* the highest generation in any report */
-    uint64_t changes;    /* rises whenever the knowledge changes */
+    uint64_t generation; /* the highest tombstone generation that any member has reported */
+    uint64_t changes;    /* counts the changes of this struct's contents */
 } kvi_holders;
 
 void kvi_holders_init(kvi_holders *h, const kvi_mem *mem, const kvi_cluster *cluster);
@@ -69,27 +72,27 @@ bool kvi_holders_follow(kvi_holders *h);
  *  that partition's preference list. */
 bool kvi_holders_may_hold(const kvi_holders *h, uint32_t member, uint32_t partition);
 
-/** Returns true if the member with this index may hold keys of any partition. */
+/** Returns true if the member with this index must be assumed to hold keys of all partitions. */
 static inline bool kvi_holders_is_unknown(const kvi_holders *h, uint32_t member)
 {
     return member >= h->count || !h->members[member].known;
 }
 
-/** Returns true if a node is known to hold only keys of the partitions that list it. */
+/** Returns true if a node is known to hold only keys whose preference lists include it. */
 bool kvi_holders_has_reported(const kvi_holders *h, uint64_t node);
 
-/** Records this node's own report that it holds only keys of the partitions that list it.
- *  `generation` is its highest one. No plan may be in progress. */
+/** Records that this node holds only keys whose preference lists include it.
+ *  `generation` is its highest tombstone generation. No plan may be in progress. */
 void kvi_holders_report(kvi_holders *h, uint64_t generation);
 
-/** Encodes the knowledge in *out, whose slices point into `bytes`. Omits members whose former
- *  partitions would exceed a total of former_max. With only_away, also omits reachable members that
- *  have former partitions, because they will soon report again. KV_ENOMEM. */
+/** Encodes h in *out, whose slices point into `bytes`. Omits members whose `former` lists would
+ *  exceed a total of former_max entries. With only_away, also omits reachable members with a
+ *  non-empty `former`, because they will soon report again. KV_ENOMEM. */
 int kvi_holders_describe(const kvi_holders *h, uint32_t former_max, bool only_away, kvi_buf *bytes,
                          kvi_wire_holders *out) KVI_NODISCARD;
 
-/** Adds the knowledge of another node. Returns false, and changes nothing, if that knowledge is
- *  about another ring document. */
+/** Merges in what another node knows about the members. Returns false, and changes nothing, if
+ *  `theirs` is for another ring document. */
 bool kvi_holders_merge(kvi_holders *h, const kvi_wire_holders *theirs);
 
 #endif

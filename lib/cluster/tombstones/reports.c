@@ -183,7 +183,7 @@ static int set_prefix(kvi_buf *out, uint32_t space)
     return kvi_buf_set(out, prefix, kvi_keyspace_put_prefix(prefix, space));
 }
 
-/* Moves the scan past the token's partition, and past all following ones that list this node. */
+/* Moves the scan to the next partition after the token's whose preference list lacks this node. */
 static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -200,7 +200,7 @@ static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
 }
 
 /* Moves the scan past the key that it has found. Returns false if this node cannot report yet, for
- * example because the key belongs to a partition that does not list this node. */
+ * example because this node is not in the key's preference list. */
 static bool pass_key(kvi_reports *s, kvi_slice physical)
 {
     kvi_slice key;
@@ -242,9 +242,9 @@ static void read_next(kvi_reports *s)
     kvi_pager_find(&s->pager, s->replica->effects, page_done);
 }
 
-/* Begins to search for an object of a partition that does not list this node. The scan covers all
- * keyspaces in the store, because a node with a newer document may have sent objects of a keyspace
- * that is unknown here. */
+/* Begins to search for a stored object whose preference list lacks this node. The scan covers all
+ * keyspaces in the store, because a node with a newer ring document may have sent objects of a
+ * keyspace that is unknown here. */
 static void begin_scan(kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -278,9 +278,9 @@ static void send_knowledge(kvi_reports *s, uint64_t to, bool answer)
     kvi_buf_deinit(&bytes);
 }
 
-/* Returns a neighbour (peers/neighbours.h), because this node is connected to those anyway. It is
- * the next owner on the ring after a random partition of this node. If this node owns none, it is
- * the member 2^k places after this node in the document, for a random k. */
+/* Returns the node with which to exchange reports: a neighbour (peers/neighbours.h), to which there
+ * is a connection anyway. It is the next owner on the ring after a random partition of this node.
+ * If this node owns none, it is the member 2^k places after this node, for a random k. */
 static uint64_t pick_partner(kvi_cluster *c)
 {
     uint32_t mask = (UINT32_C(1) << kvi_ring_bits(c->ring)) - 1, count, steps = 1;
@@ -319,8 +319,8 @@ static void exchange(kvi_reports *s)
         send_knowledge(s, partner, false);
 }
 
-/* Returns true if this node is a member of a serving ring with bounded lists. A client stores no
- * objects, and so makes no reports. */
+/* Returns true if this node is a member of a formed cluster whose preference lists have a bounded
+ * length (ring/preference.h). A client stores no objects, and so makes no reports. */
 static bool takes_part(const kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);

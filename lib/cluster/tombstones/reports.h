@@ -28,12 +28,12 @@
 #include "cluster/tombstones/holders.h"
 #include "engine/lsm/keyspace.h"
 
-#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* pause after a scan has found an object */
+#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* pause after finding a stray object */
 #define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* pause between exchanges after a change */
 #define KVI_REPORTS_PAUSE_MAX_NS (32 * KVI_SECOND_NS)
 #define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* pause between writes of the record */
-#define KVI_REPORTS_SENT_MAX     4096u               /* former partitions in a message */
-#define KVI_REPORTS_SAVED_MAX    65536u              /* former partitions in the record */
+#define KVI_REPORTS_SENT_MAX     4096u               /* most `former` entries in a message */
+#define KVI_REPORTS_SAVED_MAX    65536u              /* most `former` entries in the record */
 
 /* The record: key = prefix of KVI_KEYSPACE_HOLDERS; value = format u8, epoch u64, generation u64,
  * then the bytes of `known` and of `former` as in HOLDERS (wire/kinds.h); little-endian. */
@@ -45,7 +45,7 @@ enum kvi_reports_state { KVI_REPORTS_PAUSED, KVI_REPORTS_SCANNING, KVI_REPORTS_S
 typedef struct kvi_reports {
     kvi_replica *replica;
     kvi_holders holders;
-    const kvi_map *held; /* borrowed: the tokens of versions that are in no store yet */
+    const kvi_map *held; /* borrowed: tokens of writes not stored yet (kvi_gc_hold_begin()) */
     bool busy;           /* a read, scan, write or sync is in progress */
     bool loaded;         /* the record was read */
 
@@ -54,7 +54,7 @@ typedef struct kvi_reports {
     uint64_t scan_ns; /* when PAUSED ends */
     kvi_pager pager;
 
-    uint64_t sent_changes; /* holders.changes at the last exchange */
+    uint64_t sent_changes; /* holders.changes when the reports were last sent */
     uint64_t sent_ns, pause_ns;
 
     uint64_t saved; /* holders.changes at the last write */

@@ -128,7 +128,7 @@ static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
         set_tombstones(s, range, range->tombstones + 1, range->acts);
 }
 
-/* Returns true if the first sweep has already passed a key, and so will not count its object. */
+/* Returns true if the initial scan of all objects has passed a key, and so will not count it. */
 static bool is_passed(const kvi_sweep *s, const kvi_update_item *item)
 {
     if (s->first_done || item->space < s->first_space)
@@ -314,7 +314,7 @@ static void sweep_page_done(kvi_store_scan *scan)
     kvi_pager_free_page(&s->pager);
 }
 
-/* Sets the cursor of the first sweep to the partitions from s->partition up to the next one whose
+/* Sets the cursor of the initial scan to the partitions from s->partition up to the next one whose
  * Merkle tree is not ready. Marks that partition as `unread`, for a later scan. */
 static void next_partitions(kvi_sweep *s)
 {

@@ -31,18 +31,18 @@
 
 #define KVI_SWEEP_POLL_NS   (30 * KVI_SECOND_NS) /* pause between checks for work */
 #define KVI_SWEEP_HELD_NS   KVI_MINUTE_NS
-#define KVI_SWEEP_PAGE_KEYS 256u /* a page's keys may all be updated at once */
+#define KVI_SWEEP_PAGE_KEYS 256u /* also the most updates that run at once */
 
 /** A partition of a keyspace that has tombstones, or values that expire. */
 typedef struct kvi_sweep_range {
     uint32_t space, partition;
     /* This node is the partition's first reachable primary, and so counts its tombstones. */
     bool acts;
-    bool unread;          /* the first sweep skipped it, because its Merkle tree was not ready */
+    bool unread;          /* the initial scan skipped this range: its Merkle tree was not ready */
     uint64_t tombstones;  /* objects without a value; an estimate */
     uint64_t freed_bytes; /* bytes that updates have freed since the last scan ended */
-    int64_t ripe_ms;      /* no value can be stripped before this time */
-    int64_t sibling_ms;   /* no value with siblings can be stripped before this time */
+    int64_t ripe_ms;      /* no expired value can be freed before this time */
+    int64_t sibling_ms;   /* no expired value that has siblings can be freed before this time */
     kvi_retry rescan;
 } kvi_sweep_range;
 
@@ -56,17 +56,17 @@ typedef struct kvi_sweep {
     unsigned bits;          /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
     uint64_t held_ns; /* since when collections have been blocked; 0: they are not */
-    bool held;        /* collections have been held up for KVI_SWEEP_HELD_NS or longer */
+    bool held;        /* `held_ns` is at least KVI_SWEEP_HELD_NS ago, so the sweep runs */
     uint64_t away;    /* a member that is away; 0: none */
-    uint64_t waiting; /* tombstones in the ranges that have `acts` set */
+    uint64_t waiting; /* tombstones in the ranges whose first reachable primary is this node */
 
-    /* The first sweep reads all objects that may become garbage. follows: it has begun, so updates
-     * are tracked. It has finished the keyspaces with ids below first_space. */
+    /* The initial scan reads all objects that may become garbage, and has finished the keyspace ids
+     * below first_space. `follows` is set when it begins: from then on, updates are tracked. */
     bool follows, first_done;
     uint32_t first_space;
 
-    /* walking: a scan is in progress. whole: it covers a keyspace, not just one range. reading: a
-     * page is being read. */
+    /* Whether a scan is in progress, whether it covers a whole keyspace instead of one range, and
+     * whether a page is being read. */
     bool walking, whole, reading;
     bool more;   /* the pager has not reached the end of its span */
     bool counts; /* the scan counts the tombstones, because it is the first of its range */

@@ -17,10 +17,11 @@
 #include "cluster/port/pager.h"
 #include "cluster/ring/ring.h"
 
-#define KVI_GC_PRUNE_ACTORS 8u /* a vector with this many replaced actors is pruned */
+/* A version vector is pruned once it has this many actors whose writes were all overwritten. */
+#define KVI_GC_PRUNE_ACTORS 8u
 
-/** Returns true if an encoded object is transient, and false if it is empty. The bytes need not be
- *  a valid object. */
+/** Returns true if an encoded object may become garbage without another write. Returns false for an
+ *  empty slice. The bytes need not be a valid object. */
 bool kvi_transient_is(kvi_slice object);
 
 typedef struct kvi_transient_index {
