@@ -6,7 +6,8 @@
 #include "cluster/replica/ballot_floor.h"
 #include "system/base/bytes.h"
 
-#define KEYS_MAX (UINT32_C(1) << 18) /* most keys that are tried to find one that a member stores */
+/* A request needs a key of which the donor is a primary. At most this many keys are tried. */
+#define KEYS_MAX (UINT32_C(1) << 18)
 
 static const kvi_backoff RESEND = {.first_ns = KVI_DONOR_FLOORS_PAUSE_NS,
                                    .max_ns = KVI_DONOR_FLOORS_PAUSE_MAX_NS};
@@ -24,7 +25,8 @@ void kvi_donor_floors_deinit(kvi_donor_floors *f)
     kvi_map_deinit(&f->trusted);
 }
 
-/* Returns true if this node may copy registers under the ring known here. */
+/* Returns true if strong keyspaces may be being copied to this node: it was restored, or a plan has
+ * not cut over yet. */
 static bool is_copying(const kvi_donor_floors *f)
 {
     const kvi_ring *ring = f->replica->cluster->ring;
@@ -45,8 +47,8 @@ static bool is_current(const kvi_donor_floors *f)
     return ring && f->epoch == kvi_ring_epoch(ring);
 }
 
-/* Asks an old owner for its floor, unless it is in `asked` already. If there is no memory, the next
- * try asks it. */
+/* Asks an old owner for the least Paxos ballot that it accepts, unless the owner is in `asked`
+ * already. If there is no memory, the next try asks it. */
 static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space, uint64_t node)
 {
     const kvi_ring *ring = donors_ring(f);
@@ -72,9 +74,9 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
     e->ops->send(e, node, &m);
 }
 
-/* Checks whether enough old owners of a partition have answered: all that are not lost, or so many
- * with valid votes that the rest is no majority. If not, sets f->silent, and asks the rest unless
- * `asked` is NULL. */
+/* Checks whether enough old owners of a partition have answered: all that were not declared lost,
+ * or so many in f->trusted that the rest is no majority. If not, sets f->silent, and asks the rest
+ * unless `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
@@ -197,7 +199,8 @@ static void tick(void *module)
     } else if (kvi_ballot_floor_is_durable(c, f->floor)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else {
-        /* Repeat the request to store the floor: the node ignores it during an earlier write. */
+        /* Ask again to persist the ballot floor: a request made during an earlier write is
+         * ignored. */
         kvi_ballot_floor_extend(c);
         f->retry.due_ns = c->now_ns + KVI_DONOR_FLOORS_POLL_NS;
     }

@@ -1,7 +1,7 @@
 /*
  * Lets a new owner of partitions keep the Paxos promises of their old owners, the donors.
  *
- * A newcomer copies the stored registers of its donors (replica/register_copy.h), but not the
+ * A new owner copies the stored registers of its donors (replica/register_copy.h), but not the
  * promises that the donors have only in memory. So it asks each old owner for its floor, the least
  * ballot that it accepts, and raises its own floor above all promises that the owner may have given
  * (replica/ballot_floor.h).
@@ -32,8 +32,8 @@
 /** The first pause before a resend; later ones double. */
 #define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
-#define KVI_DONOR_FLOORS_SILENT       5u /* requests after which a donor is named as silent */
-/* Pause between checks that the new floor is durable. */
+#define KVI_DONOR_FLOORS_SILENT       5u /* tries after which a donor is reported as silent */
+/* Pause between checks that the raised ballot floor is durable. */
 #define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS)
 
 enum kvi_donor_floors_state {
@@ -44,28 +44,28 @@ enum kvi_donor_floors_state {
 
 typedef struct kvi_donor_floors {
     kvi_replica *replica;
-    bool restores;  /* a restored node inherits the floors, not a newcomer */
+    bool restores;  /* this instance serves a node restored from a backup, not a new owner */
     uint64_t epoch; /* epoch of the ring that the fields below are for; 0: none */
     enum kvi_donor_floors_state state;
     uint64_t id;     /* the id of the requests */
     kvi_map heard;   /* the members that have answered */
-    kvi_map trusted; /* the members that have answered, and whose votes count */
-    uint64_t silent; /* a member whose answer is still needed; 0: none */
-    uint32_t floor;  /* in WRITING: the floor that has to become durable */
+    kvi_map trusted; /* those of `heard` that answered without error, and are not restored */
+    uint64_t silent; /* a donor that has not answered yet, but has to; 0: none */
+    uint32_t floor;  /* in state WRITING: the ballot floor that has to become durable */
     kvi_retry retry;
 } kvi_donor_floors;
 
 void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
 void kvi_donor_floors_deinit(kvi_donor_floors *f);
 
-/** Starts to ask the donors, for the ring document known here. If the document has a plan, every
- *  member must have adopted it. Repeated calls do no harm. */
+/** Starts to ask the donors for their ballot floors, under the current ring document. If that has a
+ *  plan, every member must have adopted it. Repeated calls do no harm. */
 void kvi_donor_floors_start(kvi_donor_floors *f);
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 
-/** Returns true if the plan or the restored node has to wait until the floors are inherited. Sets
- *  *silent to a member that does not answer, or to 0. */
+/** Returns true until this node's ballot floor is durably above the donors' promises. The plan, or
+ *  the restored node, waits for that. Sets *silent to a member that does not answer, or to 0. */
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
 
 /** The timer that sends the requests, and waits for the floor to be durable. Its module is the

@@ -16,7 +16,7 @@ static const kvi_cluster *cluster_of(const kvi_incoming *m)
 
 /* --- choosing partitions ---------------------------------------------------------------------- */
 
-/* Returns true if a partition has several old owners, and all except `node` are lost. */
+/* Returns true if a partition has several old owners, and all but `node` were declared lost. */
 static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned placement,
                           uint64_t node)
 {
@@ -30,7 +30,8 @@ static bool is_last_owner(const kvi_ring *ring, uint32_t partition, unsigned pla
 }
 
 /* Returns true if this node fetches the partition from `node`. A member that was replaced while
- * absent is used only if all other owners are lost. Otherwise it sends its data on its return. */
+ * absent is a donor only if all other owners were declared lost. If it is no donor, it sends its
+ * data when it returns. */
 static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placement, uint64_t node)
 {
     const kvi_ring *ring = c->ring;
@@ -40,8 +41,8 @@ static bool is_donor(const kvi_cluster *c, uint32_t partition, unsigned placemen
            (!kvi_ring_is_missed(ring, node) || is_last_owner(ring, partition, placement, node));
 }
 
-/* Returns true if the ring has a plan that has not cut over yet (ring/ring.h). Otherwise there is
- * nothing to fetch. */
+/* Returns true if the ring has a plan whose reads still go to the old owners (ring/ring.h).
+ * Otherwise there is nothing to fetch. */
 static bool is_wanted(const kvi_ring *ring)
 {
     return ring && kvi_ring_target(ring) && !kvi_ring_is_turned(ring);
@@ -194,8 +195,8 @@ static bool is_unreached(const kvi_donor *d)
     return d->problem.err == KV_EUNAVAILABLE && d->problem.by_peer;
 }
 
-/* Asks another old owner to compare with a donor that does not answer this node. The relay has one
- * request at a time, so only the first unreached donor is handled. */
+/* Asks another old owner to fetch the data of a donor that does not answer this node (relay.h).
+ * Only one such request can be pending, so only the first unreachable donor is handled. */
 static void ask_relay(const kvi_donor *d)
 {
     const kvi_incoming *m = d->incoming;

@@ -4,12 +4,12 @@
  *
  * 1. This node starts when it is told that every member has adopted the plan. From then on each
  *    write is also acknowledged by the new owners; writes acknowledged earlier are on the old ones.
- * 2. A partition is complete when this node durably has all data of each old owner that is neither
- *    lost nor missed. So each acknowledged write is on at least as many new owners as it was on old
- *    ones. If this node cannot reach an old owner, another one relays the comparison (relay.h). A
- *    missed owner, one that was replaced while absent, is awaited if all other old owners are lost;
- *    otherwise reads would find the partition empty. A sole owner becomes missed only if a copy of
- *    its directory replaces it (decisions/missed.c).
+ * 2. A partition is complete when this node durably has all data of each old owner that was neither
+ *    declared lost nor replaced while absent. So each acknowledged write is on at least as many new
+ *    owners as it was on old ones. If this node cannot reach an old owner, another one relays the
+ *    comparison (relay.h). A replaced owner is awaited if all other old owners are lost; otherwise
+ *    reads would find the partition empty. A sole owner is marked as replaced only if a copy of its
+ *    directory takes its place (decisions/missed.c).
  * 3. There are two passes, each with many donors at once. The first one copies each partition from
  *    one donor, so that it crosses the network once; that is only an optimization. The second one
  *    compares with all donors. An incomplete exchange is repeated for its unfinished partitions.
@@ -41,11 +41,11 @@
  *  leaves. */
 typedef struct kvi_rebalance_progress {
     uint64_t epoch; /* epoch of the ring that this progress refers to */
-    bool complete;  /* this node does not hold up the next stage of the ring */
+    bool complete;  /* this node has moved its data, so the plan need not wait for it */
     uint64_t bytes_done;
     uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
     int err;            /* why nothing moves, such as KV_EUNAVAILABLE; KV_OK: there is progress */
-    uint64_t unreached; /* the member that has answered with err, or is silent; 0: this node */
+    uint64_t unreached; /* the member that causes `err`, also by silence; 0: this node */
 } kvi_rebalance_progress;
 
 /** A set of partitions of some keyspaces. It may have false positives. A zeroed set is empty. */
@@ -64,8 +64,8 @@ typedef struct kvi_donor {
     kvi_exchange *exchange;  /* the exchange in progress, or NULL */
     kvi_incoming_set wanted; /* the partitions that the current pass still needs */
     kvi_incoming_set left;   /* the partitions that the exchange has not completed */
-    bool again;              /* the pass has restarted, so the running exchange cannot end it */
-    bool absent;             /* the donor has failed, so the first pass copies from others */
+    bool again;              /* the pass restarted after `exchange` began, so another is needed */
+    bool absent;             /* the donor keeps failing, so other donors copy its partitions */
     bool without_trees;      /* compare key by key, because a Merkle tree stays missing */
     kvi_exchange_problem problem; /* why the last try has failed */
     uint64_t problem_ns;          /* since when the tries have failed with `problem` */
@@ -76,7 +76,7 @@ typedef struct kvi_incoming {
     kvi_replica *replica;
     kvi_exchanges *sync;
     kvi_relay *relay;
-    uint64_t start_epoch; /* epoch for which this node may start; 0: none */
+    uint64_t start_epoch; /* ring epoch for which fetching is allowed to start; 0: none */
     uint64_t epoch;       /* epoch of the ring that the fields below are for; 0: none */
     bool listed;          /* the donors are known; false: there was no memory */
     uint64_t resume_ns;   /* when to try again to list the donors */
@@ -84,7 +84,7 @@ typedef struct kvi_incoming {
     uint32_t donor_count, running;
     uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors in each pass */
     uint32_t gained[KVI_RING_PLACEMENTS]; /* number of gained partitions, by placement */
-    uint64_t passed, bytes;               /* totals of the ended exchanges: partitions, and bytes */
+    uint64_t passed, bytes;               /* partitions and bytes done by ended exchanges */
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);

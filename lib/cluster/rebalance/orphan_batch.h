@@ -52,7 +52,8 @@ void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 
-/** Clears all `stays` flags, which protect from deletion. Called when the comparisons begin. */
+/** Clears all `stays` flags. From now on, a write to a partition sets its flag again, which
+ *  prevents its deletion. Called when the comparisons with the owners begin. */
 void kvi_orphan_batch_watch(kvi_orphan_batch *b);
 /** Sets `stays` of the partitions with tokens from first to last, so that they are not deleted. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);

@@ -83,8 +83,8 @@ static void rest(kvi_orphans *s, uint64_t ns)
 
 static void end_walk(kvi_orphans *s)
 {
-    /* Use the quicker of the last two scans. A single slow one may only have waited for other
-     * reads, such as those of an exchange. */
+    /* The pause grows with the read time of the quicker of the last two scans. A single slow scan
+     * may only have waited for other reads, such as those of an exchange. */
     uint64_t cost_ns = s->arrived ? 0 : kvi_min_u64(s->spent_ns, s->spent_before_ns);
 
     s->spent_before_ns = s->spent_ns;
@@ -278,16 +278,16 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
            !takes_over(s, partition, placement, owner);
 }
 
-/* Returns true if `node` is lost or absent (missed), and need not be waited for. If it owns
- * partitions of the batch (`owns`), only a leaving node skips it; others keep the data until it
- * returns or is replaced. A non-owner would only confirm the ring, and it must adopt the newest
- * ring anyway before its messages are accepted again (decisions/missed.c). */
+/* Returns true if this node need not wait for `node`, which was declared lost or was replaced while
+ * absent. If `node` owns partitions of the batch (`owns`), only a leaving node skips it; others
+ * keep the data until it returns or is replaced. A non-owner is always skipped: it must adopt the
+ * newest ring anyway before its messages are accepted again (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
 }
 
-/* Returns the lowest node above s->owner that must get partitions of the batch; 0: none. */
+/* Returns the lowest node id above s->owner that must get partitions of the batch; 0: none. */
 static uint64_t next_owner(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -308,7 +308,7 @@ static uint64_t next_owner(const kvi_orphans *s)
     return lowest;
 }
 
-/* Returns the lowest member above s->owner that has to confirm its ring document; 0: none. */
+/* Returns the lowest member id above s->owner to ask whether it has adopted the ring; 0: none. */
 static uint64_t next_member(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -324,13 +324,15 @@ static uint64_t next_member(const kvi_orphans *s)
     return 0;
 }
 
-/* Notes that data must stay, as an owner may lack it. A leaving node does so in end_or_repeat(). */
+/* Notes that this scan leaves orphaned data behind, because an owner may lack it. A leaving node
+ * retries first, and notes that only in end_or_repeat(). */
 static void note_left(kvi_orphans *s)
 {
     s->left = s->left || !is_leaving(cluster_of(s));
 }
 
-/* Keeps the partitions of an owner for the next scan, because no exchange with it succeeds now. */
+/* Postpones the deletion of an owner's partitions to the next scan, because no exchange with that
+ * owner succeeds now. */
 static void pass_over(kvi_orphans *s, uint64_t owner)
 {
     note_left(s);
@@ -440,8 +442,8 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
-/* On a leaving node, compares the incomplete partitions again if there are fewer than before.
- * Otherwise ends the batch. */
+/* On a leaving node, compares the incomplete partitions again if the last attempt has completed
+ * some others. Otherwise ends the batch. */
 static void end_or_repeat(kvi_orphans *s)
 {
     uint32_t before = s->batch.count;
@@ -461,7 +463,7 @@ static void run_sending(kvi_orphans *s)
     bool told = !all_know(s) && c->adopted_by_all == s->epoch;
 
     if (!all_know(s) && !told && kvi_ring_splits(c->ring) > 0) {
-        c->asks_adopted_by_all = true; /* there may be too many members to ask each */
+        c->asks_adopted_by_all = true; /* a split ring may have too many members to ask each */
         await_member(s);
     } else if (!told && !ask_nodes(s)) {
         await_member(s);

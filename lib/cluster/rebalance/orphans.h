@@ -3,12 +3,12 @@
  * nodes. This node had them before the ring changed, kept them for a node that is no member any
  * more, or got them from a late message.
  *
- * 1. Orphaned data is deleted only when every member that is neither lost nor missed has adopted
- *    this ring, and every owner has the data. For that, this node compares with each owner after
- *    the adoption, and the owner durably acknowledges the objects that it lacked. So data stays
- *    while its owner is absent (missed). Nothing is deleted while a plan is in progress. This node
- *    asks each member for its ring; if the ring was split, it waits for kvi_cluster.adopted_by_all
- *    instead.
+ * 1. Orphaned data is deleted only when every owner has it, and every member has adopted this ring,
+ *    except those declared lost or replaced while absent. For that, this node compares with each
+ *    owner after the adoption, and the owner durably acknowledges the objects that it lacked. So
+ *    data stays while its owner is absent. Nothing is deleted while a plan is in progress. This
+ *    node asks each member for its ring; if the ring was split, it waits for
+ *    kvi_cluster.adopted_by_all instead.
  * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each
  *    partition is deleted as a whole, or stays until the next scan.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
@@ -61,16 +61,16 @@ typedef struct kvi_orphans {
     uint64_t spent_ns;        /* total duration of the reads of this scan */
     uint64_t spent_before_ns; /* total duration of the reads of the previous scan */
     uint64_t resume_ns;
-    bool left;         /* some data has to stay until the next scan */
+    bool left;         /* this scan has found orphaned data that it cannot delete yet */
     bool arrived;      /* orphaned data was written since the last scan began */
-    uint64_t retry_ns; /* the last pause after a scan that left data, in this epoch; 0: none */
+    uint64_t retry_ns; /* the current backoff between scans that set `left`; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 
     kvi_orphan_batch batch;
     uint64_t owner;   /* highest id of a node whose exchange for the batch has begun */
     uint32_t running; /* number of exchanges in progress */
-    /* The lowest id of a member whose ring document is not confirmed yet; 0: none. */
+    /* The lowest id of a member that has not yet confirmed that it has this ring; 0: none. */
     uint64_t unheard;
 
     bool busy; /* a scan or a write is in progress */

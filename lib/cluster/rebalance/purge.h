@@ -23,11 +23,11 @@
 typedef struct kvi_purge {
     kvi_replica *replica;
     uint32_t dropped; /* number of dropped keyspaces when the last pass began */
-    uint32_t next;    /* id at which the pass continues; 0: there is no pass */
-    uint32_t end;     /* id after the gap that is being purged */
+    uint32_t next;    /* keyspace id at which the pass continues; 0: there is no pass */
+    uint32_t end;     /* end of the range of dropped keyspace ids being purged, exclusive */
     bool again;       /* an object of a dropped keyspace was written since the last pass began */
     bool busy;        /* a scan or a write is in progress */
-    bool trees;       /* the pass is at the gap's Merkle trees, not at its objects */
+    bool trees;       /* the pass is deleting saved Merkle trees, not objects */
     uint64_t resume_ns;
     kvi_pager pager;
     kvi_store_put range;

@@ -71,9 +71,9 @@ void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint6
         send(relay);
 }
 
-/* Adds a pair, and removes the pairs that cover pair.by. Otherwise two owners could each count as
- * covered by the other. If the table is full, drops the oldest pair, which is requested again if it
- * is still needed. */
+/* Records that pair.by has the data of pair.owner, and forgets which members have that of pair.by.
+ * Otherwise each of two owners could stand in for the other, and neither would be read. If the
+ * table is full, drops the oldest pair, which is requested again if it is still needed. */
 static void add(kvi_relay *relay, kvi_relay_pair pair)
 {
     uint32_t kept = 0;

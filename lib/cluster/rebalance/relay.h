@@ -60,7 +60,7 @@ bool kvi_relay_has(const kvi_relay *relay, uint64_t epoch, uint64_t owner, uint6
 void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint64_t *members,
                    uint32_t count);
 
-/** Handles a COMPARE: compares with the named owner, and then answers with COMPARED. */
+/** Handles a COMPARE: fetches what this node lacks from the named owner, then sends COMPARED. */
 void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m);
 /** Handles a COMPARED. Returns true if it reports that the pending comparison has succeeded. */
 bool kvi_relay_answered(kvi_relay *relay, uint64_t from, const kvi_wire_compared *m);

@@ -4,7 +4,7 @@
 #include "cluster/rebalance/volume.h"
 
 #define SHARE_ONE  840u /* fixed-point 1; divisible by every number of replicas */
-/* A keyspace with less than 1 / MINOR_PART of all keys may be left out. */
+/* A keyspace of unknown size is ignored if it has less than 1 / MINOR_PART of all keys. */
 #define MINOR_PART 64u
 
 typedef struct role {
@@ -30,7 +30,7 @@ static role role_of(const kvi_cluster *c, uint32_t partition, unsigned placement
     return r;
 }
 
-/* Returns the mean share of the partitions that this node owns. */
+/* Returns the mean of role.share over the partitions that this node owns. */
 static unsigned mean_share(const kvi_cluster *c, unsigned placement)
 {
     uint64_t owned = 0, shares = 0;

@@ -10,7 +10,7 @@
  *    then the result is partial, unless that keyspace has only a tiny part of all keys.
  * 3. A partition without a tree counts like the mean of the others. A keyspace that has only a
  *    summary in place of trees (antientropy/trees.h) counts as evenly spread over its partitions.
- * 4. A keyspace with a summary adds to `gained` only at a newcomer, where all data is gained.
+ * 4. A keyspace with a summary adds to `gained` only on a joining node, where all data is gained.
  *
  * Runs on the node's owner thread.
  */
@@ -21,18 +21,18 @@
 
 #define KVI_VOLUME_AGE_NS (200 * KVI_MS_NS) /* how long a result is reused */
 
-/** The last result. The owner zeroes it before use. */
+/** The cached estimate. The caller zeroes it before the first use. */
 typedef struct kvi_volume {
-    uint64_t owned;    /* bytes in the partitions that this node owns by the old document */
+    uint64_t owned;    /* bytes in the partitions that this node owns before the plan */
     uint64_t outgoing; /* this node's share of the bytes that the plan moves */
-    uint64_t gained;   /* bytes that this node already has of the partitions that it gains */
+    uint64_t gained;   /* bytes already stored here of the partitions that the plan adds */
     bool partial;      /* the size of some keyspace is unknown, and is left out */
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
-    /* The part of `outgoing` in keyspaces that have a summary in place of a tree for each
-     * partition, and a hash of the plan and these keyspaces. The part is computed only once for
-     * each hash, because a summary also counts the objects that arrive during the plan. */
+    /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. It is
+     * recomputed only when `summarized_for`, a hash of the plan and these keyspaces, changes,
+     * because their sizes also include the objects that arrive during the plan. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
