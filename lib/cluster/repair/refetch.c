@@ -14,7 +14,7 @@
 /* The usual number of copies of a page in memory: those of two replicas, and their merge. */
 #define COPIES       3u
 #define FLIGHT_PAGES 8u /* pages are sized so that this many fit into a link's window */
-#define USUAL_PAGES  8u /* kvi_refetch.usual averages over about this many pages */
+#define USUAL_PAGES  8u /* window of the moving average kvi_refetch.usual, in pages */
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
 
@@ -24,7 +24,7 @@ typedef struct kvi_refetch_slice {
     uint64_t token, last; /* the token of the position, and the slice's last token */
     kvi_buf after;        /* the position, as in kvi_request.resume: the token, then the key */
     uint64_t resume_ns;
-    unsigned outdated; /* how often the next page has come from an earlier generation */
+    unsigned outdated; /* retries of this page because its tombstone generation was too old */
     uint64_t epoch;    /* the ring's epoch when the page was requested */
     size_t expected;   /* bytes charged to the rate limit when the page was requested */
     kvi_request request;
@@ -207,9 +207,9 @@ static void begin_objects(slice *s)
         leave_page(s);
 }
 
-/* Returns true if the page is of an earlier generation than this node's, and has to be requested
- * again. That also applies to an empty page of a strong keyspace, because this node may have lost a
- * proposal that the others have not accepted yet. */
+/* Returns true if the page has an earlier tombstone generation than this node, and has to be
+ * requested again. That also applies to an empty page of a strong keyspace, because the damage may
+ * have destroyed a proposal that only this node had accepted so far. */
 static bool is_outdated(const slice *s)
 {
     const kvi_refetch *f = s->refetch;
@@ -286,7 +286,8 @@ static void page_done(kvi_request *request)
     fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
                        allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
-    /* The node takes this scan for a client request, and so does not invalidate the timers. */
+    /* This scan is run like a client's request, after which the node does not recompute its timers.
+     * But the repair's deadline may have changed. */
     kvi_timers_invalidate(f->replica->cluster);
     kvi_wire_items_begin(&s->it,
                          (kvi_wire_items){request->entry_count, kvi_buf_slice(&request->entries)});

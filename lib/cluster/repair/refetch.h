@@ -28,9 +28,9 @@
 #define KVI_REFETCH_PAGE_ENTRIES    1024u
 #define KVI_REFETCH_PAGE_BYTES_MAX  ((size_t)256 << 10)
 #define KVI_REFETCH_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS)
-/* If a page is of an earlier generation, it is requested again after OUTDATED_NS, at most
- * OUTDATED_TRIES times. Each time, the replicas are told the generations of OUTDATED_AHEAD
- * partitions. */
+/* A page with an earlier tombstone generation than this node's is requested again after
+ * OUTDATED_NS, at most OUTDATED_TRIES times. Each time, the replicas are told the generations of
+ * OUTDATED_AHEAD partitions. */
 #define KVI_REFETCH_OUTDATED_NS     (300 * KVI_MS_NS)
 #define KVI_REFETCH_OUTDATED_TRIES  10u
 #define KVI_REFETCH_OUTDATED_AHEAD  32u
@@ -44,7 +44,8 @@ typedef struct kvi_refetch {
     kvi_coordinator *coordinator;
     size_t budget; /* bytes of the store's memory budget */
     uint32_t space;
-    uint64_t fence;   /* strong keyspaces: the generation that was begun for the lost range */
+    /* In a strong keyspace: the generation that was begun to fence off older Paxos ballots. */
+    uint64_t fence;
     uint64_t objects; /* number of objects that were written again */
     /** Called once, never from inside kvi_refetch_begin(). */
     void (*done)(struct kvi_refetch *f, int err);

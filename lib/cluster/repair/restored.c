@@ -66,8 +66,8 @@ static void compared(kvi_repair *repair)
     forget(r);
 }
 
-/* Ends the copying of registers. Copying only saves Paxos rounds, so the comparison follows even if
- * some are left. Copying is repeated only after a timeout in which it made progress. */
+/* Ends the repair that copies registers from the other replicas. Copying only saves Paxos rounds in
+ * the comparison that follows, so it is repeated only if it timed out while making progress. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);

@@ -34,7 +34,8 @@
 #include "cluster/rebalance/donor_floors.h"
 
 #define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS /* timeout of one comparison */
-#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000)) /* 1.1 timeouts */
+/* How long a node without a write-ahead log waits before it compares: 1.1 request timeouts. */
+#define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000))
 #define KVI_RESTORED_RETRY_NS    (2 * KVI_SECOND_NS)
 
 typedef struct kvi_restored {
@@ -43,9 +44,9 @@ typedef struct kvi_restored {
     kvi_exchanges *exchange;
     kvi_donor_floors *floors;
     bool busy, tried;
-    bool has_copied;    /* copying is done, so the next repair is the comparison */
+    bool has_copied;    /* registers have been copied, so the next repair compares them */
     uint64_t copies;    /* stats.registers_copied when the current repair began */
-    uint64_t different; /* keys that the repairs before the comparison have changed */
+    uint64_t different; /* keys that were changed while registers were being copied */
     uint64_t due_ns;
     kvi_repair repair;
     uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];

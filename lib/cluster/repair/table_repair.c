@@ -55,16 +55,17 @@ void kvi_table_repair_deinit(kvi_table_repair *r)
 
 /* --- the end of a repair ------------------------------------------------------------------ */
 
-/* Ends the work on a table. If it is not repaired, the next pass tries it again. Single failures
- * are not logged, because gossip reports the nodes that are offline. */
+/* Ends the work on a table. If it is not repaired, the next pass tries it again. The failure is not
+ * logged, because gossip already reports any replica that is offline. */
 static void end_table(kvi_table_repair *r)
 {
     r->after = r->table;
     r->table = 0;
 }
 
-/* Gives all keys a new actor, so that no dot is issued twice. This node may have issued dots for
- * lost objects that no other replica stores, and a version with such a dot may still arrive. */
+/* Makes this node write each key under a new version vector actor, so that no dot is issued twice.
+ * It may have issued dots for lost objects that no other replica stores, and a version with such a
+ * dot may still arrive. */
 static void raise_births(kvi_cluster *c)
 {
     for (uint32_t i = 0; i < KVI_MIN_BIRTHS; i++)
@@ -146,7 +147,7 @@ static void synced(kvi_store_sync *s)
 
 static void sync_all(kvi_table_repair *r)
 {
-    /* Sync all writes, because updates outside the repair may have written lost keys, too. */
+    /* Sync all writes, because other updates may also have replaced keys of the damaged table. */
     r->sync.seq = kvi_lsm_last_seq(r->lsm);
     r->sync.done = synced;
     r->local->effects->ops->sync(r->local->effects, &r->sync);
@@ -254,8 +255,8 @@ static void generations_written(kvi_generations_write *w)
     recorded(KVI_CONTAINER_OF(w, kvi_table_repair, generations), w->err);
 }
 
-/* Writes the generations of partitions again if some may be lost. Without them, deleted keys could
- * return (replica/generations.h). */
+/* Writes the partitions' tombstone generations again if the damaged table may have held some.
+ * Without them, deleted keys could return (replica/generations.h). */
 static void keep_generations(kvi_table_repair *r)
 {
     int err = KV_ENOTFOUND;
@@ -298,7 +299,7 @@ void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
     /* Make the next repair begin a new generation (table_repair_registers.h). Registers voted on
-     * since the last one began cannot simply be copied, and may be many by now. */
+     * since the previous generation began need a Paxos round each, and may be many by now. */
     r->renewed = 0;
 }
 

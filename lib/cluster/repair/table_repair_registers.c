@@ -16,8 +16,8 @@ static void refreshed(kvi_refresh *refresh)
         l->done(l, err);
 }
 
-/* Returns true if all other voters had this entry at the fence, the generation that was begun for
- * this repair, and this node has not voted on the register since. */
+/* Returns true if all other voters had this entry in the generation that was begun for this repair
+ * (`fence`), and this node has not voted on the register since that generation began. */
 static bool is_fenced(const kvi_lost_register *l)
 {
     const kvi_ring *ring = l->replica->cluster->ring;

@@ -32,7 +32,7 @@
 #include "cluster/replica/replica.h"
 
 #define KVI_LOST_REGISTER_SKIP_MAX  4096u
-#define KVI_LOST_REGISTER_REFRESHES 3u /* tries for a register in one pass */
+#define KVI_LOST_REGISTER_REFRESHES 3u /* most Paxos attempts in one repair of a register */
 
 /** The repair of one register. The caller keeps it and the bytes of `entry` until `done`. */
 typedef struct kvi_lost_register {
@@ -45,7 +45,7 @@ typedef struct kvi_lost_register {
     uint64_t fence;
     /** Called when the repair ends. An error means that the register could not be repaired now. */
     void (*done)(struct kvi_lost_register *l, int err);
-    bool written; /* out: the register was lost, and is stored again */
+    bool written; /* result: the register was unreadable, and has been stored again */
     /* private */
     bool lost;
     unsigned refreshes;
