@@ -1,7 +1,7 @@
 /*
  * The delivery of one hint; see the header for the contract.
  *
- *   read -> send, resend -> acked -> settle (an update of the token) -> end
+ *   read -> send, resend -> acked -> settle (an update that deletes the hint) -> end
  *
  * A hint that is discarded without a delivery goes straight to the settle step.
  */
@@ -198,8 +198,8 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
     if (!p || p->owner->node != from)
         return;
     stop_waiting(p);
-    /* KV_MEMORY is accepted because it is the best that an owner without a log can give. The
-     * owner's error code is not passed on, because it says nothing about this node. */
+    /* An answer with KV_MEMORY suffices, because an owner without a write-ahead log can give no
+     * more. The owner's error code is not passed on, because it says nothing about this node. */
     if (m->err == KV_EBUSY)
         end(p, KVI_DELIVERY_BUSY);
     else if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||
