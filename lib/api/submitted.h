@@ -143,8 +143,8 @@ int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
 /** Runs the thread's loop once. Returns how long it then sleeps, unless runner.work is set; -1:
  *  without a limit. A simulation calls this in place of the thread. */
 int64_t kvi_api_runner_iterate(kvi_api_store *s);
-/** For kv_close(): stops the thread and ends all waiting requests with KV_ECANCELED. */
-void kvi_api_runner_close(kvi_api_store *s);
+/** Ends the thread, if there is one. */
+void kvi_api_runner_stop(kvi_api_store *s);
 
 /* step_worker.c: the requests and watches of an ordered store. */
 

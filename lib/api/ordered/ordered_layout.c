@@ -16,7 +16,8 @@ static int ordered_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
 
 static void ordered_close(kvi_api_store *s)
 {
-    kvi_api_runner_close(s);
+    kvi_api_runner_stop(s);
+    kvi_api_step_runner_close(s);
     kvi_api_run_callbacks(s, KVI_API_NO_DEADLINE);
     kvi_api_ordered_watches_close(s);
 }
