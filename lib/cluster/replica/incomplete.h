@@ -8,7 +8,7 @@
  *    it is silent for longer than KVI_DISK_STALLED_NS.
  * 3. After its last refusal, the replica lacks these writes until their hints arrive.
  *
- * The node's owner thread.
+ * Runs on the node's owner thread.
  */
 #ifndef KVI_REPLICA_INCOMPLETE_H
 #define KVI_REPLICA_INCOMPLETE_H
