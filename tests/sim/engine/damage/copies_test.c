@@ -19,7 +19,7 @@
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
-#include "support/skip.h"
+#include "support/has_cluster.h"
 
 #define STRIDE      509u /* bytes between two bits */
 #define FLUSHES     12u
@@ -192,6 +192,8 @@ static void check_store(bool encrypted, bool node)
 
     if (encrypted && kvi_cipher_check())
         SKIP("this build has no encryption");
+    if (node)
+        NEEDS_CLUSTER();
     o.seed = kvt_env_u64("SEED", 1);
     o.machines = 2;
     o.partitions_log2 = 6;
