@@ -75,6 +75,13 @@ static double life_ms(const search *s, const kvi_version_file *f)
     return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
 }
 
+static bool is_half_expired(const search *s, const kvi_version_file *f)
+{
+    int64_t stale_ms = atomic_load(&f->stale_ms);
+
+    return stale_ms != 0 && stale_ms <= s->p->readers->now_ms;
+}
+
 /** Sets the weight of merging the run with the newer ones. A table that expires costs no merge.
  *  So merging gains only until then, and afterwards the output carries its entries as garbage. The
  *  weight is the cube of the share of the output's life that the table has left (COMPACTION.md). */
@@ -88,7 +95,9 @@ static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
     for (uint32_t i = 0; t->life_ms > 0 && i < run->count; i++) {
         double share = life_ms(s, run->files[i]) / t->life_ms;
 
-        lost += share > 0 ? (double)run->files[i]->size * (1 - share * share * share) : 0;
+        /* A share of 0 means that the table never expires, or that its life has ended. */
+        if (share > 0 || is_half_expired(s, run->files[i]))
+            lost += (double)run->files[i]->size * (1 - share * share * share);
     }
     t->weight =
         lost > 0 ? 1 - (lost - lost / WEIGHT_LEAST_PART) / (double)kvi_lsm_run_bytes(run) : 1;
@@ -99,9 +108,8 @@ static void count_gains(const search *s, uint32_t level, const kvi_version_file 
                         tally *t)
 {
     double share = level == 0 ? 1 : (double)f->size / (double)s->v->level[level].bytes;
-    int64_t stale_ms = atomic_load(&f->stale_ms);
 
-    if (stale_ms != 0 && stale_ms <= s->p->readers->now_ms)
+    if (is_half_expired(s, f))
         t->stale += f->size;
     if (f->seq_max <= s->oldest_seq) {
         t->deletes += f->deletes;

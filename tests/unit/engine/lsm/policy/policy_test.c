@@ -220,6 +220,17 @@ Test(lsm_policy, runs_are_merged_only_if_they_expire_together, .init = begin, .f
     ASSERT_PICK(pick(), 3, 5, "0001110");
 }
 
+Test(lsm_policy, half_expired_table_is_rewritten_without_the_newer_runs, .init = begin,
+     .fini = teardown)
+{
+    add_expiring(LAST, 10, 0)->dead_ms = INT64_MAX; /* a few entries stay */
+    add_expiring(5, 10, 250);
+    add_expiring(4, 10, 500);
+    add_expiring(3, 10, 1000);
+    policy.few_replaced = true;
+    ASSERT_PICK(pick(), LAST, LAST, "0000001");
+}
+
 Test(lsm_policy, expiring_run_is_spared_only_if_little_is_replaced, .init = begin, .fini = teardown)
 {
     add_expiring(LAST, 100, 500);
