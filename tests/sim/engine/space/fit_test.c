@@ -12,6 +12,7 @@
  *    snapshot or an iterator, a delete may be refused for that reason, but only until its end.
  * 7. Rule 2 also holds for batches and transactions of deletes. One that is too large for the disk
  *    is refused with the advice to write less at once. A quota alone refuses none.
+ * 8. The other program can take the disk step by step, because the reserve shrinks with the room.
  *
  * SEED: the first seed. SEEDS / 25 seeds run (sim/scale.h). The live data is that of a room of
  * 6 MiB at most, unless FULL=1.
@@ -35,6 +36,7 @@
 #define VALUE_MAX     (UINT32_C(8) << 20)
 #define PHASES        12u
 #define INTERRUPTIONS 150u
+#define SHRINK_STEPS  20u /* each can take more than half of the room */
 
 typedef struct fit_run {
     kvt_machine m;
@@ -478,6 +480,29 @@ Test(fit, a_store_fits_its_disk)
 
     for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++)
         run(seed + i);
+}
+
+Test(fit, an_open_store_gives_way_to_another_program)
+{
+    uint64_t seed = kvt_env_u64("SEED", 1);
+    static fit_run r;
+
+    for (uint64_t i = 0, seeds = kvt_seeds(WORTH, SEEDS); i < seeds; i++) {
+        draw_run(&r, seed + i);
+        if (r.disk == 0)
+            continue;
+        begin(&r);
+        for (uint32_t step = 0; step < SHRINK_STEPS && r.capacity > r.least_room; step++) {
+            CHECK(&r, put(&r, 0, draw_len(&r)) == KV_OK, "a put is refused");
+            CHECK(&r, kv_flush(r.m.db) == KV_OK, "a flush fails");
+            rest(&r);
+            set_capacity(&r, kvi_max_u64(r.least_room, kvt_room_needed(&r.m)));
+        }
+        CHECK(&r, r.capacity == r.least_room, "the reserve does not shrink");
+        read_all(&r);
+        CHECK(&r, kvt_machine_close(&r.m) == KV_OK, "the close fails");
+        kvt_machine_deinit(&r.m);
+    }
 }
 
 /** Checks that a store can be emptied with long keys, or after the other program took all space. */
