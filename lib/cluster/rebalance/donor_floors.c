@@ -75,8 +75,8 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
 }
 
 /* Checks whether enough old owners of a partition have answered: all that were not declared lost,
- * or so many in f->trusted that the rest is no majority. If not, sets f->silent, and asks the rest
- * unless `asked` is NULL. */
+ * or, unless this node was restored, trusted ones that overlap every majority. If not, sets
+ * f->silent, and asks the others unless `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {

@@ -15,8 +15,9 @@
  *    each promise of a majority is inherited. The plan thus also waits for absent owners that may
  *    be the only ones to know a decision.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
- * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of all
- *    other owners of its partitions in the same way, by a second kvi_donor_floors.
+ * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of the
+ *    other owners of its partitions, by a second kvi_donor_floors. It waits for all that are not
+ *    lost, as its comparison of the registers does.
  * 6. If the replica count n changes, the voters that stay inherit, too. A new majority may consist
  *    of them alone, and need not overlap the old majority that has given a promise.
  *

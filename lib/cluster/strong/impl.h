@@ -215,7 +215,7 @@ void kvi_strong_end_lost_round(kvi_strong *s);
 
 /* --- faults.c --------------------------------------------------------------------------------- */
 
-/** Returns KV_EUNAVAILABLE if so many voters are considered dead that no quorum is left. */
+/** Returns KV_EUNAVAILABLE if the voters that are not considered dead are fewer than a quorum. */
 int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
 /** Records that voter i has answered with an error. That voter is asked again after a short pause,
  *  and the voters that were not asked yet are asked at once. */

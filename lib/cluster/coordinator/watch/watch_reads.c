@@ -39,8 +39,8 @@ static void pass_turns(kvi_cluster_watch *w)
 }
 
 /* Returns true if the watch may start a further read of `weight` bytes. Each permit (turn) allows
- * KVI_WATCH_TURN_BYTES in flight, and the watch takes another one if necessary. That overtakes
- * nobody, because watches queue only while no permit is free. */
+ * KVI_WATCH_TURN_BYTES in flight, and the watch takes another one if necessary. It overtakes no
+ * other watch, because watches queue only while no permit is free. */
 static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {
     uint32_t *taken = &w->follower.topic->hub->lanes[w->lane].taken;

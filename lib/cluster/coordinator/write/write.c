@@ -178,8 +178,8 @@ static void run_waiting(kvi_writer *w)
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);
     if (err == KVI_PENDING) {
-        /* End a write that nobody waits for, or it would wait forever. For example, if this node
-         * finishes the write as a witness, give_up() only answers it at the timeout. */
+        /* A write without a waiting caller must end here, or it would wait forever. For example,
+         * if this node finishes it as a witness, give_up() only answers it at the timeout. */
         if (!w->on_outcome)
             set_state(w, KVI_WRITER_ENDING);
     } else if (err) {

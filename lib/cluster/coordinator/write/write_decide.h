@@ -71,7 +71,7 @@ void kvi_decision_choose_bound(kvi_decision *d);
  *  detail. */
 int kvi_decision_await_bound(kvi_decision *d) KVI_NODISCARD;
 
-/** Called when a write leaves its group. Its next decision checks the clock's upper bound anew. */
+/** Called when a write leaves its group. Its next decision rechecks the clock's upper bound. */
 static inline void kvi_decision_drop_bound(kvi_decision *d)
 {
     d->wants_bound = false;

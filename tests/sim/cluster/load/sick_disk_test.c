@@ -1,7 +1,7 @@
 /*
  * A steady stream of puts with KV_ALL while the disk of one node hangs or has failed. The puts of
- * that node's keys need a fallback replica. They must not fill the admission window of their origin
- * for so long that it refuses any put, and they must soon be quick again.
+ * that node's keys need a fallback replica. While they occupy the admission window of their origin,
+ * it must refuse no put. Their latency must soon return to normal.
  *
  * If the disks of two primaries hang, fallback replicas take their writes. Reads must find these
  * writes, also just after the disks have recovered. If all disks hang, keys must stay readable.
