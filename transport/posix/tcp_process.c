@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/select.h>
 #include <time.h>
+#include <unistd.h>
 #ifdef __linux__
 #include <sys/prctl.h>
 #include <sys/syscall.h>
@@ -21,7 +22,16 @@
 /* libuv's descriptors cannot be moved, and libuv aborts when it closes a standard one. */
 int kvi_tcp_system_loop_init(uv_loop_t *loop)
 {
-    return kvi_transport_fill_standard() ? uv_loop_init(loop) : -errno;
+    int err;
+
+    if (!kvi_transport_fill_standard())
+        return -errno;
+    err = uv_loop_init(loop);
+    /* Older versions of libuv leave the epoll descriptor open if a later step fails. In the other
+     * cases the field is -1, or still 0. */
+    if (err && loop->backend_fd > STDERR_FILENO)
+        (void)close(loop->backend_fd);
+    return err;
 }
 
 /* libuv has no function that returns its descriptors, but these fields of its public header are the

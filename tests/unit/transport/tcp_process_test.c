@@ -1,5 +1,5 @@
 /*
- * TCP and the host's process: forked children, signals, threads.
+ * TCP and the host's process: forked children, descriptors, signals, threads.
  */
 #include "support/tcp_ends.h"
 
@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -103,6 +104,25 @@ Test(transport_tcp_process, the_address_is_free_while_a_child_lives, TAGS(clock)
     cr_assert_eq(kvt_end_start(a, a->address), KV_OK, "%s", kv_error_detail());
     kvt_bystander_end(forked);
     kvt_bystander_end(cloned);
+}
+
+Test(transport_tcp_process, a_start_without_descriptors_leaks_none, TAGS(clock),
+     .fini = kvt_ends_close)
+{
+    struct kvt_end *a = kvt_end_open(NULL);
+    struct rlimit usual;
+    int fds, err = KV_EMFILE;
+
+    kvt_end_stop(a);
+    fds = kvt_open_fds(NULL); /* libuv keeps some descriptors permanently */
+    cr_assert_eq(getrlimit(RLIMIT_NOFILE, &usual), 0);
+    for (rlim_t most = 3; err; most++) {
+        cr_assert_eq(err, KV_EMFILE, "%s", kv_error_detail());
+        cr_assert_eq(kvt_open_fds(NULL), fds, "with a limit of %u", (unsigned)most - 1);
+        cr_assert_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){most, usual.rlim_max}), 0);
+        err = kvt_end_start(a, a->address);
+        cr_assert_eq(setrlimit(RLIMIT_NOFILE, &usual), 0);
+    }
 }
 
 static bool looks_up(void *user)
