@@ -184,26 +184,25 @@ static void fuzz_journal(enum kvi_journal_kind kind, kvi_slice edits, bool seale
     KVI_ASSERT(found == RECORDS || !is_unchanged(0, original.len));
 }
 
-/** A page that is not authentic reads as noise, so none of its plaintext may show. */
+/** A read returns the plaintext, unless it touches a page that is not authentic. */
 static void read_table(kvi_os_file *f, size_t offset, size_t len)
 {
     uint8_t *bytes = malloc(len); /* of the exact size, for the sanitizer */
+    bool authentic = true;
     uint64_t size;
-    size_t got;
+    size_t got, wanted;
 
     MUST(f->ops->size(f, &size));
-    MUST(f->ops->read(f, offset, bytes, len, &got));
-    KVI_ASSERT(got == (offset < size ? kvi_min_u64(len, size - offset) : 0));
-    for (size_t at = offset, part; at < offset + got; at += part) {
+    wanted = offset < size ? (size_t)kvi_min_u64(len, size - offset) : 0;
+    for (size_t at = offset; at < offset + wanted;
+         at += KVI_CRYPT_PART_LEN - at % KVI_CRYPT_PART_LEN) {
         size_t page = at / KVI_CRYPT_PART_LEN * KVI_CRYPT_PAGE_LEN;
         size_t end = kvi_min_size(page + KVI_CRYPT_PAGE_LEN, original.len);
 
-        part = kvi_min_size(offset + got - at, KVI_CRYPT_PART_LEN - at % KVI_CRYPT_PART_LEN);
-        if (end <= file.len && is_unchanged(page, end - page - sizeof(uint32_t)))
-            KVI_ASSERT(memcmp(bytes + at - offset, plain + at, part) == 0);
-        else
-            KVI_ASSERT(part < 8 || memcmp(bytes + at - offset, plain + at, 8) != 0);
+        authentic &= end <= file.len && is_unchanged(page, end - page - sizeof(uint32_t));
     }
+    KVI_ASSERT(f->ops->read(f, offset, bytes, len, &got) == (authentic ? KV_OK : KV_ECORRUPT));
+    KVI_ASSERT(!authentic || (got == wanted && memcmp(bytes, plain + offset, got) == 0));
     free(bytes);
 }
 
