@@ -184,11 +184,12 @@ static kv *open_another(guest_actor *a, unsigned number)
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     char address[32];
     uint16_t port;
-    kv_options o = guest_options(guest.role, address);
+    kv_options o;
     kv *db = NULL;
 
     kvt_free_ports(&port, 1);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", port);
+    o = guest_options(guest.role, address);
     if (guest.role == GUEST_NODE) {
         o.start = KV_CREATE;
         o.seed_count = 0;
