@@ -442,11 +442,11 @@ Test(api_step_worker, gets_that_keep_the_results_full_do_not_starve_a_watch)
     o.key = (kv_slice){"{001}", 5};
     OK(kv_watch_open(t.db, &o, &q.watch));
     OK(kv_submit(t.db, &q, note_event, &stop, NULL));
-    for (unsigned steps = 0; !stop; steps++) {
-        cr_assert_lt(steps, 20, "the watch starves");
+    for (unsigned steps = 0; steps < 20 && !stop; steps++) {
         OK(kv_step(t.db, 0));
         (void)kvi_sim_exec_run_all(&t.env.exec, 1000);
     }
+    cr_assert(stop, "the watch starves");
     kv_watch_close(q.watch);
     while (kv_next_deadline(t.db) == 0 || kvi_sim_exec_run_all(&t.env.exec, 1000) > 0)
         OK(kv_step(t.db, 0));
