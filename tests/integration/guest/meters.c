@@ -60,6 +60,7 @@ static unsigned limit_of(const char *cell)
     return sscanf(cell, " %u", &number) == 1 ? number : 0;
 }
 
+/* The limits are the cells of all rows for this role and mode, in the order of the tables. */
 void guest_read_limits(void)
 {
     static const char *const roles[] = {"standalone", "node", "client"};
@@ -79,7 +80,7 @@ void guest_read_limits(void)
             guest.limits[count++] = limit_of(cell);
     }
     if (count != GUEST_METERS)
-        guest_violation("%s has no line \"%s\" with %d limits", MANUAL, start, GUEST_METERS);
+        guest_violation("%s has no lines \"%s\" with %d limits", MANUAL, start, GUEST_METERS);
     if (manual)
         (void)fclose(manual);
 }
