@@ -25,7 +25,7 @@ struct kvt_authority {
     do {                                                                   \
         if (!(it)) {                                                       \
             fprintf(stderr, "certificates: %s, line %d\n", #it, __LINE__); \
-            ERR_print_errors_fp(stderr);                                   \
+            fputs(ERR_error_string(ERR_get_error(), NULL), stderr);        \
             abort();                                                       \
         }                                                                  \
     } while (0)

@@ -31,10 +31,18 @@ int kvt_native_unlock(void **mutex)
     return 0;
 }
 
-/* The linker redirects rename() here, because that of Windows replaces no file. */
+/* The linker redirects rename() here, because that of Windows replaces no file. MoveFileEx() does
+ * not replace an open file either, so this waits while libkv reads a certificate. */
 int __wrap_rename(const char *from, const char *to)
 {
-    return MoveFileExA(from, to, MOVEFILE_REPLACE_EXISTING) ? 0 : -1;
+    ULONGLONG until_ms = GetTickCount64() + 10000;
+
+    while (!MoveFileExA(from, to, MOVEFILE_REPLACE_EXISTING)) {
+        if (GetLastError() != ERROR_ACCESS_DENIED || GetTickCount64() > until_ms)
+            return -1;
+        SwitchToThread();
+    }
+    return 0;
 }
 
 void *memmem(const void *bytes, size_t len, const void *part, size_t part_len)
