@@ -6,6 +6,7 @@
 
 #include "engine/crypt/cipher.h"
 #include "support/check.h"
+#include "support/skip.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
 
@@ -36,6 +37,8 @@ Test(after_cleanup, open_fails_if_it_needs_openssl, TAGS(clock), .init = begin, 
     kv_options encrypted = KV_OPTIONS_INIT, node = KV_OPTIONS_INIT;
     kv *db;
 
+    if (OPENSSL_VERSION_MAJOR >= 4 && OPENSSL_init_crypto(0, NULL))
+        SKIP("this OpenSSL stays usable after its cleanup");
     encrypted.store_key = key;
     if (kvi_cipher_check() == KV_OK)
         FAILS(kv_open(dir, &encrypted, &db), KV_ENOTSUP, "OpenSSL cannot be initialized");
