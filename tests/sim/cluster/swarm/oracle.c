@@ -46,7 +46,8 @@ bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, con
             !kvi_vv_covers(&w->given, dot))
             continue;
         if (!applied || w->call == KV_REQUEST_DELETE ||
-            (w->dot_known && kvi_vv_covers(applied, &w->dot)))
+            (w->dot_known &&
+             (kvi_vv_covers(applied, &w->dot) || c1_oracle_may_forget(o, key, &w->dot))))
             return true;
     }
     return false;

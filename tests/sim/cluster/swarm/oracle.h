@@ -37,7 +37,7 @@
  * oracle knows which requests each write replaces: those whose dots its context covers.
  *   truth 3  A value that was seen and is gone was covered by the context of a request that was not
  *            refused. In the final state that request must be included in the object, or be a
- *            delete.
+ *            delete, or be forgotten by a collection (see below).
  *   truth 4  The context in the answer to a write covers the write itself, and otherwise only
  *            what the write had seen, and versions that are replaced already.
  *   truth 5  A version that the context of an acknowledged request covers is not in the final
@@ -289,7 +289,9 @@ bool c1_oracle_has(const c1_oracle *o, unsigned key, const kvi_object *object, c
  *  began. */
 void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns);
 
-/** Returns true if a request whose context covers the dot may have replaced it. */
+/** Returns true if a request whose context covers the dot may have replaced it. Unless `applied` is
+ *  NULL, a put counts only if `applied` covers it, or if a collection allows replicas to forget it.
+ *  An old context can bring a forgotten actor back without the put that has replaced its value. */
 bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied);
 
 /** Returns true for the keys of guests.h, which checks them itself. */
