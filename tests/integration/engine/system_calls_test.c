@@ -288,6 +288,8 @@ static void expect_synced_puts(const char *dir, const disguise *as)
     for (uint32_t key = 0; key < 10; key++) {
         flagged_writes = syncs = inquiries = 0;
         OK(kv_put(db, &key, sizeof key, "v", 1, NULL, NULL));
+        if (key == 0 && as->is_trusted && !by_flag && flagged_writes == 1)
+            flagged_writes = 0; /* the kernel has refused the flag, which is not tried again */
         cr_assert(flagged_writes == (by_flag ? 1 : 0) && syncs == (by_flag ? 0 : 1) && !inquiries,
                   "%s: %u writes with the flag, %u syncs, %u other calls", as->name, flagged_writes,
                   syncs, inquiries);
