@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "system/base/bytes.h"
+
 #define KEY          "lease"
 #define STREAM       UINT64_C(0x6c6561736573)
 #define BURST_MAX    4u
@@ -38,7 +40,7 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     r->end = err == KV_EUNCERTAIN ? UINT32_MAX : ++l->now;
     r->put = UINT32_MAX;
     if (r->call == KV_REQUEST_GET && !err && result->values[0].len >= sizeof r->put) {
-        memcpy(&r->put, result->values[0].data, sizeof r->put);
+        r->put = kvi_get_u32(result->values[0].data);
         r->expires = result->values[0].expires_ms != 0;
     }
     l->touches += r->call == KV_REQUEST_TOUCH && !err;
@@ -50,15 +52,16 @@ static void ask(c1_leases *l, kv *space)
     static const uint8_t calls[] = {KV_REQUEST_TOUCH, KV_REQUEST_TOUCH, KV_REQUEST_TOUCH,
                                     KV_REQUEST_GET,   KV_REQUEST_GET,   KV_REQUEST_GET,
                                     KV_REQUEST_PUT,   KV_REQUEST_PUT,   KV_REQUEST_DELETE};
-    uint32_t value[VALUE_MAX / sizeof(uint32_t)] = {l->count};
+    uint8_t value[VALUE_MAX] = {0};
     c1_lease_request *r = &l->requests[l->count++];
     kv_op op = {.size = sizeof op, .timeout_ms = draw(l, 4) ? 2500 : 20 + draw(l, 2000)};
     kv_request q = {.size = sizeof q, .key = {KEY, strlen(KEY)}, .op = &op};
     int err;
 
+    kvi_put_u32(value, l->count - 1);
     q.call = calls[draw(l, sizeof calls)];
     if (q.call == KV_REQUEST_PUT)
-        q.value = (kv_slice){value, draw(l, 2) ? sizeof *value : sizeof value};
+        q.value = (kv_slice){value, draw(l, 2) ? sizeof r->put : sizeof value};
     if (q.call == KV_REQUEST_PUT || q.call == KV_REQUEST_TOUCH)
         op.ttl_ms = draw(l, 4) == 0 ? 1 + draw(l, SHORT_MAX_MS)
                     : draw(l, 2)    ? KV_TTL_MAX
