@@ -148,7 +148,10 @@ static void state_of(const kvi_version_edit *e, kvi_manifest_state *s)
 {
     kvi_version *empty;
 
-    *s = (kvi_manifest_state){.store = {{9}, KV_ORDERED, 0x1122334455667788, UINT64_MAX, 0, NULL},
+    *s = (kvi_manifest_state){.store = {.id = {9},
+                                        .layout = KV_ORDERED,
+                                        .filter_seed = 0x1122334455667788,
+                                        .context_seed = UINT64_MAX},
                               .flushed_seq = 77,
                               .next_file = 1000};
     OK(kvi_version_new(&plain, &empty));
