@@ -42,6 +42,8 @@ static void stop_as_duplicate(kvi_identity *me)
                                     .birth_mark = me->directory.birth_mark};
     kvi_directory_encode(&me->directory, w->bytes.data);
     w->bytes.len = KVI_RECORD_DIRECTORY_LEN;
+    w->second = kvi_buf_slice(&me->opened);
+    w->second_letter = KVI_RECORD_RING;
     w->done = written;
     w->user = me;
     kvi_record_begin(me, KVI_RECORD_DIRECTORY, w);
@@ -67,7 +69,7 @@ void kvi_duplicate_found(kvi_identity *me, uint64_t session_id, kvi_slice addres
 void kvi_duplicate_outdated(kvi_identity *me, uint64_t session_id, const char *address,
                             bool was_old)
 {
-    me->directory_write.second = kvi_slice_of(me->opened.data, was_old ? me->opened.len : 0);
-    me->directory_write.second_letter = KVI_RECORD_RING;
+    if (!was_old)
+        kvi_buf_clear(&me->opened);
     kvi_duplicate_found(me, session_id, kvi_slice_of_text(address), true);
 }

@@ -159,6 +159,51 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
                    "the node has adopted a newer ring document");
 }
 
+/* Machine 2 joins while machine 1 is down, so no watermark precedes its ring document. Machine 1
+ * adopts that document, and then stops because of the watermark that machine 0 remembers. If it has
+ * restarted since the snapshot, the gossip of machine 2 stops it before that. */
+Test(forget, a_copy_joins_with_the_ring_document_of_its_data)
+{
+    for (unsigned restarts = 0; restarts <= 8; restarts += 8) {
+        kv_sim_options o = KV_SIM_OPTIONS_INIT;
+        kvi_sim_fs *snapshot;
+        uint64_t epoch;
+
+        o.machines = MACHINES;
+        o.partitions_log2 = 6;
+        OK(kv_sim_new(&o, &sim));
+        machines_n = 2;
+        open_machine(0);
+        open_machine(1);
+        kv_sim_run(sim, 10 * SECOND);
+        put_edition(0, KEYS, 1);
+        OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
+        for (unsigned i = 0; i < restarts; i++) {
+            close_machine(1);
+            open_machine(1);
+        }
+        put_edition(1, KEYS, 2);
+        kv_sim_run(sim, 60 * SECOND); /* the next session gets a greater id */
+        reset_to(1, snapshot);
+        open_machine(2);
+        kv_sim_run(sim, 10 * SECOND);
+        kv_sim_cut(sim, 0, 1, true);
+        open_machine(1);
+        epoch = kvi_ring_epoch(machines[1]->store->node->cluster.ring);
+        kv_sim_run(sim, 30 * SECOND);
+        cr_assert_gt(kvi_ring_epoch(machines[1]->store->node->cluster.ring), epoch);
+        cr_assert_eq(has_stopped(1), restarts > 0);
+        kv_sim_heal(sim);
+        kv_sim_run(sim, 30 * SECOND);
+        close_machine(1);
+        open_machine(1);
+        cr_assert_not_null(machines[1]->store->node->identity.copy.ring);
+        cr_assert_eq(kvi_ring_epoch(machines[1]->store->node->identity.copy.ring), epoch,
+                     "%u restarts: the document is newer than the data", restarts);
+        end_cluster();
+    }
+}
+
 /* Machine 2 is down during the session with KV_RESTORED, so it still has the watermark from
  * before. */
 FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
