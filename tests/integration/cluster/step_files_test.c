@@ -291,6 +291,7 @@ static void write_to_a_full_disk(void)
     space = 0;
     while (!failure[0] && put(strong, 2) != KV_OK)
         continue;
+    EXPECT(kv_close(strong) == KV_OK);
 }
 
 STEP_TEST(a_full_disk_is_watched_by_workers)
