@@ -77,20 +77,21 @@ uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick)
 }
 
 /* Returns whether f may be a part of the join that begins with first. */
-static bool may_join(const kvi_version_file *first, const kvi_version_file *f)
+static bool may_join(const kvi_version_file *first, const kvi_version_file *f, uint32_t level)
 {
-    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) && f->splits < SPLITS_MAX &&
+    return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) &&
+           (f->splits < SPLITS_MAX || level == KVI_LSM_LAST_LEVEL) &&
            kvi_keyspace_is_copy(f->largest) == kvi_keyspace_is_copy(first->smallest);
 }
 
 /* Returns the longest join (4) at the beginning of `among`. It has no table if there is none. */
-static kvi_lsm_run gather(kvi_lsm_run among, kvi_lsm_table_size aim)
+static kvi_lsm_run gather(kvi_lsm_run among, uint32_t level, kvi_lsm_table_size aim)
 {
     kvi_lsm_run run = {among.files, 0};
     kvi_lsm_table_size sum = {0, 0};
     uint64_t largest = 0;
 
-    for (uint32_t i = 0; i < among.count && may_join(among.files[0], among.files[i]); i++) {
+    for (uint32_t i = 0; i < among.count && may_join(among.files[0], among.files[i], level); i++) {
         sum.bytes += among.files[i]->size;
         sum.entries += among.files[i]->entries;
         if (sum.bytes > aim.bytes || sum.entries > aim.entries)
@@ -116,7 +117,7 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
          limits->may_join && at<among.count; at += run.count> 2 ? run.count / 2 : 1) {
         kvi_lsm_pick down;
 
-        run = gather((kvi_lsm_run){among.files + at, among.count - at}, aim);
+        run = gather((kvi_lsm_run){among.files + at, among.count - at}, level, aim);
         if (run.count < 2 || kvi_lsm_run_bytes(&run) / (run.count - 1) >= least)
             continue;
         /* With much data or with damage under it, the table would be split again. */

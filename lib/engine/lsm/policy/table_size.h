@@ -16,6 +16,7 @@
  *    full when its descriptions take a quarter of shape.description_bytes.
  * 7. If key lengths differ widely, a split can raise the aim (5), and a join lower it again.
  *    So data that was split twice is not joined before it is merged, or the two would never end.
+ *    The last level is exempt, because no data is under it that would cause a split.
  */
 #ifndef KVI_LSM_TABLE_SIZE_H
 #define KVI_LSM_TABLE_SIZE_H
