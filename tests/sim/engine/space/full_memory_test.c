@@ -17,6 +17,7 @@
 #include "api/layout.h"
 #include "api/store.h"
 #include "cluster/tombstones/gc_scan.h"
+#include "engine/lsm/engine.h"
 #include "sim/scale.h"
 #include "sim/sim_env.h"
 #include "support/has_cluster.h"
@@ -28,7 +29,8 @@
 #define ROUNDS    3u
 #define VALUE_MAX 20000u
 #define KEY_MAX   65535u
-#define KEY_SHARE 256u /* the least budget that kv_production(7) advises, in keys */
+#define KEY_SHARE 256u  /* the least budget that kv_production(7) advises, in keys */
+#define KEY_LONG  4096u /* with longer keys, kv_open(3) promises no share of the budget */
 #define TICK_NS   UINT64_C(1000)
 #define PAUSE_NS  (20 * KVI_MS_NS) /* until a refused put checks the free space again */
 
@@ -53,6 +55,7 @@ typedef struct memory_run {
     uint32_t step_one_in; /* operations; 0: the host never calls kv_step() */
     uint32_t kept_one_in; /* keys that are not deleted; 0: none */
     uint64_t bytes;       /* of the keys and values there */
+    uint64_t unflushed;   /* bytes in memtables after the last put that was accepted */
     uint16_t *len;        /* by key; 0: none */
 } memory_run;
 
@@ -173,6 +176,7 @@ static void fill(memory_run *r)
         }
         r->len[key] = (uint16_t)len;
         r->bytes += r->key_len + len;
+        r->unflushed = kvi_lsm_view_unflushed_bytes(atomic_load(&r->db->store->lsm->view));
         maybe_step(r);
     }
 }
@@ -236,15 +240,26 @@ static size_t node_bytes(const memory_run *r)
     return kvi_budget_held(&r->db->store->budget, KVI_BUDGET_NET);
 }
 
+/** Returns the bytes that must fit again into a store that is full for the first time. A byte in a
+ *  table also needs a byte of the reserve, and a byte in a memtable does not yet. So a store takes
+ *  more if its flushes lag. Long keys leave so little room that this may exceed a quarter of it. */
+static uint64_t least_room(const memory_run *r)
+{
+    uint64_t least = r->bytes * 3 / 4, flushed = r->bytes - kvi_min_u64(r->unflushed, r->bytes);
+
+    return r->key_len > KEY_LONG ? kvi_min_u64(least, flushed) : least;
+}
+
 /** Compares a full store with the first time that it was full. */
-static void check_room(const memory_run *r, unsigned round, uint64_t first, size_t node_first)
+static void check_room(const memory_run *r, unsigned round, uint64_t first, uint64_t least,
+                       size_t node_first)
 {
     /* The node keeps buffers for the removal of tombstones, which values cannot use. */
     size_t grown = node_bytes(r) - kvi_min_size(node_bytes(r), node_first);
 
     cr_assert_leq(grown, r->memory / 16, "seed %llu, round %u: the node keeps %zu more bytes",
                   (unsigned long long)r->seed, round, grown);
-    cr_assert_geq(r->bytes + grown + 2 * r->key_len, first * 3 / 4,
+    cr_assert_geq(r->bytes + grown + 2 * r->key_len, least,
                   "seed %llu, round %u: %llu bytes fit, %llu at first: %s",
                   (unsigned long long)r->seed, round, (unsigned long long)r->bytes,
                   (unsigned long long)first, kv_error_detail());
@@ -253,7 +268,7 @@ static void check_room(const memory_run *r, unsigned round, uint64_t first, size
 static void run(uint64_t seed)
 {
     memory_run r;
-    uint64_t first = 0;
+    uint64_t first = 0, least = 0;
     size_t node_first = 0;
 
     begin(&r, seed);
@@ -261,10 +276,11 @@ static void run(uint64_t seed)
         fill(&r);
         if (round == 0) {
             first = r.bytes;
+            least = least_room(&r);
             node_first = node_bytes(&r);
         }
         if (r.key_len <= r.memory / KEY_SHARE)
-            check_room(&r, round, first, node_first);
+            check_room(&r, round, first, least, node_first);
         empty(&r);
         if (r.db->store->placed && r.key_len > 8)
             collect(&r);
@@ -296,4 +312,10 @@ Test(full_memory, deletes_of_long_keys_free_memory)
 Test(full_memory, open_tables_leave_the_reserve_to_compactions)
 {
     run(4);
+}
+
+/* Keys of 14,528 bytes in 4 MiB. The first fill ends with three memtables, the second with one. */
+Test(full_memory, room_returns_after_a_fill_that_outran_its_flushes)
+{
+    run(788104000);
 }
