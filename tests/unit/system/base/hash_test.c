@@ -113,7 +113,8 @@ Test(base_hash, long_inputs_leave_the_vector_registers_clear)
     unsigned a, b, c, d, in_use[3] = {0};
     uint64_t wide[2];
 
-    if (!__builtin_cpu_supports("avx") || !__get_cpuid_count(13, 1, &a, &b, &c, &d) || !(a & 4))
+    if (!__get_cpuid(1, &a, &b, &c, &d) || !(c & bit_AVX) || !(c & bit_OSXSAVE) ||
+        !__get_cpuid_count(13, 1, &a, &b, &c, &d) || !(a & 4))
         SKIP("the processor does not report which registers are in use");
     (void)vectors_were_in_use();
     for (unsigned i = 0; i < 100; i++) {
