@@ -91,7 +91,8 @@ static void begin(world *w, uint64_t seed, unsigned machines, unsigned bits, siz
     OK(kv_sim_new(&o, &w->sim));
     for (unsigned i = 0; i < machines; i++)
         open_machine(w, i);
-    kv_sim_run(w->sim, 5 * C1_S);
+    kv_sim_run(w->sim, 20 * C1_S);
+    cr_assert_eq(kvi_ring_weighted(kvi_node_ring(w->db[0]->store->node)), machines);
 }
 
 static void end(world *w)
