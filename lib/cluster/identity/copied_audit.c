@@ -25,7 +25,7 @@ struct kvi_copied_audit {
     uint32_t partition_count;
     uint32_t open; /* partitions for which no node of their preference list has answered */
     bool needs_senior, has_answers;
-    uint32_t next_senior;
+    uint32_t senior_rounds; /* how often silent senior members are asked once one has answered */
     uint32_t round, next_partition, pending; /* pending: members that this round waits for */
 };
 
@@ -58,6 +58,7 @@ int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_rin
     s->partitions = (uint8_t *)(s + 1);
     s->members = s->partitions + partitions;
     s->needs_senior = !kvi_preference_is_bounded(copied) || !kvi_preference_is_bounded(ring);
+    s->senior_rounds = s->needs_senior ? KVI_COPIED_AUDIT_ROUNDS + 1 : 0;
     if (kvi_preference_is_bounded(ring))
         s->open = partitions;
     else
@@ -124,22 +125,28 @@ static void ask(kvi_copied_audit *s, const kvi_ring_member *member)
     s->port.ask(s->port.user, member);
 }
 
-/* Asks the next senior member, that is, one that has had data since before the copy was made.
- * Returns false if there is none. */
-static bool ask_senior(kvi_copied_audit *s)
+/* Returns true if the audit waits for a senior member, and with `asks` sends each of them a
+ * request. The original is usually dead, so it is awaited only until another one has answered. */
+static bool awaits_seniors(kvi_copied_audit *s, bool asks)
 {
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(s->ring, &count);
+    bool waits = false;
 
-    for (uint32_t i = 0; i < count; i++) {
-        const kvi_ring_member *member = &members[s->next_senior++ % count];
-
-        if (is_senior(s, member->node_id)) {
-            ask(s, member);
-            return true;
-        }
+    for (uint32_t i = 0; i < count && s->senior_rounds > 0; i++) {
+        if (s->members[i] & ANSWERED || !is_senior(s, members[i].node_id) ||
+            (members[i].node_id == s->port.original && !s->needs_senior))
+            continue;
+        waits = true;
+        if (asks)
+            ask(s, &members[i]);
     }
-    return false;
+    return waits;
+}
+
+static bool is_complete(kvi_copied_audit *s)
+{
+    return !s->needs_senior && s->open == 0 && !awaits_seniors(s, false);
 }
 
 /* Asks a node of the partition's preference list, a different one in each round. */
@@ -173,7 +180,8 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
 {
     uint32_t members;
 
-    if (s->needs_senior ? !ask_senior(s) : s->open == 0)
+    s->senior_rounds -= s->senior_rounds > 0 && !s->needs_senior;
+    if (!awaits_seniors(s, true) && (s->needs_senior || s->open == 0))
         return false;
     (void)kvi_ring_members(s->ring, &members);
     for (uint32_t i = 0; i < s->partition_count + members; i++) /* clears s->members too */
@@ -191,9 +199,10 @@ static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t gen
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
+    const kvi_ring_member *original = kvi_ring_member_of(ring, s->port.original);
     /* A removed original may have raised its generation without telling anybody, so equal numbers
      * prove nothing. Assume a collection if the generation rose after the directory was copied. */
-    bool unseen = s->port.removed && epoch > kvi_ring_epoch(s->copied);
+    bool unseen = (!original || original->lost) && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 
     if (!kvi_ring_has_range(ring, range))
@@ -214,7 +223,7 @@ bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list)
     uint8_t *flags = member ? flags_of(s, member) : NULL;
     uint64_t epoch = UINT64_MAX;
 
-    if (!flags || (*flags & (ASKED | ANSWERED)) != ASKED || (!s->needs_senior && s->open == 0))
+    if (!flags || (*flags & (ASKED | ANSWERED)) != ASKED || is_complete(s))
         return false;
     *flags |= ANSWERED;
     s->has_answers = true;
@@ -229,7 +238,7 @@ bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list)
     s->open -= mark_listed(s, from, ANSWERED);
     s->needs_senior = s->needs_senior && !is_senior(s, from);
     fill_window(s);
-    return !s->needs_senior && s->open == 0;
+    return is_complete(s);
 }
 
 bool kvi_copied_audit_has_answers(const kvi_copied_audit *s)

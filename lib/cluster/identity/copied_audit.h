@@ -10,7 +10,9 @@
  *    are sure to have its generation. So one of these nodes must answer for each partition.
  * 3. If the lists were not bounded when the copy was made, the generations of that time are known
  *    to all members of that time, but not to members that joined later. So a senior member must
- *    answer: one that has had data since before the copy was made.
+ *    answer: one that has data in the copy's ring document. All of them are asked, because that
+ *    document may be newer than the data: a node that was reset to a snapshot can adopt one and
+ *    restart before it learns its age. After the first answer, the others have a few more rounds.
  * 4. A partition that lacks one of these answers counts as stale.
  * 5. Comparing generations is not enough if the original was removed or declared lost. It may have
  *    raised a generation without telling anybody, and the others may later have collected
@@ -27,6 +29,7 @@
 #include "cluster/ring/ring.h"
 
 #define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
+#define KVI_COPIED_AUDIT_ROUNDS 4u /* further requests to senior members after one has answered */
 
 /* An answer is a list of (range, generation) items. An item with this bit in its range holds an
  * epoch instead: the one in which the next item's generation was raised. Older versions know no
@@ -39,9 +42,7 @@ typedef struct kvi_copied_audit_port {
     void (*ask)(void *user, const kvi_ring_member *member);
     /** Returns this store's tombstone generation for a token range of `ring`. */
     uint64_t (*generation)(void *user, const kvi_ring *ring, uint32_t range);
-    /** The node whose directory was copied has been removed, or declared lost. A partition is then
-     *  also stale if its tombstone generation was raised in a later epoch than that of the copy. */
-    bool removed;
+    uint64_t original; /* the node whose directory was copied */
 } kvi_copied_audit_port;
 
 typedef struct kvi_copied_audit kvi_copied_audit;

@@ -46,8 +46,7 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
  *  members' addresses may have changed. */
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
-    const kvi_ring_member *former = kvi_ring_member_of(ring, me->directory.former);
-    const kvi_copied_audit_port port = {me, ask_member, own_generation, !former || former->lost};
+    const kvi_copied_audit_port port = {me, ask_member, own_generation, me->directory.former};
     uint64_t now = me->cluster->now_ns;
 
     if (me->copy.audit && !kvi_copied_audit_has_answers(me->copy.audit) &&

@@ -127,31 +127,53 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
     FAILS(get(1, 0, &took_ns), KV_EUNAVAILABLE, "older copy");
 }
 
-/* The snapshot of machine 1 knows only machine 0, which has left. Machine 2 has joined since. Its
- * ring document would make the snapshot look younger than it is (identity/copied_audit.h). */
-Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_cluster)
+/* Starts a cluster of machines 0 and 1, and returns a snapshot of machine 1 with all keys. The ring
+ * has too many partitions to be split. */
+static kvi_sim_fs *begin_pair(uint64_t seed)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kvi_sim_fs *snapshot;
 
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
+    o.seed = seed;
+    o.machines = MACHINES + 1;
+    o.partitions_log2 = 8;
     OK(kv_sim_new(&o, &sim));
     machines_n = 2;
     open_machine(0);
     open_machine(1);
+    kv_sim_run(sim, 10 * SECOND);
     put_edition(0, KEYS, 1);
     OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
-    open_machine(2);
+    return snapshot;
+}
+
+static void restart(unsigned machine, unsigned times)
+{
+    for (unsigned i = 0; i < times; i++) {
+        close_machine(machine);
+        open_machine(machine);
+    }
+}
+
+static void end_pair(void)
+{
+    end_cluster();
     machines_n = 0;
+}
+
+/* The snapshot of machine 1 knows only machine 0, which has left. Machine 2 has joined since. Its
+ * ring document would make the snapshot look younger than it is (identity/copied_audit.h). */
+Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_pair)
+{
+    kvi_sim_fs *snapshot = begin_pair(0);
+
+    open_machine(2);
     kv_sim_run(sim, 20 * SECOND);
     OK(kv_leave(machines[0], NULL));
     close_machine(0);
     put_edition(2, KEYS, 2);
     reset_to(1, snapshot);
-    machines_n = 2;
     open_machine(1);
-    machines_n = 0;
     kv_sim_run(sim, 30 * SECOND);
     cr_assert(has_stopped(1));
     cr_assert_null(kvi_ring_member_of(machines[1]->store->node->cluster.ring,
@@ -165,23 +187,10 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_c
 Test(forget, a_copy_joins_with_the_ring_document_of_its_data)
 {
     for (unsigned restarts = 0; restarts <= 8; restarts += 8) {
-        kv_sim_options o = KV_SIM_OPTIONS_INIT;
-        kvi_sim_fs *snapshot;
+        kvi_sim_fs *snapshot = begin_pair(0);
         uint64_t epoch;
 
-        o.machines = MACHINES;
-        o.partitions_log2 = 6;
-        OK(kv_sim_new(&o, &sim));
-        machines_n = 2;
-        open_machine(0);
-        open_machine(1);
-        kv_sim_run(sim, 10 * SECOND);
-        put_edition(0, KEYS, 1);
-        OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
-        for (unsigned i = 0; i < restarts; i++) {
-            close_machine(1);
-            open_machine(1);
-        }
+        restart(1, restarts);
         put_edition(1, KEYS, 2);
         kv_sim_run(sim, 60 * SECOND); /* the next session gets a greater id */
         reset_to(1, snapshot);
@@ -195,12 +204,53 @@ Test(forget, a_copy_joins_with_the_ring_document_of_its_data)
         cr_assert_eq(has_stopped(1), restarts > 0);
         kv_sim_heal(sim);
         kv_sim_run(sim, 30 * SECOND);
-        close_machine(1);
-        open_machine(1);
+        restart(1, 1);
         cr_assert_not_null(machines[1]->store->node->identity.copy.ring);
         cr_assert_eq(kvi_ring_epoch(machines[1]->store->node->identity.copy.ring), epoch,
                      "%u restarts: the document is newer than the data", restarts);
-        end_cluster();
+        end_pair();
+    }
+}
+
+/* Machine 2 joins after a collection, and machine 3 after the reset. Machine 1 adopts the document
+ * of machine 3 and restarts, so machine 2 looks older than the snapshot. The seeds vary the order of
+ * the node ids. */
+Test(forget, no_deleted_key_returns_if_the_old_ring_document_is_gone)
+{
+    for (uint64_t seed = 1; seed <= 4; seed++) {
+        kvi_sim_fs *snapshot = begin_pair(seed);
+        kv_options o = KV_OPTIONS_INIT;
+        kv *newest;
+
+        for (unsigned i = 0; i < KEYS; i++) {
+            char key[16];
+
+            OK(kv_delete(machines[0], key, (size_t)snprintf(key, sizeof key, "key%u", i), NULL,
+                         NULL));
+        }
+        kv_sim_run(sim, 1500 * SECOND);
+        open_machine(2);
+        kv_sim_run(sim, 10 * SECOND);
+        reset_to(1, snapshot);
+        o.listen = "anything";
+        o.seeds = (const char *const[]){"m0"};
+        o.seed_count = 1;
+        OK(kv_sim_open(sim, MACHINES, &o, &newest));
+        kv_sim_run(sim, 30 * SECOND);
+        isolate_machine(1);
+        open_machine(1);
+        restart(1, 20); /* gossip cannot tell its age by the incarnation any more */
+        kv_sim_run(sim, 60 * SECOND);
+        cr_assert_not(has_stopped(1));
+        restart(1, 1);
+        kv_sim_heal(sim);
+        kv_sim_run(sim, 30 * SECOND);
+        cr_assert(has_stopped(1));
+        restart(1, 1);
+        kv_sim_run(sim, 300 * SECOND);
+        cr_assert_eq(count_edition(0, KEYS, 1), 0, "seed %u", (unsigned)seed);
+        OK(kv_close(newest));
+        end_pair();
     }
 }
 
@@ -212,8 +262,7 @@ FORGET_TEST(the_loss_is_accepted_for_good_with_kv_restored)
     close_machine(2);
     restore(KV_RESTORED);
     kv_sim_run(sim, 5 * SECOND);
-    close_machine(1);
-    open_machine(1);
+    restart(1, 1);
     open_machine(2);
     kv_sim_run(sim, 5 * SECOND);
     cr_assert_not(has_stopped(1));
@@ -228,8 +277,7 @@ FORGET_TEST(a_member_that_has_missed_many_sessions_stops_no_node)
     put_edition(0, KEYS, 1);
     close_machine(2);
     for (unsigned i = 0; i < 2 * KVI_LINEAGE_SESSIONS; i++) {
-        close_machine(1);
-        open_machine(1);
+        restart(1, 1);
         put_edition(1, 1, 1);
     }
     open_machine(2);

@@ -54,7 +54,7 @@ static void end(void)
 static void start(const kvi_ring *ring, const kvi_ring *copied)
 {
     OK(kvi_copied_audit_new(&fx.mem, ring, copied,
-                            &(kvi_copied_audit_port){NULL, ask, generation, false}, &audit));
+                            &(kvi_copied_audit_port){NULL, ask, generation, NODES}, &audit));
 }
 
 /* Each third partition has had a collection since the copy, of which only its list knows. Returns
@@ -141,11 +141,23 @@ AUDIT_TEST(a_copy_from_before_the_split_needs_a_senior_member)
     expect_each_third_stale();
 }
 
-AUDIT_TEST(one_member_is_enough_if_the_lists_are_not_bounded)
+/* Node 1 has joined after the collections, although the copy's document lists it. */
+AUDIT_TEST(all_senior_members_but_the_original_are_awaited)
+{
+    start(bounded, fx.cluster.ring);
+    cr_assert(kvi_copied_audit_ask(audit));
+    cr_assert_not(kvi_copied_audit_take(audit, 1, kvi_slice_of(NULL, 0)));
+    for (uint64_t node = 2; node < NODES; node++)
+        cr_assert_eq(answer(node), node == NODES - 1);
+    expect_each_third_stale();
+}
+
+AUDIT_TEST(one_senior_member_is_enough_if_the_others_stay_silent)
 {
     start(fx.cluster.ring, fx.cluster.ring);
-    cr_assert(kvi_copied_audit_ask(audit));
-    cr_assert(asked[1] && !asked[2] && kvi_copied_audit_is_stale(audit, 1));
-    cr_assert(kvi_copied_audit_take(audit, 1, kvi_slice_of(NULL, 0)));
+    cr_assert(kvi_copied_audit_ask(audit) && kvi_copied_audit_is_stale(audit, 1));
+    cr_assert_not(kvi_copied_audit_take(audit, 1, kvi_slice_of(NULL, 0)));
+    for (unsigned i = 0; i <= KVI_COPIED_AUDIT_ROUNDS; i++)
+        cr_assert_eq(kvi_copied_audit_ask(audit), i < KVI_COPIED_AUDIT_ROUNDS);
     cr_assert_not(kvi_copied_audit_is_stale(audit, 1));
 }
