@@ -25,6 +25,7 @@
 #include "engine/manifest/file_names.h"
 #include "sim/engine/power/workload.h"
 #include "sim/scale.h"
+#include "sim/sim_disk.h"
 #include "support/check.h"
 
 #define WORTH     40u
@@ -299,6 +300,7 @@ static void salvage_without(sharing *s, const char *lost, bool missing)
 static void read_and_copy(sharing *s, uint32_t flag)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    kv_statistics stats = KV_STATISTICS_INIT;
     kvt_plan plan = s->w.plan;
     kvt_machine m;
     names copied = {.count = 0};
@@ -308,6 +310,9 @@ static void read_and_copy(sharing *s, uint32_t flag)
     start_copy(s, &m, &plan);
     open_copy(s, &m, "a reader");
     OK(kv_verify(m.db, &report));
+    OK(kv_stats(m.db, &stats));
+    if (stats.old_secret_bytes > 0) /* without links, the checkpoint copies plain tables */
+        m.env.fs->on_write = NULL;
     OK(kv_checkpoint(m.db, "copy"));
     OK(kvt_machine_close(&m));
     OK(kvi_sim_fs_each_file(m.env.fs, "copy", note_name, &copied));
