@@ -4,26 +4,14 @@
  */
 #include "engine/lsm/write/write_impl.h"
 #include "support/mutex.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 static uint64_t calls(enum kvi_sim_fs_call call)
 {
     return kvi_sim_fs_get_counts(t.env.fs)->calls[call];
 }
 
-Test(lsm_log_segment, flushed_ones_are_used_again, .init = setup, .fini = teardown)
+Test(lsm_log_segment, flushed_ones_are_used_again, .init = setup_closed, .fini = teardown)
 {
     engine_open(&t);
     engine_put_all(&t, 0, 100, 0);
@@ -45,7 +33,8 @@ Test(lsm_log_segment, flushed_ones_are_used_again, .init = setup, .fini = teardo
     engine_check_tidy(&t);
 }
 
-Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup, .fini = teardown)
+Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup_closed,
+     .fini = teardown)
 {
     static const uint8_t zeros[1000];
     kvi_file_name name;
@@ -74,7 +63,8 @@ Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup, 
 }
 
 /* Old records in a recycled file never pass for new ones. */
-Test(lsm_log_segment, nothing_comes_back_out_of_a_recycled_one, .init = setup, .fini = teardown)
+Test(lsm_log_segment, nothing_comes_back_out_of_a_recycled_one, .init = setup_closed,
+     .fini = teardown)
 {
     engine_open(&t);
     for (unsigned edition = 0; edition < 12; edition++) {
@@ -92,7 +82,8 @@ Test(lsm_log_segment, nothing_comes_back_out_of_a_recycled_one, .init = setup, .
     }
 }
 
-Test(lsm_log_segment, no_more_spares_are_kept_than_are_of_use, .init = setup, .fini = teardown)
+Test(lsm_log_segment, no_more_spares_are_kept_than_are_of_use, .init = setup_closed,
+     .fini = teardown)
 {
     t.options.shape.memtable_bytes = 32 << 10; /* as large as four segments */
     engine_open(&t);
@@ -110,7 +101,7 @@ Test(lsm_log_segment, no_more_spares_are_kept_than_are_of_use, .init = setup, .f
 }
 
 /* However large the usual segment is, the first writers wait only for a small one. */
-Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup, .fini = teardown)
+Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup_closed, .fini = teardown)
 {
     uint64_t last;
 
@@ -129,7 +120,7 @@ Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup, .fini = teardo
 }
 
 /* All threads of the executor are busy with long tasks. */
-Test(lsm_log_segment, waiting_writer_may_prepare_a_segment, .init = setup, .fini = teardown)
+Test(lsm_log_segment, waiting_writer_may_prepare_a_segment, .init = setup_closed, .fini = teardown)
 {
     char key[16], value[ENGINE_VALUE_LEN];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = engine_key(key, 1)};
@@ -159,7 +150,7 @@ Test(lsm_log_segment, waiting_writer_may_prepare_a_segment, .init = setup, .fini
 }
 
 /* No later write needs the next segment. */
-Test(lsm_log_segment, closing_prepares_none, .init = setup, .fini = teardown)
+Test(lsm_log_segment, closing_prepares_none, .init = setup_closed, .fini = teardown)
 {
     uint64_t used;
 
@@ -177,7 +168,7 @@ Test(lsm_log_segment, closing_prepares_none, .init = setup, .fini = teardown)
     engine_check(&t, 0, 300, 0);
 }
 
-Test(lsm_log_segment, a_large_record_gets_a_large_one, .init = setup, .fini = teardown)
+Test(lsm_log_segment, a_large_record_gets_a_large_one, .init = setup_closed, .fini = teardown)
 {
     static char big[40 << 10];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = {"big", 3}, .value = {big, sizeof big}};
@@ -230,7 +221,8 @@ static unsigned put_until_full(unsigned from, int code)
     return from - 1;
 }
 
-Test(lsm_log_segment, a_full_disk_fails_the_write_and_no_more, .init = setup, .fini = teardown)
+Test(lsm_log_segment, a_full_disk_fails_the_write_and_no_more, .init = setup_closed,
+     .fini = teardown)
 {
     unsigned full;
     kvi_sim_fs_faults faults = {0};

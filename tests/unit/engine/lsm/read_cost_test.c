@@ -1,9 +1,7 @@
 /*
  * The cost of runs for readers: which reads add to it, and when it pays for a merge or a flush.
  */
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
+#include "unit/engine/lsm/one_engine.h"
 
 static void setup(void)
 {
@@ -12,11 +10,6 @@ static void setup(void)
     t.options.shape.level0_stall = 12;
     engine_open(&t);
     engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 static uint32_t tables_in(uint32_t level)

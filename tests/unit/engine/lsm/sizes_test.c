@@ -3,11 +3,9 @@
  * store says when it refuses a write, how its log follows its contents (lsm/log_shrink.h), and what
  * its small log segments cost and detect.
  */
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define MIB (UINT64_C(1) << 20)
-
-static engine t;
 
 static void set_room(uint64_t bytes)
 {
@@ -24,11 +22,6 @@ static void begin_in(uint64_t room)
     set_room(room);
     engine_open(&t);
     engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 Test(lsm_sizes, they_follow_the_room_up_to_those_of_the_budget, .fini = teardown)

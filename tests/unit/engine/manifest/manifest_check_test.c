@@ -1,23 +1,12 @@
 /*
  * Manifests and logs that do not belong to the other files of the store.
  */
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* Half of a backup was restored. Opening the store like this would delete the tables written since
  * the backup. */
-Test(manifest_check, an_older_manifest_is_refused_and_salvaged, .init = setup, .fini = teardown)
+Test(manifest_check, an_older_manifest_is_refused_and_salvaged, .init = setup_closed,
+     .fini = teardown)
 {
     kvi_file_name name;
     uint64_t before;
@@ -61,7 +50,7 @@ static void log_name(kvi_file_name out)
 }
 
 /* All records of the log are valid, but the last ones are missing. */
-Test(manifest_check, an_older_log_is_refused_and_salvaged, .init = setup, .fini = teardown)
+Test(manifest_check, an_older_log_is_refused_and_salvaged, .init = setup_closed, .fini = teardown)
 {
     kvi_file_name name, newer;
     kvi_buf older;
@@ -99,7 +88,7 @@ static void count_warnings(void *user, int level, const char *message)
 }
 
 /* After a crash, only this warning tells that the logs were deleted. */
-Test(manifest_check, a_store_without_its_logs_is_warned_of, .init = setup, .fini = teardown)
+Test(manifest_check, a_store_without_its_logs_is_warned_of, .init = setup_closed, .fini = teardown)
 {
     unsigned warnings = 0;
     engine_files logs;
@@ -129,7 +118,7 @@ Test(manifest_check, a_store_without_its_logs_is_warned_of, .init = setup, .fini
 }
 
 /* The newest writes are lost, and in a cluster the node's votes. */
-Test(manifest_check, to_a_salvage_deleted_logs_are_a_loss, .init = setup, .fini = teardown)
+Test(manifest_check, to_a_salvage_deleted_logs_are_a_loss, .init = setup_closed, .fini = teardown)
 {
     engine_files logs;
     uint64_t copy;

@@ -3,14 +3,12 @@
  * is that of a budget of 64 MiB.
  */
 #include "support/rng.h"
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define KEYS      16000u
 #define VALUE_LEN 1000u
 #define USER      ((uint64_t)KEYS * (VALUE_LEN + 9)) /* 9: length of engine_key() */
 #define UPPER     (KV_LEVELS - 2u)                   /* the level above the last */
-
-static engine t;
 
 static void setup(void)
 {
@@ -18,11 +16,6 @@ static void setup(void)
     t.options.shape = (kvi_lsm_sizes){0};
     t.memory = 64 << 20;
     engine_open(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 /* Puts all keys in a scattered order. Background tasks keep up. */

@@ -2,14 +2,12 @@
  * The bytes that a placed store writes while it is loaded, also onto a disk that fills.
  * The sizes are in the proportions of the defaults, for a budget of 8 memtables.
  */
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define MEMTABLE  (32u << 10)
 #define BUDGET    (UINT64_C(8) * MEMTABLE)
 #define ENTRY_LEN (9u + ENGINE_VALUE_LEN) /* 9: length of engine_key() */
 #define KEYS      ((unsigned)(15 * BUDGET / ENTRY_LEN))
-
-static engine t;
 
 static void begin(uint8_t layout, uint64_t disk)
 {
@@ -19,11 +17,6 @@ static void begin(uint8_t layout, uint64_t disk)
     t.options.shape = (kvi_lsm_sizes){
         .memtable_bytes = MEMTABLE, .table_bytes = MEMTABLE, .reserve_bytes = 2 * BUDGET};
     engine_open(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 /* Puts scattered keys. read_first: as a node does. Background tasks keep up. */

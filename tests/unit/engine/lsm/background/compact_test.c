@@ -2,12 +2,10 @@
  * Compaction: the entries that it drops and keeps, trivial moves, and the state after failures.
  */
 #include "engine/lsm/policy/requested.h"
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define LATEST KVI_LSM_SEQ_LATEST
 #define LAST   KVI_LSM_LAST_LEVEL
-
-static engine t;
 
 static void setup(void)
 {
@@ -15,11 +13,6 @@ static void setup(void)
     t.options.shape.level0_compact = 2;
     engine_open(&t);
     engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 static uint64_t table_bytes(void)

@@ -1,16 +1,9 @@
 /*
  * The compression of flushes, and its pauses while writers wait.
  */
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define SLICE (4u << 10)
-
-static engine t;
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
 
 static void setup(void)
 {

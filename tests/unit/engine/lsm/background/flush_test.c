@@ -1,23 +1,9 @@
 /*
  * Flushes: the table that they write, the waiters that they wake, and the state after failures.
  */
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-    engine_open(&t);
-    engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
-
-Test(lsm_flush, an_empty_memtable_is_flushed_already, .init = setup, .fini = teardown)
+Test(lsm_flush, an_empty_memtable_is_flushed_already, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w = engine_waiter_new();
 
@@ -38,7 +24,7 @@ static void note_flushes(kvi_lsm_waiter *waiter, int result)
 }
 
 /* The woken thread may call kv_stats() before the worker runs on. */
-Test(lsm_flush, is_counted_before_its_waiter_wakes, .init = setup, .fini = teardown)
+Test(lsm_flush, is_counted_before_its_waiter_wakes, .init = setup_idle, .fini = teardown)
 {
     kvi_lsm_waiter waiter = {.wake = note_flushes};
 
@@ -48,7 +34,7 @@ Test(lsm_flush, is_counted_before_its_waiter_wakes, .init = setup, .fini = teard
     cr_assert_eq(flushes_when_woken, 1);
 }
 
-Test(lsm_flush, makes_one_table_of_level_0, .init = setup, .fini = teardown)
+Test(lsm_flush, makes_one_table_of_level_0, .init = setup_idle, .fini = teardown)
 {
     const kvi_version_file *f;
 
@@ -88,14 +74,14 @@ static uint64_t misses_after_flush(unsigned from, unsigned to)
     return engine_stats(&t).cache_misses - before;
 }
 
-Test(lsm_flush, fills_free_cache_once_tables_are_read, .init = setup, .fini = teardown)
+Test(lsm_flush, fills_free_cache_once_tables_are_read, .init = setup_idle, .fini = teardown)
 {
     cr_assert_gt(misses_after_flush(0, 100), 10);
     cr_assert_eq(misses_after_flush(100, 200), 0);
 }
 
 /* The flush writes no table, but frees the log. */
-Test(lsm_flush, keys_deleted_before_the_flush_leave_nothing, .init = setup, .fini = teardown)
+Test(lsm_flush, keys_deleted_before_the_flush_leave_nothing, .init = setup_idle, .fini = teardown)
 {
     for (unsigned i = 0; i < 20; i++) {
         engine_put(&t, i, 0);
@@ -112,7 +98,7 @@ Test(lsm_flush, keys_deleted_before_the_flush_leave_nothing, .init = setup, .fin
     engine_check_none(&t, 0, 20);
 }
 
-Test(lsm_flush, keeps_entries_visible_to_a_snapshot, .init = setup, .fini = teardown)
+Test(lsm_flush, keeps_entries_visible_to_a_snapshot, .init = setup_idle, .fini = teardown)
 {
     kvi_lsm_snapshot old;
 
@@ -129,7 +115,7 @@ Test(lsm_flush, keeps_entries_visible_to_a_snapshot, .init = setup, .fini = tear
     kvi_lsm_snapshot_drop(t.l, &old);
 }
 
-Test(lsm_flush, notifies_all_waiters, .init = setup, .fini = teardown)
+Test(lsm_flush, notifies_all_waiters, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w[3] = {engine_waiter_new(), engine_waiter_new(), engine_waiter_new()};
 
@@ -146,7 +132,7 @@ Test(lsm_flush, notifies_all_waiters, .init = setup, .fini = teardown)
 }
 
 /* At most two memtables can be full, so the third flush waits for one of them to finish. */
-Test(lsm_flush, waits_if_two_memtables_are_full, .init = setup, .fini = teardown)
+Test(lsm_flush, waits_if_two_memtables_are_full, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w[3] = {engine_waiter_new(), engine_waiter_new(), engine_waiter_new()};
 
@@ -163,7 +149,7 @@ Test(lsm_flush, waits_if_two_memtables_are_full, .init = setup, .fini = teardown
 }
 
 /* A reader in progress keeps the flushed memtable, and the budget has no memory for another. */
-Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = teardown)
+Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w = engine_waiter_new();
     kvi_epoch_section section;
@@ -188,7 +174,7 @@ Test(lsm_flush, waits_for_memory_that_a_reader_holds, .init = setup, .fini = tea
 }
 
 /* The buffers of a compaction of large values leave no memory for another memtable. */
-Test(lsm_flush, waits_for_memory_that_a_compaction_holds, .init = setup, .fini = teardown)
+Test(lsm_flush, waits_for_memory_that_a_compaction_holds, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w = engine_waiter_new();
     int r;
@@ -213,7 +199,7 @@ static int64_t uncharged(void)
 }
 
 /* The description of each table has two keys, and the log keeps the buffer of its largest write. */
-Test(lsm_flush, memory_that_stays_afterwards_is_charged, .init = setup, .fini = teardown)
+Test(lsm_flush, memory_that_stays_afterwards_is_charged, .init = setup_idle, .fini = teardown)
 {
     static char key[6000];
     int64_t before = uncharged();
@@ -320,7 +306,7 @@ static kvi_sim_fs *make_disk(void)
 {
     kvi_sim_fs *disk;
 
-    setup();
+    setup_idle();
     engine_put_all(&t, 0, ENTRIES, 0);
     OK(engine_flush(&t));
     engine_idle(&t);

@@ -3,20 +3,7 @@
  */
 #include "engine/lsm/background/overwrites.h"
 
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-    engine_open(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* Flushes these keys as one table. Returns the estimated percentage of replacements. */
 static uint64_t flush_keys(unsigned from, unsigned to, unsigned edition)
@@ -31,7 +18,7 @@ static uint64_t flush_keys(unsigned from, unsigned to, unsigned edition)
     return (f->entries - f->new_keys) * 100 / f->entries;
 }
 
-Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup, .fini = teardown)
+Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup_open, .fini = teardown)
 {
     uint64_t half;
 
@@ -43,7 +30,7 @@ Test(lsm_overwrites, old_keys_are_distinguished_from_new_ones, .init = setup, .f
     cr_assert(half > 35 && half < 65, "%llu of 100, not half", (unsigned long long)half);
 }
 
-Test(lsm_overwrites, those_of_deeper_levels_count, .init = setup, .fini = teardown)
+Test(lsm_overwrites, those_of_deeper_levels_count, .init = setup_open, .fini = teardown)
 {
     uint64_t replaced;
 
@@ -58,7 +45,8 @@ Test(lsm_overwrites, those_of_deeper_levels_count, .init = setup, .fini = teardo
     cr_assert_eq(replaced, 100, "%llu", (unsigned long long)replaced);
 }
 
-Test(lsm_overwrites, only_overlapping_tables_limit_the_lookups, .init = setup, .fini = teardown)
+Test(lsm_overwrites, only_overlapping_tables_limit_the_lookups, .init = setup_open,
+     .fini = teardown)
 {
     const unsigned tables = KVI_LSM_OVERWRITES_TABLES + 2;
 
@@ -86,7 +74,8 @@ Test(lsm_overwrites, sample_is_uniform_for_any_number_of_entries)
 }
 
 /* If a table cannot be opened, the flush continues and counts no replacements in it. */
-Test(lsm_overwrites, tables_that_cannot_be_opened_count_for_none, .init = setup, .fini = teardown)
+Test(lsm_overwrites, tables_that_cannot_be_opened_count_for_none, .init = setup_open,
+     .fini = teardown)
 {
     (void)flush_keys(0, 300, 0);
     engine_put_all(&t, 0, 300, 1);

@@ -2,14 +2,12 @@
  * Tables grow with the store, and small ones are joined (lsm/policy/table_size.h).
  */
 #include "engine/lsm/policy/requested.h"
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
 #define KEYS         6000u
 #define LEVEL_TABLES 8u
 #define TABLE_BYTES  (8u << 10)
 #define STRIDE       2713u /* has no divisor in common with KEYS */
-
-static engine t;
 
 static void setup(void)
 {
@@ -20,11 +18,6 @@ static void setup(void)
     t.options.shape.merge_tables = 8;
     t.options.shape.level0_compact = 2;
     t.options.shape.level_tables = LEVEL_TABLES;
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
 }
 
 typedef struct outcome {

@@ -3,19 +3,7 @@
  * of leftovers.
  */
 #include "engine/manifest/dir_listing.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* --- creation ------------------------------------------------------------------------------- */
 
@@ -43,7 +31,7 @@ static void refuses(int code, const char *text)
     cr_assert_eq(engine_hash(&t), before, "the directory is not what it was");
 }
 
-Test(lsm_recover, creates_no_store_over_the_remains_of_one, .init = setup, .fini = teardown)
+Test(lsm_recover, creates_no_store_over_the_remains_of_one, .init = setup_closed, .fini = teardown)
 {
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
@@ -57,7 +45,7 @@ Test(lsm_recover, creates_no_store_over_the_remains_of_one, .init = setup, .fini
     refuses(KV_ECORRUPT, "CURRENT is missing");
 }
 
-Test(lsm_recover, a_log_alone_is_remains_too, .init = setup, .fini = teardown)
+Test(lsm_recover, a_log_alone_is_remains_too, .init = setup_closed, .fini = teardown)
 {
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
@@ -68,7 +56,8 @@ Test(lsm_recover, a_log_alone_is_remains_too, .init = setup, .fini = teardown)
 }
 
 /* An interrupted creation leaves at most a manifest. */
-Test(lsm_recover, creates_again_after_an_interrupted_creation, .init = setup, .fini = teardown)
+Test(lsm_recover, creates_again_after_an_interrupted_creation, .init = setup_closed,
+     .fini = teardown)
 {
     for (uint64_t n = 0;; n++) {
         int r;
@@ -342,7 +331,7 @@ static bool is_there(const char *name)
     return r == KV_OK;
 }
 
-Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teardown)
+Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup_closed, .fini = teardown)
 {
     static const char *const orphans[] = {"CURRENT.tmp",     "MANIFEST-000776", "MANIFEST-000777",
                                           "000001.log",      "000778.log.tmp",  "000779.sst",
@@ -377,7 +366,7 @@ Test(lsm_recover, deletes_orphans_and_nothing_else, .init = setup, .fini = teard
     engine_check_tidy(&t);
 }
 
-Test(lsm_recover, opens_if_an_orphan_cannot_be_deleted, .init = setup, .fini = teardown)
+Test(lsm_recover, opens_if_an_orphan_cannot_be_deleted, .init = setup_closed, .fini = teardown)
 {
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_UNLINK, .from_then_on = true, .fail_with = KV_EIO};
@@ -400,7 +389,7 @@ Test(lsm_recover, opens_if_an_orphan_cannot_be_deleted, .init = setup, .fini = t
 
 /* --- layouts -------------------------------------------------------------------------------- */
 
-Test(lsm_recover, refuses_another_layout_than_the_store_has, .init = setup, .fini = teardown)
+Test(lsm_recover, refuses_another_layout_than_the_store_has, .init = setup_closed, .fini = teardown)
 {
     engine_open(&t);
     cr_assert_eq(kvi_lsm_layout(t.l), KV_ORDERED);
@@ -415,7 +404,7 @@ Test(lsm_recover, refuses_another_layout_than_the_store_has, .init = setup, .fin
 }
 
 /* A store of a later version of libkv. */
-Test(lsm_recover, refuses_a_layout_that_it_does_not_know, .init = setup, .fini = teardown)
+Test(lsm_recover, refuses_a_layout_that_it_does_not_know, .init = setup_closed, .fini = teardown)
 {
     kvi_os_fs *fs = kvi_sim_fs_os(t.env.fs);
     kvi_manifest_state state = {.store = {.layout = 9}, .next_file = 2};

@@ -2,19 +2,7 @@
  * Replay of the log: the records that it accepts, drops and refuses.
  */
 #include "sim/sim_disk.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* Writes entries of edition 0 until the log has this many segments. Returns the number of
  * entries. */
@@ -63,7 +51,7 @@ static void refuses(const char *text)
     cr_assert_eq(engine_hash(&t), before, "the directory is not what it was");
 }
 
-Test(lsm_replay, brings_back_puts_deletes_and_expiries, .init = setup, .fini = teardown)
+Test(lsm_replay, brings_back_puts_deletes_and_expiries, .init = setup_closed, .fini = teardown)
 {
     char key[16];
     kvi_lsm_get g = {.key = engine_key(key, 1000), .seq = KVI_LSM_SEQ_LATEST};
@@ -98,7 +86,8 @@ Test(lsm_replay, brings_back_puts_deletes_and_expiries, .init = setup, .fini = t
     kvi_buf_deinit(&copy);
 }
 
-Test(lsm_replay, refuses_a_log_that_misses_its_oldest_segment, .init = setup, .fini = teardown)
+Test(lsm_replay, refuses_a_log_that_misses_its_oldest_segment, .init = setup_closed,
+     .fini = teardown)
 {
     kvi_file_name oldest;
 
@@ -110,7 +99,8 @@ Test(lsm_replay, refuses_a_log_that_misses_its_oldest_segment, .init = setup, .f
     refuses("missing");
 }
 
-Test(lsm_replay, refuses_a_log_that_misses_a_segment_in_between, .init = setup, .fini = teardown)
+Test(lsm_replay, refuses_a_log_that_misses_a_segment_in_between, .init = setup_closed,
+     .fini = teardown)
 {
     kvi_file_name middle;
 
@@ -122,7 +112,8 @@ Test(lsm_replay, refuses_a_log_that_misses_a_segment_in_between, .init = setup, 
     refuses("missing");
 }
 
-Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup, .fini = teardown)
+Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup_closed,
+     .fini = teardown)
 {
     kvi_file_name newest;
     kvi_buf bytes;
@@ -154,7 +145,7 @@ Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup, .f
 
 /* A write that takes the next segment can still be refused for lack of memory or of space for
  * tables. Then the newest writes are in the segment before. */
-Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = setup,
+Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = setup_closed,
      .fini = teardown)
 {
     const kvi_lsm_segment *last;
@@ -175,7 +166,7 @@ Test(lsm_replay, refuses_one_that_misses_the_last_before_an_empty_one, .init = s
     refuses("newest writes");
 }
 
-Test(lsm_replay, refuses_a_bad_byte_in_synced_records, .init = setup, .fini = teardown)
+Test(lsm_replay, refuses_a_bad_byte_in_synced_records, .init = setup_closed, .fini = teardown)
 {
     uint64_t end;
     kvi_file_name name;
@@ -262,7 +253,8 @@ static void put_sized(unsigned i, unsigned edition, size_t len)
 
 /* A record is torn, and the records after it are valid. The next session writes a record that ends,
  * with its mark, exactly where they begin, and their sequence numbers would follow its own. */
-Test(lsm_replay, whole_records_after_a_torn_one_never_return, .init = setup, .fini = teardown)
+Test(lsm_replay, whole_records_after_a_torn_one_never_return, .init = setup_closed,
+     .fini = teardown)
 {
     kvi_file_name name;
     uint64_t torn;
@@ -298,7 +290,7 @@ static uint64_t calls(enum kvi_sim_fs_call call)
     return kvi_sim_fs_get_counts(t.env.fs)->calls[call];
 }
 
-Test(lsm_replay, open_after_a_close_changes_nothing, .init = setup, .fini = teardown)
+Test(lsm_replay, open_after_a_close_changes_nothing, .init = setup_closed, .fini = teardown)
 {
     unsigned log_files;
 
@@ -338,7 +330,7 @@ Test(lsm_replay, open_after_a_close_changes_nothing, .init = setup, .fini = tear
 }
 
 /* One sync each for the log, the manifest, its watermark and the directory. */
-Test(lsm_replay, open_after_a_crash_syncs_four_times, .init = setup, .fini = teardown)
+Test(lsm_replay, open_after_a_crash_syncs_four_times, .init = setup_closed, .fini = teardown)
 {
     t.options.shape.segment_bytes = 64 << 10;
     engine_open(&t);
@@ -366,7 +358,7 @@ static void kill_process(void)
 
 /* Records that a replay makes readable were perhaps not synced before. They are durable after
  * it. */
-Test(lsm_replay, makes_replayed_writes_durable, .init = setup, .fini = teardown)
+Test(lsm_replay, makes_replayed_writes_durable, .init = setup_closed, .fini = teardown)
 {
     unsigned all;
 
@@ -380,7 +372,8 @@ Test(lsm_replay, makes_replayed_writes_durable, .init = setup, .fini = teardown)
     engine_check(&t, 0, all, 0);
 }
 
-Test(lsm_replay, spills_a_log_that_is_larger_than_the_budget, .init = setup, .fini = teardown)
+Test(lsm_replay, spills_a_log_that_is_larger_than_the_budget, .init = setup_closed,
+     .fini = teardown)
 {
     const unsigned all = 4000;
     size_t log_bytes;
@@ -415,7 +408,7 @@ Test(lsm_replay, spills_a_log_that_is_larger_than_the_budget, .init = setup, .fi
 
 /* The memtable is far from full, but its replay takes long. The next open turns it into a table,
  * although nothing was written. */
-Test(lsm_replay, a_long_log_is_replayed_once, .init = setup, .fini = teardown)
+Test(lsm_replay, a_long_log_is_replayed_once, .init = setup_closed, .fini = teardown)
 {
     t.options.shape.memtable_bytes = 4 << 20;
     t.options.shape.segment_bytes = 256 << 10;
@@ -437,7 +430,7 @@ Test(lsm_replay, a_long_log_is_replayed_once, .init = setup, .fini = teardown)
 }
 
 /* A record that is larger than a memtable of this shape. */
-Test(lsm_replay, replays_a_record_larger_than_the_memtable, .init = setup, .fini = teardown)
+Test(lsm_replay, replays_a_record_larger_than_the_memtable, .init = setup_closed, .fini = teardown)
 {
     static char big[40 << 10];
     kvi_lsm_op op = {.kind = KVI_KIND_PUT, .key = {"big", 3}, .value = {big, sizeof big}};
@@ -463,7 +456,7 @@ Test(lsm_replay, replays_a_record_larger_than_the_memtable, .init = setup, .fini
 }
 
 /* Otherwise every open would read these logs again. */
-Test(lsm_replay, keeps_no_log_of_which_all_is_in_tables, .init = setup, .fini = teardown)
+Test(lsm_replay, keeps_no_log_of_which_all_is_in_tables, .init = setup_closed, .fini = teardown)
 {
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
@@ -479,7 +472,7 @@ Test(lsm_replay, keeps_no_log_of_which_all_is_in_tables, .init = setup, .fini = 
     engine_check(&t, 15, 25, 1);
 }
 
-Test(lsm_replay, skips_flushed_records, .init = setup, .fini = teardown)
+Test(lsm_replay, skips_flushed_records, .init = setup_closed, .fini = teardown)
 {
     uint64_t last;
 

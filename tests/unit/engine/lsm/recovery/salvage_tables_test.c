@@ -1,19 +1,7 @@
 /*
  * Salvage of stores with missing or damaged tables.
  */
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* Entries 0 to 99 of edition 0 in one table, 50 to 149 of edition 1 in a newer one. */
 static void make_two_tables(kvi_file_name newer)
@@ -72,7 +60,7 @@ static void lose_newer_table(bool quarantined)
     kvi_sim_env_restart(&t.env);
 }
 
-Test(lsm_salvage_tables, older_values_replace_those_of_a_lost_table, .init = setup,
+Test(lsm_salvage_tables, older_values_replace_those_of_a_lost_table, .init = setup_closed,
      .fini = teardown)
 {
     for (unsigned quarantined = 0; quarantined < 2; quarantined++) {
@@ -101,7 +89,8 @@ Test(lsm_salvage_tables, older_values_replace_those_of_a_lost_table, .init = set
 }
 
 /* The readable part of a damaged table is kept. No other table is rewritten. */
-Test(lsm_salvage_tables, truncated_table_keeps_its_beginning, .init = setup, .fini = teardown)
+Test(lsm_salvage_tables, truncated_table_keeps_its_beginning, .init = setup_closed,
+     .fini = teardown)
 {
     engine_files before, after;
     kvi_file_name name;

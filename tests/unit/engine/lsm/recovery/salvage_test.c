@@ -2,19 +2,7 @@
  * Salvage: what remains of a store if some of its files are missing, truncated or damaged.
  */
 #include "engine/lsm/keyspace.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 /* Makes a closed store: entries 0 to 99 in a table, 100 to 149 in the log. */
 static void make_store(void)
@@ -110,7 +98,7 @@ static void remove_logs(void)
     }
 }
 
-Test(lsm_salvage, tables_survive_their_log, .init = setup, .fini = teardown)
+Test(lsm_salvage, tables_survive_their_log, .init = setup_closed, .fini = teardown)
 {
     make_store();
     remove_logs();
@@ -121,7 +109,7 @@ Test(lsm_salvage, tables_survive_their_log, .init = setup, .fini = teardown)
     engine_check(&t, 0, 100, 0);
 }
 
-Test(lsm_salvage, changes_nothing_when_read_only, .init = setup, .fini = teardown)
+Test(lsm_salvage, changes_nothing_when_read_only, .init = setup_closed, .fini = teardown)
 {
     uint64_t before;
 
@@ -137,7 +125,7 @@ Test(lsm_salvage, changes_nothing_when_read_only, .init = setup, .fini = teardow
     cr_assert_eq(engine_hash(&t), before, "the directory is not what it was");
 }
 
-Test(lsm_salvage, changes_nothing_of_a_whole_store, .init = setup, .fini = teardown)
+Test(lsm_salvage, changes_nothing_of_a_whole_store, .init = setup_closed, .fini = teardown)
 {
     make_store();
     t.options.salvage = true;
@@ -148,7 +136,7 @@ Test(lsm_salvage, changes_nothing_of_a_whole_store, .init = setup, .fini = teard
     cr_assert_gt(engine_segments(&t), 0, "the log does not go on");
 }
 
-Test(lsm_salvage, one_damaged_record_costs_no_other, .init = setup, .fini = teardown)
+Test(lsm_salvage, one_damaged_record_costs_no_other, .init = setup_closed, .fini = teardown)
 {
     kvi_file_name name;
 
@@ -164,7 +152,7 @@ Test(lsm_salvage, one_damaged_record_costs_no_other, .init = setup, .fini = tear
     cr_assert_eq(count_there(100, 150), 49);
 }
 
-Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup, .fini = teardown)
+Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup_closed, .fini = teardown)
 {
     static const uint8_t zeros[512];
     kvi_file_name name;
@@ -178,7 +166,7 @@ Test(lsm_salvage, a_damaged_header_costs_no_record, .init = setup, .fini = teard
     engine_check(&t, 0, 150, 0);
 }
 
-Test(lsm_salvage, truncated_log_keeps_its_beginning, .init = setup, .fini = teardown)
+Test(lsm_salvage, truncated_log_keeps_its_beginning, .init = setup_closed, .fini = teardown)
 {
     kvi_file_name name;
     unsigned left;
@@ -323,7 +311,8 @@ static loss *const losses[] = {lose_current,
                                lose_current_and_manifest};
 
 /* A range tombstone is in no table, so the tables end in the middle of the batch. */
-Test(lsm_salvage, replays_the_part_of_a_batch_that_no_table_has, .init = setup, .fini = teardown)
+Test(lsm_salvage, replays_the_part_of_a_batch_that_no_table_has, .init = setup_closed,
+     .fini = teardown)
 {
     char key[16], from[16], to[16], value[ENGINE_VALUE_LEN];
     const kvi_lsm_op ops[] = {put_of(engine_key(key, 10), engine_value(value, 10, 0)),
@@ -351,7 +340,7 @@ Test(lsm_salvage, replays_the_part_of_a_batch_that_no_table_has, .init = setup, 
     check_ordinary();
 }
 
-Test(lsm_salvage, nothing_is_lost_with_the_manifest, .init = setup, .fini = teardown)
+Test(lsm_salvage, nothing_is_lost_with_the_manifest, .init = setup_closed, .fini = teardown)
 {
     for (size_t i = 0; i < sizeof losses / sizeof losses[0]; i++) {
         make_levels();
@@ -365,7 +354,8 @@ Test(lsm_salvage, nothing_is_lost_with_the_manifest, .init = setup, .fini = tear
     }
 }
 
-Test(lsm_salvage, reads_without_the_manifest_and_changes_nothing, .init = setup, .fini = teardown)
+Test(lsm_salvage, reads_without_the_manifest_and_changes_nothing, .init = setup_closed,
+     .fini = teardown)
 {
     for (size_t i = 0; i < sizeof losses / sizeof losses[0]; i++) {
         uint64_t before;
@@ -387,7 +377,7 @@ Test(lsm_salvage, reads_without_the_manifest_and_changes_nothing, .init = setup,
 /* --- information that only the manifest has --------------------------------------------------- */
 
 /* The votes of the node may be lost, so it must become a new node. */
-Test(lsm_salvage, a_placed_store_becomes_a_copy, .init = setup, .fini = teardown)
+Test(lsm_salvage, a_placed_store_becomes_a_copy, .init = setup_closed, .fini = teardown)
 {
     static const uint8_t identity[] = {KVI_KEYSPACE_OWN, KVI_KEYSPACE_NODE};
     const kvi_lsm_op op = {KVI_KIND_PUT, kvi_slice_of(identity, sizeof identity),
@@ -418,7 +408,8 @@ Test(lsm_salvage, a_placed_store_becomes_a_copy, .init = setup, .fini = teardown
     }
 }
 
-Test(lsm_salvage, another_layout_is_refused_and_nothing_changed, .init = setup, .fini = teardown)
+Test(lsm_salvage, another_layout_is_refused_and_nothing_changed, .init = setup_closed,
+     .fini = teardown)
 {
     uint64_t before;
 
@@ -463,7 +454,8 @@ static void make_leftover(void)
     kvi_buf_deinit(&bytes);
 }
 
-Test(lsm_salvage, tables_that_were_removed_bring_no_key_back, .init = setup, .fini = teardown)
+Test(lsm_salvage, tables_that_were_removed_bring_no_key_back, .init = setup_closed,
+     .fini = teardown)
 {
     make_leftover();
     damage_last_edit();
@@ -503,7 +495,8 @@ static unsigned walk(void)
 
 /* Without the manifest it is unknown that the table was compacted. The deleted keys are back, and
  * every key is returned once. */
-Test(lsm_salvage, a_table_and_its_successor_have_each_key_once, .init = setup, .fini = teardown)
+Test(lsm_salvage, a_table_and_its_successor_have_each_key_once, .init = setup_closed,
+     .fini = teardown)
 {
     make_leftover();
     lose_manifest();

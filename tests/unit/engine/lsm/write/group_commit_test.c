@@ -5,21 +5,7 @@
  */
 #include "engine/lsm/write/write_impl.h"
 #include "support/mutex.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-    engine_open(&t);
-    engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 static void teardown_broken(void)
 {
@@ -99,7 +85,7 @@ Test(lsm_group_commit, old_bytes_on_the_disk_complete_no_refused_write)
 
 /* The space of the next segment is allocated in advance, as far as the file system can guarantee
  * that. */
-Test(lsm_group_commit, a_delete_without_disk_space_goes_to_the_next_segment, .init = setup,
+Test(lsm_group_commit, a_delete_without_disk_space_goes_to_the_next_segment, .init = setup_idle,
      .fini = teardown)
 {
     engine_put_all(&t, 0, 10, 0);
@@ -117,7 +103,7 @@ Test(lsm_group_commit, a_delete_without_disk_space_goes_to_the_next_segment, .in
     engine_check(&t, 6, 7, 1);
 }
 
-Test(lsm_group_commit, a_deleted_range_without_disk_space_deletes_nothing, .init = setup,
+Test(lsm_group_commit, a_deleted_range_without_disk_space_deletes_nothing, .init = setup_idle,
      .fini = teardown)
 {
     char from[16], to[16];
@@ -155,7 +141,7 @@ static int put_synced(unsigned i)
     return kvi_lsm_write_ops(t.l, &synced);
 }
 
-Test(lsm_group_commit, a_write_whose_sync_fails_is_never_readable, .init = setup,
+Test(lsm_group_commit, a_write_whose_sync_fails_is_never_readable, .init = setup_idle,
      .fini = teardown_broken)
 {
     engine_put_all(&t, 0, 10, 0); /* without a sync */
@@ -167,7 +153,7 @@ Test(lsm_group_commit, a_write_whose_sync_fails_is_never_readable, .init = setup
     cr_assert_eq(engine_try_put(&t, 11, 0), KV_EIO);
 }
 
-Test(lsm_group_commit, a_watermark_without_disk_space_fails_no_write, .init = setup,
+Test(lsm_group_commit, a_watermark_without_disk_space_fails_no_write, .init = setup_idle,
      .fini = teardown)
 {
     unsigned i = 0;
@@ -185,7 +171,7 @@ Test(lsm_group_commit, a_watermark_without_disk_space_fails_no_write, .init = se
     engine_check(&t, 0, i, 0);
 }
 
-Test(lsm_group_commit, a_synced_write_makes_all_earlier_ones_durable, .init = setup,
+Test(lsm_group_commit, a_synced_write_makes_all_earlier_ones_durable, .init = setup_idle,
      .fini = teardown)
 {
     unsigned i = 0;
@@ -223,7 +209,7 @@ static uint32_t approach(uint32_t turns, const kvi_lsm_write *w)
     return lingered;
 }
 
-Test(lsm_group_commit, a_writer_lingers_until_no_thread_leads, .init = setup, .fini = teardown)
+Test(lsm_group_commit, a_writer_lingers_until_no_thread_leads, .init = setup_idle, .fini = teardown)
 {
     const struct kvi_os_executor_ops *real = t.env.exec.base.ops;
     struct kvi_os_executor_ops ops = *real;
@@ -248,7 +234,7 @@ static void put_second(void)
 }
 
 /* Two synced writes at once: the second waits for the sync of the first, and leads the next. */
-Test(lsm_group_commit, a_write_that_waits_for_a_sync_leads_the_next, .init = setup,
+Test(lsm_group_commit, a_write_that_waits_for_a_sync_leads_the_next, .init = setup_idle,
      .fini = teardown)
 {
     second = 0;
@@ -284,7 +270,8 @@ static void read_published(void)
                  "published, not readable");
 }
 
-Test(lsm_group_commit, a_write_is_readable_when_it_is_published, .init = setup, .fini = teardown)
+Test(lsm_group_commit, a_write_is_readable_when_it_is_published, .init = setup_idle,
+     .fini = teardown)
 {
     looks = 0;
     engine_put_all(&t, 0, 10, 0);

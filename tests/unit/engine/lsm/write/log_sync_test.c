@@ -4,28 +4,14 @@
  */
 #include "support/mutex.h"
 #include "support/tags.h"
-#include "unit/engine/lsm/fixture.h"
-
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-    engine_open(&t);
-    engine_idle(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
+#include "unit/engine/lsm/one_engine.h"
 
 static uint64_t syncs(void)
 {
     return kvi_sim_fs_get_counts(t.env.fs)->calls[KVI_SIM_CALL_SYNC];
 }
 
-Test(lsm_log_sync, one_covers_all_that_is_published, .init = setup, .fini = teardown)
+Test(lsm_log_sync, one_covers_all_that_is_published, .init = setup_idle, .fini = teardown)
 {
     engine_waiter w = engine_waiter_new();
 
@@ -43,7 +29,7 @@ Test(lsm_log_sync, one_covers_all_that_is_published, .init = setup, .fini = tear
     engine_check(&t, 0, 10, 0);
 }
 
-Test(lsm_log_sync, one_covers_several_segments, .init = setup, .fini = teardown)
+Test(lsm_log_sync, one_covers_several_segments, .init = setup_idle, .fini = teardown)
 {
     unsigned i = 0, segments;
 
@@ -68,7 +54,7 @@ static void put_synced(kvi_slice key, kvi_slice value)
 }
 
 /* A synced append covers only its own bytes, and the mark of the session comes before them. */
-Test(lsm_log_sync, the_first_of_a_session_covers_its_mark, .init = setup, .fini = teardown)
+Test(lsm_log_sync, the_first_of_a_session_covers_its_mark, .init = setup_idle, .fini = teardown)
 {
     put_synced(text("first"), text(""));
     OK(engine_close(&t));
@@ -123,7 +109,7 @@ static void break_and_crash(bool evict, enum kvi_sim_crash variant)
     kvi_sim_fs_faults faults = {
         .fail_call = KVI_SIM_CALL_SYNC, .fail_with = KV_EIO, .evict = evict};
 
-    setup();
+    setup_idle();
     engine_put_all(&t, 0, 10, 0);
     OK(engine_sync(&t));
     engine_put_all(&t, 10, 20, 0);
@@ -156,7 +142,8 @@ Test(lsm_log_sync, one_that_fails_is_the_last)
 
 /* The sync of the second of three segments fails. The first one is durable, but nothing is
  * acknowledged. */
-Test(lsm_log_sync, one_that_fails_half_way_acknowledges_nothing, .init = setup, .fini = teardown)
+Test(lsm_log_sync, one_that_fails_half_way_acknowledges_nothing, .init = setup_idle,
+     .fini = teardown)
 {
     uint64_t first_end;
     unsigned i = 0;
@@ -246,7 +233,7 @@ static int sync_while_others_come(void)
     return r;
 }
 
-Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, TAGS(clock), .init = setup,
+Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, TAGS(clock), .init = setup_idle,
      .fini = teardown)
 {
     engine_waiter again = engine_waiter_new();
@@ -268,7 +255,8 @@ Test(lsm_log_sync, serves_those_in_time_and_hands_over_to_the_next, TAGS(clock),
     engine_check(&t, 100, 102, 0);
 }
 
-Test(lsm_log_sync, failure_is_reported_to_all_waiters, TAGS(clock), .init = setup, .fini = teardown)
+Test(lsm_log_sync, failure_is_reported_to_all_waiters, TAGS(clock), .init = setup_idle,
+     .fini = teardown)
 {
     engine_fail(&t, KVI_SIM_CALL_SYNC, 0, KV_EIO);
     cr_assert_eq(sync_while_others_come(), KV_EIO);

@@ -2,22 +2,9 @@
  * Range tombstones in memtables: what they hide before and after a flush and after a replay of the
  * log, and how many a memtable holds.
  */
-#include "unit/engine/lsm/fixture.h"
+#include "unit/engine/lsm/one_engine.h"
 
-static engine t;
-
-static void setup(void)
-{
-    engine_begin(&t);
-    engine_open(&t);
-}
-
-static void teardown(void)
-{
-    engine_end(&t);
-}
-
-#define ENGINE_TEST(name) Test(lsm_range_write, name, .init = setup, .fini = teardown)
+#define ENGINE_TEST(name) Test(lsm_range_write, name, .init = setup_open, .fini = teardown)
 
 ENGINE_TEST(hides_older_entries_and_no_newer_ones)
 {
