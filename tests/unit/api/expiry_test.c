@@ -2,12 +2,11 @@
  * A read must not judge an earlier state of the store by a later time. Otherwise it misses a lease
  * that was renewed in time, and so was never absent.
  */
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
 #define LEASE_MS  300u
 #define LARGE_LEN 200000u
 
-static kvt_store t;
 static int64_t (*real_wall_ms)(kvi_os_clock *c);
 
 static void put_lease(uint64_t ttl_ms)
@@ -26,11 +25,6 @@ static void begin(void)
     o.memory = (size_t)4 << 20;
     kvt_store_start(&t, &o);
     put_lease(LEASE_MS);
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
 }
 
 /** The reader is delayed before it reads the clock. Meanwhile the holder renews the lease. */

@@ -6,22 +6,9 @@
 
 #include "api/latency.h"
 #include "support/tags.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
-static kvt_store t;
-
-static void begin(void)
-{
-    kvt_machine_start(&t);
-    OK(kvi_api_open("store", NULL, &t.env.os, &kvt_small_sizes, &t.db));
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
-}
-
-#define STORE_TEST(name) Test(api_stats, name, .init = begin, .fini = end)
+#define STORE_TEST(name) Test(api_stats, name, .init = begin_small, .fini = end)
 
 STORE_TEST(requests_are_counted_if_they_succeed)
 {

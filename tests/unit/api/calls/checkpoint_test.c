@@ -7,21 +7,9 @@
 #include "support/rng.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
-static kvt_store t;
-
-static void begin(void)
-{
-    kvt_store_start(&t, NULL);
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
-}
-
-Test(api_checkpoint, wrong_arguments_are_named, .init = begin, .fini = end)
+Test(api_checkpoint, wrong_arguments_are_named, .init = begin_default, .fini = end)
 {
     FAILS(kv_checkpoint(NULL, "copy"), KV_EINVAL, "the handle is NULL");
     FAILS(kv_checkpoint(t.db, NULL), KV_EINVAL, "dir is NULL");
@@ -29,7 +17,7 @@ Test(api_checkpoint, wrong_arguments_are_named, .init = begin, .fini = end)
     FAILS(kv_checkpoint(t.db, "store"), KV_EEXIST, "in store: the directory is not empty");
 }
 
-Test(api_checkpoint, checkpoint_has_all_acknowledged_writes, .init = begin, .fini = end)
+Test(api_checkpoint, checkpoint_has_all_acknowledged_writes, .init = begin_default, .fini = end)
 {
     kv *copy, *space, *copied;
 
@@ -54,7 +42,7 @@ static void count_warnings(void *user, int level, const char *line)
     *(unsigned *)user += level == KV_LOG_WARN || level == KV_LOG_ERROR;
 }
 
-Test(api_checkpoint, the_copy_opens_without_a_warning, .init = begin, .fini = end)
+Test(api_checkpoint, the_copy_opens_without_a_warning, .init = begin_default, .fini = end)
 {
     kvi_os_env env = t.env.os;
     unsigned warnings = 0;
@@ -69,7 +57,7 @@ Test(api_checkpoint, the_copy_opens_without_a_warning, .init = begin, .fini = en
     OK(kv_close(copy));
 }
 
-Test(api_checkpoint, an_empty_store_has_a_copy_too, .init = begin, .fini = end)
+Test(api_checkpoint, an_empty_store_has_a_copy_too, .init = begin_default, .fini = end)
 {
     kv *copy;
 
@@ -145,7 +133,8 @@ static void expect_edition(const kv_options *o, uint32_t edition)
 }
 
 /* The copy shares its tables with the original, until it has compacted and deleted all of them. */
-Test(api_checkpoint, the_use_of_a_copy_leaves_the_original_alone, .init = begin, .fini = end)
+Test(api_checkpoint, the_use_of_a_copy_leaves_the_original_alone, .init = begin_default,
+     .fini = end)
 {
     static const char *const places[] = {"copy", "store/backup"};
     kv_options o = KV_OPTIONS_INIT;

@@ -3,7 +3,7 @@
  * it among their operations.
  */
 #include "support/rng.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
 #define COMPACT_TEST(name) Test(api_compact, name, .init = begin, .fini = end)
 
@@ -11,7 +11,6 @@
 #define LARGE 4000u
 #define TAGS  10u
 
-static kvt_store t;
 static kvt_rng rng;
 
 static void open_with(const kv_options *o)
@@ -24,11 +23,6 @@ static void open_with(const kv_options *o)
 static void begin(void)
 {
     open_with(NULL);
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
 }
 
 static kv_slice key_of(unsigned file, unsigned part)

@@ -4,9 +4,7 @@
  */
 #include "support/tags.h"
 #include "support/text.h"
-#include "unit/api/fixture.h"
-
-static kvt_store t;
+#include "unit/api/one_store.h"
 
 static void begin(void)
 {
@@ -18,11 +16,6 @@ static void begin(void)
         key[1] = 'x';
         kvt_put(t.db, key, "2");
     }
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
 }
 
 #define STORE_TEST(name) Test(api_delete_range, name, .init = begin, .fini = end)

@@ -8,22 +8,9 @@
 #include "api/wait.h"
 #include "support/rng.h"
 #include "support/text.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
-static kvt_store t;
-
-static void begin(void)
-{
-    kvt_machine_start(&t);
-    OK(kvi_api_open("store", NULL, &t.env.os, &kvt_small_sizes, &t.db));
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
-}
-
-#define STORE_TEST(name) Test(api_iter, name, .init = begin, .fini = end)
+#define STORE_TEST(name) Test(api_iter, name, .init = begin_small, .fini = end)
 
 static void put_all(kv *db, const char *keys)
 {

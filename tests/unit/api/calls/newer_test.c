@@ -2,7 +2,7 @@
  * Programs that were compiled with a newer kv.h, whose structs are longer. Each call refuses the
  * struct, names it in the error detail with a solution, and changes nothing.
  */
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
 /** A struct of a newer kv.h, with an additional field at its end. */
 #define NEWER(type, name, init) \
@@ -18,17 +18,10 @@
         cr_assert(strstr(kv_error_detail(), "install the libkv"), "%s", kv_error_detail()); \
     } while (0)
 
-static kvt_store t;
-
 static void begin(void)
 {
     kvt_store_start(&t, NULL);
     OK(kv_put(t.db, "key", 3, "value", 5, NULL, NULL));
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
 }
 
 Test(api_newer, newer_options_are_refused)

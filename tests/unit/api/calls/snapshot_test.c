@@ -1,22 +1,9 @@
 /*
  * Snapshots (api/calls/snapshot.c): a consistent view of all spaces during writes and compactions.
  */
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
-static kvt_store t;
-
-static void begin(void)
-{
-    kvt_machine_start(&t);
-    OK(kvi_api_open("store", NULL, &t.env.os, &kvt_small_sizes, &t.db));
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
-}
-
-#define STORE_TEST(name) Test(api_snapshot, name, .init = begin, .fini = end)
+#define STORE_TEST(name) Test(api_snapshot, name, .init = begin_small, .fini = end)
 
 static bool had(kv *db, kv_snap *snap, const char *key, const char *value)
 {

@@ -4,19 +4,7 @@
 #include "api/wait.h"
 #include "support/rot.h"
 #include "system/base/bytes.h"
-#include "unit/api/fixture.h"
-
-static kvt_store t;
-
-static void begin(void)
-{
-    kvt_store_start(&t, NULL);
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
-}
+#include "unit/api/one_store.h"
 
 static kv *space_of(const char *name)
 {
@@ -26,7 +14,7 @@ static kv *space_of(const char *name)
     return space;
 }
 
-#define STORE_TEST(name) Test(api_space, name, .init = begin, .fini = end)
+#define STORE_TEST(name) Test(api_space, name, .init = begin_default, .fini = end)
 
 STORE_TEST(each_has_its_own_keys)
 {

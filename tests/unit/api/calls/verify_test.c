@@ -6,21 +6,14 @@
 #include "support/loglines.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
-static kvt_store t;
 static kv_verify_report r;
 
 static void begin(void)
 {
-    kvt_machine_start(&t);
-    OK(kvi_api_open("store", NULL, &t.env.os, &kvt_small_sizes, &t.db));
+    begin_small();
     r = (kv_verify_report)KV_VERIFY_REPORT_INIT;
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
 }
 
 static void fill(kv *db, uint32_t count)

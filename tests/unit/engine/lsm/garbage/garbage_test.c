@@ -4,7 +4,7 @@
  */
 #include "api/store.h"
 #include "support/rng.h"
-#include "unit/api/fixture.h"
+#include "unit/api/one_store.h"
 
 #define GARBAGE_TEST(name) Test(lsm_garbage, name, .init = begin, .fini = end)
 
@@ -14,19 +14,12 @@
 #define MINUTE 60u
 #define HOUR   3600u
 
-static kvt_store t;
 static kvt_rng rng;
 
 static void begin(void)
 {
     kvt_rng_init(&rng, 1);
-    kvt_machine_start(&t);
-    OK(kvi_api_open("store", NULL, &t.env.os, &kvt_small_sizes, &t.db));
-}
-
-static void end(void)
-{
-    kvt_store_end(&t);
+    begin_small();
 }
 
 static const char *key_of(unsigned file, unsigned part)
