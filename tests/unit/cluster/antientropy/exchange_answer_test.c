@@ -2,21 +2,9 @@
  * DIGESTS requests that wait for a slow disk (antientropy/exchange_answer.c).
  */
 #include "cluster/antientropy/exchange.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-#define ANSWER_TEST(name) Test(antientropy_answer, name, .init = begin, .fini = end)
-
-static kvt_replica t;
-
-static void begin(void)
-{
-    kvt_replica_start(&t, 1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
-}
+#define ANSWER_TEST(name) Test(antientropy_answer, name, .init = begin_default, .fini = end)
 
 static void ask(uint64_t from, uint64_t id)
 {

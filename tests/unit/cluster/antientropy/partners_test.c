@@ -1,12 +1,10 @@
 /* lib/cluster/antientropy/partners.c: the nodes with which node 1 compares its replicas. */
 #include "cluster/antientropy/partners.h"
 
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define LARGE 100u
 #define BITS  11u
-
-static kvt_replica t;
 
 static void begin(uint32_t nodes)
 {
@@ -19,11 +17,6 @@ static void begin(uint32_t nodes)
     kvi_replication_tick(t.r);
     kvt_effects_run(&t.fx);
     cr_assert_gt(t.r->trees.count, 0);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 /* Returns in how many of KVI_PARTNERS_RARE_ROUNDS rounds a node is a partner. */

@@ -4,14 +4,12 @@
  */
 #include "cluster/antientropy/trees.h"
 
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define TREES_TEST(name) Test(antientropy_trees, name, .init = begin, .fini = end)
 
 #define KEYS   60u
 #define MINUTE (60 * KVT_SECOND)
-
-static kvt_replica t;
 
 static void begin_seed(uint64_t seed)
 {
@@ -25,11 +23,6 @@ static void begin_seed(uint64_t seed)
 static void begin(void)
 {
     begin_seed(1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 static const kvi_trees *trees(void)

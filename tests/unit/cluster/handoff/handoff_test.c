@@ -3,20 +3,13 @@
  * and delivered, and never deleted before their owner has acknowledged the stored object.
  */
 #include "cluster/handoff/handoff.h"
-#include "support/replica.h"
-
-static kvt_replica t;
+#include "unit/cluster/replica/one_replica.h"
 
 static void begin(void)
 {
     kvt_replica_start(&t, 1);
     kvt_effects_reachable(&t.fx, 2, false);
     kvt_effects_reachable(&t.fx, 3, false);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 #define HANDOFF_TEST(name) Test(handoff_handoff, name, .init = begin, .fini = end)

@@ -2,21 +2,9 @@
  * READ and SCAN (replica/answer.c): objects are returned in order and within the limits; errors are
  * returned as errors.
  */
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-static kvt_replica t;
-
-static void begin(void)
-{
-    kvt_replica_start(&t, 1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
-}
-
-#define ANSWER_TEST(name) Test(replica_answer, name, .init = begin, .fini = end)
+#define ANSWER_TEST(name) Test(replica_answer, name, .init = begin_default, .fini = end)
 
 static const kvi_slice K = {"key", 3};
 

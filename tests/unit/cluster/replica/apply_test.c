@@ -3,21 +3,9 @@
  * once. A refused message has written nothing.
  */
 #include "cluster/vclock/hlc.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-static kvt_replica t;
-
-static void begin(void)
-{
-    kvt_replica_start(&t, 1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
-}
-
-#define APPLY_TEST(name) Test(replica_apply, name, .init = begin, .fini = end)
+#define APPLY_TEST(name) Test(replica_apply, name, .init = begin_default, .fini = end)
 
 static const kvi_slice K = {"key", 3};
 

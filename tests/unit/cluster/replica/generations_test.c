@@ -2,21 +2,9 @@
  * Generations: objects from before a tombstone collection are refused, whichever node sends them
  * and however late. A sender that does not know the generation is told.
  */
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-#define GENERATIONS_TEST(name) Test(replica_generations, name, .init = begin, .fini = end)
-
-static kvt_replica t;
-
-static void begin(void)
-{
-    kvt_replica_start(&t, 1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
-}
+#define GENERATIONS_TEST(name) Test(replica_generations, name, .init = begin_default, .fini = end)
 
 static uint32_t range_of(kvi_slice key)
 {

@@ -5,11 +5,10 @@
 #include "cluster/replica/ballot_floor.h"
 #include "cluster/replica/register_copy.h"
 #include "cluster/replica/vote.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define COPY_TEST(name) Test(replica_register_copy, name, .init = begin, .fini = end)
 
-static kvt_replica t;
 static uint32_t strong;
 static char text[16];
 static kvi_slice key; /* one that node 1 gains */
@@ -31,11 +30,6 @@ static void begin(void)
     do
         key = kvt_key_where(&t, false, 2, nth++, text);
     while (!kvi_register_is_incoming(&t.fx.cluster, strong, kvt_token(&t, key)));
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 /* --- copies ----------------------------------------------------------------------------------- */

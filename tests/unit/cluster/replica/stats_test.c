@@ -2,9 +2,8 @@
  * The counters of a replica (kvi_replication_stats), and what it logs about hints.
  */
 #include "support/loglines.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-static kvt_replica t;
 static char line[1100];
 static int level;
 
@@ -26,11 +25,6 @@ static void begin(void)
     line[0] = '\0';
     kvt_effects_reachable(&t.fx, 2, false);
     kvt_effects_reachable(&t.fx, 3, false);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 #define STATS_TEST(name) Test(replication_stats, name, .init = begin, .fini = end)

@@ -2,21 +2,9 @@
  * Updates (replica/update.c): the updates of a key run one after the other, none decides on an
  * object that could not be read, and no failure leaves a lock behind.
  */
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-static kvt_replica t;
-
-static void begin(void)
-{
-    kvt_replica_start(&t, 1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
-}
-
-#define UPDATE_TEST(name) Test(replica_update, name, .init = begin, .fini = end)
+#define UPDATE_TEST(name) Test(replica_update, name, .init = begin_default, .fini = end)
 
 /* An update that adds a write of its own to each key. */
 typedef struct step {

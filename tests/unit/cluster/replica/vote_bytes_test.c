@@ -3,9 +3,8 @@
  * again if they have no ballots (replica/register.h, 4). The proposers are nodes 3 and 4.
  */
 #include "cluster/replica/vote.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
-static kvt_replica t;
 static kvi_wire_register like; /* what all requests share */
 static char text[16];
 
@@ -21,11 +20,6 @@ static void begin(void)
     like.epoch = kvi_ring_epoch(t.fx.cluster.ring);
     like.key = kvt_key_where(&t, true, 2, 0, text);
     like.token = kvt_token(&t, like.key);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 /* Delivers a request, and returns its answer, which is granted. */

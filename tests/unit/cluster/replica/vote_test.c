@@ -4,13 +4,12 @@
  */
 #include "cluster/replica/ballot_floor.h"
 #include "cluster/replica/vote.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define VOTE_TEST(name) Test(replica_vote, name, .init = begin, .fini = end)
 
 #define SEEDS 40u
 
-static kvt_replica t;
 static uint32_t strong, other; /* keyspaces; the other one is not strong */
 static char text[16];
 static kvi_slice key;
@@ -37,11 +36,6 @@ static void begin_with(uint64_t seed)
 static void begin(void)
 {
     begin_with(1);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 static kvi_wire_register request(uint8_t what, uint64_t counter, uint64_t node)

@@ -6,12 +6,10 @@
 #define KVT_UNIT_TOMBSTONES_BOUNDED_H
 
 #include "cluster/ring/preference.h"
-#include "support/replica.h"
 #include "system/base/bytes.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define NODES 16u /* node i has index i - 1 in the document */
-
-static kvt_replica t;
 
 static inline const kvi_ring *ring(void)
 {
@@ -49,11 +47,6 @@ static inline void begin(void)
 {
     begin_unbounded();
     adopt(kvi_ring_split);
-}
-
-static inline void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 /** Begins a plan that gives a node this weight. */

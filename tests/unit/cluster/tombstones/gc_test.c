@@ -7,14 +7,12 @@
 #include "cluster/antientropy/trees.h"
 #include "cluster/replica/register.h"
 #include "cluster/replica/sum.h"
-#include "support/replica.h"
+#include "unit/cluster/replica/one_replica.h"
 
 #define COLLECT_TEST(name) Test(tombstones_gc, name, .init = begin, .fini = end)
 
 #define NODES 5u
 #define HOUR  (3600 * KVT_SECOND)
-
-static kvt_replica t;
 
 static void begin(void)
 {
@@ -24,11 +22,6 @@ static void begin(void)
     kvt_effects_reopen(&t.fx);
     kvt_replica_open(&t);
     kvt_effects_run(&t.fx);
-}
-
-static void end(void)
-{
-    kvt_replica_end(&t);
 }
 
 /* Returns the nth key of a partition whose first primary is this node. */
