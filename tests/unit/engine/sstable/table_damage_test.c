@@ -7,22 +7,10 @@
 #include <string.h>
 
 #include "engine/sstable/table_read.h"
-#include "support/one_table.h"
 #include "support/reseal.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
-
-static kvt_one_table one;
-
-static void setup(void)
-{
-    kvt_one_init(&one);
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
-}
+#include "unit/engine/sstable/fixture.h"
 
 /* Opens a damaged table, gets all keys and moves over all entries. Each result must be correct or
  * KV_ECORRUPT. Returns the number of errors. */
@@ -72,17 +60,18 @@ static void check_each_byte(int compression)
     }
 }
 
-Test(table_damage, notices_each_wrong_byte, .init = setup, .fini = teardown)
+Test(table_damage, notices_each_wrong_byte, .init = setup_empty, .fini = teardown)
 {
     check_each_byte(KV_COMPRESS_NONE);
 }
 
-Test(table_damage, notices_each_wrong_byte_of_a_compressed_one, .init = setup, .fini = teardown)
+Test(table_damage, notices_each_wrong_byte_of_a_compressed_one, .init = setup_empty,
+     .fini = teardown)
 {
     check_each_byte(1);
 }
 
-Test(table_damage, notices_each_truncation, .init = setup, .fini = teardown)
+Test(table_damage, notices_each_truncation, .init = setup_empty, .fini = teardown)
 {
     size_t whole;
 
@@ -97,7 +86,7 @@ Test(table_damage, notices_each_truncation, .init = setup, .fini = teardown)
 }
 
 /* A block is valid at only one offset. */
-Test(table_damage, notices_blocks_in_wrong_places, .init = setup, .fini = teardown)
+Test(table_damage, notices_blocks_in_wrong_places, .init = setup_empty, .fini = teardown)
 {
     enum { BLOCK = 256 };
     uint8_t *copy;
@@ -127,7 +116,7 @@ Test(table_damage, notices_blocks_in_wrong_places, .init = setup, .fini = teardo
 
 /* The blocks are those of an older file with another number, which have a valid footer of their
  * own. */
-Test(table_damage, notices_blocks_of_another_file, .init = setup, .fini = teardown)
+Test(table_damage, notices_blocks_of_another_file, .init = setup_empty, .fini = teardown)
 {
     kvi_sst_builder_options other = {KVT_ONE_FILE_NO + 1, 256, KV_COMPRESS_NONE};
     kvt_memfile twin;
@@ -147,7 +136,7 @@ static void reseal_footer(void)
     kvt_reseal(&one.s.ctx, KVT_ONE_FILE_NO, one.file.data, one.file.len, KVT_RESEAL_FOOTER);
 }
 
-Test(table_damage, refuses_another_format_as_such, .init = setup, .fini = teardown)
+Test(table_damage, refuses_another_format_as_such, .init = setup_empty, .fini = teardown)
 {
     uint8_t *footer;
 
@@ -165,7 +154,7 @@ Test(table_damage, refuses_another_format_as_such, .init = setup, .fini = teardo
     cr_assert_eq(kvt_one_open(&one), KV_ECORRUPT);
 }
 
-Test(table_damage, believes_no_handle_of_the_footer, .init = setup, .fini = teardown)
+Test(table_damage, believes_no_handle_of_the_footer, .init = setup_empty, .fini = teardown)
 {
     static const uint64_t lies[] = {0, 1, 15, 16, 1000, UINT32_MAX, UINT64_MAX - 15, UINT64_MAX};
     uint8_t *footer;
@@ -219,7 +208,7 @@ static int open_with_meta(kvi_slice raw)
     return err;
 }
 
-Test(table_damage, believes_no_senseless_properties, .init = setup, .fini = teardown)
+Test(table_damage, believes_no_senseless_properties, .init = setup_empty, .fini = teardown)
 {
 #define NUMBER(id, n) id, 8, n, 0, 0, 0, 0, 0, 0, 0
 #define KEYS_AND_MORE 6, 1, 'a', 7, 1, 'b', 99, 3, 'n', 'e', 'w'
@@ -317,7 +306,8 @@ static void check_each_byte_resealed(int compression)
     }
 }
 
-Test(table_damage, survives_each_wrong_bit_under_right_checksums, .init = setup, .fini = teardown)
+Test(table_damage, survives_each_wrong_bit_under_right_checksums, .init = setup_empty,
+     .fini = teardown)
 {
     blamed_index = blamed_data = 0;
     check_each_byte_resealed(KV_COMPRESS_NONE);
@@ -325,7 +315,8 @@ Test(table_damage, survives_each_wrong_bit_under_right_checksums, .init = setup,
     cr_assert(blamed_data > 100, "%zu", blamed_data);
 }
 
-Test(table_damage, survives_each_wrong_bit_of_a_compressed_one_too, .init = setup, .fini = teardown)
+Test(table_damage, survives_each_wrong_bit_of_a_compressed_one_too, .init = setup_empty,
+     .fini = teardown)
 {
     check_each_byte_resealed(1);
 }

@@ -8,11 +8,10 @@
 #include "engine/sstable/table_pieces.h"
 #include "engine/sstable/table_verify.h"
 #include "support/cursors.h"
-#include "support/one_table.h"
 #include "support/reseal.h"
 #include "system/base/error.h"
+#include "unit/engine/sstable/fixture.h"
 
-static kvt_one_table one;
 static size_t reports;
 
 static void count_report(void *user, uint64_t file_no)
@@ -26,11 +25,6 @@ static void setup(void)
     kvt_one_init(&one);
     one.s.ctx.damaged = count_report;
     reports = 0;
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
 }
 
 static int open_within(size_t whole_max)

@@ -4,14 +4,13 @@
 #include <string.h>
 
 #include "engine/sstable/table_read.h"
-#include "support/one_table.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
+#include "unit/engine/sstable/fixture.h"
 
 #define KEYS  90u
 #define BLOCK 256u
 
-static kvt_one_table one;
 static kvi_sst_parts parts;
 static uint64_t data_end;
 
@@ -25,17 +24,7 @@ static void build(int compression)
     data_end = t.data_end;
 }
 
-static void setup(void)
-{
-    kvt_one_init(&one);
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
-}
-
-#define FIND_TEST(name) Test(sst_table_find, name, .init = setup, .fini = teardown)
+#define FIND_TEST(name) Test(sst_table_find, name, .init = setup_empty, .fini = teardown)
 
 static void walk(enum kvi_sst_scan how, bool incomplete)
 {

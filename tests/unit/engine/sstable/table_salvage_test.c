@@ -4,12 +4,11 @@
 
 #include "engine/sstable/table_salvage.h"
 #include "engine/sstable/table_verify.h"
-#include "support/one_table.h"
 #include "system/base/error.h"
+#include "unit/engine/sstable/fixture.h"
 
 #define KEYS 400u
 
-static kvt_one_table one;
 static kvi_sst_table_salvage left;
 
 static void setup(void)
@@ -17,11 +16,6 @@ static void setup(void)
     kvt_one_init(&one);
     kvt_model_counted(&one.model, KEYS, 60);
     kvt_one_build(&one, 512, KV_COMPRESS_NONE);
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
 }
 
 #define SALVAGE_TEST(name) Test(sst_salvage, name, .init = setup, .fini = teardown)

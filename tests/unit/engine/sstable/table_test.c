@@ -4,22 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "support/one_table.h"
 #include "support/tags.h"
 #include "system/base/error.h"
 #include "system/base/hash.h"
-
-static kvt_one_table one;
-
-static void setup(void)
-{
-    kvt_one_init(&one);
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
-}
+#include "unit/engine/sstable/fixture.h"
 
 static void check_model(void)
 {
@@ -36,7 +24,7 @@ static void check_model(void)
     }
 }
 
-Test(table, answers_as_the_model_does, .init = setup, .fini = teardown)
+Test(table, answers_as_the_model_does, .init = setup_empty, .fini = teardown)
 {
     static const kvt_shape shapes[] = {{1, 5, 1, 10, 26},  {300, 12, 1, 60, 3},
                                        {60, 8, 30, 20, 4}, {2, 3, 400, 30, 2},
@@ -65,7 +53,7 @@ Test(table, answers_as_the_model_does, .init = setup, .fini = teardown)
     }
 }
 
-Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fini = teardown)
+Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup_empty, .fini = teardown)
 {
     static const kvt_shape shape = {20, 66000, 2, 1 << 20, 1};
     kvt_rng rng;
@@ -77,7 +65,7 @@ Test(table, takes_keys_of_64_kib_and_values_of_1_mib, .init = setup, .fini = tea
     check_model();
 }
 
-Test(table, reports_its_properties, .init = setup, .fini = teardown)
+Test(table, reports_its_properties, .init = setup_empty, .fini = teardown)
 {
     static const kvt_shape shape = {300, 20, 3, 50, 3};
     kvi_sst_builder_options o = {KVT_ONE_FILE_NO, 4096, 1};
@@ -100,7 +88,7 @@ Test(table, reports_its_properties, .init = setup, .fini = teardown)
     cr_assert_eq(kvi_sst_table_memory(one.table), kvi_budget_held(&one.s.budget, KVI_BUDGET_TABLE));
 }
 
-Test(table, owns_its_file_from_a_successful_open_on, .init = setup, .fini = teardown)
+Test(table, owns_its_file_from_a_successful_open_on, .init = setup_empty, .fini = teardown)
 {
     kvt_model_counted(&one.model, 10, 10);
     kvt_one_build(&one, 4096, 1);
@@ -115,7 +103,7 @@ Test(table, owns_its_file_from_a_successful_open_on, .init = setup, .fini = tear
     cr_assert_eq(kvi_budget_held(&one.s.budget, KVI_BUDGET_TABLE), 0);
 }
 
-Test(table, asks_the_filter_first_and_reads_a_block_once, .init = setup, .fini = teardown)
+Test(table, asks_the_filter_first_and_reads_a_block_once, .init = setup_empty, .fini = teardown)
 {
     kvi_sst_get_info info = {0};
     kvi_sst_found found;
@@ -156,7 +144,7 @@ Test(table, asks_the_filter_first_and_reads_a_block_once, .init = setup, .fini =
 }
 
 /* The versions of one key fill many blocks. A get reads only the block with the right version. */
-Test(table, reads_one_block_for_any_version, .init = setup, .fini = teardown)
+Test(table, reads_one_block_for_any_version, .init = setup_empty, .fini = teardown)
 {
     static const kvt_shape shape = {1, 4, 900, 40, 26};
     kvt_rng rng;
@@ -178,7 +166,7 @@ Test(table, reads_one_block_for_any_version, .init = setup, .fini = teardown)
     }
 }
 
-Test(table, lends_values_that_outlive_table_and_cache, .init = setup, .fini = teardown)
+Test(table, lends_values_that_outlive_table_and_cache, .init = setup_empty, .fini = teardown)
 {
     kvi_sst_found found;
 
@@ -194,7 +182,7 @@ Test(table, lends_values_that_outlive_table_and_cache, .init = setup, .fini = te
     kvi_sst_block_unref(found.block);
 }
 
-Test(table, its_blocks_leave_the_cache_with_the_file, .init = setup, .fini = teardown)
+Test(table, its_blocks_leave_the_cache_with_the_file, .init = setup_empty, .fini = teardown)
 {
     size_t before;
 
@@ -214,7 +202,7 @@ Test(table, its_blocks_leave_the_cache_with_the_file, .init = setup, .fini = tea
 
 /* --- failures ----------------------------------------------------------------------------- */
 
-Test(table, open_survives_each_failed_allocation, .init = setup, .fini = teardown)
+Test(table, open_survives_each_failed_allocation, .init = setup_empty, .fini = teardown)
 {
     size_t live = kvt_failmem_live(&one.s.failmem);
     bool failed = true;
@@ -237,7 +225,7 @@ Test(table, open_survives_each_failed_allocation, .init = setup, .fini = teardow
     cr_assert(n > 4);
 }
 
-Test(table, get_survives_failed_allocations_and_reads, .init = setup, .fini = teardown)
+Test(table, get_survives_failed_allocations_and_reads, .init = setup_empty, .fini = teardown)
 {
     kvi_sst_found found = {.found = false};
     bool failed = true;
@@ -296,7 +284,8 @@ static void *ask_and_walk(void *arg)
     return NULL;
 }
 
-Test(table, serves_many_threads_from_a_small_cache, TAGS(clock), .init = setup, .fini = teardown)
+Test(table, serves_many_threads_from_a_small_cache, TAGS(clock), .init = setup_empty,
+     .fini = teardown)
 {
     pthread_t threads[THREADS];
     uint64_t seeds[THREADS];
@@ -325,7 +314,7 @@ static void *evict(void *unused)
 }
 
 /* For ThreadSanitizer: the cache may be the last user of an index. */
-Test(table, closes_while_its_blocks_are_evicted, TAGS(clock), .init = setup, .fini = teardown)
+Test(table, closes_while_its_blocks_are_evicted, TAGS(clock), .init = setup_empty, .fini = teardown)
 {
     pthread_t evictor;
 
@@ -357,7 +346,7 @@ static bool read_damaged(kvi_os_file *f, uint64_t offset, void *buf, size_t len)
     return whole;
 }
 
-Test(table, a_get_that_must_not_wait_uses_the_page_cache, .init = setup, .fini = teardown)
+Test(table, a_get_that_must_not_wait_uses_the_page_cache, .init = setup_empty, .fini = teardown)
 {
     const struct kvi_os_file_ops *usual;
     struct kvi_os_file_ops ops;

@@ -4,12 +4,11 @@
 #include <string.h>
 
 #include "engine/sstable/table_verify.h"
-#include "support/one_table.h"
 #include "support/reseal.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
+#include "unit/engine/sstable/fixture.h"
 
-static kvt_one_table one;
 static kvi_sst_built recorded;
 static kvi_sst_verify_result found;
 static size_t cached; /* bytes that an empty cache uses */
@@ -18,11 +17,6 @@ static void setup(void)
 {
     kvt_one_init(&one);
     cached = kvi_budget_held(&one.s.budget, KVI_BUDGET_CACHE);
-}
-
-static void teardown(void)
-{
-    kvt_one_deinit(&one);
 }
 
 static void build(uint32_t block_size, int compression)
