@@ -8,33 +8,8 @@
 #include <string.h>
 
 #include "engine/lsm/iter/iter_impl.h"
-#include "support/lsm_fixture.h"
 #include "system/base/bytes.h"
-
-static kvt_lsm f;
-static kvt_model model;
-
-static const kvi_lsm_bounds everything = {{NULL, 0}, {NULL, 0}};
-
-static void setup(void)
-{
-    kvt_lsm_init(&f, (size_t)64 << 20);
-    memset(&model, 0, sizeof model);
-}
-
-static void teardown(void)
-{
-    kvt_model_deinit(&model);
-    kvt_lsm_deinit(&f);
-}
-
-static kvi_lsm_iter *open_iter(const kvi_lsm_bounds *b, uint64_t seq)
-{
-    kvi_lsm_iter *it = NULL;
-
-    cr_assert_eq(kvi_lsm_iter_open(f.l, b, seq, &it), KV_OK);
-    return it;
-}
+#include "unit/engine/lsm/iter/fixture.h"
 
 /* --- comparison with a model -------------------------------------------------------------- */
 
@@ -327,16 +302,6 @@ Test(lsm_iter, agrees_with_a_model_while_a_writer_interrupts, .init = setup, .fi
 }
 
 /* --- writes during a walk ----------------------------------------------------------------- */
-
-/* Twelve keys in a table, and free space in the memtable. */
-static void load_small(void)
-{
-    kvt_rng rng;
-
-    kvt_rng_init(&rng, 3);
-    kvt_model_counted(&model, 12, 20);
-    kvt_lsm_load(&f, &model, &rng, 100000);
-}
 
 /* Before the iterator changes direction, its current entry is overwritten, and keys are added on
  * both sides. */
