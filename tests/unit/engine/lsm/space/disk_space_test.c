@@ -68,14 +68,19 @@ Test(lsm_disk_space, a_full_store_does_not_chase_deletes_that_a_snapshot_makes_u
     engine_end(&t);
 }
 
-/* The host frees memory of an in-memory store without a write, and no time passes. */
-Test(lsm_disk_space, a_store_in_memory_accepts_a_put_as_soon_as_it_has_space)
+static void open_in_memory(void)
 {
     engine_begin(&t);
     t.options.log = false;
     t.options.ephemeral = true;
     t.options.disk = 8 * LIMIT;
     engine_open(&t);
+}
+
+/* The host frees memory of an in-memory store without a write, and no time passes. */
+Test(lsm_disk_space, a_store_in_memory_accepts_a_put_as_soon_as_it_has_space)
+{
+    open_in_memory();
     engine_put(&t, 0, 0);
     kvi_lsm_disk_space_add(t.l, 8 * LIMIT);
     kvi_lsm_disk_space_measure(t.l);
@@ -103,11 +108,7 @@ Test(lsm_disk_space, a_waiting_delete_in_memory_outlasts_a_failed_flush)
     kvi_lsm_write delete;
     int r = KV_OK;
 
-    engine_begin(&t);
-    t.options.log = false;
-    t.options.ephemeral = true;
-    t.options.disk = 8 * LIMIT;
-    engine_open(&t);
+    open_in_memory();
     engine_put_all(&t, 0, 100, 0);
     OK(engine_flush(&t));
     engine_idle(&t);
@@ -137,11 +138,7 @@ Test(lsm_disk_space, a_waiting_delete_in_memory_outlasts_a_failed_flush)
 /* Each call leaves another memtable that cannot be flushed, until there is no room for one. */
 Test(lsm_disk_space, a_flush_in_a_full_store_in_memory_fails_instead_of_waiting_again)
 {
-    engine_begin(&t);
-    t.options.log = false;
-    t.options.ephemeral = true;
-    t.options.disk = 8 * LIMIT;
-    engine_open(&t);
+    open_in_memory();
     engine_put_all(&t, 0, 100, 0);
     OK(engine_flush(&t));
     engine_idle(&t);
