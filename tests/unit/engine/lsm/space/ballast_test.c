@@ -15,6 +15,14 @@ static void set_capacity(uint64_t bytes)
     kvi_sim_fs_set_faults(t.env.fs, &faults);
 }
 
+static void reopen_on_full_disk(void)
+{
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+}
+
 static uint64_t held(void)
 {
     return atomic_load(&t.l->disk_space.held);
@@ -42,10 +50,7 @@ Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
     unsigned n = fill();
     uint64_t bytes;
 
-    OK(engine_close(&t));
-    kvi_sim_env_restart(&t.env);
-    set_capacity(kvi_sim_fs_used(t.env.fs));
-    engine_open(&t);
+    reopen_on_full_disk();
     bytes = held();
     cr_assert_geq(bytes, 64 << 10);
     cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 1);
@@ -58,10 +63,7 @@ Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
 {
     unsigned n = fill();
 
-    OK(engine_close(&t));
-    kvi_sim_env_restart(&t.env);
-    set_capacity(kvi_sim_fs_used(t.env.fs));
-    engine_open(&t);
+    reopen_on_full_disk();
     cr_assert_gt(held(), 0);
     engine_delete(&t, 0);
     OK(engine_flush(&t));
@@ -127,10 +129,7 @@ Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
     before = kvi_version_bytes(engine_version(&t));
     set_capacity(kvi_sim_fs_used(t.env.fs) + before - before / 16);
     kvi_lsm_disk_space_measure(t.l);
-    OK(engine_close(&t));
-    kvi_sim_env_restart(&t.env);
-    set_capacity(kvi_sim_fs_used(t.env.fs));
-    engine_open(&t);
+    reopen_on_full_disk();
     for (unsigned i = 0; i < keys; i += 1000)
         engine_delete_range(&t, i, i + 300);
     OK(engine_flush(&t));
@@ -142,10 +141,7 @@ Test(lsm_ballast, it_has_space_for_the_rewrite_of_a_large_table)
 Test(lsm_ballast, each_kind_of_work_retries_once_after_a_release)
 {
     (void)fill();
-    OK(engine_close(&t));
-    kvi_sim_env_restart(&t.env);
-    set_capacity(kvi_sim_fs_used(t.env.fs));
-    engine_open(&t);
+    reopen_on_full_disk();
     cr_assert_gt(held(), 0);
     cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_FLUSH));
     cr_assert_eq(held(), 0);
