@@ -10,15 +10,22 @@
 #include "integration/processes/keys.h"
 #include "support/tags.h"
 
-Test(identity, a_directory_that_another_process_has, TAGS(clock), .fini = metal_fini, .timeout = 60)
+/** Prepares `count` nodes, and starts the first three, which see each other. */
+static metal *three_of(unsigned count)
 {
-    metal_request like = metal_in_time();
-    metal *m;
+    metal *m = metal_new(count);
 
-    m = metal_new(4);
     m->count = 3;
     metal_open_all(m);
     metal_meet(m, 3);
+    return m;
+}
+
+Test(identity, a_directory_that_another_process_has, TAGS(clock), .fini = metal_fini, .timeout = 60)
+{
+    metal_request like = metal_in_time();
+    metal *m = three_of(4);
+
     metal_write_keys(m, 1, &like);
     m->count = 4;
     memcpy(m->nodes[3].setup.dir, m->nodes[1].setup.dir, METAL_PATH_MAX);
@@ -49,12 +56,8 @@ static void copy_directory(const char *from, const char *to)
 Test(identity, a_directory_that_was_copied, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
-    metal *m;
+    metal *m = three_of(4);
 
-    m = metal_new(4);
-    m->count = 3;
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     metal_kill(m, 2);
     copy_directory(m->nodes[2].setup.dir, m->nodes[3].setup.dir);
@@ -77,12 +80,8 @@ Test(identity, a_directory_that_was_copied, TAGS(clock), .fini = metal_fini, .ti
 Test(identity, a_copy_of_a_directory_that_is_gone, TAGS(clock), .fini = metal_fini, .timeout = 120)
 {
     metal_request like = metal_in_time();
-    metal *m;
+    metal *m = three_of(4);
 
-    m = metal_new(4);
-    m->count = 3;
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     metal_kill(m, 2);
     copy_directory(m->nodes[2].setup.dir, m->nodes[3].setup.dir);
@@ -104,11 +103,8 @@ Test(identity, all_nodes_swap_addresses, TAGS(clock), .fini = metal_fini, .timeo
 {
     char places[3][METAL_ADDRESS_MAX];
     metal_request like = metal_in_time();
-    metal *m;
+    metal *m = metal_three();
 
-    m = metal_new(3);
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     for (unsigned i = 0; i < 3; i++) {
         memcpy(places[i], m->nodes[i].setup.listen, METAL_ADDRESS_MAX);
@@ -153,10 +149,8 @@ static void lose_files(const char *dir, const char *ending)
 static void salvage_node(const char *lost, unsigned node, bool knows)
 {
     metal_request like = metal_in_time();
-    metal *m = metal_new(3);
+    metal *m = metal_three();
 
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     metal_close(m, node);
     metal_open(m, node); /* a restart moves its data into tables */
@@ -197,12 +191,8 @@ Test(identity, node_of_another_cluster, TAGS(clock), .fini = metal_fini, .timeou
     metal_request like = metal_in_time(), hasty = {.timeout_ms = METAL_TIMEOUT_MS};
     static metal_answer a;
     metal_setup *s;
-    metal *m;
+    metal *m = three_of(5);
 
-    m = metal_new(5);
-    m->count = 3;
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     metal_kill(m, 2);
     m->count = 4;
@@ -242,12 +232,8 @@ Test(identity, cluster_with_data_admits_a_new_member, TAGS(clock), .fini = metal
      .timeout = 120)
 {
     metal_request like = metal_in_time();
-    metal *m;
+    metal *m = three_of(4);
 
-    m = metal_new(4);
-    m->count = 3;
-    metal_open_all(m);
-    metal_meet(m, 3);
     metal_write_keys(m, 1, &like);
     m->count = 4;
     metal_open(m, 3);
