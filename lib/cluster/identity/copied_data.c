@@ -301,8 +301,8 @@ static bool is_removed(const kvi_identity *me)
 }
 
 /** Returns true if the original node has handed a partition's data over to another owner. If the
- *  original was replaced or removed, only the ring document in the copied directory can show that:
- *  its plan removes the original, and has already switched reads to the new owners. */
+ *  original was replaced, declared lost or removed, only the ring document in the copied directory
+ *  can show that: its plan removes the original, and has switched reads to the new owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -311,7 +311,7 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
     if (kvi_ring_is_turned(me->copy.ring) &&
         !kvi_ring_member_of(kvi_ring_target(me->copy.ring), me->directory.former))
         return true;
-    return former && !former->missed && !is_removed(me) &&
+    return former && !former->missed && !former->lost &&
            kvi_ring_owner(ring, partition) != former->node_id;
 }
 

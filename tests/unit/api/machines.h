@@ -81,6 +81,16 @@ static inline void put_edition(unsigned machine, unsigned keys, unsigned edition
     }
 }
 
+static inline void delete_keys(unsigned machine, unsigned keys)
+{
+    for (unsigned i = 0; i < keys; i++) {
+        char key[16];
+
+        (void)snprintf(key, sizeof key, "key%u", i);
+        OK(kv_delete(machines[machine], key, strlen(key), NULL, NULL));
+    }
+}
+
 /** Returns how many of these keys a get at this machine finds with this edition alone. */
 static inline unsigned count_edition(unsigned machine, unsigned keys, unsigned edition)
 {

@@ -222,12 +222,7 @@ Test(forget, no_deleted_key_returns_if_the_old_ring_document_is_gone)
         kv_options o = KV_OPTIONS_INIT;
         kv *newest;
 
-        for (unsigned i = 0; i < KEYS; i++) {
-            char key[16];
-
-            OK(kv_delete(machines[0], key, (size_t)snprintf(key, sizeof key, "key%u", i), NULL,
-                         NULL));
-        }
+        delete_keys(0, KEYS);
         kv_sim_run(sim, 1500 * SECOND);
         open_machine(2);
         kv_sim_run(sim, 10 * SECOND);

@@ -351,12 +351,7 @@ RESTORE_TEST(keys_deleted_after_the_backup_do_not_return)
 
     put_edition(0, KEYS, 1);
     OK(kv_checkpoint(machines[1], "backup"));
-    for (unsigned i = 0; i < KEYS; i++) {
-        char key[16];
-
-        (void)snprintf(key, sizeof key, "key%u", i);
-        OK(kv_delete(machines[0], key, strlen(key), NULL, NULL));
-    }
+    delete_keys(0, KEYS);
     kv_sim_run(sim, 1800 * SECOND);
     OK(kv_stats(machines[0], &s));
     cr_assert_gt(s.tombstones_removed, 0);
@@ -368,6 +363,38 @@ RESTORE_TEST(keys_deleted_after_the_backup_do_not_return)
         expect_none(i);
 }
 
+/* Machine 2 takes partitions of the lost node, but cannot fetch their data. The collection has made
+ * them stale in the backup. */
+Test(restore, the_backup_of_a_lost_node_keeps_its_keys_with_one_replica)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    uint64_t lost;
+
+    o.machines = MACHINES;
+    o.partitions_log2 = 6;
+    OK(kv_sim_new(&o, &sim));
+    machines_n = 1;
+    open_machine(0);
+    open_machine(1);
+    kv_sim_run(sim, 10 * SECOND);
+    put_edition(0, KEYS, 1);
+    OK(kv_checkpoint(machines[1], "backup"));
+    delete_keys(0, KEYS / 2);
+    kv_sim_run(sim, 1800 * SECOND);
+    lost = node_of(1);
+    close_machine(1);
+    kv_sim_run(sim, 20 * SECOND);
+    OK(kv_ring_lose(machines[0], lost, NULL));
+    open_machine(2);
+    kv_sim_run(sim, 60 * SECOND);
+    kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
+    open_machine(1);
+    kv_sim_run(sim, 300 * SECOND);
+    cr_assert_eq(count_edition(0, KEYS, 1) - count_edition(0, KEYS / 2, 1), KEYS / 2);
+    end_cluster();
+    machines_n = 0;
+}
+
 /* The image is taken while machine 1 runs, and there are no votes afterwards. */
 UNMARKED_TEST(an_image_from_before_a_collection_brings_nothing_back)
 {
@@ -376,12 +403,7 @@ UNMARKED_TEST(an_image_from_before_a_collection_brings_nothing_back)
     put_edition(0, KEYS, 1);
     OK(kv_sync(machines[1]));
     kvt_copy_dir(sim, 1, KVT_STORE_DIR, "image");
-    for (unsigned i = 0; i < KEYS; i++) {
-        char key[16];
-
-        (void)snprintf(key, sizeof key, "key%u", i);
-        OK(kv_delete(machines[0], key, strlen(key), NULL, NULL));
-    }
+    delete_keys(0, KEYS);
     kv_sim_run(sim, 1800 * SECOND);
     OK(kv_stats(machines[0], &s));
     cr_assert_gt(s.tombstones_removed, 0);
