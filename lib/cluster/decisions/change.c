@@ -71,8 +71,9 @@ static int decide_join(const kvi_decisions *d, const kvi_change *c, kvi_ring **o
     if (!there)
         return decide_admit(d, out);
     if (there->lost)
-        return kvi_error_set(
-            KV_EEXIST, "the node was declared lost: open its store again to join as a new node");
+        return kvi_error_set(KV_EEXIST,
+                             "the node was declared lost: open its store again to join as a new "
+                             "node; if it has never joined, start it empty or from a backup");
     if (!kvi_local_reaches(d->local, c->node_id)) { /* it has restarted at another address */
         const kvi_ring_address now = {c->node_id, c->address};
 
