@@ -21,6 +21,7 @@
 
 #include "cluster/tombstones/gc.h"
 #include "cluster/vclock/hlc.h"
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/plan.h"
 #include "sim/scale.h"
 
@@ -143,17 +144,14 @@ static void heal(world *w)
 
 static void begin(world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_sim_network network = KV_SIM_NETWORK_INIT;
 
     memset(w, 0, sizeof *w);
-    w->seed = o.seed = seed;
+    w->seed = seed;
     w->cut = UINT_MAX;
     kvt_rng_init(&w->rng, seed);
     w->nodes = 3 + draw(w, NODES_MAX - 2);
-    o.machines = w->nodes + 1;
-    o.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&o, &w->sim), KV_OK);
+    w->sim = kvt_sim_new(seed, w->nodes + 1, 7);
     for (unsigned i = 0; i <= w->nodes; i++) {
         start(w, i);
         kv_sim_run(w->sim, 2 * C1_S);

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "kv_sim.h"
+#include "sim/cluster/simulation.h"
 #include "system/base/base.h"
 
 #define SECOND    KVI_SECOND_NS
@@ -51,13 +52,8 @@ static void open_one(unsigned i)
 
 static void begin(unsigned nodes)
 {
-    kv_sim_options world = KV_SIM_OPTIONS_INIT;
-
-    world.seed = 1;
-    world.machines = NODES;
     count = nodes;
-    world.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&world, &sim), KV_OK);
+    sim = kvt_sim_new(1, NODES, 7);
     for (unsigned i = 0; i < nodes; i++) {
         size_t members = 0;
 

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 #include "system/base/error.h"
@@ -56,14 +57,10 @@ static uint32_t members(kv *db)
 
 static void form(cluster *c, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     memset(c, 0, sizeof *c);
     kvt_rng_init(&c->rng, seed);
     c->reach = NODES;
-    o.seed = seed;
-    o.machines = NODES;
-    OK(kv_sim_new(&o, &c->sim));
+    c->sim = kvt_sim_new(seed, NODES, 0);
     for (unsigned i = 0; i < NODES; i++)
         open_node(c, i);
     for (unsigned s = 0; s < SETTLE_S && members(c->db[NODES - 1]) < NODES; s++)

@@ -16,6 +16,7 @@
 #include "cluster/identity/watermarks.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/hostile/lies.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -64,7 +65,6 @@ static int open_at(unsigned machine, uint32_t flags)
 
 static void begin(uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
     kv *strong;
 
@@ -73,9 +73,7 @@ static void begin(uint64_t seed)
     kvt_messages_init(&w.draw, &w.mem, seed);
     kvi_buf_init(&w.envelope, &w.mem);
     kvi_buf_init(&w.outer, &w.mem);
-    o.seed = seed;
-    o.machines = NODES + 1;
-    OK(kv_sim_new(&o, &w.sim));
+    w.sim = kvt_sim_new(seed, NODES + 1, 0);
     for (unsigned i = 0; i < NODES; i++)
         OK(open_at(i, 0));
     kv_sim_run(w.sim, 10 * SECOND);

@@ -7,6 +7,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "sim/sim_disk.h"
 #include "unit/api/machines.h"
@@ -29,12 +30,7 @@ static void open_at(unsigned machine, const char *seed)
 
 static void begin_alone(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = 7;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(7, MACHINES, 6);
     open_at(0, NULL);
     OK(kv_put(machines[0], "both", 4, "value", 5, NULL, NULL));
 }

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "cluster/identity/identity.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
@@ -54,12 +55,7 @@ static uint64_t tombstones(const world *w)
 /* Gives the clone a directory with the original's keys, which the cluster then forgets. */
 static void begin(world *w)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = 1;
-    o.machines = MACHINES;
-    o.partitions_log2 = 4;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(1, MACHINES, 4);
     w->sim->workers = 1; /* so no step may use the disk */
     for (unsigned i = 0; i < CLONE; i++)
         start(w, i);

@@ -21,6 +21,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 #include "support/rng.h"
@@ -93,14 +94,9 @@ static void shut(world *w, unsigned i)
 
 static void begin(world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (world){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, MACHINES, 6);
     w->members = 2 + below(w, MEMBERS_MAX - 1);
     w->policy.n = (uint8_t)(1 + below(w, w->members - 1));
 }

@@ -16,6 +16,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 #include "support/rng.h"
@@ -223,16 +224,12 @@ static void come_back(world *w, uint64_t former, bool knows_that_it_is_a_copy)
 
 static void run(uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     world w = {.seed = seed};
     bool checkpoint, alone;
     uint64_t former;
 
     kvt_rng_init(&w.rng, seed);
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &w.sim));
+    w.sim = kvt_sim_new(seed, MACHINES, 7);
     while (w.members < FOUNDERS)
         join(&w);
     for (unsigned key = 0; key < KEYS; key++)

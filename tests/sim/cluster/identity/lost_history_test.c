@@ -11,6 +11,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/simulation.h"
 #include "support/rng.h"
 
 #define MACHINES 7
@@ -94,12 +95,7 @@ static void note_ids(history *h)
 
 static void begin(history *h)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = h->seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(h->seed, MACHINES, 7);
     h->nodes = draw(h, 3) == 0 ? 5 : 3;
     for (unsigned i = 0; i < h->nodes; i++)
         start(i, 0);

@@ -8,6 +8,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 #define KEYS 40u
@@ -29,12 +30,7 @@ static void open_at(unsigned machine, const char *address)
 
 static void begin_three(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = 5;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(5, MACHINES, 6);
     for (unsigned i = 0; i < HEIR; i++)
         open_at(i, NULL);
     kv_sim_run(sim, 10 * SECOND);

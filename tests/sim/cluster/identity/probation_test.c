@@ -8,6 +8,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 #define NODES  3u
@@ -33,11 +34,7 @@ static void start(unsigned machine, uint32_t flags, unsigned first, unsigned cou
 /* Starts the cluster. The backups have edition 1, and the cluster has edition 2. */
 static void begin(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(0, MACHINES, 6);
     for (unsigned i = 0; i < NODES; i++)
         open_machine(i);
     kv_sim_run(sim, 10 * SECOND);

@@ -4,16 +4,12 @@
  */
 #define MACHINES 4
 
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 static void begin_machines(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = 5;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(5, MACHINES, 6);
 }
 
 /* Opens a node whose seeds are the first three machines. */

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "system/base/base.h"
@@ -230,15 +231,11 @@ static void play(world *w, enum kind kind)
 static void run_seed(uint64_t seed, figures *figures_of)
 {
     const char *only = getenv("KIND");
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     static world w;
 
     memset(&w, 0, sizeof w);
     kvt_rng_init(&w.rng, seed);
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&o, &w.sim), KV_OK);
+    w.sim = kvt_sim_new(seed, MACHINES, 7);
     for (unsigned i = 0; i < MACHINES; i++)
         open_one(&w, i);
     kv_sim_run(w.sim, 10 * SECOND);

@@ -6,6 +6,7 @@
 #define CLIENT   4u
 #define NEWCOMER 3u
 
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 #define MS (SECOND / 1000)
@@ -31,14 +32,9 @@ static void submit_put(kv *db, const char *value)
 /** Starts three nodes and a client, which has written the key. */
 static void begin_with_client(uint8_t mode, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
     machines_mode = mode;
     ended = 0;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(seed, MACHINES, 6);
     for (unsigned i = 0; i < NEWCOMER; i++)
         open_machine(i);
     open_machine_as(CLIENT, KV_CLIENT);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cluster/wire/envelope.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/awaited.h"
 #include "support/check.h"
@@ -36,12 +37,8 @@ static int open_at(unsigned machine, uint32_t flags)
 
 static void begin(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     memset(db, 0, sizeof db);
-    o.seed = 1;
-    o.machines = NODES + 1;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(1, NODES + 1, 0);
 }
 
 static void open_nodes(void)

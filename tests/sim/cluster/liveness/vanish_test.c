@@ -19,6 +19,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/replication.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/rng.h"
 #include "system/base/error.h"
@@ -167,16 +168,12 @@ static void check_all(unsigned at)
 
 static void run_seed(uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_ring_status status = KV_RING_STATUS_INIT;
 
     w = calloc(1, sizeof *w);
     cr_assert_not_null(w);
     kvt_rng_init(&w->rng, seed);
-    o.seed = seed;
-    o.machines = NODES + PLACES;
-    o.partitions_log2 = 6;
-    cr_assert_eq(kv_sim_new(&o, &w->sim), KV_OK);
+    w->sim = kvt_sim_new(seed, NODES + PLACES, 6);
     for (unsigned i = 0; i < NODES - 1; i++)
         open_at(i, 0);
     run(5000);

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -80,16 +81,12 @@ static inline void ward_open(ward *w, unsigned i)
 
 static inline void ward_begin(ward *w)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     const kv_policy *p = &w->policy;
 
     (void)snprintf(w->plan, sizeof w->plan, "%u nodes%s, %s, n %u r %u w %u", w->nodes,
                    w->zones ? " in zones" : "", p->mode == KV_STRONG ? "strong" : "available", p->n,
                    p->r, p->w);
-    o.seed = w->seed;
-    o.machines = w->nodes + 1 + w->has_visitor;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(w->seed, w->nodes + 1 + w->has_visitor, 7);
     for (unsigned i = 0; i < w->nodes; i++)
         ward_open(w, i);
     kv_sim_run(w->sim, 10 * SECOND);

@@ -5,6 +5,7 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
@@ -40,15 +41,12 @@ static void write_at(unsigned origin)
 {
     static const char *const SEED_NODES[] = {"m0"};
     static const kvi_lsm_sizes REAL = {0};
-    kv_sim_options so = KV_SIM_OPTIONS_INIT;
     kv *db[MACHINES];
     kv_sim *sim;
     unsigned key = 0;
     size_t peak = 0;
 
-    so.machines = MACHINES;
-    so.partitions_log2 = 6;
-    OK(kv_sim_new(&so, &sim));
+    sim = kvt_sim_new(0, MACHINES, 6);
     for (unsigned i = 0; i < MACHINES; i++) {
         kv_options o = KV_OPTIONS_INIT;
 

@@ -8,6 +8,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/replication.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "system/base/base.h"
 
@@ -39,13 +40,8 @@ static void open_one(unsigned i)
 
 static void begin(void)
 {
-    kv_sim_options s = KV_SIM_OPTIONS_INIT;
-
     pending = stored = busy = canceled = failed = last_key = 0;
-    s.seed = 1;
-    s.machines = MACHINES;
-    s.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
+    sim = kvt_sim_new(1, MACHINES, 7);
     for (unsigned i = 0; i < MACHINES; i++)
         open_one(i);
     kv_sim_run(sim, 10 * SECOND);

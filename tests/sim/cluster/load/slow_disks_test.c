@@ -9,6 +9,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
@@ -118,12 +119,8 @@ static void open_machines(import *t)
 {
     static const char *const SEED_NODES[] = {"m0"};
     static const kvi_lsm_sizes REAL = {0};
-    kv_sim_options so = KV_SIM_OPTIONS_INIT;
 
-    so.seed = t->seed;
-    so.machines = t->machines;
-    so.partitions_log2 = 6;
-    OK(kv_sim_new(&so, &t->sim));
+    t->sim = kvt_sim_new(t->seed, t->machines, 6);
     for (unsigned i = 0; i < t->machines; i++) {
         kv_options o = KV_OPTIONS_INIT;
 

@@ -13,6 +13,7 @@
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -57,16 +58,11 @@ static void start(c9_world *w, unsigned node, limits l)
 
 static void begin(c9_world *w, uint64_t seed, limits l)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (c9_world){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->nodes = 3 + c9_draw(w, 2);
     w->policy.n = (uint8_t)w->nodes;
-    o.seed = seed;
-    o.machines = w->nodes;
-    o.partitions_log2 = 4;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, w->nodes, 4);
     for (unsigned i = 0; i < w->nodes; i++)
         start(w, i, l);
     kv_sim_run(w->sim, 5 * C9_S);

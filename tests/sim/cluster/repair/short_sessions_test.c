@@ -9,6 +9,7 @@
 #include "cluster/node/impl.h"
 #include "engine/lsm/engine.h"
 #include "engine/manifest/file_names.h"
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -46,16 +47,12 @@ static void start(unsigned node)
 /* Node 0 gets a disk with this rate in bytes per second. */
 static void begin(unsigned nodes, unsigned bytes, uint64_t rate)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv *space = NULL;
 
     *w = (c9_world){.seed = kvt_env_u64("SEED", 1), .nodes = nodes, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, w->seed);
     w->policy.n = (uint8_t)nodes;
-    o.seed = w->seed;
-    o.machines = nodes;
-    o.partitions_log2 = PARTITION_BITS;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(w->seed, nodes, PARTITION_BITS);
     w->begun_ns = kv_sim_now(w->sim);
     for (unsigned i = 0; i < nodes; i++)
         start(i);

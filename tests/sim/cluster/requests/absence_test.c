@@ -14,6 +14,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 
@@ -90,18 +91,13 @@ static void write_key(disks_world *w, uint8_t key)
 
 static void begin_world(disks_world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (disks_world){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->policy.n = (uint8_t)(1 + seed % 3);
     w->policy.r = 1;
     w->policy.w = KV_ALL;
     w->policy.conflict = kvt_rng_below(&w->rng, 2) ? KV_LAST_WRITE_WINS : 0;
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 8;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, MACHINES, 8);
     for (unsigned i = 0; i < NODES; i++)
         open_at(w, i, NULL);
     kv_sim_run(w->sim, 10 * SECOND);

@@ -7,6 +7,7 @@
 #include <kv_sim.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "system/base/base.h"
 
 #define MACHINES 3u
@@ -20,12 +21,8 @@ static unsigned pending;
 static void begin(void)
 {
     static const char *const seeds[MACHINES] = {"m0", "m1", "m2"};
-    kv_sim_options s = KV_SIM_OPTIONS_INIT;
 
-    s.seed = 1;
-    s.machines = MACHINES;
-    s.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
+    sim = kvt_sim_new(1, MACHINES, 7);
     for (unsigned i = 0; i < MACHINES; i++) {
         kv_options o = KV_OPTIONS_INIT;
 

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -108,17 +109,12 @@ static void delete_queue(world *w)
 
 static void begin_world(world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (world){.seed = seed, .policy = KV_POLICY_INIT, .event = seed % EVENTS};
     kvt_rng_init(&w->rng, seed);
     w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
     w->policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : 0;
     w->stale = 2 + draw(w, NODES - 2);
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = (uint8_t)(7 + draw(w, 2));
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, MACHINES, (uint8_t)(7 + draw(w, 2)));
     for (unsigned i = 0; i < NODES; i++)
         open_machine(w, i);
     kv_sim_run(w->sim, 5 * SECOND);
@@ -249,16 +245,14 @@ static int count_values(void *user, const void *data, size_t len)
 
 Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
 {
+    const unsigned machines = 3;
     world w = {.policy = KV_POLICY_INIT};
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_sim_network far = KV_SIM_NETWORK_INIT;
     unsigned values = 0;
     uint64_t begin_ns;
 
-    o.machines = 3;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &w.sim));
-    for (unsigned i = 0; i < o.machines; i++)
+    w.sim = kvt_sim_new(0, machines, 6);
+    for (unsigned i = 0; i < machines; i++)
         open_machine(&w, i);
     kv_sim_run(w.sim, 5 * SECOND);
     for (unsigned key = 0; key < 30; key++) {
@@ -277,7 +271,7 @@ Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
     OK(kv_dump(w.db[0], count_values, &values, NULL));
     cr_assert_eq(values, 60);
     cr_assert_lt(kv_sim_now(w.sim) - begin_ns, SECOND / 2, "a dump takes many round trips");
-    for (unsigned i = 0; i < o.machines; i++)
+    for (unsigned i = 0; i < machines; i++)
         OK(kv_close(w.db[i]));
     kv_sim_free(w.sim);
 }
@@ -291,16 +285,14 @@ Test(iteration, a_page_fits_the_link_after_fast_local_pages)
     const kvi_sim_link_shape narrow = {.rate = 16000, .queue_bytes = 1u << 20, .per_peer = true};
     static const uint8_t value[4000];
     const unsigned tags = 6, keys = 40 * tags;
+    const unsigned machines = 2;
     world w = {.policy = KV_POLICY_INIT};
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_entry e = KV_ENTRY_INIT;
     kv_iter *it;
 
-    o.machines = 2;
-    o.partitions_log2 = 6;
     w.policy.n = 1;
-    OK(kv_sim_new(&o, &w.sim));
-    for (unsigned i = 0; i < o.machines; i++)
+    w.sim = kvt_sim_new(0, machines, 6);
+    for (unsigned i = 0; i < machines; i++)
         open_machine(&w, i);
     kv_sim_run(w.sim, 5 * SECOND);
     for (unsigned key = 0; key < keys; key++) {
@@ -310,13 +302,13 @@ Test(iteration, a_page_fits_the_link_after_fast_local_pages)
         OK(kv_put(w.db[0], name, len, value, sizeof value, NULL, NULL));
     }
     OK(kvi_sim_links_shape(&w.sim->net.links, &narrow));
-    for (unsigned i = 0; i < o.machines; i++) {
+    for (unsigned i = 0; i < machines; i++) {
         OK(kv_iter_open(w.db[i], NULL, &it));
         for (unsigned key = 0; key < keys; key++)
             cr_assert_eq(kv_iter_next(it, &e), KV_OK, "a page fails: %s", kv_error_detail());
         kv_iter_close(it);
     }
-    for (unsigned i = 0; i < o.machines; i++)
+    for (unsigned i = 0; i < machines; i++)
         OK(kv_close(w.db[i]));
     kv_sim_free(w.sim);
 }
@@ -333,13 +325,10 @@ static void count_dead_keys(void *user, const kvi_sim_flight *f)
 Test(iteration, a_new_client_is_sent_no_tombstones)
 {
     world w = {.policy = KV_POLICY_INIT};
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     unsigned dead = 0;
     kv_iter *it;
 
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &w.sim));
+    w.sim = kvt_sim_new(0, MACHINES, 7);
     for (unsigned i = 0; i < CLIENT; i++)
         open_machine(&w, i);
     kv_sim_run(w.sim, 5 * SECOND);

@@ -9,6 +9,7 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/submitted.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -103,17 +104,13 @@ static void write_key(world *w, int key, uint8_t edition)
 
 static void begin_world(world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     int run;
 
     *w = (world){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
     w->policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : 0;
-    o.seed = seed;
-    o.machines = NODES + 1;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, NODES + 1, 6);
     for (unsigned i = 0; i < NODES; i++)
         open_machine(w, i);
     kv_sim_run(w->sim, 5 * KVI_SECOND_NS);

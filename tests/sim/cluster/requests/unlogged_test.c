@@ -3,6 +3,7 @@
  */
 #define MACHINES 4
 
+#include "sim/cluster/simulation.h"
 #include "support/awaited.h"
 #include "unit/api/machines.h"
 
@@ -27,11 +28,7 @@ static void open_without_log(unsigned machine)
 
 static void begin(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(0, MACHINES, 6);
     for (unsigned i = 0; i < MACHINES; i++)
         open_without_log(i);
     kv_sim_run(sim, 10 * SECOND);

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "api/store.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 
@@ -163,13 +164,8 @@ static void check_machine(unsigned machine)
 
 static void run(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     kvt_rng_init(&rng, seed);
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(seed, MACHINES, 7);
     for (unsigned i = 0; i < MACHINES - 1; i++)
         open_machine(i);
     kv_sim_run(sim, 10000 * MS);

@@ -11,6 +11,7 @@
 
 #include "api/store.h"
 #include "cluster/node/node.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "unit/api/machines.h"
 
@@ -64,15 +65,12 @@ static void for_each_seed(unsigned nodes_min, unsigned nodes_max, void (*run)(vo
     uint64_t first = kvt_env_u64("SEED", 1);
 
     for (seed = first; seed < first + kvt_seeds(20, 12); seed++) {
-        const kv_sim_options o = {
-            .size = sizeof o, .seed = seed, .machines = MACHINES, .partitions_log2 = 8};
-
         kvt_rng_init(&rng, seed);
         machines_mode = draw(2) ? KV_STRONG : KV_AP;
         machines_n = (uint8_t)(1 + draw(3));
         zone_count = 1 + draw(3);
         node_count = 0;
-        OK(kv_sim_new(&o, &sim));
+        sim = kvt_sim_new(seed, MACHINES, 8);
         for (unsigned left = nodes_min + draw(nodes_max - nodes_min + 1); left > 0; left--) {
             add_node();
             kv_sim_run(sim, SECOND);

@@ -13,6 +13,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -54,12 +55,7 @@ static void count_message(void *user, const kvi_sim_flight *flight)
 
 static void begin(meeting *m)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = m->seed;
-    o.machines = m->count;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &m->sim));
+    m->sim = kvt_sim_new(m->seed, m->count, 7);
     m->sim->workers = m->seed % 2; /* then no step may use the disk */
     m->sim->net.watch = count_message;
     m->sim->net.watch_user = m;

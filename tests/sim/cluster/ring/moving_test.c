@@ -14,6 +14,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "kv_sim.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
 
@@ -74,16 +75,12 @@ static void put(cluster *c, kv *space, unsigned i)
 
 static void begin(cluster *c, shape sizes, unsigned nodes)
 {
-    kv_sim_options world = KV_SIM_OPTIONS_INIT;
-
     sizes.keys = (unsigned)kvt_env_u64("KEYS", sizes.keys);
     sizes.value_len = (unsigned)kvt_env_u64("VALUE", sizes.value_len);
     sizes.spaces = (unsigned)kvt_env_u64("SPACES", sizes.spaces);
     sizes.writes = (unsigned)kvt_env_u64("WRITES", sizes.writes);
     *c = (cluster){.shape = sizes, .value = calloc(1, sizes.value_len)};
-    world.seed = kvt_env_u64("SEED", 1);
-    world.machines = MACHINES;
-    OK(kv_sim_new(&world, &c->sim));
+    c->sim = kvt_sim_new(kvt_env_u64("SEED", 1), MACHINES, 0);
     for (unsigned i = 0; i < nodes; i++)
         open_node(c, i, i == 0);
     kv_sim_run(c->sim, 3 * S);

@@ -8,6 +8,7 @@
 
 #include "api/store.h"
 #include "cluster/node/node.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "unit/api/machines.h"
 
@@ -114,13 +115,10 @@ static void put_keys(void)
 
 static void begin(void)
 {
-    const kv_sim_options o = {
-        .size = sizeof o, .seed = seed, .machines = MACHINES, .partitions_log2 = BITS};
-
     kvt_rng_init(&rng, seed);
     node_count = 3 + (unsigned)kvt_rng_below(&rng, MACHINES - 2);
     change_count = 0;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(seed, MACHINES, BITS);
     for (unsigned i = 0; i < node_count; i++) {
         open_machine(i);
         ids[i] = kvi_node_id(machines[i]->store->node);

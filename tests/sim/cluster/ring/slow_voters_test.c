@@ -10,6 +10,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -44,7 +45,6 @@ static void start(world *w, unsigned machine)
 
 static void begin(world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     unsigned first;
 
     *w = (world){.seed = seed};
@@ -52,10 +52,7 @@ static void begin(world *w, uint64_t seed)
     w->voters = 3 + 2 * (unsigned)kvt_rng_below(&w->rng, 3);
     w->slow = seed % 2 ? w->voters : w->voters / 2 + 1;
     w->latency_ns = (50 + kvt_rng_below(&w->rng, 50)) * KVI_MS_NS << kvt_rng_below(&w->rng, 6);
-    o.seed = seed;
-    o.machines = w->voters + 1;
-    o.partitions_log2 = 7;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, w->voters + 1, 7);
     for (unsigned i = 0; i < w->voters; i++)
         start(w, i);
     kv_sim_run(w->sim, 10 * SECOND);

@@ -9,6 +9,7 @@
 #include "api/store.h"
 #include "cluster/tombstones/gc.h"
 #include "cluster/vclock/hlc.h"
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/cluster.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -94,14 +95,12 @@ static void shrinks(const stores *s, const char *what)
 
 static void alone(uint8_t layout, const char *what)
 {
-    kv_sim_options machines = KV_SIM_OPTIONS_INIT;
     kv_options o = KV_OPTIONS_INIT;
     stores s = {.count = 1};
 
-    machines.seed = machines.machines = 1;
     o.layout = layout;
     o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_new(&machines, &s.sim));
+    s.sim = kvt_sim_new(1, 1, 0);
     OK(kvi_sim_open_sized(s.sim, 0, &o, &c1_tiny, &s.db[0]));
     shrinks(&s, what);
     OK(kv_close(s.db[0]));

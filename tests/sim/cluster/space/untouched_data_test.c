@@ -8,6 +8,7 @@
  */
 #include <stdio.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/space/world.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -107,17 +108,13 @@ static void put(world *w, kv *db, uint32_t key, size_t len, uint64_t ttl_ms)
 
 static void begin(world *w, uint64_t seed, size_t bytes)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     size_t len;
     kv *db;
 
     *w = (world){.c = {.seed = seed, .nodes = NODES}, .space = seed % 2 ? "named" : NULL};
     kvt_rng_init(&w->c.rng, seed);
     len = VALUE_MAX >> c9_draw(&w->c, 4);
-    o.seed = seed;
-    o.machines = NODES;
-    o.partitions_log2 = 4;
-    OK(kv_sim_new(&o, &w->c.sim));
+    w->c.sim = kvt_sim_new(seed, NODES, 4);
     w->c.begun_ns = kv_sim_now(w->c.sim);
     for (unsigned i = 0; i < NODES; i++)
         start(w, i);

@@ -3,6 +3,8 @@
  */
 #include "sim/cluster/space/world.h"
 
+#include "sim/cluster/simulation.h"
+
 void c9_open(c9_world *w, unsigned machine)
 {
     static const char *const seeds[] = {"m0", "m1"}, *const zones[] = {"a", "b", "c"};
@@ -35,14 +37,9 @@ void c9_begin(c9_world *w, uint64_t seed, unsigned nodes, const kv_policy *polic
 void c9_begin_zoned(c9_world *w, uint64_t seed, unsigned nodes, unsigned zones,
                     const kv_policy *policy)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (c9_world){.seed = seed, .nodes = nodes, .zones = zones, .policy = *policy};
     kvt_rng_init(&w->rng, seed ^ 0xc9);
-    o.seed = seed;
-    o.machines = C9_MACHINES;
-    o.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&o, &w->sim), KV_OK);
+    w->sim = kvt_sim_new(seed, C9_MACHINES, 7);
     w->begun_ns = kv_sim_now(w->sim);
     for (unsigned i = 0; i <= nodes; i++) {
         c9_open(w, i);

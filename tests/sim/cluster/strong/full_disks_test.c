@@ -5,6 +5,7 @@
 #include <kv_sim.h>
 #include <stdio.h>
 
+#include "sim/cluster/simulation.h"
 #include "support/rng.h"
 #include "system/base/base.h"
 
@@ -34,11 +35,7 @@ static void open_machine(unsigned i, uint64_t disk)
 
 static void begin_with(uint64_t first_disk)
 {
-    kv_sim_options s = KV_SIM_OPTIONS_INIT;
-
-    s.machines = MACHINES + 1;
-    s.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
+    sim = kvt_sim_new(0, MACHINES + 1, 7);
     for (unsigned i = 0; i < MACHINES; i++)
         open_machine(i, i == 0 ? first_disk : SMALL);
     kv_sim_run(sim, 3000 * MS);

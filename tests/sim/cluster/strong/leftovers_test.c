@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "support/awaited.h"
 #include "system/base/base.h"
 
@@ -20,12 +21,9 @@ static kv *db[MACHINES], *space[MACHINES];
 static void begin(void)
 {
     static const char *const seeds[] = {"m0"};
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
 
-    o.machines = MACHINES;
-    o.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&o, &sim), KV_OK);
+    sim = kvt_sim_new(0, MACHINES, 7);
     for (unsigned i = 0; i < MACHINES; i++) {
         kv_options node = KV_OPTIONS_INIT;
 

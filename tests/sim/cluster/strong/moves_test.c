@@ -9,6 +9,7 @@
 #include "cluster/node/replication.h"
 #include "engine/manifest/file_names.h"
 #include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/awaited.h"
 #include "unit/api/machines.h"
@@ -20,12 +21,8 @@
 /* Creates a cluster of the first machines. */
 static void begin_with(unsigned members, uint8_t bits)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.machines = MACHINES;
-    o.partitions_log2 = bits;
     machines_mode = KV_STRONG;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(0, MACHINES, bits);
     for (unsigned i = 0; i < members; i++)
         open_machine(i);
     kv_sim_run(sim, 3 * SECOND);

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/awaited.h"
@@ -23,13 +24,9 @@ static kv *db[MACHINES + CLIENTS_MAX];
 static void begin_with_seed(uint64_t seed)
 {
     static const char *const seeds[MACHINES] = {"m0", "m1", "m2"};
-    kv_sim_options s = KV_SIM_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
 
-    s.seed = seed;
-    s.machines = MACHINES + CLIENTS_MAX;
-    s.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
+    sim = kvt_sim_new(seed, MACHINES + CLIENTS_MAX, 7);
     policy.mode = KV_STRONG;
     for (unsigned i = 0; i < MACHINES; i++) {
         kv_options o = KV_OPTIONS_INIT;

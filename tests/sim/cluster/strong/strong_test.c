@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "sim/cluster/register_clients.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/awaited.h"
 #include "support/rng.h"
@@ -249,15 +250,10 @@ static void disturb(run *r)
 
 static void begin_on(run *r, uint64_t seed, unsigned machines)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     memset(r, 0, sizeof *r);
     r->seed = seed;
     kvt_rng_init(&r->rng, seed);
-    o.seed = seed;
-    o.machines = machines;
-    o.partitions_log2 = 7;
-    cr_assert_eq(kv_sim_new(&o, &r->sim), KV_OK);
+    r->sim = kvt_sim_new(seed, machines, 7);
     kvt_register_clients_init(&r->clients, seed, MACHINES);
     for (unsigned i = 0; i < 3; i++)
         r->member[i] = true;

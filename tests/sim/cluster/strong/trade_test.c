@@ -13,6 +13,7 @@
  */
 #include <kv_sim.h>
 
+#include "sim/cluster/simulation.h"
 #include "support/check.h"
 #include "support/rng.h"
 
@@ -99,15 +100,11 @@ static void start(unsigned machine)
 
 static void begin(uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kv_policy strong = KV_POLICY_INIT;
 
     w = (struct scene){.seed = seed};
     kvt_rng_init(&w.rng, seed);
-    o.seed = seed;
-    o.machines = NODES + HOSTS;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &w.sim));
+    w.sim = kvt_sim_new(seed, NODES + HOSTS, 6);
     strong.mode = KV_STRONG;
     strong.ttl_ms = 1000; /* the recipe must override it */
     for (unsigned i = 0; i < NODES; i++)

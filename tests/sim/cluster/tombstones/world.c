@@ -14,6 +14,7 @@
 #include "cluster/ring/preference.h"
 #include "cluster/vclock/hlc.h"
 #include "cluster/wire/envelope.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
@@ -275,14 +276,10 @@ void c3_ripen(c3_world *w)
 
 void c3_begin(c3_world *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     memset(w, 0, sizeof *w);
-    w->seed = o.seed = seed;
+    w->seed = seed;
     kvt_rng_init(&w->rng, seed);
-    o.machines = C3_MACHINES;
-    o.partitions_log2 = 7; /* for 8 members */
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, C3_MACHINES, 7); /* The partitions suffice for 8 members. */
     kvi_sim_net_tap(&w->sim->net, count_requests, w);
     for (unsigned i = 0; i < C3_FOUNDERS; i++)
         c3_open(w, i);

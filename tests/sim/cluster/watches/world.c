@@ -8,6 +8,7 @@
 #include "api/store.h"
 #include "cluster/node/node.h"
 #include "cluster/wire/envelope.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 
 static unsigned loss_of(const kvi_wire_message *m)
@@ -101,15 +102,10 @@ static bool has_formed(const watch_world *w)
 
 void watch_world_begin(watch_world *w)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     w->client = w->nodes;
     w->policy.size = sizeof w->policy;
     w->result = (kv_result)KV_RESULT_INIT;
-    o.seed = 1;
-    o.machines = w->nodes + 1;
-    o.partitions_log2 = w->nodes > 8 ? 11 : 7;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(1, w->nodes + 1, w->nodes > 8 ? 11 : 7);
     for (unsigned i = 0; i < w->nodes; i++)
         open_store(w, i);
     for (unsigned i = 0; !has_formed(w); i++) {

@@ -1,0 +1,16 @@
+/* See simulation.h. */
+#include "sim/cluster/simulation.h"
+
+#include "support/check.h"
+
+kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2)
+{
+    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    kv_sim *sim;
+
+    o.seed = seed;
+    o.machines = machines;
+    o.partitions_log2 = partitions_log2;
+    OK(kv_sim_new(&o, &sim));
+    return sim;
+}

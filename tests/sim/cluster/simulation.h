@@ -1,0 +1,14 @@
+/*
+ * Short forms of the calls with which many tests set up and inspect a kv_sim. They add no call and
+ * draw no random number, so they do not change the schedule of a seed. A failed call ends the test.
+ */
+#ifndef KVT_SIM_SIMULATION_H
+#define KVT_SIM_SIMULATION_H
+
+#include <kv_sim.h>
+
+/** Creates a simulation with the default network and without a log. The arguments are those of
+ *  kv_sim_options. */
+kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);
+
+#endif
