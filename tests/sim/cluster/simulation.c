@@ -14,3 +14,10 @@ kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2)
     OK(kv_sim_new(&o, &sim));
     return sim;
 }
+
+void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        OK(kv_close(stores[i]));
+    kv_sim_free(sim);
+}

@@ -11,4 +11,7 @@
  *  kv_sim_options. */
 kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);
 
+/** Closes the first count stores in their order, and frees the simulation. A store may be NULL. */
+void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count);
+
 #endif

@@ -69,9 +69,7 @@ static void begin(unsigned nodes)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < count; i++)
-        cr_assert_eq(kv_close(db[i]), KV_OK);
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, count);
 }
 
 /* Puts each key at another node, from `first` on. */

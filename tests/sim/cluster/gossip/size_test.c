@@ -188,9 +188,7 @@ static void run(uint64_t seed)
     fprintf(stderr, "size: SEED=%llu: %u nodes, %u keys, %llu s, %llu events\n",
             (unsigned long long)seed, NODES, KEYS, (unsigned long long)(kv_sim_now(c.sim) / S),
             (unsigned long long)kv_sim_events(c.sim));
-    for (unsigned i = 0; i < NODES; i++)
-        OK(kv_close(c.db[i]));
-    kv_sim_free(c.sim);
+    kvt_sim_end(c.sim, c.db, NODES);
 }
 
 Test(size, sixty_four_nodes_with_data)

@@ -88,10 +88,7 @@ static void begin(uint64_t seed)
 
 static void end(void)
 {
-    for (unsigned i = 0; i <= NODES; i++)
-        if (w.db[i])
-            OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, NODES + 1);
     kvi_buf_deinit(&w.envelope);
     kvi_buf_deinit(&w.outer);
     kvt_messages_deinit(&w.draw);

@@ -74,9 +74,7 @@ static void begin(world *w)
 
 static void end(world *w)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        OK(kv_close(w->db[i]));
-    kv_sim_free(w->sim);
+    kvt_sim_end(w->sim, w->db, MACHINES);
 }
 
 static void cut_clone_from(world *w, unsigned machine, bool cut)

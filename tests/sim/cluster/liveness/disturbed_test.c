@@ -251,9 +251,7 @@ static void run_seed(uint64_t seed, figures *figures_of)
     }
     if (*w.why)
         fprintf(stderr, "c6: SEED=%llu: %s\n", (unsigned long long)seed, w.why);
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert_eq(kv_close(w.db[i]), KV_OK);
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, MACHINES);
 }
 
 Test(c6, others_do_not_notice)

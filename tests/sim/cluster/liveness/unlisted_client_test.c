@@ -50,10 +50,7 @@ static void open_nodes(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i <= NODES; i++)
-        if (db[i])
-            OK(kv_close(db[i]));
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, NODES + 1);
 }
 
 static size_t members_at(unsigned machine)

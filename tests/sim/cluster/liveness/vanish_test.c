@@ -194,9 +194,7 @@ static void run_seed(uint64_t seed)
     run(1000 * RIPE_S);
     for (unsigned i = 0; i < NODES; i++)
         cr_assert_eq(node_at(i)->peers.client_count, 0, "a session has outlived its client");
-    for (unsigned i = 0; i < NODES; i++)
-        cr_assert_eq(kv_close(w->db[i]), KV_OK);
-    kv_sim_free(w->sim);
+    kvt_sim_end(w->sim, w->db, NODES);
     free(w);
 }
 

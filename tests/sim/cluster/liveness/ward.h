@@ -97,9 +97,7 @@ static inline void ward_begin(ward *w)
 
 static inline void ward_end(ward *w)
 {
-    for (unsigned i = 0; i <= w->nodes; i++)
-        OK(kv_close(w->db[i]));
-    kv_sim_free(w->sim);
+    kvt_sim_end(w->sim, w->db, w->nodes + 1);
 }
 
 static inline void ward_done(void *user, uint64_t ticket, int err, const kv_result *result)

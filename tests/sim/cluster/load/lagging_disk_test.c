@@ -71,9 +71,7 @@ static void write_at(unsigned origin)
     kv_sim_disk_pause(sim, LAGGING, 0);
     kv_sim_run(sim, KVI_SECOND_NS);
     cr_assert_eq(running, 0);
-    for (unsigned i = 0; i < MACHINES; i++)
-        OK(kv_close(db[i]));
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
     cr_assert_leq(peak, MEMORY + MEMORY / 4, "the node has allocated %zu KiB", peak >> 10);
 }
 

@@ -50,9 +50,7 @@ static void begin(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert(!db[i] || kv_close(db[i]) == KV_OK, "%s", kv_error_detail());
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
     transfer_rate = 0;
 }
 

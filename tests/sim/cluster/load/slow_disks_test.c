@@ -178,9 +178,7 @@ static void run(import *t, unsigned seconds)
 
 static void end(import *t)
 {
-    for (unsigned i = 0; i < t->machines; i++)
-        OK(kv_close(t->db[i]));
-    kv_sim_free(t->sim);
+    kvt_sim_end(t->sim, t->db, t->machines);
 }
 
 static void each_seed(void (*check)(import *t, uint64_t seed))

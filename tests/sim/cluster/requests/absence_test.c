@@ -277,10 +277,7 @@ static void run_seed(uint64_t seed)
     remove_all(&w, others);
     cr_assert(watch(&w, 25 * SECOND), "seed %llu: reads fail in the end", (unsigned long long)seed);
     cr_assert_gt(kvi_ring_member_of(ring_of(&w), w.db[HEIR]->store->node->cluster.self)->weight, 0);
-    for (unsigned i = 0; i < MACHINES; i++)
-        if (w.db[i])
-            OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, MACHINES);
 }
 
 Test(absence, no_read_lacks_a_key_of_a_disk_that_was_not_declared_lost)

@@ -40,9 +40,7 @@ static void begin(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert_eq(kv_close(db[i]), KV_OK, "%s", kv_error_detail());
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
 }
 
 static void set_network(uint64_t delay_min_ns, uint64_t delay_max_ns, uint32_t duplicate_ppm)

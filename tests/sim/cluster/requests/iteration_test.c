@@ -271,9 +271,7 @@ Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
     OK(kv_dump(w.db[0], count_values, &values, NULL));
     cr_assert_eq(values, 60);
     cr_assert_lt(kv_sim_now(w.sim) - begin_ns, SECOND / 2, "a dump takes many round trips");
-    for (unsigned i = 0; i < machines; i++)
-        OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, machines);
 }
 
 /* --- narrow links ----------------------------------------------------------------------------- */
@@ -308,9 +306,7 @@ Test(iteration, a_page_fits_the_link_after_fast_local_pages)
             cr_assert_eq(kv_iter_next(it, &e), KV_OK, "a page fails: %s", kv_error_detail());
         kv_iter_close(it);
     }
-    for (unsigned i = 0; i < machines; i++)
-        OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, machines);
 }
 
 /* --- a new client ----------------------------------------------------------------------------- */

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "support/loglines.h"
 
 #define MACHINES  4u
@@ -217,9 +218,7 @@ static void begin(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert_eq(kv_close(db[i]), KV_OK, "%s", kv_error_detail());
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
 }
 
 static kv *at(unsigned node)

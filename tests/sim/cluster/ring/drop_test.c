@@ -181,9 +181,7 @@ static void run(void)
     kv_sim_run(sim, 60000 * MS);
     for (unsigned i = 0; i < MACHINES; i++)
         check_machine(i);
-    for (unsigned i = 0; i < MACHINES; i++)
-        OK(kv_close(db[i]));
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
 }
 
 Test(drop, leaves_nothing_behind_and_harms_no_other_keyspace, .timeout = 300)

@@ -63,9 +63,7 @@ static void begin(meeting *m)
 
 static void end(meeting *m)
 {
-    for (unsigned i = 0; i < m->count; i++)
-        OK(kv_close(m->machines[i]));
-    kv_sim_free(m->sim);
+    kvt_sim_end(m->sim, m->machines, m->count);
 }
 
 static void open_machine(meeting *m, unsigned i, bool creates)

@@ -100,10 +100,7 @@ static void begin(cluster *c, shape sizes, unsigned nodes)
 
 static void end(cluster *c)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        if (c->db[i])
-            OK(kv_close(c->db[i]));
-    kv_sim_free(c->sim);
+    kvt_sim_end(c->sim, c->db, MACHINES);
     free(c->value);
 }
 

@@ -112,8 +112,6 @@ Test(slow_voters, change_the_ring)
         start(&w, w.voters);
         while (!has_ended(&w, "a node joins", has_joined(&w)))
             kv_sim_run(w.sim, SECOND);
-        for (unsigned i = 0; i <= w.voters; i++)
-            OK(kv_close(w.db[i]));
-        kv_sim_free(w.sim);
+        kvt_sim_end(w.sim, w.db, w.voters + 1);
     }
 }

@@ -48,9 +48,7 @@ static void begin(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert_eq(kv_close(db[i]), KV_OK);
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
 }
 
 /* Puts a value that cannot be compressed. The answer must come long before the timeout. */

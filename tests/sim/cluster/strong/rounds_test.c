@@ -48,9 +48,7 @@ static void begin(void)
 
 static void end(void)
 {
-    for (unsigned i = 0; i < MACHINES; i++)
-        cr_assert_eq(kv_close(db[i]), KV_OK, "%s", kv_error_detail());
-    kv_sim_free(sim);
+    kvt_sim_end(sim, db, MACHINES);
 }
 
 /* Sends a request to machine 0, and returns how long it takes until it has succeeded. */

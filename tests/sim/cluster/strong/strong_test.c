@@ -284,10 +284,7 @@ static void add_reader(run *r)
 
 static void end(run *r)
 {
-    for (unsigned i = 0; i <= MACHINES; i++)
-        if (r->db[i])
-            cr_assert_eq(kv_close(r->db[i]), KV_OK, "%s", kv_error_detail());
-    kv_sim_free(r->sim);
+    kvt_sim_end(r->sim, r->db, MACHINES + 1);
     kvt_register_clients_deinit(&r->clients);
 }
 

@@ -122,9 +122,7 @@ static void end(void)
 {
     for (unsigned i = 0; i < HOSTS; i++)
         OK(kv_close(w.space[i]));
-    for (unsigned i = 0; i < NODES + HOSTS; i++)
-        OK(kv_close(w.db[i]));
-    kv_sim_free(w.sim);
+    kvt_sim_end(w.sim, w.db, NODES + HOSTS);
 }
 
 static void cut_power(unsigned node)
