@@ -21,3 +21,15 @@ void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count)
         OK(kv_close(stores[i]));
     kv_sim_free(sim);
 }
+
+void kvt_cut_link(kv_sim *sim, unsigned a, unsigned b, bool cut)
+{
+    kv_sim_cut(sim, a, b, cut);
+    kv_sim_cut(sim, b, a, cut);
+}
+
+void kvt_cut_off(kv_sim *sim, unsigned machine, unsigned count)
+{
+    for (unsigned i = 0; i < count; i++)
+        kvt_cut_link(sim, machine, i, true);
+}

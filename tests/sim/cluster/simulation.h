@@ -7,11 +7,20 @@
 
 #include <kv_sim.h>
 
+#include <stdbool.h>
+
 /** Creates a simulation with the default network and without a log. The arguments are those of
  *  kv_sim_options. */
 kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);
 
 /** Closes the first count stores in their order, and frees the simulation. A store may be NULL. */
 void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count);
+
+/** Cuts the link between two machines in both directions, or restores it. */
+void kvt_cut_link(kv_sim *sim, unsigned a, unsigned b, bool cut);
+
+/** Cuts the links between a machine and each of the first count machines, in both directions. If it
+ *  is one of them, that includes the link to its own address. */
+void kvt_cut_off(kv_sim *sim, unsigned machine, unsigned count);
 
 #endif

@@ -129,10 +129,8 @@ static int64_t draw_error(world *w)
 
 static void cut_off(world *w, unsigned i)
 {
-    for (unsigned k = 0; k <= w->nodes; k++) {
-        kv_sim_cut(w->sim, i, k, k != i);
-        kv_sim_cut(w->sim, k, i, k != i);
-    }
+    for (unsigned k = 0; k <= w->nodes; k++)
+        kvt_cut_link(w->sim, i, k, k != i);
     w->cut = i;
 }
 

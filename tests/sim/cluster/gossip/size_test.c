@@ -157,10 +157,7 @@ static void expect_agreement(cluster *c, uint64_t seed)
 static void cut_some_off(cluster *c)
 {
     for (unsigned in = NODES - APART; in < NODES; in++)
-        for (unsigned out = 0; out < NODES - APART; out++) {
-            kv_sim_cut(c->sim, in, out, 1);
-            kv_sim_cut(c->sim, out, in, 1);
-        }
+        kvt_cut_off(c->sim, in, NODES - APART);
 }
 
 static void run(uint64_t seed)

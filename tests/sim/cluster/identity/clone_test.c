@@ -77,17 +77,11 @@ static void end(world *w)
     kvt_sim_end(w->sim, w->db, MACHINES);
 }
 
-static void cut_clone_from(world *w, unsigned machine, bool cut)
-{
-    kv_sim_cut(w->sim, CLONE, machine, cut);
-    kv_sim_cut(w->sim, machine, CLONE, cut);
-}
-
 static void cut_clone_from_reporters(world *w, bool cut)
 {
     for (unsigned i = 0; i < CLONE; i++)
         if (i != ORIGINAL)
-            cut_clone_from(w, i, cut);
+            kvt_cut_link(w->sim, CLONE, i, cut);
 }
 
 static void join_with_gap_at(uint64_t gap_at)
@@ -96,7 +90,7 @@ static void join_with_gap_at(uint64_t gap_at)
     world w = {0};
 
     begin(&w);
-    cut_clone_from(&w, ORIGINAL, true);
+    kvt_cut_link(w.sim, CLONE, ORIGINAL, true);
     start(&w, CLONE);
     kv_sim_run(w.sim, gap_at);
     cut_clone_from_reporters(&w, true);

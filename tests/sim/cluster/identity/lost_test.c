@@ -7,6 +7,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 #define KEYS 50u
@@ -149,8 +150,7 @@ LOST_TEST(of_two_empty_clusters_one_stays)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         wipe(i);
-    kv_sim_cut(sim, 0, 1, 1);
-    kv_sim_cut(sim, 1, 0, 1);
+    kvt_cut_link(sim, 0, 1, true);
     for (unsigned i = 0; i < 2; i++)
         OK(open_with(i, KV_CREATE, 0));
     kv_sim_run(sim, 10 * SECOND);
@@ -210,10 +210,7 @@ LOST_TEST(a_majority_that_was_alive_is_another_cluster)
 
     put_all(0, NULL);
     kv_sim_run(sim, 5 * SECOND);
-    for (unsigned i = 0; i < 2; i++) {
-        kv_sim_cut(sim, i, 2, 1);
-        kv_sim_cut(sim, 2, i, 1);
-    }
+    kvt_cut_off(sim, 2, 2);
     kv_sim_run(sim, 30 * SECOND);
     lose_others(2, others, 2);
     close_machine(2);

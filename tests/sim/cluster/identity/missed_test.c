@@ -96,10 +96,8 @@ static void write_alone(unsigned machine)
     kv_op one = KV_OP_INIT;
 
     for (unsigned i = 0; i < HEIR; i++)
-        if (i != machine) {
-            kv_sim_cut(sim, i, machine, 1);
-            kv_sim_cut(sim, machine, i, 1);
-        }
+        if (i != machine)
+            kvt_cut_link(sim, i, machine, true);
     kv_sim_run(sim, 20 * SECOND);
     one.w = 1;
     put_all(machine, 'o', &one);

@@ -64,11 +64,8 @@ static unsigned count_alive(unsigned machine)
 
 static void keep_apart(void)
 {
-    for (unsigned i = 0; i < NODES; i++)
-        for (unsigned k = NODES; k < MACHINES; k++) {
-            kv_sim_cut(sim, i, k, 1);
-            kv_sim_cut(sim, k, i, 1);
-        }
+    for (unsigned i = NODES; i < MACHINES; i++)
+        kvt_cut_off(sim, i, NODES);
 }
 
 /* Requires that the backups take writes, and that the cluster sees none of them. */

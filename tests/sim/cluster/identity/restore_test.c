@@ -8,6 +8,7 @@
 #include "cluster/node/impl.h"
 #include "engine/manifest/file_names.h"
 #include "sim/cluster/copied_dirs.h"
+#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/rng.h"
 #include "unit/api/machines.h"
@@ -267,10 +268,8 @@ RESTORE_TEST(copy_keeps_data_that_no_other_node_has)
 
     put_edition(0, KEYS, 1);
     kv_sim_run(sim, 5 * SECOND);
-    for (unsigned i = 0; i < MACHINES; i += 2) {
-        kv_sim_cut(sim, i, 1, 1);
-        kv_sim_cut(sim, 1, i, 1);
-    }
+    for (unsigned i = 0; i < MACHINES; i += 2)
+        kvt_cut_link(sim, i, 1, true);
     kv_sim_run(sim, 20 * SECOND);
     one.w = 1;
     for (unsigned i = 0; i < KEYS; i++) {

@@ -139,14 +139,6 @@ static void open_one(world *w, unsigned i)
     cr_assert_eq(kv_sim_open(w->sim, i, &o, &w->db[i]), KV_OK, "%s", kv_error_detail());
 }
 
-static void cut_off(world *w)
-{
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_sim_cut(w->sim, w->one, i, 1);
-        kv_sim_cut(w->sim, i, w->one, 1);
-    }
-}
-
 /* A connection repeats a large message that the network drops, and no later one passes it. */
 static void block_connection(void *user, unsigned from, unsigned to, kvi_slice message)
 {
@@ -183,7 +175,7 @@ static void disturb(world *w)
         kv_sim_disk_pause(w->sim, w->one, 1);
         break;
     case CUT_OFF:
-        cut_off(w);
+        kvt_cut_off(w->sim, w->one, MACHINES);
         break;
     case NARROW:
         kv_sim_narrow(w->sim, w->one, w->other, SMALL);
@@ -193,8 +185,7 @@ static void disturb(world *w)
         block_after_a_delay(w);
         break;
     case LINK:
-        kv_sim_cut(w->sim, w->other, w->one, 1);
-        kv_sim_cut(w->sim, w->one, w->other, 1);
+        kvt_cut_link(w->sim, w->other, w->one, true);
         break;
     default:
         kv_sim_cut(w->sim, w->one, w->other, 1);

@@ -84,12 +84,6 @@ static void miss(c9_world *w, unsigned holders, unsigned keys, unsigned len)
     kv_sim_run(w->sim, (10000 + c9_draw(w, 1000 * PERIOD_S)) * KVI_MS_NS);
 }
 
-static void cut(c9_world *w, unsigned a, unsigned b)
-{
-    kv_sim_cut(w->sim, a, b, 1);
-    kv_sim_cut(w->sim, b, a, 1);
-}
-
 /* The node is cut off first, so that no other replica answers for it. */
 static void expect_keys(c9_world *w, unsigned node, unsigned keys)
 {
@@ -97,7 +91,7 @@ static void expect_keys(c9_world *w, unsigned node, unsigned keys)
 
     op.r = 1;
     for (unsigned i = 0; i < node; i++)
-        cut(w, i, node);
+        kvt_cut_link(w->sim, i, node, true);
     for (unsigned key = 0; key < keys; key++)
         C9_REQUIRE(w, kv_get(w->db[node], &key, sizeof key, &op, NULL) == KV_OK,
                    "the node lacks key %u of %u", key, keys);
@@ -122,7 +116,7 @@ static void run_seed(uint64_t seed)
         OK(kv_sim_crash(w->sim, 0, KV_SIM_POWER_LOSS));
         w->db[0] = NULL;
     } else if (fate == IS_CUT_OFF) {
-        cut(w, 0, node);
+        kvt_cut_link(w->sim, 0, node, true);
     } else if (fate == LOSES_DISK) {
         kv_sim_disk_errors(w->sim, 0, 1000000);
     }

@@ -14,6 +14,7 @@
 #include "cluster/antientropy/exchange.h"
 #include "engine/lsm/keyspace.h"
 #include "sim/cluster/equal_replicas.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "system/base/hash.h"
 
@@ -123,10 +124,7 @@ static void differ(world *w, unsigned ops)
 {
     unsigned machine = 1 + (unsigned)kvt_rng_below(&w->rng, w->plan.machines - 1);
 
-    for (unsigned k = 0; k < w->plan.machines; k++) {
-        kv_sim_cut(w->cluster.sim, k, machine, 1);
-        kv_sim_cut(w->cluster.sim, machine, k, 1);
-    }
+    kvt_cut_off(w->cluster.sim, machine, w->plan.machines);
     for (unsigned i = 0; i < ops; i++)
         write_one(w);
     for (unsigned k = 0; k < w->plan.machines; k++)

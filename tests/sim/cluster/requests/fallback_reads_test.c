@@ -5,6 +5,7 @@
 #define MACHINES 5
 #define KEYS     40u
 
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 static char names[KEYS][16];
@@ -19,11 +20,8 @@ static void begin_partition(void)
         kvt_put(machines[0], names[i], "value");
     }
     kv_sim_run(sim, SECOND);
-    for (unsigned a = 0; a < 2; a++)
-        for (unsigned b = 2; b < MACHINES; b++) {
-            kv_sim_cut(sim, a, b, 1);
-            kv_sim_cut(sim, b, a, 1);
-        }
+    for (unsigned i = 2; i < MACHINES; i++)
+        kvt_cut_off(sim, i, 2);
     kv_sim_run(sim, 30 * SECOND);
 }
 

@@ -244,10 +244,7 @@ static void get(kv *store, uint8_t r)
 
 static void isolate(unsigned node)
 {
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_sim_cut(sim, machine_of[node], i, 1);
-        kv_sim_cut(sim, i, machine_of[node], 1);
-    }
+    kvt_cut_off(sim, machine_of[node], MACHINES);
 }
 
 /* --- stories ---------------------------------------------------------------------------------- */

@@ -34,12 +34,6 @@ static void begin(void)
     kv_sim_run(sim, 10 * SECOND);
 }
 
-static void cut(unsigned a, unsigned b, bool is_cut)
-{
-    kv_sim_cut(sim, a, b, is_cut);
-    kv_sim_cut(sim, b, a, is_cut);
-}
-
 /* Lets one replica accept a put and crash. A second one gets the put only after this pause, and is
  * cut off when the put has ended. deaf: the writer hears nothing of the restart. */
 static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf)
@@ -53,8 +47,8 @@ static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf
     put_edition(WRITER, 1, 1); /* its next write needs no promises */
     kv_sim_run(sim, SECOND / 10);
     OK(kv_flush(machines[0]));
-    cut(WRITER, 1, true);
-    cut(WRITER, 2, true);
+    kvt_cut_link(sim, WRITER, 1, true);
+    kvt_cut_link(sim, WRITER, 2, true);
     err = 1;
     how.timeout_ms = timeout_ms;
     put.op = &how;
@@ -64,15 +58,15 @@ static void put_across_a_crash(uint32_t timeout_ms, uint64_t pause_ns, bool deaf
     OK(kv_submit(machines[WRITER], &put, kvt_keep_code, &err, NULL));
     kv_sim_run(sim, SECOND / 50);
     OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
-    cut(WRITER, 0, deaf);
+    kvt_cut_link(sim, WRITER, 0, deaf);
     open_without_log(0);
     kv_sim_run(sim, pause_ns);
-    cut(WRITER, 1, false);
+    kvt_cut_link(sim, WRITER, 1, false);
     for (unsigned i = 0; i < 3000 && err == 1; i++)
         kv_sim_run(sim, SECOND / 100);
     cr_assert(err == KV_OK || err == KV_EUNCERTAIN, "%s", kv_strerror(err));
     for (unsigned i = 0; i < MACHINES; i++)
-        cut(1, i, i != 1);
+        kvt_cut_link(sim, 1, i, i != 1);
     cr_assert(err != KV_OK || count_edition(2, 1, 1) == 0, "the acknowledged write is undone");
     kv_sim_heal(sim);
     kv_sim_run(sim, 30 * SECOND);

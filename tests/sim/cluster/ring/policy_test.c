@@ -20,6 +20,7 @@
 #include "cluster/node/impl.h"
 #include "cluster/wire/envelope.h"
 #include "sim/cluster/ring/plan_world.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 
@@ -286,10 +287,7 @@ Test(c1_policy, a_replica_that_is_cut_off_after_the_turn_answers_no_read)
     (void)begin_plan(&one);
     advance();
     run_ms(500);
-    for (unsigned i = 0; i < 2; i++) {
-        kv_sim_cut(w->sim, i, 2, 1);
-        kv_sim_cut(w->sim, 2, i, 1);
-    }
+    kvt_cut_off(w->sim, 2, 2);
     held_epoch = UINT64_MAX;
     pw_settle(w, 75);
     for (unsigned key = 0; key < 20; key++) {

@@ -199,10 +199,7 @@ static void disturb(run *r)
         kv_sim_cut(r->sim, a, b, 1);
         break;
     case 2: /* a machine alone */
-        for (unsigned i = 0; i < MACHINES; i++) {
-            kv_sim_cut(r->sim, a, i, 1);
-            kv_sim_cut(r->sim, i, a, 1);
-        }
+        kvt_cut_off(r->sim, a, MACHINES);
         break;
     case 3:
     case 4:

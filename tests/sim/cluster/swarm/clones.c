@@ -18,6 +18,7 @@
 #include "cluster/tombstones/gc.h"
 #include "sim/cluster/copied_dirs.h"
 #include "sim/cluster/equal_replicas.h"
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/copies.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
@@ -152,12 +153,6 @@ static void settle(c1_copies *x)
                      x->cluster->why);
 }
 
-static void isolate(c1_copies *x, unsigned a, unsigned b)
-{
-    kv_sim_cut(x->cluster->sim, a, b, 1);
-    kv_sim_cut(x->cluster->sim, b, a, 1);
-}
-
 /* Starts a machine, which may be a new one, from the clone's directory on another machine. */
 static void start_clone(c1_copies *x, unsigned from, unsigned machine)
 {
@@ -206,7 +201,7 @@ static void clone_beside(c1_copies *x)
     if (c1_chance(&x->rng, 85))
         kv_sim_run(x->cluster->sim, COLLECT_NS);
     if (c1_chance(&x->rng, 30))
-        isolate(x, machine, x->original);
+        kvt_cut_link(x->cluster->sim, machine, x->original, true);
     start_clone(x, x->original, machine);
     kv_sim_run(x->cluster->sim, c1_between(&x->rng, 1, 90) * C1_S);
     kv_sim_heal(x->cluster->sim);
@@ -306,7 +301,7 @@ static void tap(void *user, unsigned from, unsigned to, kvi_slice message)
     x->original = from;
     for (unsigned i = 0; i < x->plan->machines; i++)
         if (i != from)
-            isolate(x, from, i);
+            kvt_cut_link(x->cluster->sim, from, i, true);
 }
 
 /* --- the hooks of the swarm ------------------------------------------------------------------- */

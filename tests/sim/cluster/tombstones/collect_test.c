@@ -18,6 +18,7 @@
 #include "cluster/tombstones/gc.h"
 #include "cluster/vclock/hlc.h"
 #include "sim/cluster/equal_replicas.h"
+#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 
 #define SEEDS KVT_SCALED(25u)
@@ -227,14 +228,6 @@ static void set_weather(world *w, bool bad)
     cr_assert_eq(kv_sim_set_network(w->cluster.sim, &net), KV_OK);
 }
 
-static void cut_off(world *w, unsigned machine)
-{
-    for (unsigned k = 0; k < w->plan.machines; k++) {
-        kv_sim_cut(w->cluster.sim, k, machine, 1);
-        kv_sim_cut(w->cluster.sim, machine, k, 1);
-    }
-}
-
 static void ripen(world *w)
 {
     for (unsigned i = 0; i < w->plan.machines; i++)
@@ -299,7 +292,7 @@ static void round_of(world *w, uint64_t seed)
     uint64_t fault = kvt_rng_below(&w->rng, 3);
 
     if (fault == 1)
-        cut_off(w, away);
+        kvt_cut_off(w->cluster.sim, away, w->plan.machines);
     if (fault == 2) {
         count_removed(w, away);
         c1_cluster_kill(&w->cluster, away, false);
