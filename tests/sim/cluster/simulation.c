@@ -33,3 +33,13 @@ void kvt_cut_off(kv_sim *sim, unsigned machine, unsigned count)
     for (unsigned i = 0; i < count; i++)
         kvt_cut_link(sim, machine, i, true);
 }
+
+size_t kvt_members(kv *db, kv_member *members, size_t capacity)
+{
+    size_t count = capacity;
+
+    for (size_t i = 0; i < capacity; i++)
+        members[i] = (kv_member)KV_MEMBER_INIT;
+    OK(kv_members(db, members, &count));
+    return count;
+}

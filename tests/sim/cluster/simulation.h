@@ -23,4 +23,8 @@ void kvt_cut_link(kv_sim *sim, unsigned a, unsigned b, bool cut);
  *  is one of them, that includes the link to its own address. */
 void kvt_cut_off(kv_sim *sim, unsigned machine, unsigned count);
 
+/** Lists the members that a store knows in an array of this capacity, which need not be
+ *  initialized. Returns their number, as kv_members() counts them. */
+size_t kvt_members(kv *db, kv_member *members, size_t capacity);
+
 #endif

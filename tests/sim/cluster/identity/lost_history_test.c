@@ -84,11 +84,8 @@ static void create_space(history *h, bool must_exist)
 static void note_ids(history *h)
 {
     kv_member members[MACHINES];
-    size_t count = MACHINES;
+    size_t count = kvt_members(machines[0], members, MACHINES);
 
-    for (unsigned i = 0; i < MACHINES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(machines[0], members, &count));
     for (size_t i = 0; i < count; i++)
         h->ids[members[i].address[1] - '0'] = members[i].node;
 }

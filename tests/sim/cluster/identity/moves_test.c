@@ -7,6 +7,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
 #define KEYS 50u
@@ -34,11 +35,8 @@ static uint64_t node_of(unsigned machine)
 static void expect_members(const uint64_t *nodes, const char *const *addresses)
 {
     kv_member members[MACHINES + 1];
-    size_t count = MACHINES + 1;
+    size_t count = kvt_members(machines[0], members, MACHINES + 1);
 
-    for (unsigned i = 0; i <= MACHINES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(machines[0], members, &count));
     cr_assert_eq(count, MACHINES);
     for (unsigned i = 0; i < MACHINES; i++) {
         size_t k = 0;

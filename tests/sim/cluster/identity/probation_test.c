@@ -51,12 +51,9 @@ static void begin(void)
 static unsigned count_alive(unsigned machine)
 {
     kv_member members[MACHINES];
-    size_t count = MACHINES;
+    size_t count = kvt_members(machines[machine], members, MACHINES);
     unsigned alive = 0;
 
-    for (unsigned i = 0; i < MACHINES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(machines[machine], members, &count));
     for (size_t i = 0; i < count; i++)
         alive += members[i].state == KV_MEMBER_ALIVE;
     return alive;

@@ -61,13 +61,10 @@ static void open_as(unsigned machine, uint32_t flags)
 static unsigned state_of(unsigned machine, unsigned of)
 {
     kv_member members[MACHINES + 1];
-    size_t count = MACHINES + 1;
+    size_t count = kvt_members(machines[machine], members, MACHINES + 1);
     char address[8];
 
-    for (unsigned i = 0; i <= MACHINES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
     (void)snprintf(address, sizeof address, "m%u", of);
-    OK(kv_members(machines[machine], members, &count));
     for (size_t i = 0; i < count; i++)
         if (strcmp(members[i].address, address) == 0)
             return members[i].state;

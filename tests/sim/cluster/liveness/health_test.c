@@ -13,6 +13,7 @@
  * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
  */
 #include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/simulation.h"
 
 #define SEEDS   KVT_SCALED(10u)
 #define WORTH   4u
@@ -223,11 +224,8 @@ static void commit_plan(ward *w)
     kv_member members[WARD_NODES_MAX];
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_plan plan = KV_PLAN_INIT;
-    size_t count = w->nodes;
 
-    for (size_t i = 0; i < count; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(w->db[0], members, &count));
+    (void)kvt_members(w->db[0], members, w->nodes);
     change.what = KV_RING_WEIGHT;
     change.node = members[ward_draw(w, w->nodes)].node;
     change.weight = w->nodes > w->policy.n && ward_draw(w, 2) ? 0 : 300;

@@ -137,7 +137,6 @@ Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = e
 {
     kv_op op = KV_OP_INIT;
     kv_member members[NODES];
-    size_t count = NODES;
     uint64_t begun = kv_sim_now(sim);
 
     op.timeout_ms = 2000;
@@ -150,10 +149,7 @@ Test(unlisted_client, waits_until_it_knows_the_cluster, .init = begin, .fini = e
 
     begun = kv_sim_now(sim);
     OK(kv_wait_cluster(fresh_client(), NULL));
-    for (unsigned i = 0; i < NODES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(db[CLIENT], members, &count));
-    cr_assert_eq(count, NODES);
+    cr_assert_eq(kvt_members(db[CLIENT], members, NODES), NODES);
     for (unsigned i = 0; i < NODES; i++)
         cr_assert_eq(members[i].state, KV_MEMBER_ALIVE);
     cr_assert_leq(kv_sim_now(sim) - begun, SECOND / 2);
@@ -261,8 +257,7 @@ Test(unlisted_client, is_not_opened_on_the_store_of_a_member, .init = begin, .fi
 
 Test(unlisted_client, learns_that_a_member_which_it_suspects_is_dead, .init = begin, .fini = end)
 {
-    kv_member members[3] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
-    size_t count = 3;
+    kv_member members[3];
     unsigned dead = 0;
 
     OK(open_at(0, 0));
@@ -277,7 +272,7 @@ Test(unlisted_client, learns_that_a_member_which_it_suspects_is_dead, .init = be
         (void)kv_put(db[CLIENT], "key", 3, "value", 5, NULL, NULL);
         kv_sim_run(sim, SECOND / 4);
     }
-    OK(kv_members(db[CLIENT], members, &count));
+    (void)kvt_members(db[CLIENT], members, 3);
     for (unsigned i = 0; i < 3; i++)
         dead += members[i].state == KV_MEMBER_DEAD;
     cr_assert_eq(dead, 1);
@@ -299,12 +294,10 @@ Test(unlisted_client, suspects_no_member_whose_list_waits_in_a_queue, .init = be
     OK(kv_close(db[0]));
     OK(open_at(0, 0));
     for (unsigned turn = 0; turn < 1500; turn++) {
-        size_t count = NODES;
+        size_t count;
 
         kv_sim_run(sim, SECOND / 100);
-        for (unsigned i = 0; i < NODES; i++)
-            members[i] = (kv_member)KV_MEMBER_INIT;
-        OK(kv_members(db[CLIENT], members, &count));
+        count = kvt_members(db[CLIENT], members, NODES);
         for (size_t i = 0; i < count; i++)
             cr_assert(members[i].state == KV_MEMBER_ALIVE || strcmp(members[i].address, "m0") == 0,
                       "the client suspects %s", members[i].address);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "sim/cluster/simulation.h"
 #include "support/check.h"
 
 #define NODES  4u
@@ -56,7 +57,6 @@ static void begin(void)
     static const char *const seeds[] = {"m0"};
     kv_sim_options world = KV_SIM_OPTIONS_INIT;
     kv_member members[NODES];
-    size_t found = NODES;
 
     line_count = 0;
     world.seed = 1;
@@ -76,10 +76,7 @@ static void begin(void)
         kv_sim_run(sim, 2 * SECOND);
     }
     OK(kv_put(db[CLIENT], "key", 3, "value", 5, NULL, NULL));
-    for (unsigned i = 0; i < NODES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    OK(kv_members(db[0], members, &found));
-    cr_assert_eq(found, NODES);
+    cr_assert_eq(kvt_members(db[0], members, NODES), NODES);
     for (unsigned i = 0; i < NODES; i++)
         ids[members[i].address[1] - '0'] = members[i].node;
 }

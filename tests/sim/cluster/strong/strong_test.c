@@ -143,12 +143,9 @@ static unsigned count_up(const run *r)
 static unsigned list_owners(const run *r, unsigned machine, uint64_t owners[2 * MACHINES])
 {
     kv_member members[2 * MACHINES];
-    size_t count = 2 * MACHINES;
+    size_t count = kvt_members(r->db[machine], members, 2 * MACHINES);
     unsigned found = 0;
 
-    for (unsigned i = 0; i < 2 * MACHINES; i++)
-        members[i] = (kv_member)KV_MEMBER_INIT;
-    cr_assert_eq(kv_members(r->db[machine], members, &count), KV_OK);
     for (unsigned i = 0; i < count && i < 2 * MACHINES; i++)
         if (members[i].partitions > 0)
             owners[found++] = members[i].node;
