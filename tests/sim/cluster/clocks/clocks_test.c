@@ -13,6 +13,7 @@
 #include "kv_sim.h"
 #include "sim/cluster/simulation.h"
 #include "system/base/base.h"
+#include "unit/api/fixture.h"
 
 #define SECOND    KVI_SECOND_NS
 #define MINUTE_MS KVI_MINUTE_MS
@@ -140,21 +141,16 @@ static void check_life(void)
 /* Requires that no node has refused a timestamp from the future. */
 static void check_stamps(void)
 {
-    for (unsigned i = 0; i < count; i++) {
-        kv_statistics s = KV_STATISTICS_INIT;
-
-        cr_assert_eq(kv_stats(db[i], &s), KV_OK);
-        cr_assert_eq(s.stamps_refused, 0, "node %u", i);
-    }
+    for (unsigned i = 0; i < count; i++)
+        cr_assert_eq(kvt_stats(db[i]).stamps_refused, 0, "node %u", i);
 }
 
 /* Checks the clock error that a node reports, to within 10 ms. */
 static void check_off(unsigned i, int64_t by_ms)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
+    kv_statistics s = kvt_stats(db[i]);
     int64_t off_ms;
 
-    cr_assert_eq(kv_stats(db[i], &s), KV_OK);
     off_ms = (int64_t)s.clock_ahead_ms - (int64_t)s.clock_behind_ms;
     cr_assert(off_ms > by_ms - 10 && off_ms < by_ms + 10, "%lld ms", (long long)off_ms);
 }

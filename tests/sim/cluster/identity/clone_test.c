@@ -11,6 +11,7 @@
 #include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "unit/api/fixture.h"
 
 #define SECOND  KVI_SECOND_NS
 #define KEYS    24u
@@ -43,12 +44,8 @@ static uint64_t tombstones(const world *w)
 {
     uint64_t sum = 0;
 
-    for (unsigned i = 0; i < CLONE; i++) {
-        kv_statistics stats = KV_STATISTICS_INIT;
-
-        OK(kv_stats(w->db[i], &stats));
-        sum += stats.tombstones;
-    }
+    for (unsigned i = 0; i < CLONE; i++)
+        sum += kvt_stats(w->db[i]).tombstones;
     return sum;
 }
 

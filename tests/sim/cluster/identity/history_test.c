@@ -20,6 +20,7 @@
 #include "sim/scale.h"
 #include "support/check.h"
 #include "support/rng.h"
+#include "unit/api/fixture.h"
 
 #define SECOND KVI_SECOND_NS
 #define KEYS   24u
@@ -111,13 +112,9 @@ static uint64_t tombstones(const world *w)
 {
     uint64_t sum = 0;
 
-    for (unsigned i = 0; i < w->joined; i++) {
-        kv_statistics stats = KV_STATISTICS_INIT;
-
+    for (unsigned i = 0; i < w->joined; i++)
         if (w->db[i])
-            OK(kv_stats(w->db[i], &stats));
-        sum += stats.tombstones;
-    }
+            sum += kvt_stats(w->db[i]).tombstones;
     return sum;
 }
 

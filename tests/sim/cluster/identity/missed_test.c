@@ -74,14 +74,9 @@ static uint64_t removed(void)
 {
     uint64_t count = 0;
 
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_statistics s = KV_STATISTICS_INIT;
-
-        if (!machines[i])
-            continue;
-        OK(kv_stats(machines[i], &s));
-        count += s.tombstones_removed;
-    }
+    for (unsigned i = 0; i < MACHINES; i++)
+        if (machines[i])
+            count += kvt_stats(machines[i]).tombstones_removed;
     return count;
 }
 

@@ -343,14 +343,11 @@ static void expect_none(unsigned machine)
 /* The node returns long after the others have removed the tombstones. */
 RESTORE_TEST(keys_deleted_after_the_backup_do_not_return)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
-
     put_edition(0, KEYS, 1);
     OK(kv_checkpoint(machines[1], "backup"));
     delete_keys(0, KEYS);
     kv_sim_run(sim, 1800 * SECOND);
-    OK(kv_stats(machines[0], &s));
-    cr_assert_gt(s.tombstones_removed, 0);
+    cr_assert_gt(kvt_stats(machines[0]).tombstones_removed, 0);
     close_machine(1);
     kvt_copy_dir(sim, 1, "backup", KVT_STORE_DIR);
     open_as(1, 0);
@@ -394,15 +391,12 @@ Test(restore, the_backup_of_a_lost_node_keeps_its_keys_with_one_replica)
 /* The image is taken while machine 1 runs, and there are no votes afterwards. */
 UNMARKED_TEST(an_image_from_before_a_collection_brings_nothing_back)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
-
     put_edition(0, KEYS, 1);
     OK(kv_sync(machines[1]));
     kvt_copy_dir(sim, 1, KVT_STORE_DIR, "image");
     delete_keys(0, KEYS);
     kv_sim_run(sim, 1800 * SECOND);
-    OK(kv_stats(machines[0], &s));
-    cr_assert_gt(s.tombstones_removed, 0);
+    cr_assert_gt(kvt_stats(machines[0]).tombstones_removed, 0);
     OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
     kvt_copy_dir(sim, 1, "image", KVT_STORE_DIR);
     open_as(1, 0);

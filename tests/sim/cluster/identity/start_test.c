@@ -36,10 +36,7 @@ static void start(unsigned machine, uint8_t replicas, uint32_t flags)
 
 static uint64_t waits_for(unsigned machine)
 {
-    kv_statistics stats = KV_STATISTICS_INIT;
-
-    OK(kv_stats(machines[machine], &stats));
-    return stats.waits_for;
+    return kvt_stats(machines[machine]).waits_for;
 }
 
 static void start_three(void)

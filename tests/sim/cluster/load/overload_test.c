@@ -11,6 +11,7 @@
 #include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "system/base/base.h"
+#include "unit/api/fixture.h"
 
 #define MACHINES 3u
 #define RATE     100000u /* bytes that a machine sends in a second */
@@ -100,22 +101,16 @@ static uint64_t submit(unsigned count)
 
 static uint64_t hints_left(void)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
     uint64_t sum = 0;
 
-    for (unsigned i = 0; i < 2; i++) {
-        cr_assert_eq(kv_stats(db[i], &s), KV_OK);
-        sum += s.hints;
-    }
+    for (unsigned i = 0; i < 2; i++)
+        sum += kvt_stats(db[i]).hints;
     return sum;
 }
 
 static uint64_t bytes_sent(unsigned machine)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
-
-    cr_assert_eq(kv_stats(db[machine], &s), KV_OK);
-    return s.bytes_sent;
+    return kvt_stats(db[machine]).bytes_sent;
 }
 
 /* Lets machine 2 miss HINTS puts, and return over narrow links. */

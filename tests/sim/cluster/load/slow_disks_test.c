@@ -13,6 +13,7 @@
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
+#include "unit/api/fixture.h"
 
 #define NODES         3u
 #define CLIENT        NODES
@@ -148,14 +149,6 @@ static void begin(import *t, uint64_t seed, unsigned machines)
     open_machines(t);
 }
 
-static kv_statistics stats_of(const import *t, unsigned machine)
-{
-    kv_statistics s = KV_STATISTICS_INIT;
-
-    OK(kv_stats(t->db[machine], &s));
-    return s;
-}
-
 static void run(import *t, unsigned seconds)
 {
     t->end_ns = kv_sim_now(t->sim) + seconds * KVI_SECOND_NS;
@@ -200,7 +193,7 @@ static void import_evenly(import *t, uint64_t longest_ns)
     cr_assert_leq(t->longest_ns, longest_ns, "%s", t->text);
     cr_assert_geq(t->bytes, seconds * DISK_RATE / AMPLIFICATION, "%s", t->text);
     for (unsigned i = 0; i < t->machines && i < NODES; i++)
-        cr_assert_eq(stats_of(t, i).stalls_level0, 0, "%s", t->text);
+        cr_assert_eq(kvt_stats(t->db[i]).stalls_level0, 0, "%s", t->text);
     end(t);
 }
 
@@ -226,7 +219,7 @@ static uint64_t import_beside(import *t, uint64_t seed, uint64_t rate)
     set_rate(t, 0, FAST_RATE);
     kv_sim_run(t->sim, KVI_MINUTE_NS);
     for (unsigned i = 0; i < NODES; i++)
-        cr_assert_eq(stats_of(t, i).hints, 0, "%s", t->text);
+        cr_assert_eq(kvt_stats(t->db[i]).hints, 0, "%s", t->text);
     end(t);
     return t->bytes;
 }

@@ -9,6 +9,7 @@
 
 #include "sim/cluster/simulation.h"
 #include "system/base/base.h"
+#include "unit/api/fixture.h"
 
 #define MACHINES 3u
 #define KEYS     12u
@@ -103,12 +104,8 @@ static uint64_t forwards(void)
 {
     uint64_t sum = 0;
 
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_statistics s = KV_STATISTICS_INIT;
-
-        cr_assert_eq(kv_stats(db[i], &s), KV_OK);
-        sum += s.forwards;
-    }
+    for (unsigned i = 0; i < MACHINES; i++)
+        sum += kvt_stats(db[i]).forwards;
     return sum;
 }
 

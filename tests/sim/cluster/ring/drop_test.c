@@ -12,6 +12,7 @@
 #include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "unit/api/fixture.h"
 
 #define MACHINES 5u /* the last one joins during the run */
 #define ROUNDS   4u
@@ -141,14 +142,13 @@ static void check_nothing_is_left(unsigned machine, uint32_t id)
 
 static void check_machine(unsigned machine)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
     kv_op all = KV_OP_INIT;
     size_t count = 0;
 
     for (unsigned round = 0; round < ROUNDS; round++)
         check_nothing_is_left(machine, dropped[round]);
-    OK(kv_stats(db[machine], &s));
-    cr_assert_eq(s.hints, 0, "seed %llu: machine %u has hints left", seed, machine);
+    cr_assert_eq(kvt_stats(db[machine]).hints, 0, "seed %llu: machine %u has hints left", seed,
+                 machine);
     OK(kv_spaces(db[machine], NULL, &count));
     cr_assert_eq(count, ROUNDS);
     all.r = KV_ALL;

@@ -13,6 +13,7 @@
 #include "sim/cluster/swarm/cluster.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "unit/api/fixture.h"
 
 #define KEYS    3000u
 #define SIZE    400u
@@ -30,12 +31,9 @@ static uint64_t disk_bytes(const stores *s)
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < s->count; i++) {
-        kv_statistics of = KV_STATISTICS_INIT;
-
         OK(kv_flush(s->db[i]));
         kv_sim_run(s->sim, C1_S);
-        OK(kv_stats(s->db[i], &of));
-        sum += of.disk_bytes;
+        sum += kvt_stats(s->db[i]).disk_bytes;
     }
     return sum;
 }

@@ -4,6 +4,7 @@
 #include "sim/cluster/space/world.h"
 
 #include "sim/cluster/simulation.h"
+#include "unit/api/fixture.h"
 
 void c9_open(c9_world *w, unsigned machine)
 {
@@ -58,10 +59,7 @@ void c9_end(c9_world *w)
 
 kv_statistics c9_stats(const c9_world *w, unsigned machine)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
-
-    cr_assert_eq(kv_stats(w->db[machine], &s), KV_OK);
-    return s;
+    return kvt_stats(w->db[machine]);
 }
 
 kv_slice c9_value(c9_world *w, size_t len)

@@ -54,9 +54,8 @@ static void truncate_table(kv_sim *of, unsigned machine, const char *dir, const 
 
 static bool is_repaired(unsigned machine)
 {
-    kv_statistics s = KV_STATISTICS_INIT;
+    kv_statistics s = kvt_stats(machines[machine]);
 
-    OK(kv_stats(machines[machine], &s));
     return s.damaged_mended > 0 && s.damaged_places == 0;
 }
 
