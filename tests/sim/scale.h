@@ -38,6 +38,16 @@ static inline uint64_t kvt_seeds(uint64_t worth, uint64_t fallback)
     return seeds == 0 ? 1 : seeds;
 }
 
+/** Calls run with kvt_seeds(worth, fallback) consecutive seeds. The first is the environment
+ *  variable SEED, or 1. */
+static inline void kvt_each_seed(uint64_t worth, uint64_t fallback, void (*run)(uint64_t seed))
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(worth, fallback);
+
+    for (uint64_t seed = first; seed < first + seeds; seed++)
+        run(seed);
+}
+
 /** Returns the time of the machine's monotonic clock, not the simulated one, in seconds. */
 static inline double kvt_seconds(void)
 {

@@ -190,8 +190,5 @@ static void run(uint64_t seed)
 
 Test(size, sixty_four_nodes_with_data)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 1);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run(seed);
+    kvt_each_seed(WORTH, 1, run);
 }

@@ -251,8 +251,5 @@ static void run(uint64_t seed)
 
 Test(history, a_backup_of_any_age_joins_as_a_new_node)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(50, KVT_SCALED(12u));
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run(seed);
+    kvt_each_seed(50, KVT_SCALED(12u), run);
 }

@@ -263,10 +263,7 @@ static void run_plan_seed(uint64_t seed)
 
 Test(c6, health_hides_nothing_in_a_plan)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_plan_seed(seed);
+    kvt_each_seed(WORTH, SEEDS, run_plan_seed);
 }
 
 /* Gossip passes a link that drops large messages, so only the hints show it. */

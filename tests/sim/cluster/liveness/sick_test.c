@@ -190,10 +190,7 @@ static void run_seed(uint64_t seed)
 
 Test(c6, one_sick_node_stays_one)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_seed(seed);
+    kvt_each_seed(WORTH, SEEDS, run_seed);
 }
 
 static void expect_disk_is_named(ward *w, const char *call, int err)

@@ -200,8 +200,5 @@ static void run_seed(uint64_t seed)
 
 Test(vanish, clients_leave_no_trace)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_seed(seed);
+    kvt_each_seed(WORTH, SEEDS, run_seed);
 }

@@ -134,10 +134,7 @@ static void run_seed(uint64_t seed)
 
 Test(c4, returning_node_receives_what_it_missed_once)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_seed(seed);
+    kvt_each_seed(WORTH, SEEDS, run_seed);
 }
 
 /* What a distant node has missed, and in how many round trips its hints must be delivered. */
@@ -194,8 +191,5 @@ static void run_far_seed(uint64_t seed)
 
 Test(c4, distant_node_catches_up_in_few_round_trips)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_far_seed(seed);
+    kvt_each_seed(WORTH, SEEDS, run_far_seed);
 }

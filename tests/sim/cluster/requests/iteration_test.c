@@ -228,10 +228,7 @@ static void run_seed(uint64_t seed)
 
 Test(iteration, each_value_is_returned_once_whatever_happens_meanwhile)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(3, KVT_STRIDE > 1 ? 1 : 4);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run_seed(seed);
+    kvt_each_seed(3, KVT_STRIDE > 1 ? 1 : 4, run_seed);
 }
 
 /* --- dumps ------------------------------------------------------------------------------------ */

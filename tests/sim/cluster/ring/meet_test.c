@@ -224,8 +224,5 @@ static void meet_used_clusters(uint64_t seed)
 
 Test(meet, a_node_with_seeds_in_several_clusters_joins_one)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(20, KVT_SCALED(40u));
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        meet_used_clusters(seed);
+    kvt_each_seed(20, KVT_SCALED(40u), meet_used_clusters);
 }

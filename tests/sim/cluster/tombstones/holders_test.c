@@ -297,8 +297,5 @@ static void run_seed(uint64_t seed)
 
 Test(c3_holders, no_fault_brings_a_deleted_key_back)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), count = kvt_seeds(WORTH, 1);
-
-    for (uint64_t seed = first; seed < first + count; seed++)
-        run_seed(seed);
+    kvt_each_seed(WORTH, 1, run_seed);
 }

@@ -106,8 +106,5 @@ static void run(uint64_t seed)
 
 Test(s5_power, damage_before_the_newest_synced_writes_is_reported)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH, 4);
-
-    for (uint64_t seed = first; seed < first + runs; seed++)
-        run(seed);
+    kvt_each_seed(WORTH, 4, run);
 }

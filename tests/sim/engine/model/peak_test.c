@@ -183,8 +183,5 @@ static void run(uint64_t seed)
 
 Test(s6_peak, largest_writes_stay_within_the_budget)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 6);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run(seed);
+    kvt_each_seed(WORTH, 6, run);
 }

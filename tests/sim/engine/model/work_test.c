@@ -272,10 +272,7 @@ static void run(uint64_t seed)
 
 Test(s6_work, queues_cost_the_same_after_any_history)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * DISCIPLINES * TXN_USES);
-
-    for (uint64_t seed = first; seed < first + seeds; seed++)
-        run(seed);
+    kvt_each_seed(WORTH, 2 * DISCIPLINES * TXN_USES, run);
 }
 
 /* Adds a tenth to the number of queues, until the store has forgotten most of them at each turn. */
