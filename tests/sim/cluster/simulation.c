@@ -43,3 +43,11 @@ size_t kvt_members(kv *db, kv_member *members, size_t capacity)
     OK(kv_members(db, members, &count));
     return count;
 }
+
+int kvt_discard(void *user, const void *data, size_t len)
+{
+    (void)user;
+    (void)data;
+    (void)len;
+    return KV_OK;
+}

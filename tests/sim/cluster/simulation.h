@@ -27,4 +27,7 @@ void kvt_cut_off(kv_sim *sim, unsigned machine, unsigned count);
  *  initialized. Returns their number, as kv_members() counts them. */
 size_t kvt_members(kv *db, kv_member *members, size_t capacity);
 
+/** Discards the output of kv_dump(), for a test that needs only its report. */
+int kvt_discard(void *user, const void *data, size_t len);
+
 #endif

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "sim/cluster/load/load.h"
+#include "sim/cluster/simulation.h"
 
 #define ZONE_GETS      30u
 #define ZONE_FAR_MAX   (ZONE_GETS / 10)
@@ -133,14 +134,6 @@ static void scan_space(c1_load *l, unsigned space)
                             space, machine, dead, (unsigned long long)l->wire.dead_keys);
 }
 
-static int discard(void *user, const void *data, size_t len)
-{
-    (void)user;
-    (void)data;
-    (void)len;
-    return KV_OK;
-}
-
 static void dump(c1_load *l)
 {
     uint64_t begin_ns = c1_load_now(l), limit_ns = 0, stored = 0, took_ns;
@@ -151,7 +144,7 @@ static void dump(c1_load *l)
         limit_ns += scan_limit_ns(l, space);
     for (unsigned i = 0; i < l->count; i++)
         stored += l->keys[i].state == C1_LOAD_STORED;
-    if (!c1_load_succeeds(l, kv_dump(l->db[machine][0], discard, NULL, &report), "kv_dump()"))
+    if (!c1_load_succeeds(l, kv_dump(l->db[machine][0], kvt_discard, NULL, &report), "kv_dump()"))
         return;
     took_ns = c1_load_now(l) - begin_ns;
     (void)c1_load_judge(l, C1_RULE_DATA, report.entries >= stored, "a dump has %llu of %llu keys",

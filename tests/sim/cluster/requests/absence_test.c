@@ -114,20 +114,12 @@ static bool must_exist(const disks_world *w, unsigned key)
     return (w->holders[key] & ~w->lost) != 0;
 }
 
-static int discard(void *user, const void *data, size_t len)
-{
-    (void)user;
-    (void)data;
-    (void)len;
-    return KV_OK;
-}
-
 static bool check_dump(const disks_world *w, kv *db)
 {
     kv_dump_report report = KV_DUMP_REPORT_INIT;
     unsigned wanted = 0;
 
-    if (kv_dump(db, discard, NULL, &report))
+    if (kv_dump(db, kvt_discard, NULL, &report))
         return false;
     for (unsigned key = 0; key < KEYS; key++)
         wanted += must_exist(w, key);

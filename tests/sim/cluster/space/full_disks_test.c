@@ -14,6 +14,7 @@
 
 #include "api/store.h"
 #include "engine/lsm/disk_space.h"
+#include "sim/cluster/simulation.h"
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -272,14 +273,6 @@ static uint8_t get_edition(world *w, unsigned machine, unsigned key)
     return edition;
 }
 
-static int discard(void *user, const void *data, size_t len)
-{
-    (void)user;
-    (void)data;
-    (void)len;
-    return KV_OK;
-}
-
 /* Scans the hash tag of one key. only MISSED_KEYS: scans the keyspace. */
 static void scan_editions(world *w, unsigned machine, unsigned only)
 {
@@ -313,7 +306,7 @@ static void read_editions(world *w, unsigned machine)
 
     scan_editions(w, machine, c9_draw(&w->c, MISSED_KEYS));
     scan_editions(w, machine, MISSED_KEYS);
-    C9_REQUIRE(&w->c, kv_dump(w->c.db[machine], discard, NULL, &report) == KV_OK,
+    C9_REQUIRE(&w->c, kv_dump(w->c.db[machine], kvt_discard, NULL, &report) == KV_OK,
                "a dump at machine %u fails in keyspace %u: %s", machine, (unsigned)report.spaces,
                kv_error_detail());
     for (unsigned key = 0; key < MISSED_KEYS; key++) {
