@@ -213,8 +213,8 @@ Test(forget, a_copy_joins_with_the_ring_document_of_its_data)
 }
 
 /* Machine 2 joins after a collection, and machine 3 after the reset. Machine 1 adopts the document
- * of machine 3 and restarts, so machine 2 looks older than the snapshot. The seeds vary the order of
- * the node ids. */
+ * of machine 3 and restarts, so machine 2 looks older than the snapshot. The seeds vary the order
+ * of the node ids. */
 Test(forget, no_deleted_key_returns_if_the_old_ring_document_is_gone)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
