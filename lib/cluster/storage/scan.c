@@ -128,12 +128,17 @@ static void scan_back(kvi_storage_job *job)
     kvi_mem_free(s->env->mem, j);
 }
 
+void kvi_storage_note_throttling(kvi_storage *s)
+{
+    s->throttled_until_ns = kvi_os_mono_ns(s->env->clock) + 2 * PAUSE_MAX_NS;
+}
+
 /** Returns true if the engine throttles writers or has done so recently. Recent throttling counts,
  *  because the engine lifts its limit briefly after each flush. */
 static bool is_throttled(kvi_storage *s, uint64_t now_ns)
 {
     if (kvi_lsm_throttle_rate(s->lsm) > 0)
-        s->throttled_until_ns = now_ns + 2 * PAUSE_MAX_NS;
+        kvi_storage_note_throttling(s);
     return now_ns < s->throttled_until_ns;
 }
 

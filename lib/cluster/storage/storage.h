@@ -169,10 +169,12 @@ static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns
 bool kvi_storage_disk_is_low(kvi_storage *s);
 bool kvi_storage_lends_reserve(kvi_storage *s);
 
-/* scan.c, for storage.c */
+/* scan.c, for storage.c and write.c */
 
 /** Submits waiting scan jobs to the executor, unless scans pause for throttled writers. */
 void kvi_storage_submit_pages(kvi_storage *s);
+/** Records that the engine throttles writers now, so that the pages of the next seconds pause. */
+void kvi_storage_note_throttling(kvi_storage *s);
 
 /* write.c, for storage.c */
 

@@ -303,6 +303,14 @@ Test(slow_disks, background_reads_yield_to_a_throttled_quorum)
     check_failover(&t, 217);
 }
 
+/* With this seed, a repair begins to read a second after the engine has lifted its limit. */
+Test(slow_disks, repair_yields_between_two_periods_of_throttling)
+{
+    static import t;
+
+    check_failover(&t, 629089855);
+}
+
 Test(slow_disks, sequential_puts_replace_each_other)
 {
     each_seed(check_overwrites);
