@@ -210,9 +210,9 @@ static void check_cluster(import *t, uint64_t seed)
 }
 
 /* Returns the bytes of an import in which one disk has this rate, and the others are fast. */
-static uint64_t import_beside(import *t, uint64_t seed, uint64_t rate)
+static uint64_t import_beside(import *t, uint64_t rate)
 {
-    begin(t, seed, NODES + 1);
+    open_machines(t);
     for (unsigned i = 0; i < NODES; i++)
         set_rate(t, i, i == 0 ? rate : FAST_RATE);
     run(t, 10);
@@ -227,9 +227,19 @@ static uint64_t import_beside(import *t, uint64_t seed, uint64_t rate)
 /* The first seconds are slower, until the replica is throttled and has said so. */
 static void check_one_slow(import *t, uint64_t seed)
 {
-    uint64_t usual = import_beside(t, seed, FAST_RATE);
+    uint64_t usual, percent = 60;
 
-    cr_assert_geq(import_beside(t, seed, FAST_RATE / 10), usual * 6 / 10,
+    draw(t, seed, NODES + 1);
+    /* A throttled node forwards its own writes, as a client does. That round trip limits a single
+     * writer of small values, so it is compared with a client of fast replicas. Without forwarding
+     * it would reach about 60 % of that, so the limit is higher. */
+    if (t->origin == 0 && t->writers == 1 && t->value_len < 10000) {
+        t->origin = CLIENT;
+        percent = 65;
+    }
+    usual = import_beside(t, FAST_RATE);
+    draw(t, seed, NODES + 1);
+    cr_assert_geq(import_beside(t, FAST_RATE / 10), usual * percent / 100,
                   "one replica slows the quorum: %s", t->text);
 }
 
@@ -287,6 +297,14 @@ Test(slow_disks, cluster_slows_its_writers_evenly)
 Test(slow_disks, one_slow_replica_does_not_slow_the_quorum)
 {
     each_seed(check_one_slow);
+}
+
+/* Few seeds put a single writer of small values at the slow machine. */
+Test(slow_disks, slow_replica_forwards_its_own_writes)
+{
+    static import t;
+
+    check_one_slow(&t, 629089848);
 }
 
 Test(slow_disks, throttled_replica_joins_the_quorum_at_a_failover)
