@@ -254,6 +254,7 @@ static bool read_page(world *w, walk *k)
 {
     bool away = w->fault == ISOLATED || w->fault == SILENT, more;
     unsigned node = (w->victim + away + draw(w, w->cl->count - away)) % w->cl->count;
+    size_t bytes = k->bytes + VALUE_MAX + 200;
     kvi_wire_items_iter it;
     kvi_wire_entry e;
     cl_request q;
@@ -271,11 +272,14 @@ static bool read_page(world *w, walk *k)
         return true;
     }
     k->pages++;
-    cr_assert(q.r.entry_count <= k->limit &&
-              q.r.entries.len <= k->bytes + VALUE_MAX + 200 + 40 * q.r.entry_count);
     kvi_wire_items_begin(&it, (kvi_wire_items){q.r.entry_count, kvi_buf_slice(&q.r.entries)});
-    while (kvi_wire_entries_next(&it, &e))
+    while (kvi_wire_entries_next(&it, &e)) {
         judge_entry(w, k, &e);
+        /* The page cannot know the size of a value that none of the surveyed voters has. */
+        bytes += k->last->fate == UNDECIDED ? k->last->len : 0;
+    }
+    cr_assert(q.r.entry_count <= k->limit && q.r.entries.len <= bytes + 40 * q.r.entry_count,
+              "SEED=%llu: a page is too large", (unsigned long long)w->seed);
     OK(kvi_buf_set(&k->resume, q.r.resume.data, q.r.resume.len));
     more = q.r.more;
     cl_request_deinit(&q);
