@@ -196,8 +196,8 @@ static bool random_move(world *w, kvi_version_edit *e, model *after)
     return model_remove(after, level, f.number) && model_add(after, f);
 }
 
-/* Makes a random edit. Returns whether the model accepts it. Removals come first, as in the
- * model. */
+/* Makes a random edit. Returns whether the model accepts it. An edit can remove only files of the
+ * version, so the model does all removals, including that of a move, before it adds new files. */
 static bool random_edit(world *w, kvi_version_edit *e, model *after)
 {
     uint64_t removes = kvt_rng_below(&w->rng, w->model.count > 60 ? 8 : 3);
@@ -206,10 +206,10 @@ static bool random_edit(world *w, kvi_version_edit *e, model *after)
     *after = w->model;
     for (uint64_t i = 0; i < removes && w->model.count > 0; i++)
         good &= random_remove(w, e, after);
-    for (uint64_t i = kvt_rng_below(&w->rng, 3); i > 0; i--)
-        good &= random_add(w, e, after);
     if (kvt_rng_below(&w->rng, 4) == 0)
         good &= random_move(w, e, after);
+    for (uint64_t i = kvt_rng_below(&w->rng, 3); i > 0; i--)
+        good &= random_add(w, e, after);
     return good;
 }
 
