@@ -219,6 +219,25 @@ Test(c6, health_says_what_requests_do)
             verdicts[0], verdicts[1], verdicts[2]);
 }
 
+/* Few seeds fill the disks of a key's first three primaries, and leave w others. */
+Test(c6, puts_need_only_w_disks_with_space)
+{
+    trial t = {0};
+    ward *w = &t.w;
+
+    ward_init(w, kvt_env_u64("SEED", 1));
+    w->nodes = w->policy.n = 5;
+    w->policy.mode = KV_AP;
+    w->policy.w = (uint8_t)(1 + ward_draw(w, 2));
+    ward_begin(w);
+    for (unsigned i = 0; i < 3; i++)
+        set_capacity(w, i, 64 << 10);
+    for (unsigned round = 0; round < 3; round++)
+        WARD_ASSERT(w, try_requests(&t) == 0, "%u requests fail: %s", w->failed, w->error);
+    heal(&t);
+    ward_end(w);
+}
+
 static void commit_plan(ward *w)
 {
     kv_member members[WARD_NODES_MAX];
