@@ -291,7 +291,7 @@ Test(version, random_edits_are_as_in_the_model, .init = setup)
     w.next_file = 1;
     OK(kvi_version_new(&plain, &w.version));
     kvi_version_builder_init(&w.builder, &plain);
-    for (int i = 0; i < 3000; i++) {
+    for (int i = 0; i < 3000 || (bad <= 300 && i < 6000); i++) {
         step(&w, &good, &bad);
         if (i % 100 == 0)
             check_builder(&w);
