@@ -174,6 +174,8 @@ static void run_waiting(kvi_writer *w)
 {
     int err = kvi_write_request_place(&w->request);
 
+    if (!err)
+        err = kvi_writer_check_generation(w);
     if (!err && KVI_UNLIKELY(kvi_coordinator_of(&w->job)->full_disks.suspects > 0 ||
                              w->disk_check.job || w->disk_check.rejected))
         err = kvi_writer_check_disks(w);

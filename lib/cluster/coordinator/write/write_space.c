@@ -31,6 +31,18 @@ int kvi_writer_check_disks(kvi_writer *w)
     return kvi_disk_check_step(full_disks_of(w), &w->disk_check, &put);
 }
 
+int kvi_writer_check_generation(const kvi_writer *w)
+{
+    const kvi_write_request *r = &w->request;
+
+    if (r->ask.witness_count > 0 && r->kind != KVI_WRITE_FINISH &&
+        kvi_generations_is_rising(&w->job.jobs->replica->generations, r->preflist.token) &&
+        kvi_cluster_refuses_puts(w->job.cluster))
+        return kvi_error_set(KV_EUNAVAILABLE, "the disk of the node that coordinates the write is "
+                                              "full or has failed; nothing was written");
+    return KV_OK;
+}
+
 void kvi_writer_met_full_disk(kvi_writer *w, uint64_t node)
 {
     w->met_full_disk = true;

@@ -15,20 +15,23 @@
 #include "sim/cluster/liveness/ward.h"
 #include "sim/cluster/simulation.h"
 
-#define SEEDS   KVT_SCALED(10u)
-#define WORTH   4u
-#define KEYS    96u   /* so that each set of three primaries has some */
-#define SMALL   1400u /* largest message, in bytes, that passes a narrow link */
-#define NOTICED (30 * SECOND)
+#define SEEDS     KVT_SCALED(10u)
+#define WORTH     4u
+#define KEYS      96u   /* so that each set of three primaries has some */
+#define SMALL     1400u /* largest message, in bytes, that passes a narrow link */
+#define NOTICED   (30 * SECOND)
+#define COLLECTED (1200 * SECOND)
 
-enum fault { STOP, DISK_HANGS, DISK_FULL, ONE_WAY, LINK, FAULTS };
+enum fault { STOP, DISK_HANGS, DISK_FULL, DISK_FAILS, ONE_WAY, LINK, FAULTS };
 
-static const char *const NAMES[FAULTS] = {"stop", "disk hangs", "disk full", "one way", "link"};
+static const char *const NAMES[FAULTS] = {"stop",       "disk hangs", "disk full",
+                                          "disk fails", "one way",    "link"};
 
 typedef struct trial {
     ward w;
     uint32_t sick;     /* a bit for each node that has a fault, or a broken link */
     uint32_t stopped;  /* likewise */
+    uint32_t failed;   /* likewise, for a disk that returns errors */
     uint32_t expected; /* problems */
     bool hangs, is_full;
     unsigned next_key;
@@ -88,6 +91,9 @@ static void inflict(trial *t)
     } else if (fault == DISK_FULL) {
         t->is_full = true;
         set_capacity(w, one, 64 << 10);
+    } else if (fault == DISK_FAILS) {
+        t->failed |= 1u << one;
+        kv_sim_disk_errors(w->sim, one, 1000000);
     } else {
         kv_sim_cut(w->sim, one, other, 1);
         kv_sim_cut(w->sim, other, one, fault == LINK);
@@ -101,6 +107,11 @@ static void heal(trial *t)
         kv_sim_pause(t->w.sim, i, 0);
         kv_sim_disk_pause(t->w.sim, i, 0);
         set_capacity(&t->w, i, UINT64_C(1) << 40);
+        if (t->failed >> i & 1) {
+            kv_sim_disk_errors(t->w.sim, i, 0);
+            OK(kv_sim_crash(t->w.sim, i, KV_SIM_PROCESS_END));
+            ward_open(&t->w, i);
+        }
     }
     t->stopped = 0;
 }
@@ -126,7 +137,7 @@ static bool lacks_relay(const trial *t)
            t->w.nodes - (unsigned)__builtin_popcount(t->stopped) <= 2;
 }
 
-/* Health counts on no request at a disk that hangs or is full. But the keys here are in memory, and
+/* Health counts on no request at a disk that hangs, is full or has failed. But the keys here are in memory, and
  * the last small puts still fit. Nor does it count a member that the client takes for dead. So it
  * may be too cautious then, but never too confident. */
 static void judge_requests(trial *t)
@@ -134,7 +145,8 @@ static void judge_requests(trial *t)
     ward *w = &t->w;
     const kv_health *h = &t->health;
     bool misses_member = lacks_relay(t) && h->answered < 2;
-    bool is_exact = !t->is_full && (!t->hangs || w->policy.mode == KV_STRONG) && !misses_member;
+    bool is_exact =
+        !t->is_full && !t->failed && (!t->hangs || w->policy.mode == KV_STRONG) && !misses_member;
     unsigned failed = try_requests(t), first = ward_draw(w, w->nodes);
 
     WARD_ASSERT(w, (h->tolerated_failures < 0) == ((h->problems & KV_HEALTH_REQUESTS) != 0), "%s",
@@ -177,11 +189,22 @@ static uint32_t optional_problems(const trial *t)
            (lacks_relay(t) ? KV_HEALTH_LINKS : 0u);
 }
 
+/* Their collection begins during the faults, and raises the generations of their partitions. */
+static void leave_tombstones(trial *t)
+{
+    for (unsigned i = 0; i < 2 * KEYS; i++) {
+        ward_submit(&t->w, 0, i % 2 ? KV_REQUEST_DELETE : KV_REQUEST_PUT, t->next_key + i / 2, 20);
+        ward_await(&t->w);
+    }
+    t->next_key += KEYS;
+}
+
 /* Returns tolerated_failures during the faults. */
 static int run_seed(uint64_t seed)
 {
     trial t = {0};
     int before, during;
+    bool has_tombstones;
 
     ward_init(&t.w, seed);
     draw_policy(&t.w);
@@ -189,11 +212,14 @@ static int run_seed(uint64_t seed)
     ask(&t);
     WARD_ASSERT(&t.w, t.health.problems == 0, "a problem without a fault: %s", t.health.why);
     before = t.health.tolerated_failures;
+    has_tombstones = ward_draw(&t.w, 2);
+    if (has_tombstones)
+        leave_tombstones(&t);
     for (unsigned faults = 1 + ward_draw(&t.w, 3); faults > 0; faults--)
         inflict(&t);
-    if (ward_draw(&t.w, 2))
+    if (ward_draw(&t.w, 2) || t.failed) /* a node notices errors only when it uses its disk */
         (void)try_requests(&t);
-    kv_sim_run(t.w.sim, NOTICED);
+    kv_sim_run(t.w.sim, t.failed && has_tombstones ? COLLECTED : NOTICED);
     ask(&t);
     WARD_ASSERT(&t.w, ((t.health.problems ^ t.expected) & ~optional_problems(&t)) == 0,
                 "health names the problems %#x instead of %#x: %s", t.health.problems, t.expected,
