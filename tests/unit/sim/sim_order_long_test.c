@@ -116,12 +116,12 @@ static void answer(scene *s, client *c)
     s->running--;
 }
 
-static scene *play(int keys, long operations)
+static scene *play(uint64_t seed, int keys, long operations)
 {
     scene *s = calloc(1, sizeof *s);
 
     cr_assert(s);
-    kvt_rng_init(&s->rng, kvt_env_u64("SEED", 1));
+    kvt_rng_init(&s->rng, seed);
     OK(kv_history_new(&s->h));
     s->keys = keys;
     s->left = operations;
@@ -138,15 +138,31 @@ static scene *play(int keys, long operations)
     return s;
 }
 
+/* Returns a history that the checker has accepted. With 64 conditional writers of one key, about
+ * one history in a hundred exceeds the limit of its search. Three in a row must not. */
+static scene *play_accepted(int keys, long operations)
+{
+    for (unsigned i = 0;; i++) {
+        scene *s = play(kvt_env_u64("SEED", 1) + i, keys, operations);
+        int err = kv_history_check(s->h, NULL);
+
+        if (err != KV_EUNCERTAIN || keys > 1 || i == 2) {
+            OK(err);
+            return s;
+        }
+        kv_history_free(s->h);
+        free(s);
+    }
+}
+
 static void check(int keys, long operations)
 {
-    scene *s = play(keys, operations);
+    scene *s = play_accepted(keys, operations);
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     client *c = &s->clients[0];
     version old;
     int lines = 0;
 
-    OK(kv_history_check(s->h, NULL));
     *c = (client){.call = KV_REQUEST_PUT};
     ask(s, c);
     answer(s, c);
