@@ -153,9 +153,14 @@ static void judge_requests(trial *t)
                 h->why);
     WARD_ASSERT(w, h->tolerated_failures < 0 || failed == 0,
                 "health hides that %u requests fail (%s): %s", failed, w->error, h->why);
-    for (unsigned i = 0; h->tolerated_failures >= 0 && failed == 0 && i < w->nodes; i++)
-        if (!(t->stopped >> (first + i) % w->nodes & 1))
-            failed = try_without(t, (first + i) % w->nodes);
+    for (unsigned i = 0; h->tolerated_failures >= 0 && failed == 0 && i < w->nodes; i++) {
+        unsigned node = (first + i) % w->nodes;
+
+        if (!(t->stopped >> node & 1))
+            failed = try_without(t, node);
+        if (t->failed >> node & 1)
+            break; /* it cannot store a refutation, so it stays dead: the next would be a second */
+    }
     WARD_ASSERT(w, h->tolerated_failures <= 0 || failed == 0,
                 "health hides that one more failure stops %u requests (%s): %s", failed, w->error,
                 h->why);
