@@ -333,3 +333,11 @@ Test(slow_disks, sequential_puts_replace_each_other)
 {
     each_seed(check_overwrites);
 }
+
+/* With this seed, a flush keeps a witness's disk busy for 2 seconds after throttling has ended. */
+Test(slow_disks, busy_disk_does_not_count_as_hanging)
+{
+    static import t;
+
+    check_overwrites(&t, 1332);
+}
