@@ -37,9 +37,10 @@ int kvi_writer_check_generation(const kvi_writer *w)
 
     if (r->ask.witness_count > 0 && r->kind != KVI_WRITE_FINISH &&
         kvi_generations_is_rising(&w->job.jobs->replica->generations, r->preflist.token) &&
-        kvi_cluster_refuses_puts(w->job.cluster))
+        (kvi_cluster_refuses_puts(w->job.cluster) ||
+         kvi_cluster_would_hang(w->job.cluster, KV_DISK)))
         return kvi_error_set(KV_EUNAVAILABLE, "the disk of the node that coordinates the write is "
-                                              "full or has failed; nothing was written");
+                                              "full, hangs or has failed; nothing was written");
     return KV_OK;
 }
 
