@@ -137,9 +137,9 @@ static bool lacks_relay(const trial *t)
            t->w.nodes - (unsigned)__builtin_popcount(t->stopped) <= 2;
 }
 
-/* Health counts on no request at a disk that hangs, is full or has failed. But the keys here are in memory, and
- * the last small puts still fit. Nor does it count a member that the client takes for dead. So it
- * may be too cautious then, but never too confident. */
+/* Health counts on no request at a disk that hangs, is full or has failed. But the keys here are in
+ * memory, and the last small puts still fit. Nor does it count a member that the client takes for
+ * dead. So it may be too cautious then, but never too confident. */
 static void judge_requests(trial *t)
 {
     ward *w = &t->w;
@@ -250,8 +250,9 @@ Test(c6, health_says_what_requests_do)
             verdicts[0], verdicts[1], verdicts[2]);
 }
 
-/* Few seeds put a hanging and a failed disk among the primaries of a key (1518, 3696), or two failed
- * ones (4213), or break the link between the only two members that run, with r and w 1 (1657). */
+/* Few seeds put a hanging and a failed disk among the primaries of a key (1518, 3696), or two
+ * failed ones (4213), or break the link between the only two members that run, with r and w 1
+ * (1657). */
 Test(c6, health_is_right_about_rare_pairs_of_faults)
 {
     (void)run_seed(1518);
