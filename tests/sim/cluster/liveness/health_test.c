@@ -144,7 +144,7 @@ static void judge_requests(trial *t)
 {
     ward *w = &t->w;
     const kv_health *h = &t->health;
-    bool misses_member = lacks_relay(t) && h->answered < 2;
+    bool misses_member = lacks_relay(t) && (h->answered < 2 || w->policy.w == 1);
     bool is_exact =
         !t->is_full && !t->failed && (!t->hangs || w->policy.mode == KV_STRONG) && !misses_member;
     unsigned failed = try_requests(t), first = ward_draw(w, w->nodes);
