@@ -131,7 +131,6 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
                       const replicas *r, needs need)
 {
     int readers = 0, voters = 0, fallbacks = 0, taken = 0, full, surplus = (int)all->count;
-    int own = 0; /* 1 if the origin is a primary: no failure of another node takes that away */
 
     for (unsigned i = 0; i < r->count; i++) {
         const kvi_member_status *s = &all->at[kvi_api_status_index(all, r->nodes[i])];
@@ -143,7 +142,6 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
         if (i < r->n) {
             readers += is_usable;
             voters += accepts;
-            own += accepts && s == origin;
         } else if (i < r->fallbacks_end) {
             fallbacks += accepts;
         } else {
@@ -154,9 +152,9 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
     fallbacks -= least(fallbacks, full + taken);
     if (need.w == 1 && full > 0)
         need.w = 2;
-    if (need.r > own)
+    if (need.r > 0)
         surplus = least(surplus, readers - need.r);
-    if (need.w > own)
+    if (need.w > 0)
         surplus = least(surplus, (int)r->n - full < need.w ? -1 : voters + fallbacks - need.w);
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
 }
