@@ -230,8 +230,8 @@ Test(c9_full, writes_get_the_true_answer_at_once)
 /* --- nodes that return, and cannot store what they have missed -------------------------------- */
 
 #define MISSED_KEYS 96u
-#define NOTICE_NS   (15 * C9_S) /* until all know that a node has gone, or is back */
-#define SCAN_NS     (500 * KVI_MS_NS)
+#define NOTICE_NS   (15 * C9_S)       /* until all know that a node has gone, or is back */
+#define SCAN_NS     (600 * KVI_MS_NS) /* allows one retransmission on an unmeasured link */
 
 /* Odd keys have a first edition before the nodes go. Then each key gets its second one, except that
  * some of the odd ones are deleted or stay as they are. */
