@@ -21,6 +21,8 @@
 #define CHANGES      6u         /* of each kind in a phase */
 #define RATE         (2u << 20) /* of verification, as kv_cluster(7) states it */
 #define SLACK_PASSES 0.1
+/* A repair that happens in only one of the clusters reads a bucket at each node: 0.1 passes. */
+#define LEAST_SLACK  0.15
 
 typedef struct traffic {
     uint64_t read, written;
@@ -262,7 +264,7 @@ static double passes_of(uint64_t small, uint64_t large)
 
 static bool holds(const struct phase *p, world *small, world *large)
 {
-    double read, written, slack = SLACK_PASSES * (1 + 2 * p->passes);
+    double read, written, slack = p->passes ? SLACK_PASSES * (1 + 2 * p->passes) : LEAST_SLACK;
     bool good;
 
     small->total = large->total = (traffic){0, 0};
