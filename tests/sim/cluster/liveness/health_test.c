@@ -139,7 +139,8 @@ static bool lacks_relay(const trial *t)
 
 /* Health counts on no request at a disk that hangs, is full or has failed. But the keys here are in
  * memory, and the last small puts still fit. Nor does it count a member that the client takes for
- * dead. So it may be too cautious then, but never too confident. */
+ * dead, and it assumes that the origin of a request may fail, even if w is 1 and the origin needs
+ * only itself. So it may be too cautious then, but must never be too confident. */
 static void judge_requests(trial *t)
 {
     ward *w = &t->w;
