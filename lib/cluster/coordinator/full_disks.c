@@ -201,13 +201,13 @@ static bool is_too_full(const kvi_disk_put *put, uint32_t full)
             (p->other_n > 0 && count_able(put, full, KVI_PREFLIST_OTHER) < p->other_w));
 }
 
-static uint32_t suspects_of(const kvi_full_disks *d, const kvi_disk_put *put)
+bool kvi_full_disks_suffice(const kvi_full_disks *d, const kvi_disk_put *put)
 {
     uint32_t suspects = 0;
 
     for (unsigned i = 0; i < usable_count(put); i++)
         suspects |= (uint32_t)kvi_full_disks_is_suspect(d, put->preflist->nodes[i]) << i;
-    return suspects;
+    return !is_too_full(put, suspects);
 }
 
 /* Returns the mask of the nodes that have reported a full disk since the check began. Sets *open to
@@ -262,8 +262,7 @@ int kvi_disk_check_step(kvi_full_disks *d, kvi_disk_check *check, const kvi_disk
 {
     uint32_t full, open;
 
-    if (!check->job && !check->rejected &&
-        (check->until_ns != 0 || !is_too_full(put, suspects_of(d, put))))
+    if (!check->job && !check->rejected && (check->until_ns != 0 || kvi_full_disks_suffice(d, put)))
         return KV_OK;
     if (!check->job)
         begin_check(d, check, put);

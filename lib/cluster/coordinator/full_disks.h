@@ -66,6 +66,9 @@ void kvi_full_disks_deinit(kvi_full_disks *d);
 void kvi_full_disks_suspect(kvi_full_disks *d, uint64_t node);
 bool kvi_full_disks_is_suspect(const kvi_full_disks *d, uint64_t node);
 
+/** Returns true if the put can reach w without the suspects. */
+bool kvi_full_disks_suffice(const kvi_full_disks *d, const kvi_disk_put *put);
+
 void kvi_full_disks_receive(kvi_full_disks *d, uint64_t from, const kvi_wire_disk *m);
 
 /** Begins or continues the check of disk space for a put. KV_OK: the put may go on. KVI_PENDING:

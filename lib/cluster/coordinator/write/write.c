@@ -276,7 +276,8 @@ static void run_offering(kvi_writer *w)
         set_state(w, KVI_WRITER_ENDING);
         return;
     }
-    switch (kvi_write_offer_check(&w->offer)) {
+    switch (kvi_write_offer_check(&w->offer, kvi_write_offer_none_could_store(&w->offer) &&
+                                                 kvi_writer_may_skip_witnesses(w))) {
     case KVI_OFFER_OPEN:
         break;
     case KVI_OFFER_TAKEN:

@@ -134,8 +134,16 @@ int kvi_write_offer_take_version(kvi_write_offer *o, kvi_update *u) KVI_NODISCAR
 /* --- a round ---------------------------------------------------------------------------------- */
 
 void kvi_write_offer_begin(kvi_write_offer *o);
-/** Returns the offer's state, from the witnesses' answers so far and the timers. Sends nothing. */
-enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o) KVI_NODISCARD;
+
+/** Returns true if each witness that has answered has failed to store the version. */
+static inline bool kvi_write_offer_none_could_store(const kvi_write_offer *o)
+{
+    return (o->barred_by_any & o->barred_by_all) == UINT64_MAX;
+}
+
+/** Returns the offer's state, from the witnesses' answers so far and the timers. Sends nothing. If
+ *  `skip` is set, a refusal by all witnesses counts as KVI_OFFER_UNANSWERED. */
+enum kvi_offer_result kvi_write_offer_check(kvi_write_offer *o, bool skip) KVI_NODISCARD;
 /** Sends the offers that are due, and schedules the job for the next check. `blind` says that no
  *  write in the version has a context. */
 void kvi_write_offer_send(kvi_write_offer *o, bool blind);

@@ -21,10 +21,22 @@ static uint32_t count_puts(const kvi_writer *w)
     return puts;
 }
 
+static kvi_disk_put put_of(kvi_writer *w)
+{
+    const kvi_write_request *r = &w->request;
+
+    return (kvi_disk_put){&w->job, &r->preflist, r->ask.flags, r->deadline_ns};
+}
+
+static bool has_bad_disk(const kvi_cluster *c)
+{
+    return kvi_cluster_refuses_puts(c) || kvi_cluster_would_hang(c, KV_DISK);
+}
+
 int kvi_writer_check_disks(kvi_writer *w)
 {
     const kvi_write_request *r = &w->request;
-    const kvi_disk_put put = {&w->job, &r->preflist, r->ask.flags, r->deadline_ns};
+    const kvi_disk_put put = put_of(w);
 
     if (r->kind == KVI_WRITE_FINISH || (!w->disk_check.rejected && 2 * count_puts(w) < r->count))
         return KV_OK;
@@ -37,11 +49,18 @@ int kvi_writer_check_generation(const kvi_writer *w)
 
     if (r->ask.witness_count > 0 && r->kind != KVI_WRITE_FINISH &&
         kvi_generations_is_rising(&w->job.jobs->replica->generations, r->preflist.token) &&
-        (kvi_cluster_refuses_puts(w->job.cluster) ||
-         kvi_cluster_would_hang(w->job.cluster, KV_DISK)))
+        has_bad_disk(w->job.cluster))
         return kvi_error_set(KV_EUNAVAILABLE, "the disk of the node that coordinates the write is "
                                               "full, hangs or has failed; nothing was written");
     return KV_OK;
+}
+
+bool kvi_writer_may_skip_witnesses(kvi_writer *w)
+{
+    const kvi_disk_put put = put_of(w);
+
+    return put.preflist->n <= 1 + KVI_WIRE_WITNESSES && !has_bad_disk(w->job.cluster) &&
+           kvi_full_disks_suffice(full_disks_of(w), &put);
 }
 
 void kvi_writer_met_full_disk(kvi_writer *w, uint64_t node)

@@ -251,12 +251,13 @@ Test(c6, health_says_what_requests_do)
             verdicts[0], verdicts[1], verdicts[2]);
 }
 
-/* Few seeds put a hanging and a failed disk among the primaries of a key (1518), or two
+/* Few seeds put a hanging and a failed disk among the primaries of a key (1518, 3696), or two
  * failed ones (4213), or break the link between the only two members that run, with r and w 1
  * (1657). */
 Test(c6, health_is_right_about_rare_pairs_of_faults)
 {
     (void)run_seed(1518);
+    (void)run_seed(3696);
     (void)run_seed(4213);
     (void)run_seed(1657);
 }
