@@ -237,18 +237,29 @@ static int run_seed(uint64_t seed)
     return during;
 }
 
-Test(c6, health_says_what_requests_do)
+/* Two tests share the seeds, so that they run in parallel, and each within the time limit. */
+static void run_seeds(unsigned parity)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     unsigned verdicts[3] = {0};
 
-    for (uint64_t seed = first; seed < first + seeds; seed++) {
+    for (uint64_t seed = first + (first + parity) % 2; seed < first + seeds; seed += 2) {
         int tolerated = run_seed(seed);
 
         verdicts[tolerated > 0 ? 2 : tolerated + 1]++;
     }
     fprintf(stderr, "c6: requests failed in %u seeds, had no reserve in %u, and had one in %u\n",
             verdicts[0], verdicts[1], verdicts[2]);
+}
+
+Test(c6, health_says_what_requests_do_even)
+{
+    run_seeds(0);
+}
+
+Test(c6, health_says_what_requests_do_odd)
+{
+    run_seeds(1);
 }
 
 /* Few seeds put a hanging and a failed disk among the primaries of a key (1518, 3696), or two
