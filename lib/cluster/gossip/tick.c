@@ -84,11 +84,11 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
     p->node = 0;
     if (!s)
         return;
+    if (s->probe_seq != 0 && s->misses < KVI_GOSSIP_MISSES_MAX && s->state != KVI_GOSSIP_DEAD)
+        s->misses++;
     if (p->answered || s->heard_ns > p->start_ns) {
         g->health -= g->health > 0;
         s->spared = false;
-        if (s->probe_seq != 0 && s->misses < KVI_GOSSIP_MISSES_MAX)
-            s->misses++;
         return;
     }
     /* If there was no relay, or a relay is silent too, the fault probably lies with this node. */
