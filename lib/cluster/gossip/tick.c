@@ -65,13 +65,12 @@ static void probe_again(kvi_gossip *g, const kvi_gossip_port *port)
     ping.subject = g->probe.node;
     if (target)
         kvi_gossip_send(g, target, target->node, target->address, &ping, port);
-    for (uint32_t i = 0; i < KVI_GOSSIP_RELAYS; i++) {
+    for (uint32_t i = 0; i < KVI_GOSSIP_PICK_DRAWS && g->probe.asked < KVI_GOSSIP_RELAYS; i++) {
         kvi_gossip_slot *s = kvi_gossip_pick(g, g->probe.node);
 
         if (!s || s->node == asked[0] || s->node == asked[1])
             continue;
-        asked[i] = s->node;
-        g->probe.asked++;
+        asked[g->probe.asked++] = s->node;
         kvi_gossip_send(g, s, s->node, s->address, &request, port);
     }
 }
