@@ -8,7 +8,8 @@
  * 2. Gets and puts at every member that runs fail if and only if tolerated_failures is negative.
  * 3. If it is 0, some member cannot stop without failures. If it is more, any member can.
  * 4. A minute after the faults have ended, there is no problem, and the number is as before.
- * 5. If a disk hangs while the ring changes, no request fails unless the number is negative.
+ * 5. If a disk hangs while the ring changes, or with several broken links that may share a member,
+ *    no request fails unless the number is negative.
  *
  * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
  */
@@ -33,6 +34,8 @@ typedef struct trial {
     uint32_t stopped;  /* likewise */
     uint32_t failed;   /* likewise, for a disk that returns errors */
     uint32_t expected; /* problems */
+    /* For each node, a bit for the other end of each of its broken links. */
+    uint32_t cut[WARD_NODES_MAX];
     bool hangs, is_full;
     unsigned next_key;
     kv_health health;
@@ -68,10 +71,9 @@ static void set_capacity(ward *w, unsigned node, uint64_t left)
 }
 
 /* Faults meet different nodes, so that none hides another. */
-static void inflict(trial *t)
+static void inflict(trial *t, enum fault fault)
 {
     ward *w = &t->w;
-    enum fault fault = (enum fault)ward_draw(w, FAULTS);
     unsigned one = ward_draw(w, w->nodes);
     unsigned other = fault < ONE_WAY ? one : (one + 1 + ward_draw(w, w->nodes - 1)) % w->nodes;
 
@@ -95,6 +97,8 @@ static void inflict(trial *t)
         t->failed |= 1u << one;
         kv_sim_disk_errors(w->sim, one, 1000000);
     } else {
+        t->cut[one] |= 1u << other;
+        t->cut[other] |= 1u << one;
         kv_sim_cut(w->sim, one, other, 1);
         kv_sim_cut(w->sim, other, one, fault == LINK);
     }
@@ -222,7 +226,7 @@ static int run_seed(uint64_t seed)
     if (has_tombstones)
         leave_tombstones(&t);
     for (unsigned faults = 1 + ward_draw(&t.w, 3); faults > 0; faults--)
-        inflict(&t);
+        inflict(&t, ward_draw(&t.w, FAULTS));
     if (ward_draw(&t.w, 2) || t.failed) /* a node notices errors only when it uses its disk */
         (void)try_requests(&t);
     kv_sim_run(t.w.sim, t.failed && has_tombstones ? COLLECTED : NOTICED);
@@ -308,6 +312,27 @@ static void commit_plan(ward *w)
     OK(kv_ring_commit(w->db[0], &plan, NULL));
 }
 
+/* Single puts come first. In a burst, other answers would show that a coordinator is alive. */
+static void expect_no_hidden_failure(trial *t)
+{
+    ward *w = &t->w;
+
+    kv_sim_run(w->sim, 2 * NOTICED);
+    ask(t);
+    for (unsigned i = 0; t->health.tolerated_failures >= 0 && i < KEYS; i++) {
+        unsigned machine = ward_draw(w, w->nodes + 1);
+
+        if (!(t->stopped >> machine & 1))
+            ward_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
+        ward_await(w);
+        kv_sim_run(w->sim, ward_draw(w, 500) * MS);
+    }
+    WARD_ASSERT(w, t->health.tolerated_failures < 0 || (w->failed == 0 && try_requests(t) == 0),
+                "health hides that %u requests fail (%s): %s", w->failed, w->error, t->health.why);
+    heal(t);
+    ward_end(w);
+}
+
 static void run_plan_seed(uint64_t seed)
 {
     trial t = {0};
@@ -325,18 +350,42 @@ static void run_plan_seed(uint64_t seed)
     sick = ward_draw(w, w->nodes);
     ward_note(w, "plan, disk hangs", sick, sick);
     kv_sim_disk_pause(w->sim, sick, 1);
-    kv_sim_run(w->sim, 2 * NOTICED);
-    ask(&t);
-    WARD_ASSERT(w, t.health.tolerated_failures < 0 || try_requests(&t) == 0,
-                "health hides that %u requests fail in a plan (%s): %s", w->failed, w->error,
-                t.health.why);
-    heal(&t);
-    ward_end(w);
+    expect_no_hidden_failure(&t);
 }
 
 Test(c6, health_hides_nothing_in_a_plan)
 {
     kvt_each_seed(WORTH, SEEDS, run_plan_seed);
+}
+
+/* Three broken links can leave two of four members without a relay. They then keep suspecting each
+ * other, which makes some puts of an available keyspace uncertain (kv_cluster_health(3)). */
+static void run_links_seed(uint64_t seed)
+{
+    trial t = {0};
+    ward *w = &t.w;
+    bool may_break_three;
+
+    ward_init(w, seed);
+    may_break_three = w->nodes != 4 || w->policy.mode == KV_STRONG;
+    w->policy.n = (uint8_t)(2 + ward_draw(w, w->nodes - 1));
+    if (w->policy.mode == KV_AP) {
+        w->policy.r = 1;
+        w->policy.w = (uint8_t)(1 + ward_draw(w, 2));
+    }
+    ward_begin(w);
+    for (unsigned links = 2 + (may_break_three && ward_draw(w, 2)); links > 0; links--) {
+        t.sick = 0;
+        inflict(&t, ONE_WAY + ward_draw(w, 2));
+    }
+    for (unsigned i = 0; i < w->nodes; i++) /* a member without any link is declared dead */
+        t.stopped |= (uint32_t)((t.cut[i] | 1u << i) == (1u << w->nodes) - 1) << i;
+    expect_no_hidden_failure(&t);
+}
+
+Test(c6, health_hides_nothing_with_several_broken_links)
+{
+    kvt_each_seed(WORTH, 4 * SEEDS, run_links_seed);
 }
 
 /* Gossip passes a link that drops large messages, so only the hints show it. */
