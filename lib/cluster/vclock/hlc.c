@@ -59,12 +59,6 @@ uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms)
     return kvi_max_u64(h->bound, ((uint64_t)(ms + 1) << KVI_HLC_LOGICAL_BITS) - 1);
 }
 
-bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms)
-{
-    return kvi_max_u64(h->last, stamp_of(wall_ms)) >= h->bound ||
-           ahead_of(h->bound, wall_ms) < KVI_HLC_AHEAD_MS / 2;
-}
-
 void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound)
 {
     KVI_ASSERT(bound >= h->bound);

@@ -62,9 +62,6 @@ int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp) KVI_NODISCARD;
 /** Returns the next upper bound of the stamps. Persist it, then call kvi_hlc_set_bound(). */
 uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
 
-/** Returns true if a new bound should be persisted now, before a put has to wait for it. */
-bool kvi_hlc_needs_bound(const kvi_hlc *h, int64_t wall_ms);
-
 void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound);
 
 /** Makes the next stamp greater than a received one. Returns false and changes nothing if the stamp

@@ -381,13 +381,3 @@ uint32_t kvi_wire_reassembler_expire(kvi_wire_reassembler *g, uint64_t now_ns)
     }
     return dropped;
 }
-
-uint64_t kvi_wire_reassembler_due(const kvi_wire_reassembler *g)
-{
-    uint64_t due = UINT64_MAX;
-
-    for (uint32_t i = 0; i < KVI_WIRE_REASSEMBLIES_MAX; i++)
-        if (g->slot[i].used)
-            due = kvi_min_u64(due, end_of(g, &g->slot[i]));
-    return due;
-}

@@ -170,7 +170,4 @@ int kvi_wire_reassembler_add(kvi_wire_reassembler *g, const kvi_wire_fragment *f
  *  kvi_wire_reassembler_add() does the same. */
 uint32_t kvi_wire_reassembler_expire(kvi_wire_reassembler *g, uint64_t now_ns);
 
-/** Returns when the next envelope will be too old; UINT64_MAX: none is held. */
-uint64_t kvi_wire_reassembler_due(const kvi_wire_reassembler *g);
-
 #endif

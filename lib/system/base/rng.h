@@ -14,9 +14,6 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-/** Probabilities are in parts per million. This value or any above it means always. */
-#define KVI_RNG_ALWAYS_PPM 1000000u
-
 typedef struct kvi_rng {
     uint64_t state;
 } kvi_rng;
@@ -44,14 +41,6 @@ static inline uint64_t kvi_rng_below(kvi_rng *r, uint64_t n)
         x = kvi_rng_next(r);
     while (x < uneven);
     return x % n;
-}
-
-/** Returns true with the given probability. */
-static inline bool kvi_rng_chance_ppm(kvi_rng *r, uint32_t ppm)
-{
-    if (ppm == 0 || ppm >= KVI_RNG_ALWAYS_PPM)
-        return ppm != 0;
-    return kvi_rng_below(r, KVI_RNG_ALWAYS_PPM) < ppm;
 }
 
 #endif

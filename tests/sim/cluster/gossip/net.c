@@ -48,7 +48,7 @@ static void port_send(void *user, uint64_t node, const char *address, kvi_slice 
     cr_assert(body.len <= KVI_GOSSIP_MESSAGE_DEFAULT, "a message of %zu bytes", body.len);
     cr_assert(node == 0 || node == to->id, "a message to another's address");
     from->bytes += body.len;
-    if (kvi_rng_chance_ppm(&net->rng, C5_LOSS_PPM) || from->side != to->side)
+    if (kvi_rng_below(&net->rng, 1000000) < C5_LOSS_PPM || from->side != to->side)
         return;
     e = calloc(1, sizeof *e + body.len);
     cr_assert(e != NULL);

@@ -93,43 +93,6 @@ Test(vclock_hlc, after_a_crash_no_stamp_comes_twice)
                  "crashes alone do not carry it away from the wall clock");
 }
 
-Test(vclock_hlc, asks_for_a_bound_before_it_is_needed)
-{
-    kvi_hlc h;
-
-    kvi_hlc_init(&h, 0);
-    cr_assert(kvi_hlc_needs_bound(&h, NOW));
-    kvi_hlc_set_bound(&h, kvi_hlc_next_bound(&h, NOW));
-    cr_assert_not(kvi_hlc_needs_bound(&h, NOW));
-    cr_assert_not(kvi_hlc_needs_bound(&h, NOW + KVI_HLC_AHEAD_MS / 2));
-    cr_assert(kvi_hlc_needs_bound(&h, NOW + KVI_HLC_AHEAD_MS / 2 + 1));
-    kvi_hlc_set_bound(&h, kvi_hlc_next_bound(&h, NOW + KVI_HLC_AHEAD_MS / 2 + 1));
-    cr_assert_not(kvi_hlc_needs_bound(&h, NOW + KVI_HLC_AHEAD_MS / 2 + 1));
-    cr_assert(kvi_hlc_observe(&h, h.bound, NOW + KVI_HLC_AHEAD_MS));
-    cr_assert(kvi_hlc_needs_bound(&h, NOW + KVI_HLC_AHEAD_MS), "the next stamp lies above it");
-}
-
-/* A node that raises the bound whenever kvi_hlc_needs_bound() returns true never has to wait for a
- * new bound. In 50 seconds of wall time it raises the bound fewer than 15 times. */
-Test(vclock_hlc, bound_requested_in_time_causes_no_wait)
-{
-    int64_t wall_ms = NOW;
-    unsigned persisted = 0;
-    uint64_t stamp;
-    kvi_hlc h;
-
-    kvi_hlc_init(&h, at(NOW + KVI_HLC_AHEAD_MS, 0xffff)); /* just restarted */
-    for (int i = 0; i < 100000; i++) {
-        if (kvi_hlc_needs_bound(&h, wall_ms)) {
-            kvi_hlc_set_bound(&h, kvi_hlc_next_bound(&h, wall_ms));
-            persisted++;
-        }
-        OK(kvi_hlc_next(&h, wall_ms, &stamp));
-        wall_ms += i % 2;
-    }
-    cr_assert_lt(persisted, 15);
-}
-
 Test(vclock_hlc, follows_no_stamp_too_far_ahead)
 {
     kvi_hlc h;

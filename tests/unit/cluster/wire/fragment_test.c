@@ -325,14 +325,12 @@ WIRE_TEST(memory_held_for_a_peer_is_bounded)
 
     kvi_buf_init(&whole, &plain);
     kvi_wire_reassembler_init(&g, &plain, &limits);
-    cr_assert_eq(kvi_wire_reassembler_due(&g), UINT64_MAX);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &big, 1, &whole), KV_ETOOBIG);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &a, 1, &whole), KVI_PENDING);
     cr_assert_eq(g.held, 2001);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &medium, 2, &whole), KV_EBUSY);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &small, 2, &whole), KVI_PENDING);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &third, 2, &whole), KV_EBUSY);
-    cr_assert_eq(kvi_wire_reassembler_due(&g), 1 + AGE_NS);
     OK(kvi_wire_reassembler_add(&g, &rest, 3, &whole));
     cr_assert_eq(whole.len, 2000);
     cr_assert_eq(g.held, 11);
@@ -353,10 +351,9 @@ WIRE_TEST(old_fragments_are_dropped)
     cr_assert_eq(kvi_wire_reassembler_add(&g, &a, 10, &whole), KVI_PENDING);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &b, 20, &whole), KVI_PENDING);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &a, 30, &whole), KVI_PENDING);
-    cr_assert_eq(kvi_wire_reassembler_due(&g), 20 + AGE_NS, "a known fragment keeps nothing alive");
     cr_assert_eq(kvi_wire_reassembler_expire(&g, 19 + AGE_NS), 0);
     cr_assert_eq(kvi_wire_reassembler_add(&g, &c, 20 + AGE_NS, &whole), KVI_PENDING);
-    cr_assert_eq(g.slot[0].have, 1);
+    cr_assert_eq(g.slot[0].have, 1, "a known fragment keeps nothing alive");
     cr_assert_eq(kvi_wire_reassembler_expire(&g, UINT64_MAX), 1);
     cr_assert(g.held == 0 && g.slots_used == 0);
     kvi_wire_reassembler_deinit(&g);

@@ -66,27 +66,3 @@ Test(base_rng, below_one_is_zero)
         cr_assert_eq(kvi_rng_below(&r, 1), 0);
     cr_assert_lt(kvi_rng_below(&r, UINT64_MAX), UINT64_MAX);
 }
-
-Test(base_rng, never_and_always_draw_nothing)
-{
-    kvi_rng r, same;
-
-    kvi_rng_init(&r, 4);
-    kvi_rng_init(&same, 4);
-    cr_assert_not(kvi_rng_chance_ppm(&r, 0));
-    cr_assert(kvi_rng_chance_ppm(&r, KVI_RNG_ALWAYS_PPM));
-    cr_assert(kvi_rng_chance_ppm(&r, UINT32_MAX));
-    cr_assert_eq(kvi_rng_next(&r), kvi_rng_next(&same));
-}
-
-Test(base_rng, a_chance_comes_as_often_as_it_says)
-{
-    enum { TRIES = 100000, PPM = 250000 };
-    unsigned hits = 0;
-    kvi_rng r;
-
-    kvi_rng_init(&r, 5);
-    for (int i = 0; i < TRIES; i++)
-        hits += kvi_rng_chance_ppm(&r, PPM);
-    cr_assert(hits > TRIES / 4 - TRIES / 50 && hits < TRIES / 4 + TRIES / 50, "hits: %u", hits);
-}
