@@ -13,7 +13,6 @@
 #ifndef KVT_PLAIN_CRITERION_H
 #define KVT_PLAIN_CRITERION_H
 
-#include <math.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -82,15 +81,8 @@ _Noreturn void kvt_plain_skip(void);
 #define KVT_PLAIN_MEM(fatal, a, op, b, size, ...) \
     KVT_PLAIN_CHECK(fatal, memcmp((a), (b), (size)) op 0, "bytes " #a " " #op " " #b, __VA_ARGS__)
 
-#define cr_fail(...)        kvt_plain_fail(false, __FILE__, __LINE__, "failure", " " __VA_ARGS__)
 #define cr_assert_fail(...) kvt_plain_fail(true, __FILE__, __LINE__, "failure", " " __VA_ARGS__)
 #define cr_skip_test()      kvt_plain_skip()
-#define cr_fatal            cr_assert_fail
-#define cr_log_info(...)     \
-    do {                     \
-        printf(__VA_ARGS__); \
-        putchar('\n');       \
-    } while (0)
 
 #define cr_assert(c, ...)        KVT_PLAIN_CHECK(true, c, #c, __VA_ARGS__)
 #define cr_assert_not(c, ...)    KVT_PLAIN_CHECK(true, !(c), "not " #c, __VA_ARGS__)
@@ -108,19 +100,12 @@ _Noreturn void kvt_plain_skip(void);
 #define cr_assert_str_empty(a, ...)        KVT_PLAIN_CHECK(true, !*(a), #a " is empty", __VA_ARGS__)
 #define cr_assert_arr_eq(a, b, size, ...)  KVT_PLAIN_MEM(true, a, ==, b, size, __VA_ARGS__)
 #define cr_assert_arr_neq(a, b, size, ...) KVT_PLAIN_MEM(true, a, !=, b, size, __VA_ARGS__)
-#define cr_assert_float_eq(a, b, e, ...)                                                  \
-    KVT_PLAIN_CHECK(true, fabs((double)(a) - (double)(b)) <= (double)(e), #a " near " #b, \
-                    __VA_ARGS__)
 
-#define cr_expect(c, ...)           KVT_PLAIN_CHECK(false, c, #c, __VA_ARGS__)
-#define cr_expect_not(c, ...)       KVT_PLAIN_CHECK(false, !(c), "not " #c, __VA_ARGS__)
-#define cr_expect_eq(a, b, ...)     KVT_PLAIN_OP(false, a, ==, b, __VA_ARGS__)
-#define cr_expect_neq(a, b, ...)    KVT_PLAIN_OP(false, a, !=, b, __VA_ARGS__)
-#define cr_expect_lt(a, b, ...)     KVT_PLAIN_OP(false, a, <, b, __VA_ARGS__)
-#define cr_expect_leq(a, b, ...)    KVT_PLAIN_OP(false, a, <=, b, __VA_ARGS__)
-#define cr_expect_gt(a, b, ...)     KVT_PLAIN_OP(false, a, >, b, __VA_ARGS__)
-#define cr_expect_geq(a, b, ...)    KVT_PLAIN_OP(false, a, >=, b, __VA_ARGS__)
-#define cr_expect_str_eq(a, b, ...) KVT_PLAIN_STR(false, a, ==, b, __VA_ARGS__)
+#define cr_expect(c, ...)        KVT_PLAIN_CHECK(false, c, #c, __VA_ARGS__)
+#define cr_expect_eq(a, b, ...)  KVT_PLAIN_OP(false, a, ==, b, __VA_ARGS__)
+#define cr_expect_lt(a, b, ...)  KVT_PLAIN_OP(false, a, <, b, __VA_ARGS__)
+#define cr_expect_leq(a, b, ...) KVT_PLAIN_OP(false, a, <=, b, __VA_ARGS__)
+#define cr_expect_geq(a, b, ...) KVT_PLAIN_OP(false, a, >=, b, __VA_ARGS__)
 #define cr_expect_not_null(p, ...) \
     KVT_PLAIN_CHECK(false, (p) != NULL, #p " is not NULL", __VA_ARGS__)
 
