@@ -97,23 +97,29 @@ static const char *report(const kvt_twin *m, double begin)
     return missing;
 }
 
+/** Runs a twin and ends it. Its counters remain valid. */
+static void run(kvt_twin *m, uint64_t work)
+{
+    double begin = kvt_seconds();
+    bool good = kvt_twin_run(m, work);
+
+    (void)report(m, begin);
+    kvt_twin_deinit(m);
+    cr_assert(good, "%s", m->why);
+}
+
 static void run_kind(enum kvt_twin_kind kind)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         if (seed % KINDS != (uint64_t)kind)
             continue;
         kvt_twin_init(&m, kind, seed);
-        good = kvt_twin_run(&m, WORK);
-        (void)report(&m, begin);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
+        run(&m, WORK);
     }
 }
 
@@ -144,19 +150,14 @@ Test(s6, transactions)
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
         m.transacts = true;
-        good = kvt_twin_run(&m, WORK / 2);
-        (void)report(&m, begin);
+        run(&m, WORK / 2);
         fprintf(stderr, "s6: %llu commits, %llu conflicts, %llu disturbed in their middle\n",
                 (unsigned long long)m.commits, (unsigned long long)m.conflicts,
                 (unsigned long long)m.disturbed);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
         cr_assert(m.commits > 0 && m.conflicts > 0 && m.disturbed > 0);
     }
 }
@@ -169,19 +170,14 @@ Test(s6, watches)
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
         m.watches = true;
         m.transacts = seed / KINDS % 2 == 1;
-        good = kvt_twin_run(&m, WORK / 2);
-        (void)report(&m, begin);
+        run(&m, WORK / 2);
         fprintf(stderr, "s6: %llu events, %llu of them KV_EVENT_CURRENT\n",
                 (unsigned long long)m.events, (unsigned long long)m.currents);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
         currents += m.currents;
     }
     cr_assert_gt(currents, 0);
@@ -194,17 +190,12 @@ Test(s6, requests)
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
         m.submits = true;
         m.counts = m.watches = seed / KINDS % 2 == 1;
-        good = kvt_twin_run(&m, WORK / 2);
-        (void)report(&m, begin);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
+        run(&m, WORK / 2);
     }
 }
 
@@ -216,20 +207,15 @@ Test(s6, additions)
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
         m.counts = true;
         m.transacts = m.watches = seed / KINDS % 2 == 1;
-        good = kvt_twin_run(&m, WORK / 4);
-        (void)report(&m, begin);
+        run(&m, WORK / 4);
         fprintf(stderr, "s6: %llu sums, %llu KV_ERANGE, %llu conflicts with the current version\n",
                 (unsigned long long)m.sums, (unsigned long long)m.out_of_range,
                 (unsigned long long)m.returned);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
         cr_assert(m.sums > 0 && m.out_of_range > 0 && m.returned > 0);
     }
 }
@@ -242,17 +228,12 @@ Test(s6, small_rooms)
 
     (void)sources();
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        double begin = kvt_seconds();
         static kvt_twin m;
-        bool good;
 
         kvt_twin_init(&m, KVT_TWIN_ANY_SHAPE, seed);
         m.fitted_memory = seed % 2 ? KVI_API_MEMORY_MIN_ALONE : KVI_API_MEMORY_DEFAULT;
         m.transacts = seed % 4 == 0; /* the twin's longest keys exceed those of the least budget */
-        good = kvt_twin_run(&m, WORK / 2);
-        (void)report(&m, begin);
-        kvt_twin_deinit(&m);
-        cr_assert(good, "%s", m.why);
+        run(&m, WORK / 2);
     }
 }
 
