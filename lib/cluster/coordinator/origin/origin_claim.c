@@ -132,9 +132,7 @@ bool kvi_origin_must_claim(origin *o)
         o->claim_ns = kvi_origin_after_transit(o, KVI_ORIGIN_HEDGE_MIN_NS);
     if (now_ns >= o->claim_ns && answers_others(o))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + slow_ns(o));
-    /* After one coordinator has failed, give the next the time to find that it reaches no witness.
-     * Otherwise a broken link between two primaries would make the write move back and forth. */
-    if (now_ns >= o->claim_ns && (o->failures > 0 || is_crowded_elsewhere(o)))
+    if (now_ns >= o->claim_ns && (o->is_last_resort || is_crowded_elsewhere(o)))
         o->claim_ns = kvi_max_u64(o->claim_ns, o->sent_ns + KVI_ORIGIN_HEDGE_MAX_NS);
     if (now_ns >= o->claim_ns)
         o->claim_ns = queued_ns(o);
