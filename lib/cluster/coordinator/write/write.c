@@ -327,19 +327,20 @@ static void run_replicating(kvi_writer *w)
     kvi_replicator *r = &w->replicator;
     enum kvi_replicator_result result = kvi_replicator_step(r, kvi_group_is_awaited(w));
 
-    if (result == KVI_REPLICATOR_CONFIRMED) {
-        answer_group(w, NULL);
-        result = kvi_replicator_step(r, false);
-    } else if (result == KVI_REPLICATOR_NEEDS_NEW_STAMP) {
+    if (result == KVI_REPLICATOR_NEEDS_NEW_STAMP) {
         begin_update(w);
         if (w->state != KVI_WRITER_REPLICATING)
             return;
         kvi_replicator_keep_stamp(r);
         result = kvi_replicator_step(r, true);
     }
-    if (result == KVI_REPLICATOR_REFUSED)
-        answer_group(w, w->met_full_disk ? "too many replicas have no space left for the write"
-                                         : "the replicas have refused the write, or keep no log");
+    if (result != KVI_REPLICATOR_OPEN) {
+        const char *why = w->met_full_disk ? "too many replicas have no space left for the write"
+                                           : "the replicas have refused the write, or keep no log";
+
+        answer_group(w, result == KVI_REPLICATOR_CONFIRMED ? NULL : why);
+        (void)kvi_replicator_step(r, false);
+    }
     if (kvi_group_is_awaited(w) || w->updating)
         return;
     if (kvi_replicator_is_settled(r)) {

@@ -296,6 +296,31 @@ Test(c6, puts_need_only_w_disks_with_space)
     ward_end(w);
 }
 
+/* Health is too cautious here, so the other checks expect nothing. A key with a full and a stopped
+ * primary needs the only fallback replica that has space. */
+Test(c6, puts_fail_only_beside_two_full_primaries)
+{
+    trial t = {0};
+    ward *w = &t.w;
+
+    ward_init(w, kvt_env_u64("SEED", 1));
+    w->nodes = 5;
+    w->policy.mode = KV_AP;
+    ward_begin(w);
+    set_capacity(w, 0, 0);
+    set_capacity(w, 1, 0);
+    kv_sim_pause(w->sim, 2, 1);
+    kv_sim_run(w->sim, NOTICED);
+    for (unsigned i = 0; i < 4 * KEYS; i++) { /* in the first half, the nodes notice the disks */
+        w->failed = 0;
+        ward_submit(w, w->nodes, KV_REQUEST_PUT, i, 4096);
+        ward_await(w);
+        WARD_ASSERT(w, i < 2 * KEYS || !w->failed || strstr(w->error, "full on 2"), "%s", w->error);
+    }
+    heal(&t);
+    ward_end(w);
+}
+
 static void commit_plan(ward *w)
 {
     kv_member members[WARD_NODES_MAX];
