@@ -12,6 +12,7 @@
  * to read the page. */
 #define PAUSE_FACTOR  3u
 #define PAUSE_MAX_NS  (3 * KVI_SECOND_NS)
+#define SLOW_SYNC_NS  (500 * KVI_MS_NS)
 
 typedef struct scan_job {
     kvi_storage_job base;
@@ -133,11 +134,11 @@ void kvi_storage_note_throttling(kvi_storage *s)
     s->throttled_until_ns = kvi_os_mono_ns(s->env->clock) + 2 * PAUSE_MAX_NS;
 }
 
-/** Returns true if the engine throttles writers or has done so recently. Recent throttling counts,
- *  because the engine lifts its limit briefly after each flush. */
+/** Returns true if writers are or were recently slowed down, by the engine or by a slow sync. The
+ *  engine lifts its limit briefly after each flush, and sets none while pages keep writes rare. */
 static bool is_throttled(kvi_storage *s, uint64_t now_ns)
 {
-    if (kvi_lsm_throttle_rate(s->lsm) > 0)
+    if (kvi_lsm_throttle_rate(s->lsm) > 0 || kvi_storage_sync_wait_ns(s, now_ns) >= SLOW_SYNC_NS)
         kvi_storage_note_throttling(s);
     return now_ns < s->throttled_until_ns;
 }

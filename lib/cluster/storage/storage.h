@@ -16,8 +16,9 @@
  *    sleeps. Only the part of a delay beyond one second counts as a wait for the disk.
  * 6. A repair asks for hundreds of pages at once. Only a few are submitted to the executor at a
  *    time, so that flushes and compactions do not queue behind them all. While the engine throttles
- *    writers, and for six seconds afterwards, pages run one at a time, with pauses. That includes
- *    the pages of hinted handoff. None of this applies to scans with `visit` or `background`.
+ *    writers or a sync has waited for half a second, and for six seconds afterwards, pages run one
+ *    at a time, with pauses. That includes the pages of hinted handoff. None of this applies to
+ *    scans with `visit` or `background`.
  * 7. An append to the log blocks on a busy disk. With `offloads`, the owner thread is the host's
  *    event loop, which must not block. Jobs then pass the groups to the engine, prefetch blocks,
  *    and measure the free disk space while it is low.
