@@ -321,6 +321,34 @@ Test(c6, puts_fail_only_beside_two_full_primaries)
     ward_end(w);
 }
 
+/* A node with a bad disk lacks the last value, so it must not make a version on its own. */
+static void run_overwrites_seed(uint64_t seed)
+{
+    static unsigned value[1024];
+    trial t = {0};
+    ward *w = &t.w;
+
+    ward_init(w, seed);
+    w->nodes = 5;
+    w->policy.mode = KV_AP;
+    ward_begin(w);
+    inflict(&t, DISK_HANGS + ward_draw(w, 3));
+    inflict(&t, DISK_FULL + ward_draw(w, 2));
+    for (value[0] = 0; value[0] < 6 * KEYS; value[0]++) {
+        unsigned key = value[0] < 2 * KEYS ? KEYS + value[0] : value[0] % KEYS;
+        int err = kv_put(w->db[w->nodes], &key, sizeof key, value, sizeof value, NULL, NULL);
+
+        WARD_ASSERT(w, err != KV_ESIBLINGS, "put %u meets siblings", value[0]);
+    }
+    heal(&t);
+    ward_end(w);
+}
+
+Test(c6, sequential_puts_replace_each_other_beside_two_bad_disks)
+{
+    kvt_each_seed(4 * WORTH, SEEDS, run_overwrites_seed);
+}
+
 static void commit_plan(ward *w)
 {
     kv_member members[WARD_NODES_MAX];
