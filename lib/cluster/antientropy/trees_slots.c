@@ -7,6 +7,7 @@
 #include "cluster/replica/digests.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/sort.h"
 
 /* --- memory ---------------------------------------------------------------------------------- */
 
@@ -76,35 +77,19 @@ void kvi_trees_free_spaces(kvi_trees *t)
 
 kvi_trees_space *kvi_trees_find_space(const kvi_trees *t, uint32_t id)
 {
-    uint32_t low = 0, high = t->count;
+    size_t low;
 
-    if (high > 0 && t->spaces->space == id) /* most writes are to the first keyspace */
+    if (t->count > 0 && t->spaces->space == id) /* most writes are to the first keyspace */
         return t->spaces;
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (t->spaces[middle].space < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
+    low = KVI_LOWER_BOUND(kvi_trees_space, space, t->spaces, t->count, id);
     return low < t->count && t->spaces[low].space == id ? &t->spaces[low] : NULL;
 }
 
 /* Returns the index of the first slot of this partition or a later one. */
 static uint32_t slot_from(const kvi_trees_space *space, uint64_t partition)
 {
-    uint32_t low = 0, high = space->count;
-
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (space->slots[middle].partition < partition)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
+    return (uint32_t)KVI_LOWER_BOUND(kvi_trees_slot, partition, space->slots, space->count,
+                                     partition);
 }
 
 kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition)

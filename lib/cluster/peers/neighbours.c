@@ -4,6 +4,7 @@
 #include "cluster/peers/neighbours.h"
 
 #include "system/base/error.h"
+#include "system/base/sort.h"
 
 /** A member of the ring that has not been declared permanently lost. */
 typedef struct candidate {
@@ -29,16 +30,8 @@ bool kvi_neighbours_are_chosen(const kvi_ring *ring)
 
 static candidate *find(const choice *c, uint64_t node)
 {
-    uint32_t low = 0, high = c->count;
+    size_t low = KVI_LOWER_BOUND(candidate, node, c->all, c->count, node);
 
-    while (low < high) {
-        uint32_t mid = low + (high - low) / 2;
-
-        if (c->all[mid].node < node)
-            low = mid + 1;
-        else
-            high = mid;
-    }
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 

@@ -10,6 +10,7 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/sort.h"
 
 #define BLOCK_ALIGN 16u
 
@@ -197,16 +198,9 @@ const kvi_ring_member *kvi_ring_members(const kvi_ring *ring, uint32_t *count)
 
 uint32_t kvi_ring_find(const kvi_ring *ring, uint64_t node_id, bool *found)
 {
-    uint32_t low = 0, high = ring->member_count;
+    uint32_t low = (uint32_t)KVI_LOWER_BOUND(kvi_ring_member, node_id, ring->members,
+                                             ring->member_count, node_id);
 
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (ring->members[middle].node_id < node_id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     *found = low < ring->member_count && ring->members[low].node_id == node_id;
     return low;
 }
@@ -264,16 +258,8 @@ const kvi_ring_space *kvi_ring_spaces(const kvi_ring *ring, uint32_t *count)
 
 const kvi_ring_space *kvi_ring_space_from(const kvi_ring *ring, uint32_t id)
 {
-    uint32_t low = 0, high = ring->space_count;
+    size_t low = KVI_LOWER_BOUND(kvi_ring_space, id, ring->spaces, ring->space_count, id);
 
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (ring->spaces[middle].id < id)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     return low < ring->space_count ? &ring->spaces[low] : NULL;
 }
 

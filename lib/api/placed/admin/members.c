@@ -4,6 +4,7 @@
 #include "api/check.h"
 #include "api/placed/placed.h"
 #include "system/base/error.h"
+#include "system/base/sort.h"
 #include "system/os/cancel.h"
 
 typedef struct listing {
@@ -38,16 +39,8 @@ static void fill(kv_member *out, const kvi_node *n, const kvi_ring_member *m)
  *  them. */
 static size_t place_of(const kvi_ring_member *members, size_t count, uint64_t node)
 {
-    size_t low = 0, high = count;
+    size_t low = KVI_LOWER_BOUND(kvi_ring_member, node_id, members, count, node);
 
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (members[middle].node_id < node)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     return low < count && members[low].node_id == node ? low : count;
 }
 

@@ -5,6 +5,8 @@
 
 #include <kv.h>
 
+#include "system/base/sort.h"
+
 /** The most that the keyspaces with one placement need of the nodes of a partition; 0: nothing. */
 typedef struct needs {
     int r, w, majority;
@@ -19,16 +21,8 @@ typedef struct replicas {
 
 size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node)
 {
-    size_t low = 0, high = all->count;
+    size_t low = KVI_LOWER_BOUND(kvi_member_status, node, all->at, all->count, node);
 
-    while (low < high) {
-        size_t middle = low + (high - low) / 2;
-
-        if (all->at[middle].node < node)
-            low = middle + 1;
-        else
-            high = middle;
-    }
     return low < all->count && all->at[low].node == node ? low : all->count;
 }
 
