@@ -222,12 +222,10 @@ void kvi_version_unref(kvi_version *v)
     kvi_mem_free(v->mem, v);
 }
 
-uint32_t kvi_version_find(const kvi_version *v, uint32_t level, kvi_slice key)
+uint32_t kvi_version_search(kvi_version_file *const *files, uint32_t count, kvi_slice key)
 {
-    kvi_version_file *const *files = v->level[level].files;
-    uint32_t low = 0, high = v->level[level].count;
+    uint32_t low = 0, high = count;
 
-    KVI_ASSERT(level > 0 && level < KVI_LSM_LEVELS);
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
 

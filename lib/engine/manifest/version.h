@@ -22,6 +22,7 @@
 #include "engine/memtable/range_tombstones.h"
 #include "engine/sstable/tag.h"
 #include "system/base/buf.h"
+#include "system/base/check.h"
 
 #define KVI_VERSION_FILES_MAX        1000000u          /* limit of a store's tables */
 #define KVI_VERSION_FILE_NO_MAX      (UINT64_MAX >> 8) /* limit of file numbers */
@@ -161,9 +162,14 @@ size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level);
 /** Returns the total file size of the version's tables. */
 uint64_t kvi_version_bytes(const kvi_version *v);
 
-/** Returns the index of the first file that ends at or above key, in a level from 1 on, or count if
- *  there is none. */
-uint32_t kvi_version_find(const kvi_version *v, uint32_t level, kvi_slice key);
+/** Returns the index of the first of these sorted files that ends at or above key, or count. */
+uint32_t kvi_version_search(kvi_version_file *const *files, uint32_t count, kvi_slice key);
+
+static inline uint32_t kvi_version_find(const kvi_version *v, uint32_t level, kvi_slice key)
+{
+    KVI_ASSERT(level > 0 && level < KVI_LSM_LEVELS);
+    return kvi_version_search(v->level[level].files, v->level[level].count, key);
+}
 
 /** Returns whether a file of the level may contain keys within [smallest, largest]. */
 bool kvi_version_overlaps(const kvi_version *v, uint32_t level, kvi_slice smallest,

@@ -27,20 +27,9 @@ static range_cursor *self(kvi_cursor *c)
 /* Finds the file that holds key. */
 static void find_file(range_cursor *s, kvi_slice key)
 {
-    uint32_t low = 0, high = s->count - 1;
-
-    if (kvi_slice_cmp(s->files[s->at]->smallest, key) <= 0 &&
-        kvi_slice_cmp(key, s->files[s->at]->largest) <= 0)
-        return;
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (kvi_slice_cmp(s->files[middle]->largest, key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    s->at = low;
+    if (kvi_slice_cmp(s->files[s->at]->smallest, key) > 0 ||
+        kvi_slice_cmp(key, s->files[s->at]->largest) > 0)
+        s->at = kvi_version_search(s->files, s->count - 1, key);
 }
 
 /* Returns the part of the filter with a tombstone that covers key and is newer than key's file, or

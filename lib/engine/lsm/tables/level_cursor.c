@@ -97,22 +97,6 @@ static int cross_backward(level_cursor *lc, int err)
     return settle(lc, err);
 }
 
-/* Returns the first file that ends at or above key, or count. */
-static uint32_t find_file(const level_cursor *lc, kvi_slice key)
-{
-    uint32_t low = 0, high = lc->count;
-
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (kvi_slice_cmp(lc->files[middle]->largest, key) < 0)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
 static int op_first(kvi_cursor *c)
 {
     level_cursor *lc = self(c);
@@ -132,7 +116,7 @@ static int op_last(kvi_cursor *c)
 static int op_seek(kvi_cursor *c, kvi_slice key, uint64_t tag)
 {
     level_cursor *lc = self(c);
-    uint32_t at = find_file(lc, key);
+    uint32_t at = kvi_version_search(lc->files, lc->count, key);
     int err;
 
     lc->c.valid = false;
