@@ -157,9 +157,9 @@ static double run_in(const char *dir, const engine_ops *engine, trial_fn *fn, ui
     const engine_settings defaults = {.memory = 64 << 20, .compressed = true, .sync = true};
     double result = FAILED;
     int channel[2];
-    pid_t child;
+    pid_t child = pipe(channel) == 0 ? fork() : -1;
 
-    require(pipe(channel) == 0 && (child = fork()) >= 0);
+    require(child >= 0);
     if (child == 0) {
         trial t = {.engine = engine};
 
