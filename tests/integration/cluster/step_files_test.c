@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -58,14 +59,17 @@ static void offender_is(const char *name)
         offender = name;
 }
 
-int fstatvfs(int fd, struct statvfs *out)
-{
-    int result = REAL(fstatvfs, "fstatvfs64")(fd, out);
+#define FREE_SPACE(name, type, unit)                                    \
+    int name(int fd, struct type *out)                                  \
+    {                                                                   \
+        int result = REAL(name, #name "64")(fd, out);                   \
+        if (result == 0 && space > 0)                                   \
+            out->f_bavail = out->f_bfree = space / (uint64_t)out->unit; \
+        return result;                                                  \
+    }
 
-    if (result == 0 && space > 0)
-        out->f_bavail = out->f_bfree = space / out->f_frsize;
-    return result;
-}
+FREE_SPACE(fstatvfs, statvfs, f_frsize)
+FREE_SPACE(fstatfs, statfs, f_bsize) /* used with KVI_SUBSTITUTES */
 
 int posix_fadvise(int fd, off_t at, off_t len, int advice)
 {
