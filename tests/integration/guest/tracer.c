@@ -87,6 +87,7 @@ static const struct {
     ON_SOCKET(close),
     ON_SOCKET(fcntl),
     ON_SOCKET(ioctl),
+    ON_SOCKET(accept),
     ON_SOCKET(accept4),
     ON_SOCKET(connect),
     ON_SOCKET(shutdown),
