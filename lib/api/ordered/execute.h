@@ -63,11 +63,9 @@ static inline bool kvi_api_reads_key(const kvi_api_submitted *call)
 }
 
 /** Removes a call from its queue, so that it can no longer be canceled. Requires calls.lock. */
-static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_list *link)
+static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_api_submitted *call)
 {
-    kvi_api_submitted *call = KVI_CONTAINER_OF(link, kvi_api_submitted, link);
-
-    kvi_list_remove(link);
+    kvi_list_remove(&call->link);
     kvi_list_remove(&call->ordered.candidate);
     atomic_store_explicit(&call->state, KVI_API_SUBMITTED_RUNNING, memory_order_relaxed);
     return call;

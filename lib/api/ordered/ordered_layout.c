@@ -64,7 +64,7 @@ static bool ordered_cancel_begin(kvi_api_submitted *call)
 {
     if (call->ask.call == KV_REQUEST_WATCH && !kvi_api_watch_runner_cancel(call))
         return false;
-    (void)kvi_api_runner_take_one(&call->link);
+    (void)kvi_api_runner_take_one(call);
     return true;
 }
 
