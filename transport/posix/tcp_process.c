@@ -76,7 +76,7 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
 #endif
     FD_ZERO(&readable);
     if (fits)
-        FD_SET(fd, &readable);
+        FD_SET((unsigned short)fd, &readable); /* musl converts it to an unsigned type */
     (void)pselect(fits ? fd + 1 : 0, &readable, NULL, NULL, &end, NULL);
 }
 
