@@ -134,8 +134,8 @@ void kvi_storage_note_throttling(kvi_storage *s)
     s->throttled_until_ns = kvi_os_mono_ns(s->env->clock) + 2 * PAUSE_MAX_NS;
 }
 
-/** Returns true if writers are or were recently slowed down, by the engine or by a slow sync. The
- *  engine lifts its limit briefly after each flush, and sets none while pages keep writes rare. */
+/** Returns true if the engine or a slow sync delays writers, or has done so recently. The engine
+ *  lifts its limit briefly after each flush, and sets none if scans leave no time for writes. */
 static bool is_throttled(kvi_storage *s, uint64_t now_ns)
 {
     if (kvi_lsm_throttle_rate(s->lsm) > 0 || kvi_storage_sync_wait_ns(s, now_ns) >= SLOW_SYNC_NS)

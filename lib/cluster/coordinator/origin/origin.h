@@ -77,9 +77,9 @@ typedef struct kvi_origin_job {
     /* If no node can be a witness yet, the write waits for one until this time; 0: it has not
      * waited. */
     uint64_t witness_wait_ns;
-    /* Two coordinators have failed, or the only other primary. So this one gets the time to go on
-     * without its witnesses, or a broken link would make the write move back and forth. An earlier
-     * coordinator gets no such time, because it may be cut off from all other members. */
+    /* Set after two coordinators have failed, or one of two primaries. The next gets the time to go
+     * on without witnesses, because a broken link would otherwise move the write back and forth. An
+     * earlier coordinator gets no such time, because it may be cut off from all other members. */
     bool is_last_resort;
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
