@@ -107,11 +107,25 @@ static int run(const guest_variation *variation)
     return guest.shared->violations > 0 ? EXIT_FAILURE : WEXITSTATUS(status);
 }
 
+/* glibc reads a file of /proc when free() first shrinks the heap of a thread. In a step, that would
+ * count as a call of the library, so it is done beforehand. */
+static void *shrink_heap(void *unused)
+{
+    void *volatile blocks[8];
+
+    for (unsigned i = 0; i < 8; i++)
+        blocks[i] = malloc(100000);
+    for (unsigned i = 0; i < 8; i++)
+        free(blocks[i]);
+    return unused;
+}
+
 int main(int argc, char **argv)
 {
     static const char *const roles[] = {"standalone", "node", "client"};
     static const char *const modes[] = {"threaded", "stepped", "workers"};
     const guest_variation *variation = guest_variations;
+    pthread_t thread;
     int status;
 
     while (argc > 3 && variation->name && strcmp(variation->name, argv[3]) != 0)
@@ -128,7 +142,8 @@ int main(int argc, char **argv)
     guest.event_fd = eventfd(0, 0);
     guest.shared =
         mmap(NULL, sizeof *guest.shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (guest.event_fd < 0 || guest.shared == MAP_FAILED)
+    if (guest.event_fd < 0 || guest.shared == MAP_FAILED ||
+        pthread_create(&thread, NULL, shrink_heap, NULL) || pthread_join(thread, NULL))
         abort();
     kvt_tmpdir(guest.dir, sizeof guest.dir);
     guest_read_limits();
