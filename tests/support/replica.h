@@ -144,13 +144,11 @@ static inline uint64_t kvt_apply(kvt_replica *t, kvi_slice key, const kvi_buf *o
                                  uint64_t hint_for, uint8_t flags, uint8_t durability)
 {
     kvi_wire_object item = {KVI_KEYSPACE_DEFAULT, key, kvi_buf_slice(object)};
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
     kvi_buf items;
 
     kvi_buf_init(&items, &t->fx.mem);
     OK(kvi_wire_objects_put(&items, &item));
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = t->next_id++;
     m.u.apply.space = KVI_KEYSPACE_DEFAULT;
     m.u.apply.token = kvt_token(t, key);
@@ -298,10 +296,8 @@ static inline const kvi_wire_apply *kvt_replayed(kvt_replica *t, uint64_t owner)
 static inline void kvt_answer(kvt_replica *t, uint64_t from, uint64_t id, int err,
                               uint8_t durability)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY_ACK};
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_APPLY_ACK;
     m.u.apply_ack.id = id;
     m.u.apply_ack.err = err;
     m.u.apply_ack.durability = durability;

@@ -10,16 +10,11 @@ static const kvi_slice K = {"key", 3};
 
 static const kvi_wire_read_answer *ask(kvi_slice key, uint8_t flags, uint64_t token)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {
+        .kind = KVI_WIRE_READ,
+        .u.read = {.id = t.next_id++, .space = 1, .token = token, .flags = flags, .key = key}};
     const kvt_sent *sent;
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_READ;
-    m.u.read.id = t.next_id++;
-    m.u.read.space = 1;
-    m.u.read.token = token;
-    m.u.read.flags = flags;
-    m.u.read.key = key;
     kvt_receive(t.r, 3, &m);
     kvt_effects_run(&t.fx);
     sent = kvt_effects_last(&t.fx, 3, KVI_WIRE_READ_ANSWER);
@@ -68,11 +63,9 @@ ANSWER_TEST(failed_read_is_not_absence)
 static const kvi_wire_scan_answer *scan(uint64_t from, uint64_t to, kvi_slice after, uint32_t limit,
                                         uint32_t bytes)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_SCAN};
     const kvt_sent *sent;
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_SCAN;
     m.u.scan.id = t.next_id++;
     m.u.scan.space = 1;
     m.u.scan.token_from = from;
@@ -190,11 +183,9 @@ ANSWER_TEST(without_a_ring_nothing_is_answered)
 
 ANSWER_TEST(more_than_the_limit_is_refused)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_READ};
     const kvt_sent *sent;
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_READ;
     m.u.read.space = 1;
     m.u.read.token = kvt_token(&t, K);
     m.u.read.key = K;

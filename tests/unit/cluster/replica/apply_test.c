@@ -102,10 +102,8 @@ static void add(kvi_buf *items, uint32_t space, const char *key, kvi_slice objec
 
 static const kvi_wire_apply_ack *batch(const kvi_buf *items, uint32_t count, uint64_t token)
 {
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = t.next_id++;
     m.u.apply.space = 1;
     m.u.apply.token = token;
@@ -176,10 +174,8 @@ APPLY_TEST(batch_keeps_newer_items_and_reports_the_newest_conflict)
 APPLY_TEST(without_a_ring_nothing_is_taken)
 {
     const kvi_ring *ring = t.fx.cluster.ring;
-    kvi_wire_message m;
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
 
-    memset(&m, 0, sizeof m);
-    m.kind = KVI_WIRE_APPLY;
     m.u.apply.id = t.next_id++;
     m.u.apply.items.count = 1;
     t.fx.cluster.ring = NULL;
