@@ -186,6 +186,9 @@ napi_value addon_throw_for_key(napi_env env, int err, size_t key_len)
     return NULL;
 }
 
+#ifdef __clang__ /* Node's macro defines a function that it does not declare */
+#pragma clang diagnostic ignored "-Wmissing-prototypes"
+#endif
 NAPI_MODULE_INIT()
 {
     static const napi_property_descriptor functions[] = {
