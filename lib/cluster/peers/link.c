@@ -22,9 +22,14 @@ static uint64_t carried(const kvi_link *l, uint64_t now_ns)
     return kvi_max_u64(kvi_recent_greatest(&l->carried, now_ns, 0), KVI_LINK_MIN_BYTES);
 }
 
+static bool is_narrow(const kvi_link *l, uint64_t span, uint64_t now_ns)
+{
+    return kvi_recent_greatest(&l->longest_ns, now_ns, 0) > span + KVI_LINK_QUEUE_NS;
+}
+
 bool kvi_link_is_narrow(const kvi_link *l, uint64_t now_ns)
 {
-    return kvi_recent_greatest(&l->longest_ns, now_ns, 0) > span_ns(l, now_ns) + KVI_LINK_QUEUE_NS;
+    return is_narrow(l, span_ns(l, now_ns), now_ns);
 }
 
 uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
@@ -47,9 +52,9 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
  * least PING_BYTES per round trip, and return no more time than that rate needs. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
-    uint64_t ns = bytes * span_ns(l, now_ns) / carried(l, now_ns);
+    uint64_t span = span_ns(l, now_ns), ns = bytes * span / carried(l, now_ns);
 
-    return kvi_link_is_narrow(l, now_ns) ? ns : kvi_min_u64(ns, bytes * known_ns / PING_BYTES);
+    return is_narrow(l, span, now_ns) ? ns : kvi_min_u64(ns, bytes * known_ns / PING_BYTES);
 }
 
 void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now_ns)
