@@ -8,6 +8,7 @@
 
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/sort.h"
 
 /* At most SUM_REQUESTS requests for sums are in flight. More than one is sent only while fewer than
  * SUMS_AHEAD ranges are pending or requested. */
@@ -225,19 +226,12 @@ static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);
     const kvi_trees_placement *held = space ? &s->trees->placements[space->placement] : NULL;
-    uint32_t low = 0, high = held ? held->count : 0;
+    size_t at;
 
     if (!held || s->purpose == KVI_EXCHANGE_ORPHANS || !kvi_trees_match_ring(s->trees))
         return p;
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (held->partitions[middle] < p)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low < held->count ? held->partitions[low] : UINT64_MAX;
+    at = KVI_LOWER_BOUND_OF(held->partitions, held->count, p);
+    return at < held->count ? held->partitions[at] : UINT64_MAX;
 }
 
 /* Takes the next included partition from a `listed` range. Returns false if there is none. */

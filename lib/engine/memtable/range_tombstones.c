@@ -238,22 +238,14 @@ static int ranges_new(const kvi_mem *mem, kvi_range_tombstone *const *list, uint
 /* Removes one tombstone from the list, which is ordered by sequence, by setting it to NULL. */
 static int remove_by_seq(kvi_range_tombstone **list, uint64_t *seqs, uint32_t count, uint64_t seq)
 {
-    uint32_t low = 0, high = count;
+    size_t at = KVI_LOWER_BOUND_OF(seqs, count, seq);
 
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-
-        if (seqs[middle] < seq)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    if (low == count || seqs[low] != seq || !list[low])
+    if (at == count || seqs[at] != seq || !list[at])
         return kvi_error_set(KV_ECORRUPT,
                              "the deleted range with sequence number %" PRIu64
                              " is to be removed, but does not exist",
                              seq);
-    list[low] = NULL;
+    list[at] = NULL;
     return KV_OK;
 }
 

@@ -35,4 +35,8 @@ static inline size_t kvi_lower_bound(const void *base, size_t count, size_t size
 #define KVI_LOWER_BOUND(type, field, array, count, key) \
     kvi_lower_bound(array, count, sizeof *(array), offsetof(type, field), sizeof(array)->field, key)
 
+/** Like KVI_LOWER_BOUND(), for a sorted array of uint32_t or uint64_t. */
+#define KVI_LOWER_BOUND_OF(array, count, key) \
+    kvi_lower_bound(array, count, sizeof *(array), 0, sizeof *(array), key)
+
 #endif
