@@ -28,11 +28,6 @@ static kvi_disk_put put_of(kvi_writer *w)
     return (kvi_disk_put){&w->job, &r->preflist, r->ask.flags, r->deadline_ns};
 }
 
-static bool has_bad_disk(const kvi_cluster *c)
-{
-    return kvi_cluster_refuses_puts(c) || kvi_cluster_would_hang(c, KV_DISK);
-}
-
 int kvi_writer_check_disks(kvi_writer *w)
 {
     const kvi_write_request *r = &w->request;
@@ -49,7 +44,8 @@ int kvi_writer_check_generation(const kvi_writer *w)
 
     if (r->ask.witness_count > 0 && r->kind != KVI_WRITE_FINISH &&
         kvi_generations_is_rising(&w->job.jobs->replica->generations, r->preflist.token) &&
-        has_bad_disk(w->job.cluster))
+        (kvi_cluster_refuses_puts(w->job.cluster) ||
+         kvi_cluster_would_hang(w->job.cluster, KV_DISK)))
         return kvi_error_set(KV_EUNAVAILABLE, "the disk of the node that coordinates the write is "
                                               "full, hangs or has failed; nothing was written");
     return KV_OK;
@@ -59,7 +55,8 @@ bool kvi_writer_may_skip_witnesses(kvi_writer *w)
 {
     const kvi_disk_put put = put_of(w);
 
-    return put.preflist->n <= 1 + KVI_WIRE_WITNESSES && !has_bad_disk(w->job.cluster) &&
+    return put.preflist->n <= 1 + KVI_WIRE_WITNESSES && !kvi_cluster_refuses_puts(w->job.cluster) &&
+           !kvi_cluster_is_stalled(w->job.cluster) &&
            kvi_full_disks_suffice(full_disks_of(w), &put);
 }
 
