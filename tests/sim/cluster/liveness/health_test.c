@@ -333,7 +333,8 @@ static void run_overwrites_seed(uint64_t seed)
     w->policy.mode = KV_AP;
     ward_begin(w);
     inflict(&t, DISK_HANGS + ward_draw(w, 3));
-    inflict(&t, DISK_FULL + ward_draw(w, 2));
+    for (uint32_t first = t.sick; t.sick == first;)
+        inflict(&t, DISK_FULL + ward_draw(w, 2));
     for (value[0] = 0; value[0] < 6 * KEYS; value[0]++) {
         unsigned key = value[0] < 2 * KEYS ? KEYS + value[0] : value[0] % KEYS;
         int err = kv_put(w->db[w->nodes], &key, sizeof key, value, sizeof value, NULL, NULL);
