@@ -332,6 +332,10 @@ static void run_overwrites_seed(uint64_t seed)
     w->nodes = 5;
     w->policy.mode = KV_AP;
     ward_begin(w);
+    for (unsigned key = 0; seed % 2 && key < KEYS; key++)
+        OK(kv_put(w->db[w->nodes], &key, sizeof key, value, sizeof value, NULL, NULL));
+    for (unsigned i = 0; seed % 2 && i < w->nodes; i++)
+        OK(kv_flush(w->db[i])); /* so that a node needs its disk to read the last value */
     inflict(&t, DISK_HANGS + ward_draw(w, 3));
     for (uint32_t first = t.sick; t.sick == first;)
         inflict(&t, DISK_FULL + ward_draw(w, 2));
