@@ -55,6 +55,8 @@ typedef struct kvi_origin_job {
     /* Number of coordinators that have failed, capped at 2. Unlike `tried`, it is not reset when
      * all nodes are tried again. */
     unsigned failures;
+    bool moved;      /* the write was taken from a coordinator that had not refused it */
+    bool repeated;   /* after that, the primaries have got a second turn before any fallback */
     int refusal;     /* error of the last refusal; its detail is in the request */
     kvi_job *writer; /* in state LOCAL: the job that coordinates the write here */
     /** The write was withdrawn from the local writer job because this node's disk is stalled. That
