@@ -354,6 +354,33 @@ Test(c6, sequential_puts_replace_each_other_beside_two_bad_disks)
     kvt_each_seed(4 * WORTH, SEEDS, run_overwrites_seed);
 }
 
+/* A restarted witness cannot let the write move, so the full coordinator has to go on in time. */
+Test(c6, a_short_timeout_suffices_beside_a_full_and_a_restarted_node)
+{
+    trial t = {0};
+    ward *w = &t.w;
+
+    ward_init(w, kvt_env_u64("SEED", 1));
+    w->nodes = 3;
+    w->policy.mode = KV_AP;
+    ward_begin(w);
+    set_capacity(w, 0, 0);
+    for (unsigned i = 0; i < 2 * KEYS; i++) {
+        ward_submit(w, w->nodes, KV_REQUEST_PUT, i % KEYS, 4096);
+        ward_await(w);
+    }
+    w->op = &(kv_op){.size = sizeof(kv_op), .timeout_ms = 350};
+    OK(kv_sim_crash(w->sim, 1, KV_SIM_PROCESS_END));
+    for (unsigned i = 0; i < KEYS; i++)
+        ward_submit(w, w->nodes, KV_REQUEST_PUT, i, 20);
+    kv_sim_run(w->sim, 50 * MS);
+    ward_open(w, 1);
+    ward_await(w);
+    WARD_ASSERT(w, w->failed == 0, "%u puts fail: %s", w->failed, w->error);
+    heal(&t);
+    ward_end(w);
+}
+
 static void commit_plan(ward *w)
 {
     kv_member members[WARD_NODES_MAX];
