@@ -228,12 +228,10 @@ static void net_resume(void *self, const char *from)
 static void drop_queued(kvi_sim_endpoint *e)
 {
     kvi_sim_net *net = e->net;
-    kvi_list *next;
 
-    for (kvi_list *at = net->flying.next; at != &net->flying; at = next) {
+    KVI_LIST_EACH_SAFE(at, &net->flying) {
         kvi_sim_parcel *p = KVI_CONTAINER_OF(at, kvi_sim_parcel, link);
 
-        next = at->next;
         if (p->from != e->index || p->left_ns <= net->world->now_ns)
             continue;
         net->lost++;

@@ -30,10 +30,8 @@ static void revoke_overdue(void *user)
     kvi_list_move(&ws->overdue, &ws->paused);
     ws->revoking = again = !kvi_list_empty(&ws->overdue);
     kvi_os_mutex_unlock(&s->calls.lock);
-    for (kvi_list *l = revoked.next, *next; l != &revoked; l = next) {
-        next = l->next;
+    KVI_LIST_EACH_SAFE(l, &revoked)
         snapshot_free(s, snapshot_of(l));
-    }
     if (again)
         kvi_lsm_task_request_after(&ws->revoke, KVI_API_WATCH_PAUSE_NS);
 }

@@ -127,14 +127,12 @@ static int read_page(digests_job *job)
 static void take_turns(kvi_replica *r)
 {
     unsigned reads = 0;
-    kvi_list *next;
 
-    for (kvi_list *l = r->scans.next; l != &r->scans; l = next) {
+    KVI_LIST_EACH_SAFE(l, &r->scans) {
         kvi_page_request *q = KVI_CONTAINER_OF(l, kvi_page_request, link);
         digests_job *job;
         int err;
 
-        next = l->next;
         if (q->kind != KVI_WIRE_DIGESTS)
             continue;
         job = KVI_CONTAINER_OF(q, digests_job, request);

@@ -139,12 +139,10 @@ void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
 void kvi_repair_tick(kvi_exchanges *s)
 {
     const kvi_cluster *c = s->replica->cluster;
-    kvi_list *next;
 
-    for (kvi_list *l = s->repairs.next; l != &s->repairs; l = next) {
+    KVI_LIST_EACH_SAFE(l, &s->repairs) {
         kvi_repair *repair = KVI_CONTAINER_OF(l, kvi_repair, link);
 
-        next = l->next;
         if (c->now_ns >= repair->deadline_ns)
             end(s, repair,
                 kvi_error_set(KV_EUNAVAILABLE, "the timeout was over before all nodes were "

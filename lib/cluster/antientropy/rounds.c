@@ -258,15 +258,13 @@ static void tick(void *module)
 {
     kvi_exchanges *all = module;
     const kvi_cluster *c = cluster_of(all);
-    kvi_list *next;
 
     all->woken = false;
     all->resume_ns = UINT64_MAX;
     kvi_repair_tick(all);
-    for (kvi_list *l = all->running.next; l != &all->running; l = next) {
+    KVI_LIST_EACH_SAFE(l, &all->running) {
         kvi_exchange *s = KVI_CONTAINER_OF(l, kvi_exchange, link);
 
-        next = l->next;
         if (kvi_exchange_is_live(s) && !c->reachable(c->user, s->peer))
             kvi_exchange_abort(s, kvi_exchange_there(KV_EUNAVAILABLE));
         if (s->purpose == KVI_EXCHANGE_REGULAR && !s->aborted.err && yields_to_hints(all, s->peer))

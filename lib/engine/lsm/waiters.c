@@ -26,8 +26,7 @@ void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to)
 
 void kvi_lsm_waiters_take_upto(kvi_list *from, uint64_t seq, kvi_list *to)
 {
-    for (kvi_list *n = from->next, *after; n != from; n = after) {
-        after = n->next;
+    KVI_LIST_EACH_SAFE(n, from) {
         if (KVI_CONTAINER_OF(n, kvi_lsm_waiter, link)->seq > seq)
             continue;
         kvi_list_remove(n);

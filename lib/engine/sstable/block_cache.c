@@ -326,10 +326,9 @@ static void drop(kvi_sst_cache *c, shard *s, bool all, uint64_t file_no)
     for (int i = 0; i < 2; i++) {
         kvi_list *queue = i == 0 ? &s->policy.small : &s->policy.main;
 
-        for (kvi_list *n = queue->next, *next; n != queue; n = next) {
+        KVI_LIST_EACH_SAFE(n, queue) {
             kvi_sst_block *b = KVI_CONTAINER_OF(n, kvi_sst_block, node.queue);
 
-            next = n->next;
             if (!all && b->node.file_no != file_no)
                 continue;
             kvi_sst_policy_remove(&s->policy, b);

@@ -59,4 +59,9 @@ static inline void kvi_list_move(kvi_list *to, kvi_list *from)
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): n is declared here. */
 #define KVI_LIST_EACH(n, l) for (kvi_list *n = (l)->next; n != (l); n = n->next)
 
+/** Like KVI_LIST_EACH(), but the body may unlink and free n. It must not unlink n's successor. */
+/* NOLINTNEXTLINE(bugprone-macro-parentheses): n is declared here. */
+#define KVI_LIST_EACH_SAFE(n, l) \
+    for (kvi_list *n = (l)->next, *n##_next; n != (l) && (n##_next = n->next); n = n##_next)
+
 #endif

@@ -112,12 +112,8 @@ static void free_read(kvi_watch_read *read)
 
 static void drop_all(kvi_cluster_watch *w, kvi_list *reads)
 {
-    for (kvi_list *link = reads->next; link != reads;) {
-        kvi_watch_read *read = KVI_CONTAINER_OF(link, kvi_watch_read, link);
-
-        link = link->next;
-        kvi_watch_read_drop(w, read);
-    }
+    KVI_LIST_EACH_SAFE(link, reads)
+        kvi_watch_read_drop(w, KVI_CONTAINER_OF(link, kvi_watch_read, link));
 }
 
 static void read_ended(kvi_request *q)

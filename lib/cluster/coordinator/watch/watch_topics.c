@@ -55,11 +55,10 @@ static void keep_wanted(kvi_topic *t, const kvi_ring *ring, bool *wanted)
     uint32_t count;
     const kvi_ring_member *members = kvi_ring_members(ring, &count);
 
-    for (kvi_list *link = t->subscriptions.next; link != &t->subscriptions;) {
+    KVI_LIST_EACH_SAFE(link, &t->subscriptions) {
         kvi_subscription *sub = KVI_CONTAINER_OF(link, kvi_subscription, of_topic);
         const kvi_ring_member *m = kvi_ring_member_of(ring, sub->node);
 
-        link = link->next;
         if (m && wanted[m - members] && !m->lost)
             wanted[m - members] = false;
         else

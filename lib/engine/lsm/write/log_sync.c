@@ -267,10 +267,9 @@ static void hand_over(kvi_lsm *l, int result)
     kvi_os_mutex_lock(&l->sync_lock);
     KVI_ASSERT(l->sync_leading);
     l->sync_leading = false;
-    for (kvi_list *n = l->sync_waiters.next, *after; n != &l->sync_waiters; n = after) {
+    KVI_LIST_EACH_SAFE(n, &l->sync_waiters) {
         kvi_lsm_waiter *w = KVI_CONTAINER_OF(n, kvi_lsm_waiter, link);
 
-        after = n->next;
         if (result < 0 || w->seq <= synced) {
             kvi_list_remove(n);
             kvi_list_push_back(&served, n);
