@@ -55,8 +55,6 @@ typedef struct kvi_origin_job {
     /* Number of coordinators that have failed, capped at 2. Unlike `tried`, it is not reset when
      * all nodes are tried again. */
     unsigned failures;
-    bool moved;      /* the write was taken from a coordinator that had not refused it */
-    bool repeated;   /* after that, the primaries have got a second turn before any fallback */
     int refusal;     /* error of the last refusal; its detail is in the request */
     kvi_job *writer; /* in state LOCAL: the job that coordinates the write here */
     /** The write was withdrawn from the local writer job because this node's disk is stalled. That
@@ -81,7 +79,8 @@ typedef struct kvi_origin_job {
     uint64_t witness_wait_ns;
     /* Set after two coordinators have failed, or one of two primaries. The next gets the time to go
      * on without witnesses, because a broken link would otherwise move the write back and forth. An
-     * earlier coordinator gets no such time, because it may be cut off from all other members. */
+     * earlier coordinator gets no such time, because it may be cut off from all other members.
+     * Also set if every witness may be silent, because the coordinator then needs that time. */
     bool is_last_resort;
     kvi_wire_write_id write; /* identifies the write for the witnesses */
     kvi_list numbered;       /* in kvi_coordinator.numbered, by write.number */
