@@ -55,13 +55,13 @@ static inline void kvi_list_move(kvi_list *to, kvi_list *from)
 /** Returns the struct that contains the first node. The list must not be empty. */
 #define KVI_LIST_FIRST(l, type, member) KVI_CONTAINER_OF((l)->next, type, member)
 
+/* NOLINTBEGIN(bugprone-macro-parentheses): these macros declare n. */
 /** Iterates over the list. The body must not unlink n. */
-/* NOLINTNEXTLINE(bugprone-macro-parentheses): n is declared here. */
 #define KVI_LIST_EACH(n, l) for (kvi_list *n = (l)->next; n != (l); n = n->next)
 
 /** Like KVI_LIST_EACH(), but the body may unlink and free n. It must not unlink n's successor. */
-/* NOLINTNEXTLINE(bugprone-macro-parentheses): n is declared here. */
 #define KVI_LIST_EACH_SAFE(n, l) \
     for (kvi_list *n = (l)->next, *n##_next; n != (l) && (n##_next = n->next); n = n##_next)
+/* NOLINTEND(bugprone-macro-parentheses) */
 
 #endif
