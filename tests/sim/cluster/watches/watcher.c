@@ -129,7 +129,7 @@ void kvt_watcher_close(kvt_watcher *w)
     w->watch = NULL;
 }
 
-int kvt_watcher_compare_key(kvt_watcher *w, unsigned key)
+static int compare_with_get(kvt_watcher *w, unsigned key, uint8_t r)
 {
     char text[KVT_WATCHER_KEY_MAX];
     kv_slice name = kvt_watcher_key(w->prefix, key, text);
@@ -139,6 +139,7 @@ int kvt_watcher_compare_key(kvt_watcher *w, unsigned key)
     int err;
 
     op.flags = KV_PRIMARIES_ONLY;
+    op.r = r;
     err = kv_get(w->db, name.data, name.len, &op, &result);
     stored = state_of(&result);
     kv_result_free(&result);
@@ -148,6 +149,14 @@ int kvt_watcher_compare_key(kvt_watcher *w, unsigned key)
         (w->strong && stored.context != w->copy[key].context))
         return KV_ECONFLICT;
     return KV_OK;
+}
+
+/* A watch may have read an uncertain write from the only replica that has it. */
+int kvt_watcher_compare_key(kvt_watcher *w, unsigned key)
+{
+    int err = compare_with_get(w, key, 0);
+
+    return err == KV_ECONFLICT && !w->strong && !compare_with_get(w, key, KV_ALL) ? KV_OK : err;
 }
 
 int kvt_watcher_compare(kvt_watcher *w, unsigned *key)
