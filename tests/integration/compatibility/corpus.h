@@ -31,6 +31,8 @@
  *   2-f10a7eb  the same, encrypted
  *   1-5f2a592  0.5.0 as of commit 5f2a592: only a node with the positions of its background scans
  *              (repair/scrub.h), and with an exception in its record of a loss
+ *   1-8ae4e9c  release 0.5.0
+ *   2-8ae4e9c  release 0.5.0: encrypted stores
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
