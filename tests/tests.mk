@@ -116,7 +116,7 @@ decrypt: $(WORKER_DIR)/kvctl  ## decrypt a store without libkv, by the specifica
 # ---- releases -----------------------------------------------------------------------------
 
 # Only their libraries are built. Their node is one program, compiled with the oldest kv.h, that runs with each.
-RELEASED     = 9eb56f1 e9a7010 6ae4130a a96fbfc0 a0b52172
+RELEASED     = 9eb56f1 e9a7010 6ae4130a a96fbfc0 a0b52172 8ae4e9cb
 RELEASED_DIR = $(BUILD)/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
 OLDER_NODE   = tests/older/node.c tests/integration/processes/node_program.c tests/support/names.c

@@ -1,6 +1,6 @@
 /*
  * The releases from before encryption at rest refuse an encrypted store, and leave it unchanged.
- * The later ones read it. The same holds for table format 2, which all releases refuse.
+ * The later ones read it. The same holds for table format 2, which only 0.5.0 and later read.
  */
 #include <dlfcn.h>
 #include <limits.h>
@@ -96,7 +96,7 @@ static void check_release(const char *commit, uint32_t known)
         check_refused("columns", FLAGS[i], "MANIFEST");
         check_refused("upgraded", FLAGS[i], "MANIFEST");
         check_refused("backup", FLAGS[i], "MANIFEST");
-        if (strcmp(commit, LAST) == 0)
+        if (strcmp(commit, FIFTH) == 0)
             continue;
         check_refused("encrypted", FLAGS[i], "CURRENT");
         check_refused("converted", FLAGS[i], "CURRENT");
@@ -116,15 +116,15 @@ Test(upgrade, fourth_release_refuses_encryption_and_table_format_2, TAGS(clock))
     check_release(FOURTH, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
 }
 
-Test(upgrade, last_release_refuses_table_format_2, TAGS(clock))
+Test(upgrade, fifth_release_refuses_table_format_2, TAGS(clock))
 {
-    check_release(LAST, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
+    check_release(FIFTH, KV_READ_ONLY | KV_SALVAGE | KV_FROZEN);
 }
 
-Test(upgrade, last_release_refuses_table_format_2_with_its_key, TAGS(clock),
+Test(upgrade, fifth_release_refuses_table_format_2_with_its_key, TAGS(clock),
      .init = kvt_shell_begin, .fini = kvt_shell_end)
 {
-    load_release(LAST);
+    load_release(FIFTH);
     make_stores();
     store_key = (kv_slice){KEY, sizeof KEY - 1};
     check_refused("encrypted-columns", 0, "MANIFEST");
@@ -135,7 +135,7 @@ Test(upgrade, last_release_refuses_table_format_2_with_its_key, TAGS(clock),
 Test(upgrade, last_release_reads_an_encrypted_store, TAGS(clock), .init = kvt_shell_begin,
      .fini = kvt_shell_end)
 {
-    static const char *const STORES[] = {"encrypted", "converted"};
+    static const char *const STORES[] = {"encrypted", "converted", "encrypted-columns"};
     const kv_options o = {.size = offsetof(kv_options, old_store_key),
                           .flags = KV_MUST_EXIST,
                           .store_key = {KEY, sizeof KEY - 1}};

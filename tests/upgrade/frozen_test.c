@@ -27,7 +27,12 @@ Test(upgrade, frozen_views_of_the_fourth_release, TAGS(clock), .timeout = 300)
     kvt_read_beside_writer(kvt_env_u64("SEED", 1), "a96fbfc0", 24);
 }
 
-Test(upgrade, frozen_views_of_the_last_release, TAGS(clock), .timeout = 300)
+Test(upgrade, frozen_views_of_the_fifth_release, TAGS(clock), .timeout = 300)
 {
     kvt_read_beside_writer(kvt_env_u64("SEED", 1), "a0b52172", 24);
+}
+
+Test(upgrade, frozen_views_of_the_last_release, TAGS(clock), .timeout = 300)
+{
+    kvt_read_beside_writer(kvt_env_u64("SEED", 1), "8ae4e9cb", 24);
 }

@@ -10,6 +10,7 @@
 #define SECOND "e9a7010"  /* 0.1.0b */
 #define THIRD  "6ae4130a" /* 0.2.0 */
 #define FOURTH "a96fbfc0" /* 0.3.0, the last without encryption */
-#define LAST   "a0b52172" /* 0.4.0 */
+#define FIFTH  "a0b52172" /* 0.4.0, the last without table format 2 */
+#define LAST   "8ae4e9cb" /* 0.5.0 */
 
 #endif

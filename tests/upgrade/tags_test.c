@@ -119,7 +119,7 @@ TEST(a_hash_tag_beside_the_second_release)
     use_a_tag_beside(SECOND, KV_ENOTSUP);
 }
 
-TEST(a_hash_tag_beside_the_last_release)
+TEST(a_hash_tag_beside_the_fifth_release)
 {
-    use_a_tag_beside(LAST, KV_ENOTSUP);
+    use_a_tag_beside(FIFTH, KV_ENOTSUP);
 }

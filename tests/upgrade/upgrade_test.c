@@ -107,6 +107,14 @@ TEST(from_the_fourth_release_with_a_strong_keyspace)
     upgrade(9, FOURTH, steps, sizeof steps / sizeof *steps);
 }
 
+TEST(from_the_fifth_release_with_a_strong_keyspace)
+{
+    static const c7_step steps[] = {
+        {1, NULL, true}, {0, NULL, false}, {1, FIFTH, false}, {2, NULL, true}, {1, NULL, false}};
+
+    upgrade(13, FIFTH, steps, sizeof steps / sizeof *steps);
+}
+
 TEST(from_the_last_release_with_a_strong_keyspace)
 {
     static const c7_step steps[] = {
@@ -201,6 +209,11 @@ TEST(clients_of_the_third_release)
 TEST(clients_of_the_fourth_release)
 {
     upgrade_under_clients(FOURTH, FOURTH);
+}
+
+TEST(clients_of_the_fifth_release)
+{
+    upgrade_under_clients(FIFTH, FIFTH);
 }
 
 TEST(clients_of_the_last_release)
@@ -444,7 +457,7 @@ static const char *long_key_of(unsigned i)
  * but the first would repair a table that they take for damaged, so they must log no damage. */
 TEST(releases_read_the_tables_of_today)
 {
-    static const char *const releases[] = {FIRST, SECOND, THIRD, FOURTH, LAST};
+    static const char *const releases[] = {FIRST, SECOND, THIRD, FOURTH, FIFTH, LAST};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);
