@@ -29,6 +29,7 @@ static int copy_file(kvi_sim_fs *to_fs, kvi_sim_dir *to, const kvi_sim_entry *en
         return err;
     kvi_sim_fs_adopt(to_fs, node);
     err = kvi_sim_dir_set_current(to, entry->name, node);
+    node->changed = entry->node->changed;
     kvi_sim_inode_unref(node);
     return err;
 }
@@ -49,8 +50,10 @@ static int copy_dir(const kvi_sim_dir *from, kvi_sim_fs *to_fs, enum kvi_sim_cra
         err = names_left(from, variant, rng, &left);
     for (size_t i = 0; err == KV_OK && i < left.count; i++)
         err = copy_file(to_fs, to, &left.entries[i], variant, rng);
-    if (err == KV_OK)
+    if (err == KV_OK) {
+        to->changed = from->changed;
         err = kvi_sim_names_copy(&to->durable, &to->current);
+    }
     kvi_sim_names_deinit(&left);
     return err;
 }
@@ -73,6 +76,7 @@ int kvi_sim_fs_crash_copy(kvi_sim_fs *src, enum kvi_sim_crash variant, uint64_t 
             return err;
         }
     }
+    fs->now_ns = src->now_ns;
     *out = fs;
     return KV_OK;
 }

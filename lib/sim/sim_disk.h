@@ -48,6 +48,7 @@ typedef struct kvi_sim_dir {
     kvi_sim_names current, durable;
     kvi_sim_change *changes;
     size_t change_count, change_cap;
+    uint64_t changed; /* as kvi_os_entry.changed_ns */
     bool locked_elsewhere;
     bool name_unsynced; /* a power loss may take the directory, with all its files */
 } kvi_sim_dir;
@@ -88,7 +89,14 @@ struct kvi_sim_fs {
     size_t open_dirs, open_files;
     uint64_t births;     /* seed of the next inode's birth number */
     bool no_birth_times; /* every file has the birth number 0 */
+    uint64_t now_ns;     /* time of the last change of a file or directory */
 };
+
+/** Returns the time of a change that is being made. Each change takes a nanosecond. */
+static inline uint64_t kvi_sim_fs_tick(kvi_sim_fs *fs)
+{
+    return ++fs->now_ns;
+}
 
 /* --- sim_names.c: sets of names and their changes ------------------------------------------ */
 

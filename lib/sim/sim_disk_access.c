@@ -172,7 +172,11 @@ int kvi_sim_fs_truncate(kvi_sim_fs *fs, const char *path, const char *name, uint
     kvi_sim_inode *node;
     int err = find_file(fs, path, name, &node);
 
-    return err ? err : kvi_sim_inode_resize(node, size);
+    if (err)
+        return err;
+    fs->now_ns += KVI_SECOND_NS;
+    node->changed = fs->now_ns;
+    return kvi_sim_inode_resize(node, size);
 }
 
 int kvi_sim_fs_each_file(kvi_sim_fs *fs, const char *path, kvi_os_list_fn *fn, void *user)

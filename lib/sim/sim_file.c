@@ -77,6 +77,7 @@ static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data,
     if (err)
         return err;
     *done = part;
+    h->node->changed = kvi_sim_fs_tick(h->fs);
     h->fs->counts.written_bytes += part;
     h->fs->traffic.bytes += part;
     if (injected)

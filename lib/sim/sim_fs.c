@@ -79,6 +79,7 @@ int kvi_sim_dir_set_current(kvi_sim_dir *d, const char *name, kvi_sim_inode *nod
         if (old && old != node)
             old->named--;
         node->named += !had_one;
+        node->changed = d->changed = kvi_sim_fs_tick(d->fs);
     }
     kvi_sim_inode_unref(old);
     return err;
@@ -92,6 +93,7 @@ void kvi_sim_dir_drop_current(kvi_sim_dir *d, const char *name)
         return;
     KVI_ASSERT(old->named > 0);
     old->named--;
+    old->changed = d->changed = kvi_sim_fs_tick(d->fs);
     kvi_sim_names_remove(&d->current, name);
 }
 
@@ -377,9 +379,16 @@ static int dir_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
     const kvi_sim_inode *node = kvi_sim_names_find(&d->current, name);
     int err = kvi_sim_fs_call(d->fs, KVI_SIM_CALL_SIZE, name);
 
-    if (!err)
-        *out = (kvi_os_entry){node ? KVI_OS_REGULAR : KVI_OS_ABSENT, node ? node->cur_size : 0};
-    return err;
+    if (err)
+        return err;
+    if (node)
+        *out =
+            (kvi_os_entry){KVI_OS_REGULAR, node->cur_size, node->named, node->born, node->changed};
+    else if (strcmp(name, KVI_OS_NAME_SELF) == 0)
+        *out = (kvi_os_entry){.type = KVI_OS_SPECIAL, .changed_ns = d->changed};
+    else
+        *out = (kvi_os_entry){.type = KVI_OS_ABSENT};
+    return KV_OK;
 }
 
 static const struct kvi_os_dir_ops dir_ops = {

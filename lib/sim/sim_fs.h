@@ -203,7 +203,8 @@ int kvi_sim_fs_patch(kvi_sim_fs *fs, const char *path, const char *name, uint64_
 int kvi_sim_fs_set_bad_range(kvi_sim_fs *fs, const char *path, const char *name, uint64_t offset,
                              uint64_t len) KVI_NODISCARD;
 
-/** Truncates the file, or extends it with zeros. It may be open. */
+/** Truncates the file, or extends it with zeros, a second after the last change of the disk. It may
+ *  be open. */
 int kvi_sim_fs_truncate(kvi_sim_fs *fs, const char *path, const char *name, uint64_t size)
     KVI_NODISCARD;
 

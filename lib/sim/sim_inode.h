@@ -44,6 +44,7 @@ typedef struct kvi_sim_inode {
     uint32_t opens;   /* number of open handles */
     uint32_t named;   /* number of current names */
     uint64_t born;    /* birth number: not 0, and unique among all disks */
+    uint64_t changed; /* as kvi_os_entry.changed_ns */
     const void *lock; /* the directory handle that holds the exclusive lock, or NULL */
     uint32_t sharers; /* number of directory handles that hold a shared lock */
     kvi_sim_slot *slots;

@@ -102,6 +102,7 @@ static int store_pieces(kvi_sim_file_handle *h, uint64_t offset, const uint8_t *
 
     if (h->fs->on_write)
         h->fs->on_write(h->name, data, len);
+    h->node->changed = kvi_sim_fs_tick(h->fs);
     for (unsigned i = 1; !err && i <= PIECES; i++) {
         size_t piece = i < PIECES ? (size_t)kvi_sim_rng_below(rng, len - at + 1) : len - at;
 

@@ -54,7 +54,16 @@ enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
 typedef struct kvi_os_entry {
     enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
     uint64_t size; /* of a regular file, also of one that a special link leads to; otherwise 0 */
+    /* The other fields are 0 if they are unknown, or if the name is absent. */
+    uint64_t links; /* number of the file's names, in all directories */
+    uint64_t id;    /* differs among files that exist at the same time (st_ino) */
+    /* When the contents or the names of the file last changed, by the clock of the file system.
+     * No program can set this time, so a copy has that of its making (st_ctim). */
+    uint64_t changed_ns;
 } kvi_os_entry;
+
+/** The name by which stat describes the directory itself. */
+#define KVI_OS_NAME_SELF "."
 
 typedef void kvi_os_list_fn(void *user, const char *name);
 
@@ -164,8 +173,8 @@ struct kvi_os_dir_ops {
     /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of
      * its parent. The parent's own name is not synced. */
     int (*sync_name)(kvi_os_dir *d);
-    /* Describes a name. Needs no descriptor, and no permission for the file. A missing name is no
-     * error. */
+    /* Describes a name, or KVI_OS_NAME_SELF. Needs no descriptor, and no permission for the file.
+     * A missing name is no error. */
     int (*stat)(kvi_os_dir *d, const char *name, kvi_os_entry *out);
     /* Like rename, but returns KV_EEXIST if `to` exists. On a file system that cannot check this
      * within the rename, it is checked immediately before. */

@@ -230,9 +230,9 @@ static int mem_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
     if (inode)
         atomic_fetch_add(&inode->refs, 1);
     kvi_os_mutex_unlock(&d->lock);
-    *out = (kvi_os_entry){KVI_OS_ABSENT, 0};
+    *out = (kvi_os_entry){.type = inode ? KVI_OS_REGULAR : KVI_OS_ABSENT};
     if (inode) {
-        *out = (kvi_os_entry){KVI_OS_REGULAR, kvi_os_mem_bytes_size(&inode->bytes)};
+        out->size = kvi_os_mem_bytes_size(&inode->bytes);
         inode_unref(inode);
     }
     return KV_OK;

@@ -141,7 +141,7 @@ static int dir_stat(kvi_os_dir *dir, const char *name, kvi_os_entry *out)
 
     if (f && !f->base.ops)
         return d->live->ops->stat(d->live, name, out);
-    *out = (kvi_os_entry){f ? KVI_OS_REGULAR : KVI_OS_ABSENT, 0};
+    *out = (kvi_os_entry){.type = f ? KVI_OS_REGULAR : KVI_OS_ABSENT};
     return f ? file_size(&f->base, &out->size) : KV_OK;
 }
 

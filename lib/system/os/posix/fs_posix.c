@@ -226,16 +226,20 @@ static int posix_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
     struct stat st;
     int rc;
 
-    KVI_ASSERT(is_plain_name(name));
+    KVI_ASSERT(is_plain_name(name) || strcmp(name, KVI_OS_NAME_SELF) == 0);
     KVI_OS_RETRY(rc, fstatat(d->fd, name, &st, d->follows_links ? 0 : AT_SYMLINK_NOFOLLOW));
     if (rc < 0 && errno != ENOENT && errno != ELOOP)
         return kvi_os_posix_error(errno, "stat %s/%s", d->path, name);
-    if (rc == 0 && S_ISREG(st.st_mode))
-        *out = (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)st.st_size};
-    else if (rc == 0 && fstatat(d->fd, name, &st, 0) == 0 && S_ISREG(st.st_mode))
-        *out = (kvi_os_entry){KVI_OS_SPECIAL, (uint64_t)st.st_size};
-    else
-        *out = (kvi_os_entry){rc < 0 ? KVI_OS_ABSENT : KVI_OS_SPECIAL, 0};
+    *out = (kvi_os_entry){.type = KVI_OS_ABSENT};
+    if (rc < 0)
+        return KV_OK;
+    out->type = S_ISREG(st.st_mode) ? KVI_OS_REGULAR : KVI_OS_SPECIAL;
+    out->links = st.st_nlink;
+    out->id = st.st_ino;
+    out->changed_ns = kvi_os_call_changed_ns(&st);
+    if (S_ISLNK(st.st_mode) && fstatat(d->fd, name, &st, 0) < 0)
+        return KV_OK;
+    out->size = S_ISREG(st.st_mode) ? (uint64_t)st.st_size : 0;
     return KV_OK;
 }
 

@@ -68,6 +68,17 @@ int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to)
 #endif
 }
 
+uint64_t kvi_os_call_changed_ns(const struct stat *st)
+{
+#ifdef __APPLE__
+    const struct timespec *changed = &st->st_ctimespec;
+#else
+    const struct timespec *changed = &st->st_ctim;
+#endif
+
+    return (uint64_t)changed->tv_sec * KVI_SECOND_NS + (uint64_t)changed->tv_nsec;
+}
+
 void kvi_os_call_prefetch(int fd, off_t offset, size_t len)
 {
 #ifdef __APPLE__

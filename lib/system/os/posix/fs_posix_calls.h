@@ -5,6 +5,7 @@
 #ifndef KVI_OS_FS_POSIX_CALLS_H
 #define KVI_OS_FS_POSIX_CALLS_H
 
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #include "system/base/base.h"
@@ -25,6 +26,9 @@ bool kvi_os_call_is_known_file_system(int fd);
 int kvi_os_call_allocate(int fd, off_t len);
 /** Renames, but fails with EEXIST if `to` exists. May be refused. */
 int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to);
+
+/** Returns the time of the last change, which macOS has under another name. */
+uint64_t kvi_os_call_changed_ns(const struct stat *st);
 
 /** These do the work of the operations of os/fs.h with the same names. */
 int kvi_os_call_free_space(int fd, uint64_t *bytes);

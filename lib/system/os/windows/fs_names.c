@@ -129,6 +129,22 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
     return KV_OK;
 }
 
+static uint64_t file_id(const BY_HANDLE_FILE_INFORMATION *info)
+{
+    return (uint64_t)info->nFileIndexHigh << 32 | info->nFileIndexLow;
+}
+
+/* FAT has no time of change, and reports 0. */
+static uint64_t changed_ns(HANDLE h)
+{
+    static const uint64_t tick_ns = 100;
+    FILE_BASIC_INFO times;
+
+    if (!GetFileInformationByHandleEx(h, FileBasicInfo, &times, sizeof times))
+        return 0;
+    return (uint64_t)times.ChangeTime.QuadPart * tick_ns;
+}
+
 /* Opens the file, because the size in a directory entry may be outdated. */
 static int describe(const kvi_os_win_dir *d, const char *name, bool follows, kvi_os_entry *out)
 {
@@ -141,16 +157,16 @@ static int describe(const kvi_os_win_dir *d, const char *name, bool follows, kvi
         how.flags &= ~(DWORD)FILE_FLAG_OPEN_REPARSE_POINT;
     error = open_name(d, name, how, &h, &info);
     if (error == ERROR_FILE_NOT_FOUND || error == ERROR_DELETE_PENDING) {
-        *out = (kvi_os_entry){KVI_OS_ABSENT, 0};
+        *out = (kvi_os_entry){.type = KVI_OS_ABSENT};
         return KV_OK;
     }
     if (error)
         return kvi_os_win_error(error, "stat %s/%s", d->path, name);
-    if (is_regular(h, &info))
-        *out =
-            (kvi_os_entry){KVI_OS_REGULAR, (uint64_t)info.nFileSizeHigh << 32 | info.nFileSizeLow};
-    else
-        *out = (kvi_os_entry){KVI_OS_SPECIAL, 0};
+    *out = (kvi_os_entry){KVI_OS_SPECIAL, 0, info.nNumberOfLinks, file_id(&info), changed_ns(h)};
+    if (is_regular(h, &info)) {
+        out->type = KVI_OS_REGULAR;
+        out->size = (uint64_t)info.nFileSizeHigh << 32 | info.nFileSizeLow;
+    }
     (void)CloseHandle(h);
     return KV_OK;
 }
@@ -158,17 +174,17 @@ static int describe(const kvi_os_win_dir *d, const char *name, bool follows, kvi
 int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
-    int err = describe(d, name, d->follows_links, out);
     kvi_os_entry target;
+    int err;
 
+    if (strcmp(name, KVI_OS_NAME_SELF) == 0) {
+        *out = (kvi_os_entry){.type = KVI_OS_SPECIAL, .changed_ns = changed_ns(d->handle)};
+        return KV_OK;
+    }
+    err = describe(d, name, d->follows_links, out);
     if (!err && out->type == KVI_OS_SPECIAL && describe(d, name, true, &target) == KV_OK)
         out->size = target.size;
     return err;
-}
-
-static uint64_t file_id(const BY_HANDLE_FILE_INFORMATION *info)
-{
-    return (uint64_t)info->nFileIndexHigh << 32 | info->nFileIndexLow;
 }
 
 /* A copy may get the creation time of its original, so the number also depends on the file's id.
