@@ -23,7 +23,9 @@
  *    of it. It does so at the second check, a minute after the first: a brief fault may hit all
  *    replicas at once, and no replica has the node's own records. It never does while it accepts no
  *    writes.
- * 6. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
+ * 6. In a standalone store, a table whose file is missing or incomplete stays in place, too,
+ *    because a copy may still deliver it. Only a salvage gives it up.
+ * 7. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
  *    tables at once; others are noticed again later.
  *
  * damage.c has the list of damaged tables, damage_quarantine.c quarantines one, and damage_repair.c
@@ -50,8 +52,8 @@ enum kvi_lsm_damage_state {
 typedef struct kvi_lsm_damaged {
     uint64_t table;
     enum kvi_lsm_damage_state state;
-    bool logged;        /* a failure to handle the table has been logged */
-    uint64_t failed_ns; /* when the disk last failed to read it; 0: it did not */
+    bool logged;       /* a failure to handle the table has been logged */
+    uint64_t retry_ns; /* when a file that could not be read is checked again; 0: it could */
 } kvi_lsm_damaged;
 
 typedef struct kvi_lsm_damage {
@@ -60,7 +62,7 @@ typedef struct kvi_lsm_damage {
     uint32_t count;
     _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */
     _Atomic bool fresh;    /* a damaged table was added since the list was last processed */
-    /* When the next table that the disk failed to read may be checked again; UINT64_MAX: none. */
+    /* When the next table that could not be read may be checked again; UINT64_MAX: none. */
     _Atomic uint64_t recheck_ns;
     /* Number of damaged tables, and of those that were repaired completely. */
     _Atomic uint64_t met, repaired;
@@ -98,7 +100,7 @@ typedef struct kvi_lsm_damage_work {
     uint32_t level, at;   /* its position in the version */
     kvi_version_file *f;
     kvi_os_file *file; /* NULL: the file is missing */
-    bool rechecked;    /* the disk failed to read it at the last check */
+    bool rechecked;    /* it could not be read at the last check */
 } kvi_lsm_damage_work;
 
 /** Copies the readable entries to other tables. *incomplete: number of the table with the missing

@@ -44,3 +44,15 @@ int kvi_os_dir_check_and_rename(kvi_os_dir *dir, const char *from, const char *t
         return kvi_error_set(KV_EEXIST, "cannot rename %s to %s: that name exists", from, to);
     return err ? err : dir->ops->rename(dir, from, to);
 }
+
+int kvi_os_dir_sync_file(kvi_os_dir *dir, const char *name)
+{
+    kvi_os_file *file;
+    int err = dir->ops->open(dir, name, KVI_OS_READ, &file);
+
+    if (err)
+        return err;
+    err = file->ops->sync(file);
+    (void)file->ops->close(file); /* nothing was written through it */
+    return err;
+}

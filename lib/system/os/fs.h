@@ -234,6 +234,9 @@ int kvi_os_dir_check_and_rename(kvi_os_dir *dir, const char *from, const char *t
  *  while an error is being returned. If the file cannot be deleted, it stays. */
 void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name);
 
+/** Syncs the file with this name, whichever process has written it. */
+int kvi_os_dir_sync_file(kvi_os_dir *dir, const char *name) KVI_NODISCARD;
+
 /** Calls sync_name, if the directory has it. Call it before a store is created in a directory that
  *  open_dir has not created: its creator may not have synced it. */
 int kvi_os_dir_sync_name(kvi_os_dir *dir) KVI_NODISCARD;

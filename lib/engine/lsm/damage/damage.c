@@ -4,11 +4,13 @@
 #include "engine/lsm/damage.h"
 
 #include "engine/lsm/engine.h"
+#include "engine/lsm/files/file_proof.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/* Time until a table that the disk failed to read is checked again. */
-#define RETRY_NS KVI_MINUTE_NS
+/* Time until a table that the disk failed to read is checked again, and one that is incomplete. */
+#define RETRY_NS            KVI_MINUTE_NS
+#define RETRY_INCOMPLETE_NS (100 * KVI_MS_NS)
 
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
 {
@@ -39,8 +41,8 @@ static void recount(kvi_lsm_damage *d)
 
     for (uint32_t i = 0; i < d->count; i++) {
         lost += d->list[i].state == KVI_LSM_DAMAGE_LOST;
-        if (d->list[i].failed_ns > 0)
-            recheck_ns = kvi_min_u64(recheck_ns, d->list[i].failed_ns + RETRY_NS);
+        if (d->list[i].retry_ns > 0)
+            recheck_ns = kvi_min_u64(recheck_ns, d->list[i].retry_ns);
     }
     atomic_store(&d->lost, lost);
     atomic_store(&d->recheck_ns, recheck_ns);
@@ -109,10 +111,10 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
     if (fresh)
         d->list[d->count++] = (kvi_lsm_damaged){table, KVI_LSM_DAMAGE_FOUND, false, 0};
     kvi_os_mutex_unlock(&d->lock);
-    if (!fresh)
-        return;
-    atomic_store(&d->fresh, true);
-    kvi_lsm_task_request(&l->compact_task);
+    if (fresh)
+        atomic_store(&d->fresh, true);
+    if (fresh || kvi_os_mono_ns(l->env.clock) >= kvi_lsm_recheck_deadline(l))
+        kvi_lsm_recheck(l);
 }
 
 /* --- processing the list ------------------------------------------------------------------ */
@@ -131,8 +133,8 @@ static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
 }
 
 /** Records that handling a table failed, for lack of space or memory, or because of the disk.
- *  Compactions avoid the table, and the next run tries again. */
-static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
+ *  Compactions avoid the table, and the first run after wait_ns tries again. */
+static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err, uint64_t wait_ns)
 {
     kvi_lsm_damaged *x;
     kvi_file_name name;
@@ -144,7 +146,7 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
     logged = !x || x->logged;
     if (x) {
         x->logged = true;
-        x->failed_ns = err == KV_EIO || err == KV_EACCES ? kvi_os_mono_ns(l->env.clock) : 0;
+        x->retry_ns = wait_ns > 0 ? kvi_os_mono_ns(l->env.clock) + wait_ns : 0;
     }
     recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
@@ -159,7 +161,7 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err)
 static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
 {
     kvi_lsm_damage_work w = {
-        .l = l, .version = kvi_lsm_version_current(l), .rechecked = x->failed_ns > 0};
+        .l = l, .version = kvi_lsm_version_current(l), .rechecked = x->retry_ns > 0};
     uint64_t incomplete = 0;
     bool again = false;
     int err;
@@ -169,8 +171,13 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
         kvi_version_unref(w.version);
         return true;
     }
+    if (!l->traits.repairs_losses && kvi_lsm_file_check_complete(l->dir, w.f) == KV_ECORRUPT) {
+        failed(l, &w, KV_ECORRUPT, RETRY_INCOMPLETE_NS);
+        kvi_version_unref(w.version);
+        return false;
+    }
     err = kvi_lsm_tables_open_file(&l->tables, w.f, &w.file);
-    if (err == KV_ECORRUPT) /* the file is missing */
+    if (err == KV_ECORRUPT && l->traits.repairs_losses) /* the file is missing */
         err = KV_OK;
     if (!err)
         err = x->state == KVI_LSM_DAMAGE_FOUND ? kvi_lsm_damage_quarantine(&w, &incomplete)
@@ -178,7 +185,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     if (again)
         settle(&l->damage, x->table, x->table, KVI_LSM_DAMAGE_FOUND);
     else if (err)
-        failed(l, &w, err);
+        failed(l, &w, err, err == KV_EIO || err == KV_EACCES ? RETRY_NS : 0);
     else
         settle(&l->damage, x->table, incomplete, KVI_LSM_DAMAGE_LOST);
     if (w.file)
@@ -203,7 +210,7 @@ static void forget_gone(kvi_lsm *l)
  *  seconds. */
 static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
 {
-    return x->failed_ns > 0 && kvi_os_mono_ns(l->env.clock) - x->failed_ns < RETRY_NS;
+    return kvi_os_mono_ns(l->env.clock) < x->retry_ns;
 }
 
 /** Handles each table once. Returns whether some were handled and others were not. */

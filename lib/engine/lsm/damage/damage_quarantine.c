@@ -237,6 +237,21 @@ static bool is_quarantined(const quarantine *a)
            kvi_slice_cmp(a->to, f->largest) >= 0;
 }
 
+/* A file that could not be read before may have been put back, without a sync. */
+static int use_again(const kvi_lsm_damage_work *w)
+{
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_table(name, w->f->number);
+    err = w->rechecked ? kvi_os_dir_sync_file(w->l->dir, name) : KV_OK;
+    if (err)
+        return err;
+    atomic_store(&w->f->incomplete, false); /* it was set if a check has failed */
+    kvi_lsm_tables_reopen(&w->l->tables, w->f);
+    return KV_OK;
+}
+
 static int run_quarantine(quarantine *a)
 {
     int err = a->open ? find_damage(a) : KV_OK;
@@ -253,12 +268,7 @@ static int run_quarantine(quarantine *a)
         kvi_lsm_count(&a->w->l->damage.met, 1);
         return KV_OK;
     }
-    if (!a->open || !is_whole(a))
-        return replace(a, true);
-    /* `incomplete` was set if the table could not be checked for a while. */
-    atomic_store(&a->w->f->incomplete, false);
-    kvi_lsm_tables_reopen(&a->w->l->tables, a->w->f);
-    return KV_OK;
+    return a->open && is_whole(a) ? use_again(a->w) : replace(a, true);
 }
 
 int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete)

@@ -10,6 +10,7 @@
 #include "engine/manifest/manifest_format.h"
 #include "engine/sstable/block.h"
 #include "system/base/bytes.h"
+#include "system/base/error.h"
 #include "system/base/hash.h"
 
 #define MAGIC_LEN    4u
@@ -160,4 +161,25 @@ int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own
     }
     (void)file->ops->close(file); /* it was only read */
     return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f)
+{
+    static const uint8_t zeros[KVI_SST_FOOTER_LEN];
+    uint8_t end[sizeof zeros];
+    size_t len = (size_t)kvi_min_u64(f->size, sizeof end), got = 0;
+    kvi_os_file *file;
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_table(name, f->number);
+    err = dir->ops->open(dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err == KV_ENOENT ? kvi_error_set(KV_ECORRUPT, "table %s is missing", name) : err;
+    err = file->ops->read(file, f->size - len, end, len, &got);
+    (void)file->ops->close(file); /* it was only read */
+    if (err || (got == len && memcmp(end, zeros, len) != 0))
+        return err;
+    return kvi_error_set(KV_ECORRUPT, "table %s is incomplete: it should have %llu bytes", name,
+                         (unsigned long long)f->size);
 }

@@ -6,6 +6,7 @@
 #define KVI_LSM_FILE_PROOF_H
 
 #include "engine/manifest/dir_listing.h"
+#include "engine/manifest/version.h"
 
 /** A salvage appends this to the name of a damaged file. */
 #define KVI_LSM_KEPT_SUFFIX ".damaged"
@@ -26,5 +27,9 @@ int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, 
 /** Sets *own to whether the log has a valid watermark or first record, although its header is lost.
  *  It may read much of the file. */
 int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own) KVI_NODISCARD;
+
+/** Returns KV_ECORRUPT if the file of a table is missing, or is what an unfinished copy leaves: it
+ *  is too short, or its end is allocated but not written. */
+int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f) KVI_NODISCARD;
 
 #endif

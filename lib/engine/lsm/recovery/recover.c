@@ -422,6 +422,17 @@ static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state 
     return r;
 }
 
+/** Refuses to write to a standalone store that lacks a table. A copy may still be running, and would
+ *  overwrite the new writes. */
+static int check_tables(const kvi_lsm *l, const kvi_dir_listing *files, const kvi_version *v)
+{
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            if (!kvi_manifest_table_exists(files, v->level[level].files[i]))
+                return kvi_lsm_file_check_complete(l->dir, v->level[level].files[i]);
+    return KV_OK;
+}
+
 /** Loads the manifest, or the state that a salvage finds instead. */
 static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
@@ -434,6 +445,8 @@ static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *st
     kvi_lsm_set_identity(l, &state->store);
     if (l->salvage.wanted && !l->salvage.mixed)
         r = kvi_lsm_salvage_tables(l, files, &state->version);
+    else if (!l->salvage.wanted && !l->read_only && !l->traits.repairs_losses)
+        r = check_tables(l, files, state->version);
     if (r < 0)
         kvi_version_unref(state->version);
     return r;
