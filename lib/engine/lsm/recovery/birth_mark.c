@@ -2,7 +2,7 @@
  * The file PLACE, which tells a store's directory from copies of it (kvi_lsm_birth_mark() in
  * lsm.h).
  */
-#include "engine/lsm/engine.h"
+#include "engine/lsm/recovery/changed_files.h"
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -39,9 +39,12 @@ int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
 {
     kvi_os_dir *dir = l->dir;
     uint64_t found = 0;
-    int err = dir->ops->birth ? dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found) : KV_OK;
+    int err;
 
     KVI_ASSERT(!l->read_only);
+    /* A copy that consists of hard links would have the mark of its original. */
+    (void)kvi_lsm_unlink_if_shared(l, KVI_FILE_NAME_BIRTH_MARK, 0);
+    err = dir->ops->birth ? dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found) : KV_OK;
     if (err == KV_ENOENT) {
         err = make_durable(l, KVI_OS_CREATE);
         if (!err)

@@ -14,6 +14,7 @@
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/charge.h"
 
+#include "engine/lsm/recovery/changed_files.h"
 #include "engine/lsm/recovery/key_change.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/recovery/replay.h"
@@ -125,13 +126,13 @@ static bool upgrades_tables(const kvi_lsm *l)
     return l->store.columns && !l->sst.columns;
 }
 
-static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
+static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay, const kvi_lsm_changes *changes)
 {
     int r;
 
     if (l->salvage.begun)
         return make_salvage_durable(l, replay);
-    if (kvi_lsm_key_change_is_begun(l)) {
+    if (kvi_lsm_key_change_is_begun(l) || changes->shared) {
         r = kvi_lsm_replay_flush(replay);
         return r < 0 ? r : roll(l, replay);
     }
@@ -230,7 +231,10 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
             kvi_lsm_damage_count_kept_file(l, name);
             continue;
         }
-        if (kvi_lsm_ballast_adopt(l, &files->files[i]))
+        /* The deletion of shared ballast would free no space. */
+        if (files->files[i].kind == KVI_FILE_NAME_IS_TMP &&
+            (kvi_lsm_unlink_if_shared(l, name, UINT64_MAX) ||
+             kvi_lsm_ballast_adopt(l, &files->files[i])))
             continue;
         if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
             continue;
@@ -298,9 +302,12 @@ static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
 
 static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
+    kvi_lsm_changes changes;
     kvi_lsm_replay replay;
     int r = kvi_lsm_replay_init(&replay, l, files, state);
 
+    if (r == KV_OK)
+        r = kvi_lsm_changes_find(l, files, &changes);
     if (r == KV_OK)
         r = kvi_lsm_replay_run(&replay);
     if (r == KV_OK)
@@ -316,7 +323,7 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     if (r == KV_OK && l->salvage.guessed)
         r = check_layout(l, l->salvage.layout);
     if (r == KV_OK && !l->read_only)
-        r = make_durable(l, &replay);
+        r = make_durable(l, &replay, &changes);
     if (r == KV_OK && upgrades_tables(l)) {
         l->sst.columns = true;
         kvi_os_log(&l->env, KV_LOG_INFO, "table-format-upgraded",

@@ -66,7 +66,7 @@ void kvi_lsm_replay_deinit(kvi_lsm_replay *r);
 int kvi_lsm_replay_run(kvi_lsm_replay *r) KVI_NODISCARD;
 
 /** Writes everything that was replayed to tables, to which nothing refers yet, so that no log is
- *  needed any more. For a salvage or a key change. */
+ *  needed any more. For a salvage, a key change, or shared files. */
 int kvi_lsm_replay_flush(kvi_lsm_replay *r) KVI_NODISCARD;
 
 #endif
