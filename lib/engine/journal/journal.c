@@ -12,11 +12,22 @@
 #define SETTLE_BYTES (64u << 10) /* bytes rewritten at a time */
 
 static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
-                 const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt, bool synced)
+                 const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt, bool marked,
+                 bool synced)
 {
-    uint8_t block[KVI_JOURNAL_HEADER_LEN] = {0}; /* also clears the slots of an earlier journal */
-    uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
+    /* The zeros clear the slots and notes of an earlier journal. */
+    uint8_t block[KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_END_LEN] = {0};
+    const size_t len = marked ? sizeof block : KVI_JOURNAL_HEADER_LEN;
+    const uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
     const uint8_t *keyring = kvi_crypt_keyring(crypt);
+    const kvi_journal begun = {
+        .file = file,
+        .file_no = file_no,
+        .slot_seed = seed,
+        .seed = seed,
+        .generation = 1,
+        .cipher = {keyring ? crypt : NULL, kind, 0},
+    };
     size_t done;
     int err;
 
@@ -29,32 +40,24 @@ static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
     kvi_put_u64(block + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(block));
     if (keyring)
         memcpy(block + KVI_JOURNAL_AT_KEYRING, keyring, KVI_KEYRING_LEN);
-    err = synced ? file->ops->append(file, 0, block, sizeof block, true, &done)
-                 : file->ops->write(file, 0, block, sizeof block);
-    if (err)
-        return err;
-
-    *j = (kvi_journal){
-        .file = file,
-        .file_no = file_no,
-        .slot_seed = seed,
-        .seed = seed,
-        .generation = 1,
-        .cipher = {keyring ? crypt : NULL, kind, 0},
-    };
-    return KV_OK;
+    kvi_journal_put_end(&begun, block + KVI_JOURNAL_HEADER_LEN, KVI_JOURNAL_HEADER_LEN, 0);
+    err = synced ? file->ops->append(file, 0, block, len, true, &done)
+                 : file->ops->write(file, 0, block, len);
+    if (!err)
+        *j = begun;
+    return err;
 }
 
 int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
 {
-    return begin(j, file, kind, store_id, file_no, crypt, false);
+    return begin(j, file, kind, store_id, file_no, crypt, false, false);
 }
 
-int kvi_journal_begin_again(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
-                            uint64_t file_no, const kvi_crypt *crypt)
+int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
+                          uint64_t file_no, const kvi_crypt *crypt, bool syncs)
 {
-    return begin(j, file, KVI_JOURNAL_LOG, store_id, file_no, crypt, true);
+    return begin(j, file, KVI_JOURNAL_LOG, store_id, file_no, crypt, true, syncs);
 }
 
 size_t kvi_journal_record_len(size_t payload_len)
@@ -98,20 +101,34 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
     return j->file->ops->write(j->file, offset, record, len);
 }
 
+void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced)
+{
+    kvi_put_u64(out, (at - synced) ^ kvi_journal_end_mask(j->slot_seed, at));
+}
+
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done)
 {
-    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && offset % KVI_JOURNAL_ALIGN == 0 &&
-               len % KVI_JOURNAL_ALIGN == 0);
-    return j->file->ops->append(j->file, offset, records, len, synced, done);
+    bool lacks_marker;
+    int err;
+
+    KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && (offset | len) % KVI_JOURNAL_ALIGN == 0);
+    err = j->file->ops->append(j->file, offset, records, len + KVI_JOURNAL_END_LEN, synced, done);
+    if (KVI_UNLIKELY(*done < len))
+        return err;
+    lacks_marker = err == KV_ENOSPC && *done < len + KVI_JOURNAL_END_LEN;
+    *done = len;
+    return !lacks_marker ? err : synced ? kvi_journal_sync(j) : KV_OK;
 }
 
-int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset)
+int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *end)
 {
-    static const uint8_t nothing[KVI_JOURNAL_RECORD_HEADER];
+    uint8_t header[KVI_JOURNAL_RECORD_HEADER] = {0};
     size_t done;
 
-    return file->ops->append(file, offset, nothing, sizeof nothing, true, &done);
+    if (end)
+        memcpy(header, end, KVI_JOURNAL_END_LEN);
+    return file->ops->append(file, offset, header, sizeof header, true, &done);
 }
 
 int kvi_journal_sync(const kvi_journal *j)
@@ -192,23 +209,27 @@ void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_read
                        .salt = salt | KVI_JOURNAL_MARK_BIT,
                        .read_end = r->at,
                        .tail_sum = r->tail_sum,
+                       .read_proved = r->proved,
                        .cipher = r->cipher};
 }
 
 int kvi_journal_resume(kvi_journal *j, uint64_t *end)
 {
-    uint8_t mark[KVI_JOURNAL_MARK_LEN];
+    uint8_t mark[KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN];
     int err;
 
     KVI_ASSERT(j->salt && *end >= KVI_JOURNAL_HEADER_LEN && *end % KVI_JOURNAL_ALIGN == 0);
     kvi_put_u64(mark + KVI_JOURNAL_MARK_AT_SALT, j->salt);
     kvi_put_u64(mark + KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_journal_mark_sum(j->seed, *end, mark));
-    err = put(j, *end, mark, sizeof mark);
+    kvi_journal_put_end(j, mark + KVI_JOURNAL_MARK_LEN, *end + KVI_JOURNAL_MARK_LEN,
+                        j->read_proved);
+    err =
+        put(j, *end, mark, j->cipher.kind == KVI_JOURNAL_LOG ? sizeof mark : KVI_JOURNAL_MARK_LEN);
     if (err)
         return err;
     j->seed = kvi_journal_seed_after(j->seed, j->salt);
     j->salt = 0;
-    *end += sizeof mark;
+    *end += KVI_JOURNAL_MARK_LEN;
     return KV_OK;
 }
 

@@ -10,7 +10,8 @@
  * 3. Header and name are synced before the first record is written; in a new file, the header
  *    before the name. So a missing header, or a record after a header or under a name that is not
  *    its own, is corruption, not an interrupted creation.
- * 4. A watermark is written only after the sync that makes it true.
+ * 4. A watermark or an end marker is written only after the sync that makes it true. So it holds
+ *    whenever it reaches the disk, and in every later session.
  * 5. A new session continues a journal after a session mark, where the valid records end. A crash
  *    may have left complete records after a torn one. They are bound to the seed before the mark,
  *    so they stay invalid as long as the torn record stays torn. But if the mark were lost, new
@@ -46,6 +47,7 @@ typedef struct kvi_journal {
     uint64_t salt;
     /* If it was read: where its valid records ended, and the reader's tail_sum. */
     uint64_t read_end, tail_sum;
+    uint64_t read_proved; /* if it was read: the reader's `proved` */
     kvi_journal_cipher cipher;
 } kvi_journal;
 
@@ -67,10 +69,11 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
-/** Like kvi_journal_begin(), for a log in a reused file whose size is on disk. Syncs only the
- *  header, because the records of earlier logs need never reach the disk. */
-int kvi_journal_begin_again(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
-                            uint64_t file_no, const kvi_crypt *crypt) KVI_NODISCARD;
+/** Like kvi_journal_begin(), for a log, which also gets an end marker. The size of the file is on
+ *  disk before the log is used. syncs: syncs these bytes and no others, because in a reused file the
+ *  records of earlier logs need never reach the disk. */
+int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
+                          uint64_t file_no, const kvi_crypt *crypt, bool syncs) KVI_NODISCARD;
 
 /** Returns the size in the file of a record with this payload. */
 size_t kvi_journal_record_len(size_t payload_len);
@@ -91,14 +94,20 @@ void kvi_journal_seal(const kvi_journal *j, uint8_t *record, uint64_t offset, ui
 int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *record, size_t len)
     KVI_NODISCARD;
 
-/** Writes sealed records, the first at offset. synced, *done and the errors are those of append in
- *  os/fs.h. */
+/** Stores in out the end marker for offset at of a log. It says that the log is synced up to the
+ *  offset `synced`, which may be 0. */
+void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced);
+
+/** Writes len bytes of sealed records, the first at offset, and the end marker that follows them in
+ *  memory. Leaves the marker out if the disk has no space for it. synced, *done and the errors are
+ *  those of append in os/fs.h, for the records. */
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done) KVI_NODISCARD;
 
-/** Makes sure that no valid record or mark is at offset of a journal's file, also after a power
- *  loss. Returns the errors of a synced append (os/fs.h). */
-int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset) KVI_NODISCARD;
+/** Makes sure that no valid record or mark is at offset of a log's file, also after a power loss.
+ *  end: the end marker for that offset, or NULL. Returns the errors of a synced append
+ *  (os/fs.h). */
+int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *end) KVI_NODISCARD;
 
 /** Calls fdatasync(). */
 int kvi_journal_sync(const kvi_journal *j) KVI_NODISCARD;
@@ -143,6 +152,7 @@ typedef struct kvi_journal_reader {
     uint64_t at;              /* offset of the next record, or where the valid records end */
     uint64_t synced;          /* newest valid watermark; 0: none */
     uint64_t generation;      /* generation of the watermark `synced`; 0: none */
+    uint64_t proved;          /* highest offset of the end markers that were read */
     uint64_t tail_sum;        /* checksum of the bytes from `synced` up to `at` */
     bool finished;            /* both slots have the watermark `synced` */
     bool begun;               /* the header belongs to this journal; otherwise it has no records */
@@ -180,8 +190,11 @@ int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note
 int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NODISCARD;
 
 /** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
- *  invalid record before the watermark, or for any that is not authentic. */
+ *  invalid record that was synced, or for any that is not authentic. */
 int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out) KVI_NODISCARD;
+
+/** Sets *synced to whether a log shows that all earlier logs were synced. May read all of it. */
+int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced) KVI_NODISCARD;
 
 /** Moves to the next valid record or mark before the synced offset, after
  *  kvi_journal_reader_next() returned KV_ECORRUPT. Returns KV_ENOTFOUND if there is none: then
@@ -201,7 +214,8 @@ void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_read
 bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end);
 
 /** Lets an adopted journal take records: writes the session mark at *end, where its valid records
- *  end, and moves *end past it. Unless the journal was finished there,
+ *  end, and moves *end past it. A log must have space for an end marker after it. Unless the
+ *  journal was finished there,
  *  kvi_journal_rewrite_tail() must follow before anything else is written. */
 int kvi_journal_resume(kvi_journal *j, uint64_t *end) KVI_NODISCARD;
 

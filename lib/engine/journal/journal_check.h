@@ -55,6 +55,13 @@ static inline uint64_t kvi_journal_mark_sum(uint64_t seed, uint64_t at, const ui
     return kvi_hash64(mark, KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_mix64(seed + at));
 }
 
+/** Returns the mask of the end marker at offset at of the file. Other bytes pass for a marker with
+ *  a chance of at / 2^67. */
+static inline uint64_t kvi_journal_end_mask(uint64_t seed, uint64_t at)
+{
+    return kvi_mix64(~seed + at);
+}
+
 /** Adds len bytes, a multiple of 8, to a running sum. The result does not depend on how the bytes
  *  are divided among the calls. The sum is never stored. */
 static inline uint64_t kvi_journal_tail_sum(uint64_t sum, const uint8_t *bytes, size_t len)

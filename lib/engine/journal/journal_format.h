@@ -12,6 +12,7 @@
  *   record  = payload length u32 (never 0), count u32, checksum u64, payload,
  *             zeros up to a multiple of 8
  *   mark    = salt u64 (bit 31 set: no record is that long), checksum u64 (of the salt)
+ *   end marker = u64: the distance back to a synced offset, XORed with a mask (journal_check.h)
  *
  * The checksums of slots, notes, records and marks are XXH3-64. Their seeds depend on store, kind,
  * file number and offset; that of a record also covers its length and count (journal_check.h). So
@@ -26,6 +27,12 @@
  * written. An invalid record at or after the newest valid watermark is a torn tail; before it, an
  * invalid record is corruption. The two slots are written in turn, odd generations to the first, so
  * that one always survives.
+ *
+ * A watermark adds a page to a sync, so a log gets one only now and then. Instead, each write to a
+ * log ends with an end marker, which the next write overwrites. Its offset was synced before that
+ * write, and so were all earlier logs; an offset of 0 says nothing. An invalid record is corruption
+ * if an end marker after it has a higher offset. Releases before 0.6.0 write no end markers, and
+ * take one for a torn tail.
  *
  * If both slots have the same offset, the journal was closed there and nothing was written after
  * it. Only then do notes count. The note of a log has an offset, a sequence and a seed: no record
@@ -60,6 +67,7 @@
 #define KVI_JOURNAL_RECORD_HEADER 16u
 #define KVI_JOURNAL_ALIGN         8u
 #define KVI_JOURNAL_MARK_LEN      16u
+#define KVI_JOURNAL_END_LEN       8u
 #define KVI_JOURNAL_MARK_BIT      (UINT64_C(1) << 31) /* set in each salt */
 #define KVI_JOURNAL_PAYLOAD_MAX   (UINT32_C(1) << 30)
 

@@ -373,24 +373,84 @@ static int decrypt_record(kvi_journal_reader *r, kvi_journal_record *record)
     return err;
 }
 
+/* Returns whether bytes are the end marker for offset at, and then raises r->proved. */
+static bool take_end(kvi_journal_reader *r, const uint8_t *bytes, uint64_t at)
+{
+    uint64_t distance = kvi_get_u64(bytes) ^ kvi_journal_end_mask(r->slot_seed, at);
+
+    if (distance > at || distance % KVI_JOURNAL_ALIGN != 0)
+        return false;
+    r->proved = kvi_max_u64(r->proved, at - distance);
+    return true;
+}
+
+/* Reads the end markers of a log from r->at on. One at r->at itself is the last that was written.
+ * Otherwise a write was torn there, or damaged, and the rest of the file is searched. */
+static int read_ends(kvi_journal_reader *r)
+{
+    for (uint64_t at = r->at; at + KVI_JOURNAL_END_LEN <= r->file_size;) {
+        const uint8_t *bytes;
+        int err = fetch(r, at, KVI_JOURNAL_END_LEN, &bytes);
+
+        if (err)
+            return err;
+        for (; at + KVI_JOURNAL_END_LEN <= r->chunk_at + r->chunk.len; at += KVI_JOURNAL_ALIGN) {
+            if (take_end(r, bytes, at) && at == r->at)
+                return KV_OK;
+            bytes += KVI_JOURNAL_ALIGN;
+        }
+    }
+    return KV_OK;
+}
+
+/* Returns the offset up to which the journal is known to have been synced. */
+static uint64_t known_synced(const kvi_journal_reader *r)
+{
+    return kvi_max_u64(r->synced, r->proved);
+}
+
+int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced)
+{
+    int err = r->begun && known_synced(r) == 0 ? read_ends(r) : KV_OK;
+
+    *synced = known_synced(r) > 0;
+    return err;
+}
+
+/* Moves past marks, and reads the record after them as record_at() does. If an end marker shows
+ * that an invalid record was synced, reads it again: a writer may have completed it meanwhile. */
+static int find_record(kvi_journal_reader *r, kvi_journal_record *out, const char **why)
+{
+    bool again = true;
+    int err = KV_OK;
+
+    while (!err && again) {
+        KVI_ASSERT(r->at <= r->file_size);
+        err = record_at(r, r->seed, r->at, out, why);
+        if (err || !*why)
+            return err;
+        err = pass_mark(r, &again);
+        if (err || again || r->at < known_synced(r) || r->cipher.kind != KVI_JOURNAL_LOG)
+            continue;
+        err = read_ends(r);
+        again = r->at < r->proved;
+        kvi_buf_clear(&r->chunk);
+    }
+    return err;
+}
+
 int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out)
 {
     kvi_journal_record record;
     const char *why;
     uint64_t end = 0;
-    bool passed = false;
     int err;
 
     if (!r->begun)
         return KV_ENOTFOUND;
-    do {
-        KVI_ASSERT(r->at <= r->file_size);
-        err = record_at(r, r->seed, r->at, &record, &why);
-        if (!err && why)
-            err = pass_mark(r, &passed);
-        if (err)
-            return err;
-    } while (why && passed);
+    err = find_record(r, &record, &why);
+    if (err)
+        return err;
     if (!why) {
         end = r->at + kvi_journal_record_len(record.payload.len);
         /* The watermark is the end of a record. So a record that extends beyond it did not exist
@@ -398,13 +458,13 @@ int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out)
         if (r->at < r->synced && end > r->synced)
             why = "the record extends beyond the synced part";
     }
-    if (why && r->at >= r->synced)
+    if (why && r->at >= known_synced(r))
         return KV_ENOTFOUND;
     if (why)
         return kvi_error_set(KV_ECORRUPT,
                              "%s: offset %" PRIu64
                              ": %s, although the file was synced up to offset %" PRIu64,
-                             r->name, r->at, why, r->synced);
+                             r->name, r->at, why, known_synced(r));
     if (r->at >= r->synced)
         r->tail_sum = kvi_journal_tail_sum(
             r->tail_sum, kvi_slice_bytes(record.payload) - KVI_JOURNAL_RECORD_HEADER,
@@ -435,22 +495,27 @@ static bool may_begin(kvi_journal_reader *r, uint64_t at, uint64_t end)
 
 int kvi_journal_reader_skip_damage(kvi_journal_reader *r)
 {
-    uint64_t from = r->at, end = kvi_min_u64(r->synced, r->file_size);
+    uint64_t from = r->at, end;
+    int err = r->cipher.kind == KVI_JOURNAL_LOG ? read_ends(r) : KV_OK;
 
+    if (err)
+        return err;
+    end = kvi_min_u64(known_synced(r), r->file_size);
     for (uint64_t at = from + KVI_JOURNAL_ALIGN; at < end; at += KVI_JOURNAL_ALIGN) {
         kvi_journal_record record;
         const char *why = "";
         bool passed = false;
-        int err = may_begin(r, at, end) ? record_at(r, r->seed, at, &record, &why) : KV_OK;
 
+        err = may_begin(r, at, end) ? record_at(r, r->seed, at, &record, &why) : KV_OK;
         r->at = at;
         if (!err && why)
             err = pass_mark(r, &passed);
         if (err || !why || passed)
             return err;
     }
-    r->at = from;
-    return KV_ENOTFOUND;
+    /* The session that wrote an end marker went on at its offset. */
+    r->at = end == r->proved && end > from ? end : from;
+    return r->at > from ? KV_OK : KV_ENOTFOUND;
 }
 
 void kvi_journal_reader_close(kvi_journal_reader *r)

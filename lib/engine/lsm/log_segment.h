@@ -13,12 +13,14 @@ typedef struct kvi_lsm_segment {
     kvi_list link;
     /* Each writer owns the ranges it reserved; the leader of the sync owns the watermark. */
     kvi_journal journal;
-    /* Bytes that records may use: file_bytes, or less until the next segment is requested. */
+    /* Bytes that records may use: all, or fewer until the next segment is requested. */
     uint64_t capacity;
     uint64_t file_bytes; /* size on disk */
     uint64_t used;       /* offset of the next record */
     uint64_t published;  /* end of the records that are written and readable */
-    uint64_t synced;     /* end of the records that are on disk */
+    /* End of the records that are on disk. The leader of the log reads it without the lock. */
+    _Atomic uint64_t synced;
+    uint64_t seq_before; /* fixed once it is in use: the newest sequence in earlier segments */
     uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
     uint32_t pins;       /* the leader of a sync is using it */
     /* The end of the range that the log's leader (log_map.c) last tried to populate, and whether
@@ -37,6 +39,8 @@ typedef struct kvi_lsm_segment {
  *  next segment if necessary. If none is ready, notes the size that the next one needs. Requires
  *  `write_lock`. */
 bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
+/** Makes s, which was just prepared, the newest segment. Requires `write_lock`. */
+void kvi_lsm_segment_use(kvi_lsm *l, kvi_lsm_segment *s);
 /** Makes the prepared segment the newest. Requires `write_lock`. */
 void kvi_lsm_segment_switch(kvi_lsm *l);
 /** Makes the prepared segment spare, if there is one. Requires `write_lock`. */
@@ -44,10 +48,12 @@ void kvi_lsm_segment_spare_ready(kvi_lsm *l);
 /** Creates and prepares a segment of at least bytes, reusing a spare one if possible. */
 int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out) KVI_NODISCARD;
 void kvi_lsm_segment_free(kvi_lsm *l, kvi_lsm_segment *s);
-/** Returns how many bytes records can use in the file of a segment. */
+/** Returns how many bytes records can use in the file of a segment. An end marker follows them,
+ *  except in a full log of a release before 0.6.0. */
 static inline uint64_t kvi_lsm_segment_bytes(const kvi_lsm_segment *s)
 {
-    return s->file_bytes / KVI_JOURNAL_ALIGN * KVI_JOURNAL_ALIGN;
+    return kvi_max_u64(s->file_bytes / KVI_JOURNAL_ALIGN * KVI_JOURNAL_ALIGN - KVI_JOURNAL_END_LEN,
+                       s->used);
 }
 /** Returns the segment that takes records, or NULL if there is none. Requires `write_lock`. */
 kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);

@@ -135,7 +135,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
         if (!l->log_rest.resting)
             kvi_lsm_log_has_grown(l);
         if (rests)
-            kvi_list_push_back(&l->segments, &s->link);
+            kvi_lsm_segment_use(l, s);
         else
             l->ready = s;
     }

@@ -43,17 +43,19 @@ static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, ui
 /** Adds the file to the frozen directory, with its bytes up to the offset end. */
 static int finish_copy(freezer *z, kvi_os_file *file, uint64_t end, uint64_t size)
 {
-    size_t len = (size_t)kvi_min_u64(kvi_min_u64(end, size), SIZE_MAX);
-    size_t at = kvi_min_size(z->header_len, len), got = 0;
+    /* All of a file fills huge pages, which cost less than most of it in small ones. */
+    size_t len = (size_t)kvi_min_u64(end > size / 2 ? size : end, SIZE_MAX);
+    size_t wanted = (size_t)kvi_min_u64(end, len);
+    size_t at = kvi_min_size(z->header_len, wanted), got = 0;
     uint8_t *bytes;
     int err = kvi_lsm_frozen_dir_put(z->dir, &z->sought, len, size, &bytes);
 
-    if (!err && at < len)
-        err = file->ops->read(file, at, bytes + at, len - at, &got);
+    if (!err && at < wanted)
+        err = file->ops->read(file, at, bytes + at, wanted - at, &got);
     if (err)
         return err;
     memcpy(bytes, z->header, at);
-    memset(bytes + at + got, 0, len - at - got); /* another program may have truncated the file */
+    memset(bytes + at + got, 0, len - at - got);
     z->copy = kvi_slice_of(bytes, len);
     return KV_OK;
 }
@@ -71,8 +73,9 @@ static int copy_whole(freezer *z, const kvi_dir_entry *f)
     return err;
 }
 
-/** Lowers *end to the end of the records, because much of a log is unused. Leaves it if the log
- *  seems damaged, or if a writer has converted the store meanwhile: recovery judges that. */
+/** Lowers *end to the end of the records and their end marker. Later bytes are unused, or the
+ *  writer is changing them. Leaves *end if the log seems damaged, or if a writer has converted the
+ *  store meanwhile: recovery judges that. */
 static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64_t *end)
 {
     kvi_journal_reader reader;
@@ -88,7 +91,7 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
         while (!err)
             err = kvi_journal_reader_next(&reader, &record);
         if (err == KV_ENOTFOUND)
-            *end = reader.at;
+            *end = kvi_min_u64(reader.at + KVI_JOURNAL_END_LEN, *end);
         kvi_journal_reader_close(&reader);
     }
     return err == KV_ENOTFOUND || err == KV_ECORRUPT || err == KV_EFORMAT ? KV_OK : err;
@@ -107,8 +110,7 @@ static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, u
         err = file->ops->read(file, 0, header, sizeof header, &got);
     if (err || memcmp(header, z->header, got) != 0)
         return err;
-    /* All of a segment fills huge pages, which cost less than most of it in small ones. */
-    return finish_copy(z, file, end > size / 2 ? size : end, size);
+    return finish_copy(z, file, end, size);
 }
 
 /** Copies a log. A file that is only named like one may be another program's, and of any size. It

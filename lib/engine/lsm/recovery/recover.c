@@ -63,7 +63,7 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
     r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
     if (r < 0)
         return r;
-    r = kvi_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN);
+    r = kvi_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN, NULL);
     (void)file->ops->close(file); /* the write was synced */
     return r;
 }

@@ -284,16 +284,15 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     return result;
 }
 
-/** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns file.
- *  records: the log has some. */
-static int keep_segment(kvi_lsm_replay *r, kvi_os_file *file, const kvi_journal_reader *reader,
-                        bool records)
+/** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns its
+ *  file. records: the log has some. */
+static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, bool records)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(r->lsm->mem, 1, sizeof *s);
 
     if (!s)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a log segment");
-    kvi_journal_adopt(&s->journal, file, reader, r->lsm->salt);
+    kvi_journal_adopt(&s->journal, reader->file, reader, r->lsm->salt);
     s->capacity = s->used = s->published = reader->at;
     s->file_bytes = reader->file_size;
     s->synced = kvi_max_u64(reader->synced, KVI_JOURNAL_HEADER_LEN);
@@ -368,6 +367,44 @@ static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record,
     return replay_record(r, record, end);
 }
 
+static int open_log(kvi_lsm_replay *r, uint64_t number, kvi_journal_reader *out)
+{
+    kvi_lsm *l = r->lsm;
+    kvi_os_file *file;
+    kvi_file_name name;
+    int result;
+
+    kvi_file_name_log(name, number);
+    result = l->dir->ops->open(l->dir, name, l->read_only ? KVI_OS_READ : KVI_OS_WRITE, &file);
+    if (result < 0)
+        return result;
+    result = open_reader(r, file, name, number, out);
+    if (result < 0)
+        (void)file->ops->close(file);
+    return result;
+}
+
+/** Sets *synced if this log or a later one shows that the earlier logs were synced. */
+static int follows_synced(kvi_lsm_replay *r, uint64_t number, bool *synced)
+{
+    const kvi_dir_entry *end = r->files->files + r->files->count;
+    int result = KV_OK;
+
+    for (const kvi_dir_entry *f = r->files->files; result == KV_OK && !*synced && f < end; f++) {
+        kvi_journal_reader reader;
+
+        if (f->kind != KVI_FILE_NAME_IS_LOG || f->number < number)
+            continue;
+        result = open_log(r, f->number, &reader);
+        if (result < 0)
+            break;
+        result = kvi_journal_reader_follows_synced(&reader, synced);
+        (void)reader.file->ops->close(reader.file); /* it was only read */
+        kvi_journal_reader_close(&reader);
+    }
+    return result;
+}
+
 /** Replays the next record of a log. records: it had some before. */
 static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool records, bool *end)
 {
@@ -381,10 +418,13 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     }
     if (result == KV_OK)
         result = replay_record(r, &record, end);
-    if (result == KV_OK && *end &&
-        (records || record.offset < reader->synced || l->salvage.begun ||
-         r->files->ambiguous > r->last_with_records))
-        result = replay_after_gap(r, &record, reader->name, end);
+    if (result == KV_OK && *end) {
+        bool is_loss = records || l->salvage.begun || r->files->ambiguous > r->last_with_records;
+
+        result = follows_synced(r, reader->file_no, &is_loss);
+        if (result == KV_OK && is_loss)
+            result = replay_after_gap(r, &record, reader->name, end);
+    }
     return kvi_lsm_salvage_accept_loss(l, reader->name, result);
 }
 
@@ -393,20 +433,11 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
 {
     kvi_lsm *l = r->lsm;
     kvi_journal_reader reader;
-    kvi_os_file *file;
-    kvi_file_name name;
     bool records = false, kept;
-    int result;
+    int result = open_log(r, number, &reader);
 
-    kvi_file_name_log(name, number);
-    result = l->dir->ops->open(l->dir, name, l->read_only ? KVI_OS_READ : KVI_OS_WRITE, &file);
     if (result < 0)
         return result;
-    result = open_reader(r, file, name, number, &reader);
-    if (result < 0) {
-        (void)file->ops->close(file);
-        return result;
-    }
     result = kvi_journal_reader_skip_flushed(&reader, r->last_seq);
     while (result == KV_OK && !*end) {
         result = replay_next(r, &reader, records, end);
@@ -417,16 +448,17 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished))
         r->last_used = number;
     r->last_log = number;
-    r->last_log_continued = !reader.finished || reader.at != reader.synced ||
-                            reader.at + KVI_JOURNAL_MARK_LEN > reader.file_size;
+    r->last_log_continued =
+        !reader.finished || reader.at != reader.synced ||
+        reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > reader.file_size;
     if (records && !*end)
         r->last_with_records = number;
     /* The name of an empty log may not be on disk, unless the log was finished. */
     kept = result == KV_OK && !*end && (records || reader.finished) && !l->read_only;
     if (kept)
-        result = keep_segment(r, file, &reader, records);
+        result = keep_segment(r, &reader, records);
     if (!kept || result < 0)
-        (void)file->ops->close(file);
+        (void)reader.file->ops->close(reader.file);
     kvi_journal_reader_close(&reader);
     return result;
 }

@@ -184,7 +184,7 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
     int r = kvi_lsm_doubt_check_log(l);
 
     if (r == KV_OK) {
-        bytes = buffer(l, len);
+        bytes = buffer(l, len + KVI_JOURNAL_END_LEN);
         r = bytes ? KV_OK : KV_ENOMEM;
     }
     if (r == KV_OK && KVI_UNLIKELY(l->store.crypt))
@@ -192,6 +192,7 @@ static int write_records(kvi_lsm *l, group *g, kvi_lsm_write **lost)
     else if (r == KV_OK)
         encode_all(g, bytes);
     if (r == KV_OK) {
+        kvi_lsm_log_put_end(l, g->first->segment, bytes + len, at + len);
         if (g->synced)
             r = kvi_lsm_sync_records(l, g->first, g->last->last_seq, bytes, len, &done);
         else if (l->map_files)

@@ -36,9 +36,10 @@ int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *b
     int r;
 
     if (first->last_seq - synced < l->shape.map_after ||
-        len > l->shape.map_step_bytes / RECORD_DIVISOR || !populate(l, s, first->record_at, len))
+        len > l->shape.map_step_bytes / RECORD_DIVISOR ||
+        !populate(l, s, first->record_at, len + KVI_JOURNAL_END_LEN))
         return kvi_journal_append(&s->journal, first->record_at, bytes, len, false, done);
-    r = file->ops->mapping->store(file, first->record_at, bytes, len);
+    r = file->ops->mapping->store(file, first->record_at, bytes, len + KVI_JOURNAL_END_LEN);
     *done = r == KV_OK ? len : 0;
     return r;
 }

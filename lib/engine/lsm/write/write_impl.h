@@ -70,4 +70,14 @@ void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w);
 int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)
     KVI_NODISCARD;
 
+/** Stores in out the end marker for offset at of the segment (journal/journal_format.h). */
+static inline void kvi_lsm_log_put_end(kvi_lsm *l, kvi_lsm_segment *s, uint8_t *out, uint64_t at)
+{
+    uint64_t synced = atomic_load_explicit(&s->synced, memory_order_relaxed);
+
+    if (synced == KVI_JOURNAL_HEADER_LEN && atomic_load(&l->synced_seq) < s->seq_before)
+        synced = 0;
+    kvi_journal_put_end(&s->journal, out, at, synced);
+}
+
 #endif
