@@ -11,13 +11,21 @@
 
 #define SETTLE_BYTES (64u << 10) /* bytes rewritten at a time */
 
+static void encode_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n, uint8_t *out)
+{
+    for (size_t i = 0; i < 3; i++)
+        kvi_put_u64(out + i * sizeof(uint64_t), n->numbers[i]);
+    kvi_put_u64(out + KVI_JOURNAL_NOTE_AT_CHECKSUM, kvi_journal_note_sum(j->slot_seed, at, out));
+}
+
+/** size: that of a log, or 0. */
 static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
-                 const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt, bool marked,
-                 bool synced)
+                 const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt,
+                 uint64_t size, bool synced)
 {
     /* The zeros clear the slots and notes of an earlier journal. */
     uint8_t block[KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_END_LEN] = {0};
-    const size_t len = marked ? sizeof block : KVI_JOURNAL_HEADER_LEN;
+    const size_t len = size > 0 ? sizeof block : KVI_JOURNAL_HEADER_LEN;
     const uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
     const uint8_t *keyring = kvi_crypt_keyring(crypt);
     const kvi_journal begun = {
@@ -40,6 +48,9 @@ static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
     kvi_put_u64(block + KVI_JOURNAL_AT_CHECKSUM, kvi_journal_header_sum(block));
     if (keyring)
         memcpy(block + KVI_JOURNAL_AT_KEYRING, keyring, KVI_KEYRING_LEN);
+    if (size > 0)
+        encode_note(&begun, KVI_JOURNAL_FILE_NOTE, &(kvi_journal_note){{size, 0, 0}},
+                    block + KVI_JOURNAL_FILE_NOTE);
     kvi_journal_put_end(&begun, block + KVI_JOURNAL_HEADER_LEN, KVI_JOURNAL_HEADER_LEN, 0);
     err = synced ? file->ops->append(file, 0, block, len, true, &done)
                  : file->ops->write(file, 0, block, len);
@@ -51,13 +62,13 @@ static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
 int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
 {
-    return begin(j, file, kind, store_id, file_no, crypt, false, false);
+    return begin(j, file, kind, store_id, file_no, crypt, 0, false);
 }
 
 int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
-                          uint64_t file_no, const kvi_crypt *crypt, bool syncs)
+                          uint64_t file_no, const kvi_crypt *crypt, uint64_t size, bool syncs)
 {
-    return begin(j, file, KVI_JOURNAL_LOG, store_id, file_no, crypt, true, syncs);
+    return begin(j, file, KVI_JOURNAL_LOG, store_id, file_no, crypt, size, syncs);
 }
 
 size_t kvi_journal_record_len(size_t payload_len)
@@ -178,10 +189,8 @@ int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_no
 {
     uint8_t note[KVI_JOURNAL_NOTE_LEN];
 
-    KVI_ASSERT(j->finished);
-    for (size_t i = 0; i < 3; i++)
-        kvi_put_u64(note + i * sizeof(uint64_t), n->numbers[i]);
-    kvi_put_u64(note + KVI_JOURNAL_NOTE_AT_CHECKSUM, kvi_journal_note_sum(j->slot_seed, at, note));
+    KVI_ASSERT(j->finished || at >= KVI_JOURNAL_LINK_NOTE);
+    encode_note(j, at, n, note);
     return put(j, at, note, sizeof note);
 }
 
@@ -191,6 +200,16 @@ int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to)
 
     KVI_ASSERT(to->file_no == j->file_no && to->at <= j->watermark);
     return kvi_journal_put_note(j, KVI_JOURNAL_NOTE, &note);
+}
+
+int kvi_journal_link(kvi_journal *j, uint64_t next_log)
+{
+    const kvi_journal_note note = {{next_log, j->seed, 0}};
+    int err = kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE, &note);
+
+    if (!err)
+        j->next_log = next_log;
+    return err;
 }
 
 /* --- continuing a journal ----------------------------------------------------------------- */
@@ -206,6 +225,7 @@ void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_read
                        .generation = r->generation + 1,
                        .watermark = r->synced,
                        .finished = r->finished,
+                       .next_log = kvi_journal_reader_next_log(r),
                        .salt = salt | KVI_JOURNAL_MARK_BIT,
                        .read_end = r->at,
                        .tail_sum = r->tail_sum,
@@ -228,7 +248,7 @@ int kvi_journal_resume(kvi_journal *j, uint64_t *end)
     if (err)
         return err;
     j->seed = kvi_journal_seed_after(j->seed, j->salt);
-    j->salt = 0;
+    j->salt = j->next_log = 0;
     *end += KVI_JOURNAL_MARK_LEN;
     return KV_OK;
 }

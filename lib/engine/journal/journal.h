@@ -43,6 +43,7 @@ typedef struct kvi_journal {
     uint64_t generation; /* of the next watermark */
     uint64_t watermark;  /* newest watermark; 0: none */
     bool finished;       /* both slots have the newest watermark */
+    uint64_t next_log;   /* of a log: what its link names; 0: nothing */
     /* Not 0: the journal was read, and takes no records before kvi_journal_resume(). */
     uint64_t salt;
     /* If it was read: where its valid records ended, and the reader's tail_sum. */
@@ -51,7 +52,7 @@ typedef struct kvi_journal {
     kvi_journal_cipher cipher;
 } kvi_journal;
 
-/** Numbers that the writer of a finished journal leaves for the next session (journal_format.h). */
+/** Numbers that the writer of a journal leaves for the next session (journal_format.h). */
 typedef struct kvi_journal_note {
     uint64_t numbers[3];
 } kvi_journal_note;
@@ -69,11 +70,12 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
-/** Like kvi_journal_begin(), for a log, which also gets an end marker. The size of the file is on
- *  disk before the log is used. syncs: syncs these bytes and no others, because in a reused file the
- *  records of earlier logs need never reach the disk. */
+/** Like kvi_journal_begin(), for a log, which also gets an end marker and the note of its size.
+ *  That size is on disk before the file is named. syncs: syncs these bytes and no others, because in
+ *  a reused file the records of earlier logs need never reach the disk. */
 int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
-                          uint64_t file_no, const kvi_crypt *crypt, bool syncs) KVI_NODISCARD;
+                          uint64_t file_no, const kvi_crypt *crypt, uint64_t size, bool syncs)
+    KVI_NODISCARD;
 
 /** Returns the size in the file of a record with this payload. */
 size_t kvi_journal_record_len(size_t payload_len);
@@ -125,14 +127,16 @@ int kvi_journal_finish(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
 /** Closes the file and zeroes the journal. Safe on a zeroed one. */
 int kvi_journal_close(kvi_journal *j);
 
-/** Writes a note at offset at: KVI_JOURNAL_NOTE or KVI_JOURNAL_LAST_NOTE. Does not sync, so nothing
- *  may depend on its presence. */
+/** Writes the note at offset at. Does not sync, so nothing may depend on its presence. */
 int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n)
     KVI_NODISCARD;
 
 /** Records in a finished log that everything before a position is in tables, so that the next
  *  session need not read it. Does not sync, and nothing depends on it. */
 int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to) KVI_NODISCARD;
+
+/** Lets a log name the next one, whose name is on disk; 0: none. Does not sync. */
+int kvi_journal_link(kvi_journal *j, uint64_t next_log) KVI_NODISCARD;
 
 /* --- reading ------------------------------------------------------------------------------ */
 
@@ -148,6 +152,8 @@ typedef struct kvi_journal_reader {
     kvi_os_file *file;              /* borrowed */
     char name[KVI_OS_NAME_MAX + 1]; /* for error details */
     uint64_t file_no, file_size;
+    uint64_t noted_size;      /* of a log, by its note; 0: unknown */
+    kvi_journal_note link;    /* zeros: there is none */
     uint64_t slot_seed, seed; /* as in kvi_journal */
     uint64_t at;              /* offset of the next record, or where the valid records end */
     uint64_t synced;          /* newest valid watermark; 0: none */
@@ -165,9 +171,9 @@ typedef struct kvi_journal_reader {
  *  was reused but not begun, or renamed but not synced, or the header was torn while it replaced
  *  the old one. Returns KV_ECORRUPT instead if a valid first record or watermark shows that this
  *  journal was begun, or that a later journal uses the file. Also returns KV_ECORRUPT if the header
- *  is missing or has another kind or store, because a file has its header before its name. Returns
- *  KV_EFORMAT for a newer format with a valid checksum. Copies name. crypt: as for
- *  kvi_journal_begin(). */
+ *  is missing or has another kind or store, or if a log is shorter than its note says, because a
+ *  file has its header and its size before its name. Returns KV_EFORMAT for a newer format with a
+ *  valid checksum. Copies name. crypt: as for kvi_journal_begin(). */
 int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
                             const char *name, enum kvi_journal_kind kind,
                             const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
@@ -181,7 +187,7 @@ int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, 
                                      const uint8_t store_id[16], uint64_t file_no,
                                      const kvi_crypt *crypt) KVI_NODISCARD;
 
-/** Reads the note at offset at. *there: the journal was finished and has a valid note. */
+/** Reads the note at offset at. *there: it is valid and counts; otherwise *out is zeros. */
 int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
     KVI_NODISCARD;
 
@@ -192,6 +198,12 @@ int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NOD
 /** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
  *  invalid record that was synced, or for any that is not authentic. */
 int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out) KVI_NODISCARD;
+
+/** Returns the log that is named by a log which was read to its end, or 0. */
+static inline uint64_t kvi_journal_reader_next_log(const kvi_journal_reader *r)
+{
+    return r->link.numbers[1] == r->seed ? r->link.numbers[0] : 0;
+}
 
 /** Sets *synced to whether a log shows that all earlier logs were synced. May read all of it. */
 int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced) KVI_NODISCARD;

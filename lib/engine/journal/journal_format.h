@@ -7,7 +7,7 @@
  *             zero u64, checksum u64 (XXH3-64 of the 48 bytes before, seed 0), zeros
  *   watermark slot (at 1024 and at 2048, 24 bytes)
  *           = generation u64 (from 1), synced offset u64, checksum u64 (of the 16 bytes before)
- *   notes (at 3072 and at 3104, 32 bytes)
+ *   notes (at 3072, 3104, 3136 and 3168, 32 bytes)
  *           = three numbers u64, checksum u64 (of the 24 bytes before)
  *   record  = payload length u32 (never 0), count u32, checksum u64, payload,
  *             zeros up to a multiple of 8
@@ -35,12 +35,18 @@
  * take one for a torn tail.
  *
  * If both slots have the same offset, the journal was closed there and nothing was written after
- * it. Only then do notes count. The note of a log has an offset, a sequence and a seed: no record
- * before the offset has a higher sequence, and the seed is that of the records from there on. The
- * note of a manifest has the number of the newest log with data that is in no table, the generation
- * of the watermark that it was written with, and the manifest's end; with another generation, it is
- * out of date. The second note of a manifest has the store's last sequence, that generation, and
- * the number of the newest log, or 0. Release 0.1.0a writes no notes.
+ * it. Only then do the first two notes count. The first note of a log has an offset, a sequence and
+ * a seed: no record before the offset has a higher sequence, and the seed is that of the records
+ * from there on. The first note of a manifest has the number of the newest log with data that is in
+ * no table, the generation of the watermark that it was written with, and the manifest's end; with
+ * another generation, it is out of date. The second note of a manifest has the store's last
+ * sequence, that generation, and the number of the newest log, or 0. Release 0.1.0a writes no notes.
+ *
+ * The third note, the *link*, names the log that comes next, so that its loss is noticed. That of a
+ * log has the number of the next log or 0, and the seed of the records at the log's end. With
+ * another seed it is out of date, because a session has continued the log. That of a manifest has
+ * two log numbers: if MIN_LOG is one of them, that log exists. The fourth note of a log has the size
+ * of its file, which may be longer. Releases before 0.6.0 neither write nor read these notes.
  *
  * Payload of a log record (count = number of ops): sequence of the first op u64, ops…
  *   op = kind u8 (sstable/tag.h), key length varint, value length varint, key, value
@@ -63,6 +69,8 @@
 #define KVI_JOURNAL_SLOT_LEN      24u
 #define KVI_JOURNAL_NOTE          3072u
 #define KVI_JOURNAL_LAST_NOTE     3104u
+#define KVI_JOURNAL_LINK_NOTE     3136u
+#define KVI_JOURNAL_FILE_NOTE     3168u
 #define KVI_JOURNAL_NOTE_LEN      32u
 #define KVI_JOURNAL_RECORD_HEADER 16u
 #define KVI_JOURNAL_ALIGN         8u

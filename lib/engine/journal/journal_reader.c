@@ -204,10 +204,31 @@ static int read_header(kvi_journal_reader *r, enum kvi_journal_kind kind,
     return *number > 0 ? KV_OK : corrupt(r, "its header has no file number");
 }
 
-/* Sets begun, and reads the watermarks of the journal. */
+int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
+{
+    const uint8_t *note;
+    int err;
+
+    *there = false;
+    *out = (kvi_journal_note){{0}};
+    if (!r->begun || (!r->finished && at < KVI_JOURNAL_LINK_NOTE))
+        return KV_OK;
+    err = fetch(r, at, KVI_JOURNAL_NOTE_LEN, &note);
+    if (err)
+        return err;
+    *there = kvi_get_u64(note + KVI_JOURNAL_NOTE_AT_CHECKSUM) ==
+             kvi_journal_note_sum(r->slot_seed, at, note);
+    for (size_t i = 0; *there && i < 3; i++)
+        out->numbers[i] = kvi_get_u64(note + i * sizeof(uint64_t));
+    return KV_OK;
+}
+
+/* Sets begun, and reads the watermarks and the link of the journal, and the size of a log. */
 static int begin_records(kvi_journal_reader *r)
 {
+    kvi_journal_note file = {{0}};
     newest watermark;
+    bool there;
     int err = newest_watermark(r, r->slot_seed, &watermark);
 
     if (err)
@@ -216,7 +237,11 @@ static int begin_records(kvi_journal_reader *r)
     r->synced = watermark.synced;
     r->generation = watermark.generation;
     r->finished = watermark.finished;
-    return KV_OK;
+    err = kvi_journal_reader_note(r, KVI_JOURNAL_LINK_NOTE, &r->link, &there);
+    if (!err && r->cipher.kind == KVI_JOURNAL_LOG)
+        err = kvi_journal_reader_note(r, KVI_JOURNAL_FILE_NOTE, &file, &there);
+    r->noted_size = file.numbers[0];
+    return err;
 }
 
 /* Checks the header, then reads the watermarks if the header belongs to the journal. */
@@ -228,8 +253,10 @@ static int begin_reading(kvi_journal_reader *r, enum kvi_journal_kind kind,
 
     if (err)
         return err;
-    if (number == file_no)
-        return begin_records(r);
+    if (number == file_no) {
+        err = begin_records(r);
+        return !err && r->file_size < r->noted_size ? corrupt(r, "the file is truncated") : err;
+    }
     /* This journal was not begun, unless something proves otherwise. Remains of an earlier journal
      * do not matter. A later journal that was in use would have its own name. */
     err = deny(r, r->seed, "its header is damaged, but the file was in use");
@@ -289,24 +316,6 @@ int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, 
     if (!err && n.file_size >= KVI_JOURNAL_HEADER_LEN)
         err = begin_records(&n);
     return end_opening(r, &n, err);
-}
-
-int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
-{
-    const uint8_t *note;
-    int err;
-
-    *there = false;
-    if (!r->begun || !r->finished)
-        return KV_OK;
-    err = fetch(r, at, KVI_JOURNAL_NOTE_LEN, &note);
-    if (err)
-        return err;
-    for (size_t i = 0; i < 3; i++)
-        out->numbers[i] = kvi_get_u64(note + i * sizeof(uint64_t));
-    *there = kvi_get_u64(note + KVI_JOURNAL_NOTE_AT_CHECKSUM) ==
-             kvi_journal_note_sum(r->slot_seed, at, note);
-    return KV_OK;
 }
 
 int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq)

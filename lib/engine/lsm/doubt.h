@@ -10,6 +10,8 @@
  *    number in the manifest is above them. Until then a flush takes the place of a sync.
  * 4. The doubt about the manifest ends with a roll. Until then, the tables that its last edit would
  *    have added are kept.
+ * 5. If the disk was too full for a segment at the open, the log is in doubt from its first segment
+ *    on until the manifest names that.
  *
  * Any other failure of the log or the manifest breaks the engine (lsm.h, 5).
  */

@@ -58,7 +58,8 @@ static inline uint64_t kvi_lsm_segment_bytes(const kvi_lsm_segment *s)
 /** Returns the segment that takes records, or NULL if there is none. Requires `write_lock`. */
 kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);
 /** Continues the log in the newest segment that was replayed, or in a new one, which is small so
- *  that opening is fast. If the disk is full, there may be none. For opening. */
+ *  that opening is fast. If the disk is full, there may be none. For opening, which then lets
+ *  the manifest name the first segment. */
 int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
 /** Records in the newest segment that it was closed cleanly: everything is synced, and nothing more
  *  will be written. Returns the number of the newest segment with data that is in no table; 0:
@@ -74,7 +75,8 @@ bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
  *  segment that the next session would read keeps its name and header. Requires `write_lock`. */
 void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log);
 /** Returns the number of the first segment that takes records or contains a sequence above seq. If
- *  there is none, returns a number that no later segment is below. */
-uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq);
+ *  there is none, returns a number that no later segment is below. *exists: there is
+ *  one. */
+uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq, bool *exists);
 
 #endif

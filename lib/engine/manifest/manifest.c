@@ -55,6 +55,17 @@ static int sync_watermark(kvi_journal *j, uint64_t end)
     return err ? err : kvi_journal_sync(j);
 }
 
+/* Writes the link, for the first log before and after the next record (manifest.h, 9). */
+static int put_link(const kvi_journal *j, uint64_t before, uint64_t after)
+{
+    return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE, &(kvi_journal_note){{before, after, 0}});
+}
+
+static uint64_t first_log_of(const kvi_manifest_state *state)
+{
+    return state->has_log ? state->min_log : 0;
+}
+
 /* Reserves space for a record's header before the payload. */
 static int begin_record(kvi_buf *b, const kvi_mem *mem)
 {
@@ -76,9 +87,10 @@ static int end_record(kvi_buf *b)
 /* --- rolling ------------------------------------------------------------------------------ */
 
 /* Writes a new manifest and syncs its contents, but not its name. */
-static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_store *store,
+static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_state *state,
                           uint64_t manifest_no, kvi_buf *record, uint32_t count, kvi_journal *out)
 {
+    const kvi_manifest_store *store = &state->store;
     kvi_journal j = {0};
     kvi_os_file *file;
     int err = kvi_new_file_create(dir, manifest_no, &file);
@@ -90,7 +102,9 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
         (void)file->ops->close(file);
         return err;
     }
-    err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
+    err = put_link(&j, 0, first_log_of(state));
+    if (!err)
+        err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
     if (!err)
         err = sync_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
     if (!err)
@@ -104,7 +118,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
 }
 
 /* Writes the new manifest, and points CURRENT to it. *switching: CURRENT may have changed. */
-static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manifest_no,
+static int roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no,
                 kvi_buf *record, uint32_t count, kvi_journal *out, bool *switching)
 {
     kvi_os_dir *dir = m->dir;
@@ -113,7 +127,7 @@ static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manif
     int err;
 
     kvi_file_name_manifest(name, manifest_no);
-    err = write_manifest(dir, name, store, manifest_no, record, count, &j);
+    err = write_manifest(dir, name, state, manifest_no, record, count, &j);
     if (err) {
         kvi_new_file_abandon(dir, manifest_no);
         return err;
@@ -121,7 +135,7 @@ static int roll(kvi_manifest *m, const kvi_manifest_store *store, uint64_t manif
     err = dir->ops->sync(dir);
     m->dir_sync_failed = err != KV_OK;
     if (!err)
-        err = kvi_current_prepare(dir, store->id, manifest_no, store->crypt);
+        err = kvi_current_prepare(dir, state->store.id, manifest_no, state->store.crypt);
     if (!err) {
         *switching = true;
         err = kvi_current_switch(dir);
@@ -204,11 +218,12 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     if (!err)
         err = end_record(&record);
     if (!err)
-        err = roll(m, &state->store, manifest_no, &record, count, &j, &switching);
+        err = roll(m, state, manifest_no, &record, count, &j, &switching);
     if (!err) {
         (void)kvi_journal_close(&m->journal); /* its contents are no longer needed */
         m->journal = j;
         m->broken = KV_OK;
+        m->first_log = first_log_of(state);
         m->names_old_table = has_old_table(j.cipher.crypt, state->version);
         delete_unsure(m);
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
@@ -250,19 +265,23 @@ static int put_mark(kvi_manifest *m)
 
 /* Appends a record with the payload in record. Every failure from its write on breaks the
  * manifest. */
-static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count)
+static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint64_t first_log)
 {
     int err = m->journal.salt ? put_mark(m) : KV_OK;
 
     if (!err)
         err = make_space(m, kvi_journal_record_len(stored_len(&m->journal, record)));
+    if (!err && first_log != m->first_log)
+        err = put_link(&m->journal, m->first_log, first_log);
     if (err)
         return err;
     err = write_record(&m->journal, record, count, m->end);
     if (!err)
         err = sync_watermark(&m->journal, m->end + record->len);
-    if (!err)
+    if (!err) {
         m->end += record->len;
+        m->first_log = first_log;
+    }
     m->broken = err;
     return err;
 }
@@ -282,7 +301,10 @@ int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e)
     if (!err)
         err = end_record(&record);
     if (!err && count > 0)
-        err = append_record(m, &record, count);
+        err = append_record(m, &record, count,
+                            e->min_log == 0 ? m->first_log
+                            : e->has_log    ? e->min_log
+                                            : 0);
     kvi_buf_deinit(&record);
     return err;
 }

@@ -25,6 +25,9 @@
  *    the sync of its rename may have failed.
  * 8. The manifest is rolled when the last table from before a key change or a conversion is gone.
  *    Otherwise one could cut off its later edits, and forge the tables that the earlier ones name.
+ * 9. The link in the header (journal/journal_format.h) says whether the minimum log number is that
+ *    of a log. It is written before an edit that changes that, and keeps the earlier number, so it
+ *    holds with or without the edit.
  */
 #ifndef KVI_MANIFEST_MANIFEST_H
 #define KVI_MANIFEST_MANIFEST_H
@@ -61,6 +64,7 @@ typedef struct kvi_manifest_closed {
 typedef struct kvi_manifest_state {
     kvi_manifest_store store;
     uint64_t flushed_seq, min_log, next_file;
+    bool has_log;               /* min_log is the number of a log that must exist (9) */
     kvi_version *version;       /* owned */
     bool finished;              /* loaded: no edit was begun since the store was closed */
     kvi_manifest_closed closed; /* loaded, if it is finished */
@@ -74,6 +78,7 @@ typedef struct kvi_manifest {
     uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
     uint64_t bytes;             /* size of the file */
     kvi_manifest_closed closed; /* the notes that the open has found */
+    uint64_t first_log;         /* the minimum log number if that log exists, or 0 (9) */
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
     kvi_buf unsure;       /* numbers (uint64_t) of failed rolls that CURRENT may name on disk */

@@ -135,6 +135,7 @@ typedef struct kvi_version_edit {
     uint64_t flushed_seq; /* everything up to here is in tables */
     uint64_t min_log;     /* log segments with lower numbers are not needed */
     uint64_t next_file;   /* this file number and higher ones were never used */
+    bool has_log;         /* min_log is the number of a log that exists */
 } kvi_version_edit;
 
 void kvi_version_edit_init(kvi_version_edit *e, const kvi_mem *mem);

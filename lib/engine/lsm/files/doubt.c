@@ -28,18 +28,6 @@ int kvi_lsm_doubt_check_log(kvi_lsm *l)
     return kvi_error_set(KV_ENOSPC, "cannot write the log: the disk was full; try again");
 }
 
-/** Raises the minimum log number by an edit that changes no table. */
-static int install_min_log(kvi_lsm *l)
-{
-    kvi_version_edit edit;
-    int err;
-
-    kvi_version_edit_init(&edit, l->mem);
-    err = kvi_lsm_install(l, &edit, false);
-    kvi_version_edit_deinit(&edit);
-    return err;
-}
-
 /** If no segment is ready, the doubt lasts until the next writer has waited for one. */
 static int leave_log(kvi_lsm *l)
 {
@@ -54,7 +42,7 @@ static int leave_log(kvi_lsm *l)
     if (!flushed && l->imm_count == 0)
         err = kvi_lsm_rotate_pressed(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
-    return flushed && has_new_segment ? install_min_log(l) : err;
+    return flushed && has_new_segment ? kvi_lsm_install_numbers(l) : err;
 }
 
 int kvi_lsm_doubt_resolve(kvi_lsm *l)

@@ -74,13 +74,10 @@ static void wake_flushed(kvi_lsm *l)
 
 /** Replaces the manifest by a new one with the current state, and sets *no to its number. renewed:
  *  NULL, or the secrets of a renewal, which has set *no. Requires `manifest_lock`. */
-static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, kvi_crypt *renewed,
-                uint64_t *no)
+static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *no)
 {
-    kvi_manifest_state state = {.store = l->store,
-                                .flushed_seq = atomic_load(&l->flushed_seq),
-                                .min_log = min_log,
-                                .version = version};
+    kvi_manifest_state state = {
+        .store = l->store, .flushed_seq = atomic_load(&l->flushed_seq), .version = version};
     uint64_t old_no = l->manifest.journal.file_no;
     kvi_file_name name;
     int r;
@@ -89,6 +86,7 @@ static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, kvi_crypt *r
         state.store.crypt = renewed;
     else
         *no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
+    state.min_log = kvi_lsm_segments_min_log(l, state.flushed_seq, &state.has_log);
     state.next_file = kvi_max_u64(atomic_load(&l->next_file), *no + 1);
     r = kvi_manifest_roll(&l->manifest, &state, *no);
     if (r < 0) {
@@ -104,26 +102,26 @@ static int roll(kvi_lsm *l, kvi_version *version, uint64_t min_log, kvi_crypt *r
 }
 
 /** Requires `manifest_lock`. */
-static void roll_if_long(kvi_lsm *l, kvi_version *version, uint64_t min_log)
+static void roll_if_long(kvi_lsm *l, kvi_version *version)
 {
     uint64_t no;
 
     if (kvi_manifest_needs_roll(&l->manifest, version, l->shape.manifest_bytes,
                                 atomic_load(&l->disk_space.low)) &&
-        roll(l, version, min_log, NULL, &no) < 0)
+        roll(l, version, NULL, &no) < 0)
         kvi_os_log(&l->env, KV_LOG_WARN, "manifest-not-renewed", kvi_log_number("manifest", no),
                    kvi_log_text("error", kvi_error_detail()));
 }
 
 /** Requires `manifest_lock`. */
-static void renew_if_due(kvi_lsm *l, kvi_version *version, uint64_t min_log)
+static void renew_if_due(kvi_lsm *l, kvi_version *version)
 {
     kvi_crypt *renewed = NULL;
     uint64_t no = 0, next;
     int r = kvi_lsm_renewal_prepare(l, &renewed, &no);
 
     if (r == KV_OK)
-        r = roll(l, version, min_log, renewed, &no);
+        r = roll(l, version, renewed, &no);
     if (r == KV_OK) {
         kvi_crypt_use(l->store.crypt, renewed);
         next = atomic_exchange(&l->next_file, no + 1);
@@ -142,7 +140,7 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
 
     if (l->manifest.broken != KV_ENOSPC)
         return KV_OK;
-    return roll(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)), NULL, &no);
+    return roll(l, version, NULL, &no);
 }
 
 /** Publishes the state of the manifest, and releases `manifest_lock`. result: that of the work
@@ -164,7 +162,7 @@ void kvi_lsm_manifest_shorten(kvi_lsm *l)
 
     kvi_os_mutex_lock(&l->manifest_lock);
     version = kvi_lsm_version_current(l);
-    roll_if_long(l, version, kvi_lsm_segments_min_log(l, atomic_load(&l->flushed_seq)));
+    roll_if_long(l, version);
     unlock_manifest(l, KV_OK);
     kvi_version_unref(version);
 }
@@ -207,8 +205,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     kvi_os_mutex_lock(&l->manifest_lock);
     base = kvi_lsm_version_current(l);
     r = roll_if_in_doubt(l, base);
-    edit->min_log =
-        kvi_lsm_segments_min_log(l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)));
+    edit->min_log = kvi_lsm_segments_min_log(
+        l, kvi_max_u64(edit->flushed_seq, atomic_load(&l->flushed_seq)), &edit->has_log);
     skipped = kvi_lsm_renewal_skip(l);
     edit->next_file = atomic_load(&l->next_file) + skipped;
     if (r == KV_OK)
@@ -236,8 +234,8 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     replace_view(l, next, version, flushed);
     kvi_lsm_segments_retire(l, edit->min_log);
     kvi_os_mutex_unlock(&l->write_lock);
-    renew_if_due(l, version, edit->min_log);
-    roll_if_long(l, version, edit->min_log);
+    renew_if_due(l, version);
+    roll_if_long(l, version);
     unlock_manifest(l, KV_OK);
     kvi_version_unref(base);
     kvi_version_unref(version); /* the view holds a reference */
@@ -245,4 +243,15 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     kvi_lsm_iters_release_views(l);
     kvi_lsm_unstall(l);
     return KV_OK;
+}
+
+int kvi_lsm_install_numbers(kvi_lsm *l)
+{
+    kvi_version_edit edit;
+    int r;
+
+    kvi_version_edit_init(&edit, l->mem);
+    r = kvi_lsm_install(l, &edit, false);
+    kvi_version_edit_deinit(&edit);
+    return r;
 }

@@ -149,12 +149,8 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
 /** Shrinks the log without a flush. An empty edit records the new minimum log number. */
 static void shrink_flushed(kvi_lsm *l, uint64_t flushed_seq)
 {
-    kvi_version_edit edit;
-
     kvi_lsm_log_shrink(l, flushed_seq);
-    kvi_version_edit_init(&edit, l->mem);
-    (void)!kvi_lsm_install(l, &edit, false); /* on failure, the next edit records it */
-    kvi_version_edit_deinit(&edit);
+    (void)!kvi_lsm_install_numbers(l); /* on failure, the next edit records it */
 }
 
 bool kvi_lsm_log_is_idle(kvi_lsm *l)

@@ -302,13 +302,6 @@ static void take_state(checkpoint *c)
     kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
-/* Returns whether the tables have all writes. The manifest then says so, or the first session of
- * the copy would warn of a missing log. A read-only store passes its own warning on. */
-static bool needs_no_log(const checkpoint *c)
-{
-    return !c->l->read_only || (c->logs.len == 0 && !c->l->log_missing);
-}
-
 /* Writes the manifest and CURRENT. *begun: on failure, CURRENT may exist. */
 static int write_manifest(checkpoint *c, bool *begun)
 {
@@ -321,12 +314,13 @@ static int write_manifest(checkpoint *c, bool *begun)
     number = atomic_load(&c->l->next_file); /* above those of its tables */
     kvi_os_mutex_unlock(&c->l->manifest_lock);
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
+    c->state.has_log = c->l->read_only && c->l->has_log;
     c->state.next_file = number + 1;
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);
     atomic_fetch_sub(&c->l->renewal.holds, 1);
     *begun = err && m.broken;
-    if (!err && needs_no_log(c))
+    if (!err)
         kvi_manifest_finish(&m, &(kvi_manifest_closed){0});
     kvi_manifest_close(&m);
     return err;

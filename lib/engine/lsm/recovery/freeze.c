@@ -17,6 +17,7 @@ typedef struct freezer {
     kvi_manifest_state state; /* of the last manifest; version NULL: none yet */
     uint64_t manifest_hash;
     kvi_dir_entry sought; /* the file that was opened last */
+    uint64_t begun_log;   /* the number in the header of the last log that was copied */
     bool disturbed;
 } freezer;
 
@@ -97,11 +98,25 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
     return err == KV_ENOTFOUND || err == KV_ECORRUPT || err == KV_EFORMAT ? KV_OK : err;
 }
 
+/** Removes the link from the header that was copied, if the log that it names exists but has no
+ *  copy (freeze.h, 7). */
+static void cut_link(freezer *z)
+{
+    uint8_t *link = z->header + KVI_JOURNAL_LINK_NOTE;
+    kvi_file_name name;
+
+    if (kvi_get_u64(link) == 0 || kvi_get_u64(link) == z->begun_log)
+        return;
+    kvi_file_name_log(name, kvi_get_u64(link));
+    if (kvi_os_dir_lookup(z->dir->live, name) != KV_ENOENT)
+        memset(link, 0, KVI_JOURNAL_NOTE_LEN);
+}
+
 /** Completes the copy of a log, unless the file has got another header meanwhile. Then the log was
  *  either flushed, or it was begun after the listing. */
 static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, uint64_t size)
 {
-    uint8_t header[KVI_JOURNAL_HEADER_USED];
+    uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
     uint64_t end = size;
     size_t got;
     int err = find_end(z, file, f->number, &end);
@@ -110,6 +125,8 @@ static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, u
         err = file->ops->read(file, 0, header, sizeof header, &got);
     if (err || memcmp(header, z->header, got) != 0)
         return err;
+    cut_link(z);
+    z->begun_log = kvi_get_u64(header + KVI_JOURNAL_AT_NUMBER);
     return finish_copy(z, file, end, size);
 }
 
@@ -290,7 +307,7 @@ int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race)
         err = repeat(&z, take_manifest_and_tables);
     if (!err) {
         kvi_lsm_frozen_dir_retain(z.dir, KVI_FILE_NAME_IS_LOG, &remaining, z.state.min_log);
-        race->disturbed = z.disturbed;
+        l->raced = race->disturbed = z.disturbed;
     }
     kvi_dir_listing_free(&remaining);
     kvi_version_unref(z.state.version);

@@ -32,6 +32,8 @@ static int collect_named(classifier *s)
         err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.last_log);
     if (!err && state)
         err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->closed.newest_log);
+    if (!err && state && state->has_log)
+        err = add(&s->named, KVI_FILE_NAME_IS_LOG, state->min_log);
     if (!err && state)
         err = add(&s->named, KVI_FILE_NAME_IS_CURRENT, 0);
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)

@@ -23,8 +23,8 @@
 #include "engine/manifest/manifest.h"
 #include "system/base/sort.h"
 
-/** Continues the newest segment of a log that was not finished. Writes a session mark first, which
- *  invalidates anything that a crash may have left after the end. A full segment stays full. */
+/** Continues a segment that was not finished. Writes a session mark first, which invalidates
+ *  anything that a crash may have left after the end. A full segment stays full. */
 static int continue_segment(kvi_lsm_segment *s)
 {
     uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
@@ -36,14 +36,31 @@ static int continue_segment(kvi_lsm_segment *s)
     return kvi_journal_resume(&s->journal, &s->used);
 }
 
-/** Makes the replayed log durable, so that what readers see now also exists after the next
- *  crash. */
+/** Lets a segment name the next one that is kept. Any other log that it has named will be deleted,
+ *  so that link must first be gone from the disk. */
+static int link_segment(kvi_lsm_segment *s, uint64_t next_log)
+{
+    uint64_t before = s->journal.next_log;
+    int r = before == next_log ? KV_OK : kvi_journal_link(&s->journal, next_log);
+
+    if (before == 0 || before == next_log)
+        return r == KV_ENOSPC ? KV_OK : r;
+    return r < 0 ? r : kvi_journal_sync(&s->journal);
+}
+
+/** Makes the replayed log durable, so that what readers see now also exists after the next crash.
+ *  Each segment from that of the last record on may have a torn tail. */
 static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
 {
     KVI_LIST_EACH(n, &replay->segments) {
         kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
-        int r = l->log && n->next == &replay->segments ? continue_segment(s) : KV_OK;
+        const kvi_lsm_segment *next =
+            n->next == &replay->segments ? NULL : KVI_CONTAINER_OF(n->next, kvi_lsm_segment, link);
+        bool continues = l->log && s->journal.file_no >= replay->last_with_records;
+        int r = continues ? continue_segment(s) : KV_OK;
 
+        if (r == KV_OK)
+            r = link_segment(s, next ? next->journal.file_no : 0);
         if (r == KV_OK)
             r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
         if (r < 0)
@@ -94,9 +111,10 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
     int r;
 
     state.next_file = atomic_load(&l->next_file);
-    state.min_log = kvi_list_empty(&replay->segments)
-                        ? no
-                        : KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no;
+    state.has_log = !kvi_list_empty(&replay->segments);
+    state.min_log = state.has_log
+                        ? KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no
+                        : no;
     r = kvi_manifest_roll(&l->manifest, &state, no);
     if (r < 0 && l->manifest.broken == KV_OK)
         return r;
@@ -335,11 +353,18 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     return r;
 }
 
-/** Checks that the newest log exists: no other file would show that it is missing. */
+/** Checks that the logs exist which the last close has named. The manifest of a release before 0.6.0
+ *  names no others, and its newest log may have been deleted in favour of an earlier one. */
 static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
-    const kvi_dir_entry log = {state->closed.last_log, KVI_FILE_NAME_IS_LOG};
+    kvi_dir_entry log = {state->closed.newest_log, KVI_FILE_NAME_IS_LOG};
 
+    for (size_t i = 0; i < files->count; i++)
+        if (files->files[i].kind == KVI_FILE_NAME_IS_LOG &&
+            files->files[i].number >= state->min_log)
+            log.number = 0;
+    if (state->closed.last_log > 0)
+        log.number = state->closed.last_log;
     if (log.number == 0 || kvi_dir_entries_have(files->files, files->count, &log))
         return KV_OK;
     return kvi_lsm_salvage_accept_loss(
@@ -348,32 +373,9 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
                       (unsigned long long)log.number));
 }
 
-/** Warns if there is no log, although the previous session may have had one. After a crash, that is
- *  the only sign that a log was deleted by mistake; but a session with KV_MEMORY has no log either.
- *  If the host application asked for a salvage, it counts as a loss. */
-static int report_missing_log(kvi_lsm *l, const kvi_manifest_state *state,
-                              const kvi_dir_listing *files)
-{
-    uint64_t expected = state->finished ? state->closed.newest_log : kvi_max_u64(state->min_log, 1);
-
-    if (expected == 0 || l->salvage.begun || !(l->log || l->read_only))
-        return KV_OK;
-    if (l->frozen) /* the writer may have flushed all logs that were listed */
-        return KV_OK;
-    for (size_t i = 0; i < files->count; i++)
-        if (files->files[i].kind == KVI_FILE_NAME_IS_LOG && files->files[i].number >= expected)
-            return KV_OK;
-    kvi_error_note("the store has no log: unless it was closed or used with KV_MEMORY, all writes "
-                   "since the last flush are lost");
-    if (l->salvage.wanted)
-        return kvi_lsm_salvage_accept_loss(l, NULL, KV_ECORRUPT);
-    l->log_missing = true;
-    kvi_os_log(&l->env, KV_LOG_WARN, "log-missing", kvi_log_text("error", kvi_error_detail()));
-    return KV_OK;
-}
-
 static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
+    const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
     /* A salvage may have found a keyring, but no file of its last secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
     int r;
@@ -382,9 +384,9 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
                  kvi_max_u64(state->next_file, kvi_max_u64(used, files->ambiguous) + 1));
     l->first_file = atomic_load(&l->next_file);
     l->min_log = state->min_log;
+    l->has_log = state->has_log &&
+                 !(l->raced && !kvi_dir_entries_have(files->files, files->count, &first_log));
     r = check_last_log(l, state, files);
-    if (r == KV_OK)
-        r = report_missing_log(l, state, files);
     if (r == KV_OK)
         r = kvi_lsm_key_change_begin(l, state->version);
     if (r == KV_OK)

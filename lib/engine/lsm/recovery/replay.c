@@ -40,6 +40,7 @@ int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *fi
     *r = (kvi_lsm_replay){.lsm = l,
                           .files = files,
                           .min_log = state->min_log,
+                          .named = l->has_log ? state->min_log : 0,
                           .last_seq = state->flushed_seq,
                           .flushed = state->flushed_seq,
                           .settled = state->flushed_seq,
@@ -302,37 +303,6 @@ static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, boo
     return KV_OK;
 }
 
-/** Returns the newest segment with data that is in no table of the manifest, or NULL. */
-static const kvi_lsm_segment *newest_needed(const kvi_lsm_replay *r)
-{
-    const kvi_lsm_segment *found = NULL;
-
-    KVI_LIST_EACH(n, &r->segments) {
-        const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
-
-        if (s->last_seq > r->settled)
-            found = s;
-    }
-    return found;
-}
-
-/** Frees segments that are neither needed nor continued. */
-static void drop_idle(kvi_lsm_replay *r)
-{
-    const kvi_lsm_segment *needed = newest_needed(r);
-
-    for (kvi_list *n = r->segments.next, *next; n != &r->segments; n = next) {
-        kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
-
-        next = n->next;
-        if (s->last_seq > r->settled || (!needed && r->lsm->log && next == &r->segments))
-            continue;
-        kvi_list_remove(n);
-        kvi_lsm_disk_space_sub(r->lsm, s->file_bytes);
-        kvi_lsm_segment_free(r->lsm, s);
-    }
-}
-
 /** Opens a log. In a salvage, a damaged header costs no records. */
 static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, uint64_t number,
                        kvi_journal_reader *out)
@@ -347,6 +317,19 @@ static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, u
     return result < 0 ? result
                       : kvi_journal_reader_open_headless(out, l->mem, file, name, KVI_JOURNAL_LOG,
                                                          l->store.id, number, l->store.crypt);
+}
+
+/** Fails, unless this is a salvage, if no record has followed a missing log. */
+static int check_missing(kvi_lsm_replay *r)
+{
+    uint64_t missing = r->missing;
+
+    r->missing = 0;
+    if (missing <= r->last_with_records || missing == r->files->ambiguous)
+        return KV_OK;
+    return kvi_lsm_salvage_accept_loss(
+        r->lsm, NULL,
+        kvi_error_set(KV_ECORRUPT, "log %06llu.log is missing", (unsigned long long)missing));
 }
 
 /** Replays a record although the sequences before it are lost, if this is a salvage. */
@@ -418,8 +401,12 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     }
     if (result == KV_OK)
         result = replay_record(r, &record, end);
+    if (result == KV_OK && *end)
+        result = check_missing(r);
     if (result == KV_OK && *end) {
-        bool is_loss = records || l->salvage.begun || r->files->ambiguous > r->last_with_records;
+        /* Only an earlier log can have had a torn tail. */
+        bool is_loss = records || r->last_log == 0 || l->salvage.begun ||
+                       r->files->ambiguous > r->last_with_records;
 
         result = follows_synced(r, reader->file_no, &is_loss);
         if (result == KV_OK && is_loss)
@@ -433,11 +420,14 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
 {
     kvi_lsm *l = r->lsm;
     kvi_journal_reader reader;
-    bool records = false, kept;
+    bool records = false, named, kept;
     int result = open_log(r, number, &reader);
 
     if (result < 0)
         return result;
+    named = number == r->named && reader.begun;
+    if (r->named > 0 && number >= r->named && !named)
+        r->missing = r->named;
     result = kvi_journal_reader_skip_flushed(&reader, r->last_seq);
     while (result == KV_OK && !*end) {
         result = replay_next(r, &reader, records, end);
@@ -445,7 +435,9 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     }
     if (result == KV_ENOTFOUND)
         result = KV_OK;
-    if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished))
+    if (number >= r->named)
+        r->named = kvi_journal_reader_next_log(&reader);
+    if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named))
         r->last_used = number;
     r->last_log = number;
     r->last_log_continued =
@@ -453,8 +445,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > reader.file_size;
     if (records && !*end)
         r->last_with_records = number;
-    /* The name of an empty log may not be on disk, unless the log was finished. */
-    kept = result == KV_OK && !*end && (records || reader.finished) && !l->read_only;
+    /* The name of an empty log may not be on disk, unless the log was finished or named. */
+    kept = result == KV_OK && !*end && (records || reader.finished || named) && !l->read_only;
     if (kept)
         result = keep_segment(r, &reader, records);
     if (!kept || result < 0)
@@ -514,7 +506,10 @@ int kvi_lsm_replay_run(kvi_lsm_replay *r)
         result = replay_log(r, f->number, &end);
     }
     kvi_memtable_batch_end(&r->batch, r->memtable);
-    drop_idle(r);
+    if (!end && r->named > 0)
+        r->missing = r->named;
+    if (result == KV_OK)
+        result = check_missing(r);
     if (result == KV_OK && r->exceeds_budget)
         return budget_error(r);
     if (result == KV_OK)

@@ -15,9 +15,9 @@
  *    that of a larger write. So the log of a writable store fits into the same budget. It may keep
  *    more memtables than a writer, for the log of a larger budget. The last memtable is empty if
  *    the budget has space for it.
- * 5. The log is continued in the newest segment with data that is needed. If there is none, it
- *    continues in the newest segment that has a record or was finished, because the name of that
- *    one is on disk.
+ * 5. The log is continued in the newest segment that has a record, was finished, or is named by
+ *    another file (log_segment.c, 7), because the name of that one is on disk. A named segment that
+ *    is missing is corruption, unless a later one continues the sequence without a gap.
  * 6. If a record does not fit into the budget, the rest of the log is only measured, so that the
  *    error can name a budget that is enough for all of it.
  */
@@ -43,11 +43,11 @@ typedef struct kvi_lsm_replay {
     uint64_t full_last_seq[KVI_LSM_FULL_MAX];
     uint32_t full_count;
     kvi_version *version; /* includes the tables written by the replay */
-    /* Segments to keep, oldest first: those with sequences above settled, and the one to
-     * continue. */
-    kvi_list segments;
-    /* Number of the newest log before any gap that has a record or a mark, or is finished; 0: none.
-     * All later logs are dropped. */
+    kvi_list segments;    /* those to keep, oldest first (5) */
+    uint64_t named;       /* the log that the last file has named and that is not read yet, or 0 */
+    uint64_t missing;     /* the last named log that does not exist, or 0 */
+    /* Number of the newest log before any gap that has a record or a mark, is finished or is named;
+     * 0: none. All later logs are dropped. */
     uint64_t last_used;
     uint64_t last_log;          /* number of the newest log that was read; 0: none */
     uint64_t last_with_records; /* like last_log, among the logs with a record before any gap */

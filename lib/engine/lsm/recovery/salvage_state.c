@@ -476,6 +476,7 @@ static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_
     if (r == KV_OK && !whole) {
         l->salvage.mixed = true;
         s.closed = (kvi_manifest_closed){0};
+        s.has_log = false; /* a later edit may have freed that log */
         r = kvi_lsm_salvage_accept_loss(
             l, NULL,
             kvi_error_set(
