@@ -47,18 +47,30 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
-/* Writes and syncs a watermark, which puts the edits before end in force (manifest.h, 5). */
-static int sync_watermark(kvi_journal *j, uint64_t end)
-{
-    int err = kvi_journal_watermark(j, end);
-
-    return err ? err : kvi_journal_sync(j);
-}
-
 /* Writes the link, for the first log before and after the next record (manifest.h, 9). */
 static int put_link(const kvi_journal *j, uint64_t before, uint64_t after)
 {
     return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE, &(kvi_journal_note){{before, after, 0}});
+}
+
+/* Writes the stamp, directly after another write to the file. */
+static void stamp(kvi_manifest *m)
+{
+    kvi_file_name name;
+    kvi_os_entry file;
+
+    kvi_file_name_manifest(name, m->journal.file_no);
+    if (m->dir->ops->stat(m->dir, name, &file) == KV_OK &&
+        kvi_journal_put_note(&m->journal, KVI_JOURNAL_FILE_NOTE,
+                             &(kvi_journal_note){{file.id, file.changed_ns, 0}}) == KV_OK)
+        m->stamp = (kvi_manifest_stamp){file.id, file.changed_ns};
+}
+
+/* The first write only sets the time of the file. */
+void kvi_manifest_put_stamp(kvi_manifest *m)
+{
+    stamp(m);
+    stamp(m);
 }
 
 static uint64_t first_log_of(const kvi_manifest_state *state)
@@ -106,7 +118,9 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     if (!err)
         err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
     if (!err)
-        err = sync_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
+        err = kvi_journal_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
+    if (!err)
+        err = kvi_journal_sync(&j);
     if (!err)
         err = kvi_new_file_name(dir, manifest_no, name, file);
     if (err) {
@@ -229,6 +243,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
         /* Allocate space for edits before the disk fills. If this fails, the first edit retries. */
         (void)make_space(m, 0);
+        stamp(m);
     } else if (switching) {
         m->broken = err;
         /* If this fails, the next open deletes the file. */
@@ -277,7 +292,11 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint6
         return err;
     err = write_record(&m->journal, record, count, m->end);
     if (!err)
-        err = sync_watermark(&m->journal, m->end + record->len);
+        err = kvi_journal_watermark(&m->journal, m->end + record->len);
+    if (!err) {
+        stamp(m); /* in the page of the watermark */
+        err = kvi_journal_sync(&m->journal);
+    }
     if (!err) {
         m->end += record->len;
         m->first_log = first_log;
@@ -339,8 +358,11 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
         err = put_mark(m);
     if (!err)
         err = kvi_journal_rewrite_tail(&m->journal, m->mem, m->end);
+    if (err)
+        return err;
+    stamp(m);
     /* Sync the new watermark: the one that was read may be only in the page cache. */
-    return err ? err : kvi_journal_sync(&m->journal);
+    return kvi_journal_sync(&m->journal);
 }
 
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
@@ -362,6 +384,7 @@ void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
         (void)!kvi_journal_put_note(&m->journal, KVI_JOURNAL_NOTE, &note);
     if (closed->last_seq > 0)
         (void)!kvi_journal_put_note(&m->journal, KVI_JOURNAL_LAST_NOTE, &last);
+    stamp(m);
 }
 
 void kvi_manifest_close(kvi_manifest *m)

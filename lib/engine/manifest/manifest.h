@@ -28,6 +28,8 @@
  * 9. The link in the header (journal/journal_format.h) says whether the minimum log number is that
  *    of a log. It is written before an edit that changes that, and keeps the earlier number, so it
  *    holds with or without the edit.
+ * 10. Each write to the manifest is followed by its stamp. So a later session can tell whether the
+ *    file is still the one that the store has written and synced, and which other files are newer.
  */
 #ifndef KVI_MANIFEST_MANIFEST_H
 #define KVI_MANIFEST_MANIFEST_H
@@ -61,6 +63,11 @@ typedef struct kvi_manifest_closed {
     uint64_t last_seq;   /* last sequence of the store */
 } kvi_manifest_closed;
 
+/** The file of a manifest as its writer has seen it (10). All 0: nothing is known. */
+typedef struct kvi_manifest_stamp {
+    uint64_t id, changed_ns; /* as in kvi_os_entry */
+} kvi_manifest_stamp;
+
 typedef struct kvi_manifest_state {
     kvi_manifest_store store;
     uint64_t flushed_seq, min_log, next_file;
@@ -68,6 +75,8 @@ typedef struct kvi_manifest_state {
     kvi_version *version;       /* owned */
     bool finished;              /* loaded: no edit was begun since the store was closed */
     kvi_manifest_closed closed; /* loaded, if it is finished */
+    uint64_t manifest_no;       /* loaded: the number of the manifest */
+    kvi_manifest_stamp stamp;   /* loaded */
 } kvi_manifest_state;
 
 typedef struct kvi_manifest {
@@ -78,6 +87,7 @@ typedef struct kvi_manifest {
     uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
     uint64_t bytes;             /* size of the file */
     kvi_manifest_closed closed; /* the notes that the open has found */
+    kvi_manifest_stamp stamp;   /* the last one that was read or written */
     uint64_t first_log;         /* the minimum log number if that log exists, or 0 (9) */
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
@@ -146,6 +156,9 @@ int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCAR
 /** Records that nothing more will be written, for the next session (7). closed: as in
  *  kvi_manifest_state. */
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed);
+/** Renews the stamp, and so declares all files in the directory as seen. A failure only costs the
+ *  next session some syncs. */
+void kvi_manifest_put_stamp(kvi_manifest *m);
 void kvi_manifest_close(kvi_manifest *m);
 
 #endif

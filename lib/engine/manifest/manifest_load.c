@@ -79,6 +79,7 @@ static void keep(const loader *l, kvi_os_file *file, const kvi_journal_reader *r
     l->keep->full_end = full_end;
     l->keep->bytes = reader->file_size;
     l->keep->closed = l->state.closed;
+    l->keep->stamp = l->state.stamp;
     l->keep->first_log = l->state.has_log ? l->state.min_log : 0;
     for (uint32_t i = 0; reader->cipher.crypt && i < l->builder.count; i++)
         l->keep->names_old_table |=
@@ -94,8 +95,12 @@ static int load_notes(loader *l, kvi_journal_reader *reader)
     kvi_manifest_closed *closed = &l->state.closed;
     kvi_journal_note note;
     bool there;
-    int err = kvi_journal_reader_note(reader, KVI_JOURNAL_NOTE, &note, &there);
+    int err = kvi_journal_reader_note(reader, KVI_JOURNAL_FILE_NOTE, &note, &there);
 
+    l->state.manifest_no = reader->file_no;
+    l->state.stamp = (kvi_manifest_stamp){note.numbers[0], note.numbers[1]};
+    if (!err)
+        err = kvi_journal_reader_note(reader, KVI_JOURNAL_NOTE, &note, &there);
     l->state.has_log = l->state.min_log > 0 && (reader->link.numbers[0] == l->state.min_log ||
                                                 reader->link.numbers[1] == l->state.min_log);
     l->state.finished = reader->finished && reader->at == reader->synced;

@@ -3,6 +3,11 @@
  */
 #include "engine/lsm/recovery/changed_files.h"
 
+#include "engine/lsm/files/file_proof.h"
+
+/* The stamp is itself a change of the manifest, at most this long after the time that it has. */
+#define STAMP_NS (50 * KVI_MS_NS)
+
 static bool is_journal(const kvi_dir_entry *f)
 {
     return f->kind == KVI_FILE_NAME_IS_MANIFEST || f->kind == KVI_FILE_NAME_IS_LOG;
@@ -16,23 +21,117 @@ static int stat_file(const kvi_lsm *l, const kvi_dir_entry *f, kvi_os_entry *out
     return l->dir->ops->stat(l->dir, name, out);
 }
 
-int kvi_lsm_changes_find(kvi_lsm *l, const kvi_dir_listing *files, kvi_lsm_changes *out)
+/** Examines the files that are not tables. After a power loss, the time of the manifest may be
+ *  older than its stamp. */
+static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
+                            const kvi_dir_listing *files)
 {
-    kvi_lsm_changes found = {.shared = false};
+    const kvi_manifest_stamp *stamp = &state->stamp;
+    kvi_lsm_changes *c = &l->changes;
 
+    c->copied = stamp->changed_ns == 0;
     for (const kvi_dir_entry *f = files->files; f < files->files + files->count; f++) {
         kvi_os_entry entry;
         int err;
 
-        if (!is_journal(f))
+        if (!is_journal(f) && f->kind != KVI_FILE_NAME_IS_CURRENT)
             continue;
         err = stat_file(l, f, &entry);
         if (err)
             return err;
-        found.shared |= entry.links > 1;
+        c->shared |= is_journal(f) && entry.links > 1;
+        if (f->kind == KVI_FILE_NAME_IS_CURRENT)
+            c->copied |= entry.changed_ns > stamp->changed_ns;
+        else if (f->number == state->manifest_no)
+            c->copied |= entry.id != stamp->id || entry.changed_ns > stamp->changed_ns + STAMP_NS;
+        else
+            c->journal |= entry.changed_ns > stamp->changed_ns;
     }
-    *out = found;
     return KV_OK;
+}
+
+/** Sets *changed to whether another program may have written the file (2 and 3). */
+static int has_changed(const kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_entry *f,
+                       bool *changed)
+{
+    const kvi_lsm_changes *c = &l->changes;
+    kvi_os_entry entry;
+    int err;
+
+    *changed = c->copied;
+    if (c->copied || !(f->kind == KVI_FILE_NAME_IS_TABLE ? c->directory : c->journal))
+        return KV_OK;
+    err = stat_file(l, f, &entry);
+    *changed = !err && entry.changed_ns > state->stamp.changed_ns;
+    return err;
+}
+
+static int check_table(const kvi_lsm *l, const kvi_manifest_state *state,
+                       const kvi_dir_listing *files, const kvi_version_file *f)
+{
+    bool changed = true;
+    int err = KV_OK;
+
+    if (kvi_manifest_table_exists(files, f))
+        err = has_changed(l, state, &(kvi_dir_entry){f->number, KVI_FILE_NAME_IS_TABLE}, &changed);
+    if (!err && changed)
+        err = kvi_lsm_file_check_complete(l->dir, f);
+    return err == KV_EIO || err == KV_EACCES ? KV_OK : err; /* a later read may succeed */
+}
+
+int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+{
+    const kvi_version *v = state->version;
+    kvi_os_entry dir;
+    int err = l->ephemeral || l->frozen ? KV_OK : examine_journals(l, state, files);
+
+    if (err || l->ephemeral || l->read_only)
+        return err;
+    err = l->dir->ops->stat(l->dir, KVI_OS_NAME_SELF, &dir);
+    if (err)
+        return err;
+    l->changes.directory = l->changes.copied || dir.changed_ns > state->stamp.changed_ns;
+    if (l->salvage.wanted || (l->traits.repairs_losses && !l->changes.copied))
+        return KV_OK;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; !err && i < v->level[level].count; i++)
+            err = check_table(l, state, files, v->level[level].files[i]);
+    return err;
+}
+
+/** Returns whether the store may need the file. */
+static bool may_be_needed(const kvi_manifest_state *state, const kvi_dir_entry *f)
+{
+    if (f->kind == KVI_FILE_NAME_IS_LOG)
+        return f->number >= state->min_log;
+    if (f->kind == KVI_FILE_NAME_IS_MANIFEST)
+        return f->number == state->manifest_no;
+    return f->kind == KVI_FILE_NAME_IS_TABLE || f->kind == KVI_FILE_NAME_IS_CURRENT;
+}
+
+int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+{
+    bool any = false;
+    int err = KV_OK;
+
+    for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
+        kvi_file_name name;
+        bool changed = false;
+
+        if (may_be_needed(state, f))
+            err = has_changed(l, state, f, &changed);
+        if (err || !changed)
+            continue;
+        kvi_dir_entry_name(f, name);
+        err = kvi_os_dir_sync_file(l->dir, name);
+        if (err == KV_EACCES && f->kind == KVI_FILE_NAME_IS_TABLE) /* its reads report that */
+            err = KV_OK;
+        any = true;
+    }
+    if (err || !l->changes.directory)
+        return err;
+    err = any ? l->dir->ops->sync(l->dir) : KV_OK;
+    return err ? err : kvi_os_dir_sync_name(l->dir);
 }
 
 bool kvi_lsm_unlink_if_shared(kvi_lsm *l, const char *name, uint64_t max_bytes)

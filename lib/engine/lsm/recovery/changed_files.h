@@ -4,6 +4,17 @@
  * 1. The manifest and the logs are written in place. If one has a hard link, as after `cp -al`,
  *    recovery writes the log to tables and begins a new manifest. Then it only unlinks the shared
  *    files, so the other directory stays as it is. Tables never change, and may stay shared.
+ * 2. Tools such as cp and tar sync nothing. A file that has changed after the manifest's stamp
+ *    (manifest/manifest.h, 10) may be such a copy, and is synced before the store relies on it. If
+ *    the manifest itself or CURRENT has changed, the directory counts as *copied*, and so do all its
+ *    files. A false alarm only costs time.
+ * 3. No table was replaced unless the directory has changed. So an untouched store needs no call for
+ *    each table.
+ * 4. A copy may still be running, and would overwrite new writes. So a store does not open for
+ *    writing with a table that is missing or incomplete. Only a node that was not copied does,
+ *    because it gets the data from replicas (damage.h).
+ * 5. A copy may also deliver files that the store does not need, such as an empty log. So a copied
+ *    store skips the numbers that they can have.
  *
  * One thread, while the store is being opened.
  */
@@ -12,12 +23,12 @@
 
 #include "engine/lsm/engine.h"
 
-typedef struct kvi_lsm_changes {
-    bool shared; /* the manifest or a log has a hard link (1) */
-} kvi_lsm_changes;
+/** Sets l->changes for the store's own files, and checks the tables (4). Changes nothing on disk. */
+int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
+    KVI_NODISCARD;
 
-/** Sets *out for the store's own files. Changes nothing. */
-int kvi_lsm_changes_find(kvi_lsm *l, const kvi_dir_listing *files, kvi_lsm_changes *out)
+/** Syncs the files that have changed, and their names (2). */
+int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 
 /** Unlinks a file that the store makes again when it needs it, if the file has a hard link and at

@@ -133,13 +133,22 @@ static void keep_ballast(kvi_lsm *l)
 {
     bool low = kvi_lsm_disk_space_is_low(l);
 
-    if (!low && !atomic_load(&l->room.tight))
-        return;
     delete_leftovers(l);
     if (low)
         kvi_lsm_disk_space_renew_ballast(l);
-    else
+    else if (atomic_load(&l->room.tight))
         kvi_lsm_ballast_rest(l);
+}
+
+/** Stamps the manifest after the last change of the directory, so that the next open finds the store
+ *  untouched (changed_files.h). */
+static void stamp_manifest(kvi_lsm *l)
+{
+    kvi_os_entry dir;
+
+    if (l->changes.journal || (l->dir->ops->stat(l->dir, KVI_OS_NAME_SELF, &dir) == KV_OK &&
+                               dir.changed_ns > l->manifest.stamp.changed_ns))
+        kvi_manifest_put_stamp(&l->manifest);
 }
 
 int kvi_lsm_close(kvi_lsm *l)
@@ -163,6 +172,7 @@ int kvi_lsm_close(kvi_lsm *l)
             closed.newest_log = newest->journal.file_no;
         kvi_manifest_finish(&l->manifest, &closed);
         keep_ballast(l);
+        stamp_manifest(l);
     }
     kvi_lsm_free(l);
     return r;

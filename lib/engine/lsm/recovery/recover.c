@@ -1,12 +1,12 @@
 /*
  * Recovery; see recover.h.
  *
- * After a clean close nothing is written or synced. Otherwise the order on disk is: rewrite and
- * sync log segments, with a session mark in the one that is continued -> do the same with the
- * manifest, or write a new one that includes the tables written by the replay -> empty the logs
- * after a gap -> delete orphans. A crash between any two steps leaves a directory from which the
- * same state is recovered. A read-only session does none of this: the replayed writes stay in
- * memory.
+ * After a clean close nothing is written or synced. Otherwise the order on disk is: sync the files
+ * that other programs have changed -> rewrite and sync log segments, with a session mark in those
+ * that may be torn -> do the same with the manifest, or write a new one that includes the tables
+ * written by the replay -> empty the logs after a gap -> delete orphans. A crash between any two
+ * steps leaves a directory from which the same state is recovered. A read-only session does none of
+ * this: the replayed writes stay in memory.
  *
  * An upgrade to table format 2 is a new manifest, so it is atomic. Tables get that format only once
  * the manifest is in force. After a crash before that, earlier releases can read all files.
@@ -144,13 +144,13 @@ static bool upgrades_tables(const kvi_lsm *l)
     return l->store.columns && !l->sst.columns;
 }
 
-static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay, const kvi_lsm_changes *changes)
+static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
 {
     int r;
 
     if (l->salvage.begun)
         return make_salvage_durable(l, replay);
-    if (kvi_lsm_key_change_is_begun(l) || changes->shared) {
+    if (kvi_lsm_key_change_is_begun(l) || l->changes.shared) {
         r = kvi_lsm_replay_flush(replay);
         return r < 0 ? r : roll(l, replay);
     }
@@ -320,12 +320,9 @@ static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
 
 static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
-    kvi_lsm_changes changes;
     kvi_lsm_replay replay;
     int r = kvi_lsm_replay_init(&replay, l, files, state);
 
-    if (r == KV_OK)
-        r = kvi_lsm_changes_find(l, files, &changes);
     if (r == KV_OK)
         r = kvi_lsm_replay_run(&replay);
     if (r == KV_OK)
@@ -341,7 +338,9 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     if (r == KV_OK && l->salvage.guessed)
         r = check_layout(l, l->salvage.layout);
     if (r == KV_OK && !l->read_only)
-        r = make_durable(l, &replay, &changes);
+        r = kvi_lsm_changes_sync(l, state, files);
+    if (r == KV_OK && !l->read_only)
+        r = make_durable(l, &replay);
     if (r == KV_OK && upgrades_tables(l)) {
         l->sst.columns = true;
         kvi_os_log(&l->env, KV_LOG_INFO, "table-format-upgraded",
@@ -378,10 +377,13 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
     /* A salvage may have found a keyring, but no file of its last secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
-    int r;
+    int r = kvi_lsm_changes_find(l, state, files);
 
+    if (r < 0)
+        return r;
     atomic_store(&l->next_file,
-                 kvi_max_u64(state->next_file, kvi_max_u64(used, files->ambiguous) + 1));
+                 kvi_max_u64(state->next_file, kvi_max_u64(used, files->ambiguous) + 1) +
+                     (l->changes.copied ? KVI_LSM_LOG_DISTANCE_MAX / 2 : 0));
     l->first_file = atomic_load(&l->next_file);
     l->min_log = state->min_log;
     l->has_log = state->has_log &&
@@ -431,17 +433,6 @@ static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state 
     return r;
 }
 
-/** Refuses to write to a standalone store that lacks a table. A copy may still be running, and would
- *  overwrite the new writes. */
-static int check_tables(const kvi_lsm *l, const kvi_dir_listing *files, const kvi_version *v)
-{
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            if (!kvi_manifest_table_exists(files, v->level[level].files[i]))
-                return kvi_lsm_file_check_complete(l->dir, v->level[level].files[i]);
-    return KV_OK;
-}
-
 /** Loads the manifest, or the state that a salvage finds instead. */
 static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
@@ -454,8 +445,6 @@ static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *st
     kvi_lsm_set_identity(l, &state->store);
     if (l->salvage.wanted && !l->salvage.mixed)
         r = kvi_lsm_salvage_tables(l, files, &state->version);
-    else if (!l->salvage.wanted && !l->read_only && !l->traits.repairs_losses)
-        r = check_tables(l, files, state->version);
     if (r < 0)
         kvi_version_unref(state->version);
     return r;
