@@ -45,7 +45,8 @@
  * The third note, the *link*, names the log that comes next, so that its loss is noticed. That of a
  * log has the number of the next log or 0, and the seed of the records at the log's end. With
  * another seed it is out of date, because a session has continued the log. That of a manifest has
- * two log numbers: if MIN_LOG is one of them, that log exists. The fourth note of a log has the size
+ * two log numbers: if MIN_LOG is one of them, that log exists. Its third number counts as a value
+ * of NEXT_FILE. The fourth note of a log has the size
  * of its file, which may be longer. That of a manifest, the *stamp*, has the id of its file and the
  * time of its last change before the stamp (os/fs.h). Releases before 0.6.0 neither write nor read
  * these notes.

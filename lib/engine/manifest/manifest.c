@@ -48,9 +48,10 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
 }
 
 /* Writes the link, for the first log before and after the next record (manifest.h, 9). */
-static int put_link(const kvi_journal *j, uint64_t before, uint64_t after)
+static int put_link(const kvi_journal *j, uint64_t before, uint64_t after, uint64_t next_file)
 {
-    return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE, &(kvi_journal_note){{before, after, 0}});
+    return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE,
+                                &(kvi_journal_note){{before, after, next_file}});
 }
 
 /* Writes the stamp, directly after another write to the file. */
@@ -114,7 +115,7 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
         (void)file->ops->close(file);
         return err;
     }
-    err = put_link(&j, 0, first_log_of(state));
+    err = put_link(&j, 0, first_log_of(state), state->next_file);
     if (!err)
         err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
     if (!err)
@@ -238,6 +239,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         m->journal = j;
         m->broken = KV_OK;
         m->first_log = first_log_of(state);
+        m->reserved = state->next_file;
         m->names_old_table = has_old_table(j.cipher.crypt, state->version);
         delete_unsure(m);
         m->end = m->full_end = m->prepared = m->bytes = KVI_JOURNAL_HEADER_LEN + record.len;
@@ -287,7 +289,7 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint6
     if (!err)
         err = make_space(m, kvi_journal_record_len(stored_len(&m->journal, record)));
     if (!err && first_log != m->first_log)
-        err = put_link(&m->journal, m->first_log, first_log);
+        err = put_link(&m->journal, m->first_log, first_log, m->reserved);
     if (err)
         return err;
     err = write_record(&m->journal, record, count, m->end);
@@ -326,6 +328,17 @@ int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e)
                                             : 0);
     kvi_buf_deinit(&record);
     return err;
+}
+
+int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file)
+{
+    int err = m->broken ? refuse(m) : put_link(&m->journal, 0, m->first_log, next_file);
+
+    if (err)
+        return err;
+    m->reserved = next_file;
+    m->broken = kvi_journal_sync(&m->journal);
+    return m->broken;
 }
 
 /* --- between sessions --------------------------------------------------------------------- */

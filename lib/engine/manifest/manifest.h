@@ -30,6 +30,8 @@
  *    holds with or without the edit.
  * 10. Each write to the manifest is followed by its stamp. So a later session can tell whether the
  *    file is still the one that the store has written and synced, and which other files are newer.
+ * 11. A table that no edit names has only writes that the logs or the other tables have, or its
+ *    number is below the next file number. Otherwise the manifest is an older copy.
  */
 #ifndef KVI_MANIFEST_MANIFEST_H
 #define KVI_MANIFEST_MANIFEST_H
@@ -76,6 +78,7 @@ typedef struct kvi_manifest_state {
     bool finished;              /* loaded: no edit was begun since the store was closed */
     kvi_manifest_closed closed; /* loaded, if it is finished */
     uint64_t manifest_no;       /* loaded: the number of the manifest */
+    bool has_link;              /* loaded: 11 holds; it does not in releases before 0.6.0 */
     kvi_manifest_stamp stamp;   /* loaded */
 } kvi_manifest_state;
 
@@ -88,6 +91,7 @@ typedef struct kvi_manifest {
     uint64_t bytes;             /* size of the file */
     kvi_manifest_closed closed; /* the notes that the open has found */
     kvi_manifest_stamp stamp;   /* the last one that was read or written */
+    uint64_t reserved;          /* the next file number in the link (11) */
     uint64_t first_log;         /* the minimum log number if that log exists, or 0 (9) */
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
@@ -152,6 +156,10 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
 /** Appends the edit and syncs it. Writes nothing for an edit that changes nothing. After KV_ENOMEM,
  *  KV_ETOOBIG or KV_ENOSPC, m is unchanged unless it is broken. */
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
+
+/** Raises the next file number with one sync, before a table with unsynced writes gets its name (11).
+ *  An opened manifest need not be resumed. Fails like kvi_manifest_append(). */
+int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 
 /** Records that nothing more will be written, for the next session (7). closed: as in
  *  kvi_manifest_state. */

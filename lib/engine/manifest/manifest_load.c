@@ -80,6 +80,7 @@ static void keep(const loader *l, kvi_os_file *file, const kvi_journal_reader *r
     l->keep->bytes = reader->file_size;
     l->keep->closed = l->state.closed;
     l->keep->stamp = l->state.stamp;
+    l->keep->reserved = l->state.next_file;
     l->keep->first_log = l->state.has_log ? l->state.min_log : 0;
     for (uint32_t i = 0; reader->cipher.crypt && i < l->builder.count; i++)
         l->keep->names_old_table |=
@@ -103,6 +104,8 @@ static int load_notes(loader *l, kvi_journal_reader *reader)
         err = kvi_journal_reader_note(reader, KVI_JOURNAL_NOTE, &note, &there);
     l->state.has_log = l->state.min_log > 0 && (reader->link.numbers[0] == l->state.min_log ||
                                                 reader->link.numbers[1] == l->state.min_log);
+    l->state.has_link = reader->link.numbers[2] > 0;
+    l->state.next_file = kvi_max_u64(l->state.next_file, reader->link.numbers[2]);
     l->state.finished = reader->finished && reader->at == reader->synced;
     if (err || !l->state.finished)
         return err;

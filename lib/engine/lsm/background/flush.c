@@ -310,8 +310,13 @@ static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
     if (f->build.input->valid)
         return build_slice(&f->build, l, kvi_lsm_slice(l, UINT64_MAX));
     if (!f->built) {
-        uint64_t begin_ns = kvi_os_mono_ns(l->env.clock);
+        bool unsynced = f->last_seq > atomic_load(&l->synced_seq) && !l->ephemeral;
+        uint64_t begin_ns;
 
+        r = unsynced && f->build.output.lsm ? kvi_lsm_manifest_reserve(l) : KV_OK;
+        if (r < 0)
+            return r;
+        begin_ns = kvi_os_mono_ns(l->env.clock);
         r = build_end(&f->build, &f->table);
         f->built = r == KV_OK;
         if (f->table) {

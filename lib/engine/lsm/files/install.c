@@ -180,6 +180,20 @@ int kvi_lsm_manifest_renew(kvi_lsm *l)
     return r;
 }
 
+int kvi_lsm_manifest_reserve(kvi_lsm *l)
+{
+    int r = kvi_lsm_manifest_renew(l);
+
+    if (r < 0)
+        return r;
+    kvi_os_mutex_lock(&l->manifest_lock);
+    r = kvi_manifest_reserve(&l->manifest, atomic_load(&l->next_file));
+    if (r == KV_OK)
+        kvi_manifest_put_stamp(&l->manifest);
+    unlock_manifest(l, r);
+    return r;
+}
+
 /** Appends the edit that leads to version. If the edit may or may not be on disk, keeps its tables.
  *  Requires `manifest_lock`. */
 static int record(kvi_lsm *l, const kvi_version_edit *edit, kvi_version *version)

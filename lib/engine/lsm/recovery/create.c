@@ -1,6 +1,7 @@
 /*
  * Creates a store: its identity, an empty version, and the first manifest; see recover.h.
  */
+#include "engine/lsm/recovery/newer_files.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/recovery/recover.h"
 #include "system/base/hash.h"
@@ -60,9 +61,14 @@ int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
     kvi_dir_listing_init(&own, l->mem);
     r = kvi_lsm_own_files_read(&own, &nothing);
     *remains = false;
-    for (size_t i = 0; i < own.count; i++)
-        *remains |= own.files[i].kind == KVI_FILE_NAME_IS_LOG ||
-                    own.files[i].kind == KVI_FILE_NAME_IS_TABLE;
+    for (const kvi_dir_entry *f = own.files; r == KV_OK && !*remains && f < own.files + own.count;
+         f++) {
+        uint8_t id[sizeof l->store.id];
+
+        *remains = f->kind == KVI_FILE_NAME_IS_LOG || f->kind == KVI_FILE_NAME_IS_TABLE;
+        if (f->kind == KVI_FILE_NAME_IS_MANIFEST)
+            r = kvi_lsm_manifest_was_used(l->mem, l->dir, f->number, id, remains);
+    }
     kvi_dir_listing_free(&own);
     return r;
 }
@@ -97,9 +103,8 @@ int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
     if (r < 0)
         return r;
     if (remains)
-        return kvi_error_set(
-            KV_ECORRUPT,
-            "the directory contains tables or logs of a store, but CURRENT is missing");
+        return kvi_error_set(KV_ECORRUPT,
+                             "the directory contains files of a store, but CURRENT is missing");
     r = avoid_other_logs(l, &state);
     if (r == KV_OK)
         r = draw_identity(l, o);

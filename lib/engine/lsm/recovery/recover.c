@@ -16,6 +16,7 @@
 
 #include "engine/lsm/recovery/changed_files.h"
 #include "engine/lsm/recovery/key_change.h"
+#include "engine/lsm/recovery/newer_files.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/recovery/replay.h"
 #include "engine/lsm/space/ballast.h"
@@ -318,6 +319,21 @@ static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
                       (unsigned long long)replay->files->ambiguous));
 }
 
+/** Checks that the logs have all writes that the store had when it was closed. */
+static int check_last_seq(kvi_lsm *l, const kvi_manifest_state *state, const kvi_lsm_replay *replay)
+{
+    if (replay->last_seq >= state->closed.last_seq)
+        return KV_OK;
+    return kvi_lsm_salvage_accept_loss(
+        l, NULL,
+        kvi_error_set(KV_ECORRUPT,
+                      "the logs end at sequence number %llu, but the store was closed at %llu: "
+                      "%06llu.log may be an older copy",
+                      (unsigned long long)replay->last_seq,
+                      (unsigned long long)state->closed.last_seq,
+                      (unsigned long long)kvi_max_u64(replay->last_used, state->min_log)));
+}
+
 static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_lsm_replay replay;
@@ -327,14 +343,10 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
         r = kvi_lsm_replay_run(&replay);
     if (r == KV_OK)
         r = check_ambiguous(l, state, &replay);
-    if (r == KV_OK && replay.last_seq < state->closed.last_seq)
-        r = kvi_lsm_salvage_accept_loss(
-            l, NULL,
-            kvi_error_set(KV_ECORRUPT,
-                          "the logs end at sequence number %llu, but the store was closed at %llu: "
-                          "a log may be an older copy",
-                          (unsigned long long)replay.last_seq,
-                          (unsigned long long)state->closed.last_seq));
+    if (r == KV_OK)
+        r = check_last_seq(l, state, &replay);
+    if (r == KV_OK)
+        r = kvi_lsm_check_other_data(l, state, files, replay.last_seq);
     if (r == KV_OK && l->salvage.guessed)
         r = check_layout(l, l->salvage.layout);
     if (r == KV_OK && !l->read_only)
@@ -377,8 +389,10 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
     /* A salvage may have found a keyring, but no file of its last secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
-    int r = kvi_lsm_changes_find(l, state, files);
+    int r = l->salvage.begun ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
 
+    if (r == KV_OK)
+        r = kvi_lsm_changes_find(l, state, files);
     if (r < 0)
         return r;
     atomic_store(&l->next_file,

@@ -13,11 +13,11 @@ void kvi_lsm_set_layout(kvi_lsm *l, uint8_t layout);
 /** Sets the identity of the engine's store, on which the checksums of its files depend. */
 void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
 
-/** Finds out whether the directory has tables or logs of a store. */
+/** Finds out whether the directory has tables, logs or a used manifest of a store. */
 int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains) KVI_NODISCARD;
 
 /** Creates a new store in the directory: identity, empty version, manifest. Returns KV_ECORRUPT if
- *  it has tables or logs of a store but no CURRENT. */
+ *  it has such files of a store but no CURRENT. */
 int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
 /** Loads the manifest, replays the log, makes the recovered state durable, and deletes files that

@@ -4,6 +4,7 @@
 #include "engine/lsm/recovery/replay.h"
 
 #include "engine/lsm/background/background.h"
+#include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/write/log_record.h"
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
@@ -105,6 +106,10 @@ static int spill(kvi_lsm_replay *r)
     kvi_version_edit_init(&edit, l->mem);
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
+    /* The replayed log may not be synced yet. A salvage that a crash interrupts is repeated. */
+    if (result == KV_OK && !l->salvage.begun)
+        result = kvi_manifest_reserve(&l->manifest,
+                                      atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
     if (result == KV_OK)
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
@@ -343,6 +348,7 @@ static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record,
                                name, (unsigned long long)record->offset, (unsigned long long)first,
                                (unsigned long long)r->last_seq + 1);
 
+    r->lsm->changes.mixed = r->last_log == 0 || !r->last_log_continued;
     result = kvi_lsm_salvage_accept_loss(r->lsm, NULL, result);
     if (result < 0)
         return result;

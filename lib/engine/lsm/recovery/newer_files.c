@@ -1,0 +1,146 @@
+/*
+ * Finds files that are newer than the recovered state; see the header for the contract.
+ */
+#include "engine/lsm/recovery/newer_files.h"
+
+#include <string.h>
+
+#include "engine/crypt/crypt_file.h"
+#include "engine/sstable/table.h"
+#include "system/base/bytes.h"
+
+#define ID_LEN 16u
+
+static int report(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_entry *f,
+                  const char *relation)
+{
+    kvi_file_name name, manifest;
+
+    kvi_dir_entry_name(f, name);
+    kvi_file_name_manifest(manifest, state->manifest_no);
+    l->changes.mixed = true;
+    return kvi_lsm_salvage_accept_loss(
+        l, name, kvi_error_set(KV_ECORRUPT, "%s %s %s", name, relation, manifest));
+}
+
+/** Returns err, unless it only says that a file which nothing needs cannot be understood. */
+static int unless_unreadable(int err)
+{
+    return err == KV_ECORRUPT || err == KV_EFORMAT || err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
+                              uint8_t *store_id, bool *used)
+{
+    kvi_journal_reader reader;
+    kvi_os_file *file;
+    kvi_file_name name;
+    size_t got;
+    int err;
+
+    kvi_file_name_manifest(name, number);
+    err = dir->ops->open(dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err;
+    memset(store_id, 0, ID_LEN);
+    err = file->ops->read(file, KVI_JOURNAL_AT_STORE, store_id, ID_LEN, &got);
+    if (!err)
+        err = kvi_journal_reader_open_headless(&reader, mem, file, name, KVI_JOURNAL_MANIFEST,
+                                               store_id, number, NULL);
+    if (!err) {
+        *used = reader.synced > 0 && (reader.generation > 1 || reader.file_size != reader.synced);
+        kvi_journal_reader_close(&reader);
+    }
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
+                                  const kvi_dir_listing *files)
+{
+    int err = KV_OK;
+
+    for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
+        uint8_t id[ID_LEN];
+        bool used = false;
+
+        if (f->kind != KVI_FILE_NAME_IS_MANIFEST || f->number == state->manifest_no)
+            continue;
+        err = kvi_lsm_manifest_was_used(l->mem, l->dir, f->number, id, &used);
+        if (!err && used && memcmp(id, l->store.id, ID_LEN) != 0)
+            err = report(l, state, f, "belongs to another store than");
+        else if (!err && used && f->number > state->manifest_no)
+            err = report(l, state, f, "is newer than");
+    }
+    return err;
+}
+
+static int last_seq_of_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, uint64_t *seq)
+{
+    kvi_sst_env env = l->sst;
+    kvi_sst_table *t;
+    int err = kvi_crypt_file_reader(l->store.crypt, l->mem, number, file);
+
+    env.damaged = NULL; /* the table is not the store's to repair */
+    if (!err)
+        err = kvi_sst_table_open(&env, *file, number, &t);
+    if (err)
+        return err;
+    *file = NULL;
+    *seq = kvi_sst_table_meta(t)->seq_max;
+    kvi_sst_table_close(t);
+    return KV_OK;
+}
+
+static int last_seq_of_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file,
+                           uint64_t *seq)
+{
+    kvi_journal_reader reader;
+    kvi_journal_record record;
+    int err = kvi_journal_reader_open(&reader, l->mem, file, name, KVI_JOURNAL_LOG, l->store.id,
+                                      number, l->store.crypt);
+
+    if (err)
+        return err;
+    while ((err = kvi_journal_reader_next(&reader, &record)) == KV_OK)
+        if (record.payload.len >= sizeof *seq)
+            *seq = kvi_get_u64(record.payload.data); /* that of the record's first op */
+    kvi_journal_reader_close(&reader);
+    return err;
+}
+
+static int last_seq_of(kvi_lsm *l, const kvi_dir_entry *f, uint64_t *seq)
+{
+    kvi_os_file *file;
+    kvi_file_name name;
+    int err;
+
+    kvi_dir_entry_name(f, name);
+    err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err;
+    err = f->kind == KVI_FILE_NAME_IS_TABLE ? last_seq_of_table(l, f->number, &file, seq)
+                                            : last_seq_of_log(l, name, f->number, file, seq);
+    if (file)
+        (void)file->ops->close(file); /* it was only read */
+    return unless_unreadable(err);
+}
+
+int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
+                             const kvi_dir_listing *files, uint64_t last_seq)
+{
+    int err = KV_OK;
+
+    if (!state->has_link || l->salvage.mixed)
+        return KV_OK;
+    for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
+        uint64_t seq = 0;
+
+        if ((f->kind == KVI_FILE_NAME_IS_TABLE && f->number >= state->next_file) ||
+            (f->kind == KVI_FILE_NAME_IS_LOG && f->number < state->min_log && l->changes.copied))
+            err = last_seq_of(l, f, &seq);
+        if (!err && seq > last_seq)
+            err = report(l, state, f, "has later writes than");
+    }
+    return err;
+}

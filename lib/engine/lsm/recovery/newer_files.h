@@ -1,0 +1,37 @@
+/*
+ * Checks that the files which recovery would delete have nothing newer than the recovered state.
+ * They have if an older CURRENT, manifest or log has come back, as when a backup is copied over the
+ * directory of a store. These files are newer:
+ *
+ * 1. A manifest that was in force, and has a higher number than the one that CURRENT names.
+ * 2. A table with a later write, whose number the manifest has not given out (manifest.h, 11).
+ * 3. In a copied directory (changed_files.h): a log with a later write, although it counts as
+ *    flushed.
+ * 4. A manifest that was in force in another store, because its tables would be deleted with it.
+ *
+ * A salvage keeps them like damaged files. One thread, while the store is being opened.
+ */
+#ifndef KVI_LSM_NEWER_FILES_H
+#define KVI_LSM_NEWER_FILES_H
+
+#include "engine/lsm/engine.h"
+
+/** Ends the error detail of an open that has found files from different times. */
+#define KVI_LSM_MIXED_REMEDY                                                                       \
+    "if a backup was copied over an older directory, restore it into an empty one; otherwise put " \
+    "the newest CURRENT, MANIFEST and logs back"
+
+/** Sets *used to whether CURRENT has named this manifest. One that a crash has left unused has
+ *  nothing after its first record. store_id: gets the 16 bytes from its header. */
+int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
+                              uint8_t *store_id, bool *used) KVI_NODISCARD;
+
+/** Returns KV_ECORRUPT for a newer manifest (1 and 4), unless this is a salvage. */
+int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
+                                  const kvi_dir_listing *files) KVI_NODISCARD;
+
+/** Does the same for tables and logs (2 and 3). last_seq: the newest write that was recovered. */
+int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
+                             const kvi_dir_listing *files, uint64_t last_seq) KVI_NODISCARD;
+
+#endif
