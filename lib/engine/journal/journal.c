@@ -297,6 +297,21 @@ int kvi_journal_rewrite_tail(kvi_journal *j, const kvi_mem *mem, uint64_t end)
     return err ? err : kvi_journal_watermark(j, end);
 }
 
+/* A file that was truncated grows again with the next write, but then lacks its header. */
+bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size)
+{
+    uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
+    kvi_os_entry named;
+    uint64_t own_size;
+    size_t got;
+
+    if (dir->ops->stat(dir, name, &named) < 0 || j->file->ops->size(j->file, &own_size) < 0 ||
+        j->file->ops->read(j->file, 0, header, sizeof header, &got) < 0)
+        return false;
+    return named.size < size || named.size != own_size || named.links > 1 ||
+           kvi_get_u64(header + KVI_JOURNAL_AT_CHECKSUM) != kvi_journal_header_sum(header);
+}
+
 int kvi_journal_close(kvi_journal *j)
 {
     kvi_os_file *file = j->file;

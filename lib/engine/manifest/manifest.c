@@ -238,6 +238,7 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         (void)kvi_journal_close(&m->journal); /* its contents are no longer needed */
         m->journal = j;
         m->broken = KV_OK;
+        m->damaged = false;
         m->first_log = first_log_of(state);
         m->reserved = state->next_file;
         m->names_old_table = has_old_table(j.cipher.crypt, state->version);

@@ -96,6 +96,7 @@ typedef struct kvi_manifest {
     uint64_t full_end;          /* end of the first record, which has the whole state */
     int broken;                 /* KV_OK, or the error that broke it */
     kvi_buf unsure;       /* numbers (uint64_t) of failed rolls that CURRENT may name on disk */
+    bool damaged;         /* it or CURRENT must be written again, so it needs a roll */
     bool dir_sync_failed; /* the last roll may have failed in a sync of the directory */
     bool names_old_table; /* a record names a table from before the present key (8) */
 } kvi_manifest;

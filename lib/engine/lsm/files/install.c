@@ -6,8 +6,8 @@
  * 2. Removed files are marked for deletion only after that, and deleted when the last version that
  *    contains them is freed.
  * 3. The manifest is rolled when it has grown, or when the state has shrunk. A failed roll does no
- *    harm: the old manifest stays in use. A manifest in doubt is rolled before the next edit
- *    (doubt.h).
+ *    harm: the old manifest stays in use. A manifest that is damaged or in doubt (doubt.h) is
+ *    rolled before the next edit.
  * 4. A store in memory records no edits, because no later session reads them. With long keys they
  *    would take much of its budget.
  */
@@ -138,7 +138,7 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
 {
     uint64_t no;
 
-    if (l->manifest.broken != KV_ENOSPC)
+    if (l->manifest.broken != KV_ENOSPC && !l->manifest.damaged)
         return KV_OK;
     return roll(l, version, NULL, &no);
 }

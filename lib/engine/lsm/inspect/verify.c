@@ -117,6 +117,7 @@ static int begin(verify *v)
         v->version = kvi_lsm_version_current(v->l);
         v->flushed_seq = atomic_load(&v->l->flushed_seq);
         err = check_manifest(v, ++reads < MANIFEST_READS_MAX);
+        v->l->manifest.damaged |= err == KV_ECORRUPT;
         kvi_os_mutex_unlock(&v->l->manifest_lock);
     } while (err == KVI_AGAIN || again(v, err));
     err = kvi_sst_verify_result_add(&v->found, err);

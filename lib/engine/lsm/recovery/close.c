@@ -2,6 +2,9 @@
  * Closes the engine: makes all writes durable, completes the work that must not be left to the next
  * session, and frees everything. On a full disk, the ballast (ballast.h) gets the space of all
  * files that the next session does not need.
+ *
+ * The contents of the manifest and of the log are also in memory. So if another program has taken
+ * one of these files away, or the manifest was found damaged, they are written to new files.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
@@ -100,16 +103,61 @@ static int flush_all(kvi_lsm *l)
     return r < 0 ? r : flush_full(l);
 }
 
-/** Makes everything durable before a close: syncs the log. If there is none, or if it is in doubt,
- *  flushes all memtables. */
+static int rewrite_lost_manifest(kvi_lsm *l)
+{
+    kvi_manifest *m = &l->manifest;
+    kvi_os_entry current;
+    kvi_file_name name;
+
+    kvi_file_name_manifest(name, m->journal.file_no);
+    m->damaged |= kvi_journal_is_lost(&m->journal, l->dir, name, m->end) ||
+                  (l->dir->ops->stat(l->dir, KVI_FILE_NAME_CURRENT, &current) == KV_OK &&
+                   current.size < KVI_CURRENT_LEN);
+    return m->damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
+}
+
+static bool has_lost_log(kvi_lsm *l)
+{
+    KVI_LIST_EACH(n, &l->segments) {
+        const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+        kvi_file_name name;
+
+        kvi_file_name_log(name, s->journal.file_no);
+        if (kvi_journal_is_lost(&s->journal, l->dir, name, s->file_bytes))
+            return true;
+    }
+    return false;
+}
+
+/** Ends the session like one without a log, so that the manifest names none. */
+static int give_up_log(kvi_lsm *l)
+{
+    int r;
+
+    kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
+               kvi_log_text("step", "keep other programs away from the store's *.log files"));
+    l->log = false;
+    r = flush_all(l);
+    return r < 0 || kvi_list_empty(&l->segments) ? r : kvi_lsm_install_numbers(l);
+}
+
+/** Makes everything durable before a close: syncs the log. If there is none, or if it is in doubt
+ *  or lost, flushes all memtables. */
 static int settle(kvi_lsm *l)
 {
+    int r;
+
     if (l->ephemeral || l->read_only)
         return KV_OK;
+    r = rewrite_lost_manifest(l);
+    if (r < 0)
+        return r;
+    if (has_lost_log(l))
+        return give_up_log(l);
     if (l->log) {
         bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
-        int r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
 
+        r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
         if (r == KV_OK && kvi_lsm_log_rest_for_close(l))
             (void)!flush_all(l); /* if that fails, the log keeps the writes */
         if (r != KV_ENOSPC)
