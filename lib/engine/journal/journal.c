@@ -297,6 +297,15 @@ int kvi_journal_rewrite_tail(kvi_journal *j, const kvi_mem *mem, uint64_t end)
     return err ? err : kvi_journal_watermark(j, end);
 }
 
+void kvi_journal_grow(const kvi_journal *j)
+{
+    static const uint8_t zero;
+    uint64_t size;
+
+    if (j->file->ops->size(j->file, &size) == KV_OK)
+        (void)!put(j, size, &zero, sizeof zero);
+}
+
 /* A file that was truncated grows again with the next write, but then lacks its header. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size)
 {

@@ -124,6 +124,10 @@ int kvi_journal_watermark(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
  *  not sync. */
 int kvi_journal_finish(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
 
+/** Appends a byte to the file, if the disk has space. A journal changes in place, and tools such as
+ *  rsync would skip it if its size and the second of its last change are the same. */
+void kvi_journal_grow(const kvi_journal *j);
+
 /** Returns true if another program has deleted, replaced, truncated or linked the file, which should
  *  have this name and at least this size. Returns false if that cannot be found out. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size);

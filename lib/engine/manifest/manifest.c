@@ -379,6 +379,12 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store)
     return kvi_journal_sync(&m->journal);
 }
 
+bool kvi_manifest_is_finished(const kvi_manifest *m, const kvi_manifest_closed *closed)
+{
+    return kvi_journal_is_finished(&m->journal, m->end) &&
+           memcmp(&m->closed, closed, sizeof *closed) == 0;
+}
+
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
 {
     kvi_journal_note note = {{closed->last_log, 0, m->end}};
@@ -387,9 +393,9 @@ void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
     /* A mark without an edit after it was not synced. */
     if (!m->journal.file || m->broken || m->journal.watermark != m->end)
         return;
-    if (kvi_journal_is_finished(&m->journal, m->end) &&
-        memcmp(&m->closed, closed, sizeof *closed) == 0)
+    if (kvi_manifest_is_finished(m, closed))
         return;
+    kvi_journal_grow(&m->journal);
     if (kvi_journal_finish(&m->journal, m->end) < 0)
         return; /* the next open syncs it */
     note.numbers[1] = last.numbers[1] = m->journal.generation - 1;

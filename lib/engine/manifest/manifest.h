@@ -165,6 +165,8 @@ int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 /** Records that nothing more will be written, for the next session (7). closed: as in
  *  kvi_manifest_state. */
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed);
+/** Returns whether the manifest already records exactly that: the session has changed nothing. */
+bool kvi_manifest_is_finished(const kvi_manifest *m, const kvi_manifest_closed *closed);
 /** Renews the stamp, and so declares all files in the directory as seen. A failure only costs the
  *  next session some syncs. */
 void kvi_manifest_put_stamp(kvi_manifest *m);

@@ -199,6 +199,16 @@ static void stamp_manifest(kvi_lsm *l)
         kvi_manifest_put_stamp(&l->manifest);
 }
 
+static void grow_logs(const kvi_lsm *l)
+{
+    KVI_LIST_EACH(n, &l->segments) {
+        const kvi_lsm_segment *s = KVI_CONTAINER_OF(n, kvi_lsm_segment, link);
+
+        if (!s->in_doubt)
+            kvi_journal_grow(&s->journal);
+    }
+}
+
 int kvi_lsm_close(kvi_lsm *l)
 {
     bool compacting;
@@ -218,6 +228,8 @@ int kvi_lsm_close(kvi_lsm *l)
             closed.last_seq = atomic_load(&l->published);
         if (l->log && newest)
             closed.newest_log = newest->journal.file_no;
+        if (!kvi_manifest_is_finished(&l->manifest, &closed))
+            grow_logs(l);
         kvi_manifest_finish(&l->manifest, &closed);
         keep_ballast(l);
         stamp_manifest(l);

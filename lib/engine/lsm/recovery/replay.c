@@ -290,6 +290,13 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     return result;
 }
 
+/** Returns the size of a log without the bytes that closes have added, which were not synced. */
+static uint64_t usable_size(const kvi_journal_reader *reader)
+{
+    return reader->noted_size > 0 ? reader->noted_size
+                                  : reader->file_size - reader->file_size % KVI_JOURNAL_HEADER_LEN;
+}
+
 /** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns its
  *  file. records: the log has some. */
 static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, bool records)
@@ -300,7 +307,7 @@ static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, boo
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a log segment");
     kvi_journal_adopt(&s->journal, reader->file, reader, r->lsm->salt);
     s->capacity = s->used = s->published = reader->at;
-    s->file_bytes = reader->file_size;
+    s->file_bytes = usable_size(reader);
     s->synced = kvi_max_u64(reader->synced, KVI_JOURNAL_HEADER_LEN);
     s->last_seq = records ? r->last_seq : 0;
     kvi_lsm_disk_space_add(r->lsm, s->file_bytes);
@@ -448,7 +455,7 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     r->last_log = number;
     r->last_log_continued =
         !reader.finished || reader.at != reader.synced ||
-        reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > reader.file_size;
+        reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > usable_size(&reader);
     if (records && !*end)
         r->last_with_records = number;
     /* The name of an empty log may not be on disk, unless the log was finished or named. */
