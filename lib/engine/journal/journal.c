@@ -120,16 +120,12 @@ void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done)
 {
-    bool lacks_marker;
     int err;
 
     KVI_ASSERT(offset >= KVI_JOURNAL_HEADER_LEN && (offset | len) % KVI_JOURNAL_ALIGN == 0);
     err = j->file->ops->append(j->file, offset, records, len + KVI_JOURNAL_END_LEN, synced, done);
-    if (KVI_UNLIKELY(*done < len))
-        return err;
-    lacks_marker = err == KV_ENOSPC && *done < len + KVI_JOURNAL_END_LEN;
-    *done = len;
-    return !lacks_marker ? err : synced ? kvi_journal_sync(j) : KV_OK;
+    *done = *done == len + KVI_JOURNAL_END_LEN ? len : kvi_min_size(*done, len - 1);
+    return err;
 }
 
 int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *end)

@@ -101,8 +101,8 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
 void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced);
 
 /** Writes len bytes of sealed records, the first at offset, and the end marker that follows them in
- *  memory. Leaves the marker out if the disk has no space for it. synced, *done and the errors are
- *  those of append in os/fs.h, for the records. */
+ *  memory. synced, *done and the errors are those of append in os/fs.h. The marker counts as a part
+ *  of the last byte. */
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done) KVI_NODISCARD;
 
