@@ -41,6 +41,8 @@ typedef struct kvi_lsm_segment {
 bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
 /** Makes s, which was just prepared, the newest segment. Requires `write_lock`. */
 void kvi_lsm_segment_use(kvi_lsm *l, kvi_lsm_segment *s);
+/** Lets the disk begin to write the link to s, without waiting for it. Requires `write_lock`. */
+void kvi_lsm_segment_write_link(kvi_lsm *l, const kvi_lsm_segment *s);
 /** Makes the prepared segment the newest. Requires `write_lock`. */
 void kvi_lsm_segment_switch(kvi_lsm *l);
 /** Makes the prepared segment spare, if there is one. Requires `write_lock`. */
