@@ -311,7 +311,7 @@ static int write_manifest(checkpoint *c, bool *begun)
 
     kvi_os_mutex_lock(&c->l->manifest_lock);
     atomic_fetch_add(&c->l->renewal.holds, 1);
-    number = atomic_load(&c->l->next_file); /* above those of its tables */
+    number = atomic_fetch_add(&c->l->next_file, 1); /* the later tables of the store are above it */
     kvi_os_mutex_unlock(&c->l->manifest_lock);
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
     c->state.has_log = c->l->read_only && c->l->has_log;

@@ -16,10 +16,11 @@
 
 #include "engine/lsm/engine.h"
 
+#define KVI_LSM_RESTORE_REMEDY \
+    "if a backup was copied over an older directory, restore it into an empty one"
 /** Ends the error detail of an open that has found files from different times. */
-#define KVI_LSM_MIXED_REMEDY                                                                       \
-    "if a backup was copied over an older directory, restore it into an empty one; otherwise put " \
-    "the newest CURRENT, MANIFEST and logs back"
+#define KVI_LSM_MIXED_REMEDY \
+    KVI_LSM_RESTORE_REMEDY "; otherwise put the newest CURRENT, MANIFEST and logs back"
 
 /** Sets *used to whether CURRENT has named this manifest. One that a crash has left unused has
  *  nothing after its first record. store_id: gets the 16 bytes from its header. */

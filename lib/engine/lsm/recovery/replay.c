@@ -3,7 +3,10 @@
  */
 #include "engine/lsm/recovery/replay.h"
 
+#include <stdio.h>
+
 #include "engine/lsm/background/background.h"
+#include "engine/lsm/recovery/newer_files.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/write/log_record.h"
 #include "engine/lsm/write/write_impl.h"
@@ -106,8 +109,9 @@ static int spill(kvi_lsm_replay *r)
     kvi_version_edit_init(&edit, l->mem);
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
-    /* The replayed log may not be synced yet. A salvage that a crash interrupts is repeated. */
-    if (result == KV_OK && !l->salvage.begun)
+    /* The replayed log may not be synced yet. A salvage that a crash interrupts is repeated, and a
+     * shared manifest must not change. */
+    if (result == KV_OK && !l->salvage.begun && !l->changes.shared)
         result = kvi_manifest_reserve(&l->manifest,
                                       atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
     if (result == KV_OK)
@@ -348,14 +352,22 @@ static int check_missing(kvi_lsm_replay *r)
 static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
                             bool *end)
 {
+    kvi_lsm_changes *changes = &r->lsm->changes;
+    /* No damage to an earlier log explains the gap, if there is none or it was finished. */
+    bool is_mixed = record->offset == KVI_JOURNAL_HEADER_LEN && !r->last_log_continued;
     uint64_t first = kvi_get_u64(record->payload.data);
-    int result = kvi_error_set(KV_ECORRUPT,
-                               "%s: the record at offset %llu has sequence number %llu, but those "
-                               "from %llu on are missing",
-                               name, (unsigned long long)record->offset, (unsigned long long)first,
-                               (unsigned long long)r->last_seq + 1);
+    char after[sizeof " after " + sizeof(kvi_file_name)] = "";
+    int result;
 
-    r->lsm->changes.mixed = r->last_log == 0 || !r->last_log_continued;
+    if (record->offset == KVI_JOURNAL_HEADER_LEN && r->last_log > 0)
+        (void)snprintf(after, sizeof after, " after %06llu.log", (unsigned long long)r->last_log);
+    result = kvi_error_set(KV_ECORRUPT,
+                           "%s: the record at offset %llu has sequence number %llu, but those from "
+                           "%llu on are missing%s%s",
+                           name, (unsigned long long)record->offset, (unsigned long long)first,
+                           (unsigned long long)r->last_seq + 1, after,
+                           changes->copied && !is_mixed ? "; " KVI_LSM_RESTORE_REMEDY : "");
+    changes->mixed = is_mixed;
     result = kvi_lsm_salvage_accept_loss(r->lsm, NULL, result);
     if (result < 0)
         return result;
