@@ -21,10 +21,10 @@ static int stat_file(const kvi_lsm *l, const kvi_dir_entry *f, kvi_os_entry *out
     return l->dir->ops->stat(l->dir, name, out);
 }
 
-/** Examines the files that are not tables. After a power loss, the time of the manifest may be
- *  older than its stamp. */
+/** Examines the files that are not tables, and raises *newest_ns to the times of the logs. After a
+ *  power loss, the time of the manifest may be older than its stamp. */
 static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
-                            const kvi_dir_listing *files)
+                            const kvi_dir_listing *files, uint64_t *newest_ns)
 {
     const kvi_manifest_stamp *stamp = &state->stamp;
     kvi_lsm_changes *c = &l->changes;
@@ -45,8 +45,9 @@ static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
         else if (f->number == state->manifest_no)
             c->copied |= entry.id != stamp->id || entry.changed_ns > stamp->changed_ns + STAMP_NS;
         else
-            c->journal |= entry.changed_ns > stamp->changed_ns;
+            *newest_ns = kvi_max_u64(*newest_ns, entry.changed_ns);
     }
+    c->journal = *newest_ns > stamp->changed_ns;
     return KV_OK;
 }
 
@@ -59,7 +60,7 @@ static int has_changed(const kvi_lsm *l, const kvi_manifest_state *state, const 
     int err;
 
     *changed = c->copied;
-    if (c->copied || !(f->kind == KVI_FILE_NAME_IS_TABLE ? c->directory : c->journal))
+    if (c->copied || !(c->directory || c->journal))
         return KV_OK;
     err = stat_file(l, f, &entry);
     *changed = !err && entry.changed_ns > state->stamp.changed_ns;
@@ -82,8 +83,9 @@ static int check_table(const kvi_lsm *l, const kvi_manifest_state *state,
 int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     const kvi_version *v = state->version;
+    uint64_t newest_ns = state->stamp.changed_ns;
     kvi_os_entry dir;
-    int err = l->ephemeral || l->frozen ? KV_OK : examine_journals(l, state, files);
+    int err = l->ephemeral || l->frozen ? KV_OK : examine_journals(l, state, files, &newest_ns);
 
     if (err || l->ephemeral || l->read_only)
         return err;
@@ -91,6 +93,7 @@ int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     if (err)
         return err;
     l->changes.directory = l->changes.copied || dir.changed_ns > state->stamp.changed_ns;
+    l->changes.moved = l->changes.copied || dir.changed_ns > newest_ns;
     if (l->salvage.wanted || (l->traits.repairs_losses && !l->changes.copied))
         return KV_OK;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -99,26 +102,28 @@ int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     return err;
 }
 
-/** Returns whether the store may need the file. */
-static bool may_be_needed(const kvi_manifest_state *state, const kvi_dir_entry *f)
+/** Returns whether the file has to be synced here if it has changed. Recovery itself syncs the logs
+ *  that it continues. */
+static bool is_synced_here(const kvi_lsm *l, const kvi_manifest_state *state,
+                           const kvi_dir_entry *f)
 {
     if (f->kind == KVI_FILE_NAME_IS_LOG)
-        return f->number >= state->min_log;
+        return f->number >= state->min_log && l->changes.copied;
     if (f->kind == KVI_FILE_NAME_IS_MANIFEST)
-        return f->number == state->manifest_no;
+        return f->number == state->manifest_no && l->changes.copied;
     return f->kind == KVI_FILE_NAME_IS_TABLE || f->kind == KVI_FILE_NAME_IS_CURRENT;
 }
 
 int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
-    bool any = false;
+    const kvi_lsm_changes *c = &l->changes;
     int err = KV_OK;
 
     for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
         kvi_file_name name;
         bool changed = false;
 
-        if (may_be_needed(state, f))
+        if (is_synced_here(l, state, f))
             err = has_changed(l, state, f, &changed);
         if (err || !changed)
             continue;
@@ -126,12 +131,11 @@ int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
         err = kvi_os_dir_sync_file(l->dir, name);
         if (err == KV_EACCES && f->kind == KVI_FILE_NAME_IS_TABLE) /* its reads report that */
             err = KV_OK;
-        any = true;
     }
-    if (err || !l->changes.directory)
-        return err;
-    err = any ? l->dir->ops->sync(l->dir) : KV_OK;
-    return err ? err : kvi_os_dir_sync_name(l->dir);
+    /* The recovery of a manifest that was not finished syncs the directory (manifest.h, 7). */
+    if (!err && c->directory && (state->finished || c->copied))
+        err = l->dir->ops->sync(l->dir);
+    return !err && c->moved ? kvi_os_dir_sync_name(l->dir) : err;
 }
 
 bool kvi_lsm_unlink_if_shared(kvi_lsm *l, const char *name, uint64_t max_bytes)

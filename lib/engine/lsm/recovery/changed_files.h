@@ -8,13 +8,13 @@
  *    (manifest/manifest.h, 10) may be such a copy, and is synced before the store relies on it. If
  *    the manifest itself or CURRENT has changed, the directory counts as *copied*, and so do all its
  *    files. A false alarm only costs time.
- * 3. No table was replaced unless the directory has changed. So an untouched store needs no call for
- *    each table.
+ * 3. Tables are examined only if the directory or a log has changed, so that an untouched store needs
+ *    no call for each table. One that alone was overwritten in place is noticed when it is read.
  * 4. A copy may still be running, and would overwrite new writes. So a store does not open for
  *    writing with a table that is missing or incomplete. Only a node that was not copied does,
  *    because it gets the data from replicas (damage.h).
- * 5. A copy may also deliver files that the store does not need, such as an empty log. So a copied
- *    store skips the numbers that they can have.
+ * 5. A copy may also deliver files that the store does not need, such as an empty log. So after a
+ *    change of the directory, the store skips the numbers that they can have.
  *
  * One thread, while the store is being opened.
  */

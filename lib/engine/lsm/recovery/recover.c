@@ -62,8 +62,10 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
 
         if (r == KV_OK)
             r = link_segment(s, next ? next->journal.file_no : 0);
-        if (r == KV_OK)
+        if (r == KV_OK && s->journal.watermark < s->used)
             r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
+        else if (r == KV_OK && l->changes.journal && !l->changes.copied) /* it may be put back */
+            r = kvi_journal_sync(&s->journal);
         if (r < 0)
             return r;
         s->published = s->synced = s->used;
@@ -397,7 +399,7 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
         return r;
     atomic_store(&l->next_file,
                  kvi_max_u64(state->next_file, kvi_max_u64(used, files->ambiguous) + 1) +
-                     (l->changes.copied ? KVI_LSM_LOG_DISTANCE_MAX / 2 : 0));
+                     (l->changes.directory ? KVI_LSM_LOG_DISTANCE_MAX / 2 : 0));
     l->first_file = atomic_load(&l->next_file);
     l->min_log = state->min_log;
     l->has_log = state->has_log &&
