@@ -37,6 +37,7 @@ Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup_c
      .fini = teardown)
 {
     static const uint8_t zeros[1000];
+    const size_t records = KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_END_LEN;
     kvi_file_name name;
     kvi_sim_fs *disk;
     kvi_buf cached, durable;
@@ -54,9 +55,9 @@ Test(lsm_log_segment, reuse_syncs_the_header_but_no_old_records, .init = setup_c
     OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &cached));
     OK(kvi_sim_fs_file_bytes(disk, ENGINE_PATH, name, &durable));
     cr_assert_eq(durable.len, cached.len);
-    cr_assert_eq(memcmp(durable.data, cached.data, KVI_JOURNAL_HEADER_LEN), 0);
-    cr_assert_neq(memcmp(cached.data + KVI_JOURNAL_HEADER_LEN, zeros, sizeof zeros), 0);
-    cr_assert_eq(memcmp(durable.data + KVI_JOURNAL_HEADER_LEN, zeros, sizeof zeros), 0);
+    cr_assert_eq(memcmp(durable.data, cached.data, records), 0);
+    cr_assert_neq(memcmp(cached.data + records, zeros, sizeof zeros), 0);
+    cr_assert_eq(memcmp(durable.data + records, zeros, sizeof zeros), 0);
     kvi_buf_deinit(&cached);
     kvi_buf_deinit(&durable);
     kvi_sim_fs_free(disk);
@@ -108,14 +109,14 @@ Test(lsm_log_segment, they_grow_to_the_usual_size, .init = setup_closed, .fini =
     t.options.shape.memtable_bytes = 4 << 20;
     t.options.shape.segment_bytes = 2 << 20;
     engine_open(&t);
-    last = kvi_lsm_segment_newest(t.l)->capacity;
+    last = kvi_lsm_segment_newest(t.l)->file_bytes;
     cr_assert_eq(last, 24u << 10);
-    for (unsigned i = 0; kvi_lsm_segment_newest(t.l)->capacity < 2u << 20; i++) {
+    for (unsigned i = 0; kvi_lsm_segment_newest(t.l)->file_bytes < 2u << 20; i++) {
         engine_put(&t, i, 0);
         engine_idle(&t);
-        cr_assert_leq(kvi_lsm_segment_newest(t.l)->capacity, 8 * last);
-        cr_assert_leq(t.l->ready->capacity, 2u << 20);
-        last = kvi_lsm_segment_newest(t.l)->capacity;
+        cr_assert_leq(kvi_lsm_segment_newest(t.l)->file_bytes, 8 * last);
+        cr_assert_leq(t.l->ready->file_bytes, 2u << 20);
+        last = kvi_lsm_segment_newest(t.l)->file_bytes;
     }
 }
 
@@ -191,7 +192,7 @@ Test(lsm_log_segment, a_large_record_gets_a_large_one, .init = setup_closed, .fi
         OK(engine_sync(&t));
         engine_idle(&t);
         if (i == 0) /* there are no spare segments yet */
-            cr_assert_eq(t.l->ready->capacity, 8u << 10, "the next one is of the usual size");
+            cr_assert_eq(t.l->ready->file_bytes, 8u << 10, "the next one is of the usual size");
         engine_crash(&t, KVI_SIM_DROP, i);
         engine_open(&t);
         engine_check(&t, i, i + 1, i);

@@ -28,7 +28,7 @@ Test(manifest_check, an_older_manifest_is_refused_and_salvaged, .init = setup_cl
     OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, older.data, older.len));
     kvi_buf_deinit(&older);
     before = engine_hash(&t);
-    FAILS(engine_try_open(&t), KV_ECORRUPT, "older copy; open the store with KV_SALVAGE");
+    FAILS(engine_try_open(&t), KV_ECORRUPT, "older copy; " KVI_LSM_DAMAGE_REMEDY);
     cr_assert_eq(engine_hash(&t), before, "the directory is not what it was");
     kvi_sim_env_restart(&t.env);
     t.options.salvage = true;
@@ -55,6 +55,7 @@ Test(manifest_check, an_older_log_is_refused_and_salvaged, .init = setup_closed,
     kvi_file_name name, newer;
     kvi_buf older;
 
+    t.options.shape.segment_bytes = 16 << 10;
     kvi_buf_init(&older, engine_mem());
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
@@ -70,8 +71,7 @@ Test(manifest_check, an_older_log_is_refused_and_salvaged, .init = setup_closed,
     OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, older.data, older.len));
     kvi_buf_deinit(&older);
     kvi_sim_env_restart(&t.env);
-    FAILS(engine_try_open(&t), KV_ECORRUPT,
-          "a log may be an older copy; open the store with KV_SALVAGE");
+    FAILS(engine_try_open(&t), KV_ECORRUPT, ".log may be an older copy; " KVI_LSM_DAMAGE_REMEDY);
     kvi_sim_env_restart(&t.env);
     t.options.salvage = true;
     engine_open(&t);
@@ -80,41 +80,6 @@ Test(manifest_check, an_older_log_is_refused_and_salvaged, .init = setup_closed,
     engine_check_none(&t, 20, 30);
     engine_reopen(&t);
     engine_check(&t, 0, 20, 0);
-}
-
-static void count_warnings(void *user, int level, const char *message)
-{
-    *(unsigned *)user += level == KV_LOG_WARN && strstr(message, "log-missing") != NULL;
-}
-
-/* After a crash, only this warning tells that the logs were deleted. */
-Test(manifest_check, a_store_without_its_logs_is_warned_of, .init = setup_closed, .fini = teardown)
-{
-    unsigned warnings = 0;
-    engine_files logs;
-
-    t.env.os.log = count_warnings;
-    t.env.os.log_user = &warnings;
-    engine_open(&t);
-    engine_put_all(&t, 0, 20, 0);
-    OK(engine_flush(&t));
-    engine_put_all(&t, 20, 30, 0);
-    OK(engine_sync(&t));
-    engine_crash(&t, KVI_SIM_KEEP, 1);
-    engine_open(&t);
-    cr_assert_eq(warnings, 0);
-    engine_crash(&t, KVI_SIM_KEEP, 1);
-    logs = engine_list(&t, KVI_FILE_NAME_IS_LOG);
-    for (unsigned i = 0; i < logs.count; i++) {
-        kvi_file_name name;
-
-        kvi_file_name_log(name, logs.numbers[i]);
-        OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
-    }
-    engine_open(&t);
-    cr_assert_eq(warnings, 1);
-    engine_check(&t, 0, 20, 0);
-    t.env.os.log = NULL;
 }
 
 /* The newest writes are lost, and in a cluster the node's votes. */

@@ -13,6 +13,7 @@
 #define WORTH  20u /* costs as much as this many seeds of the cluster swarm: sim/scale.h */
 
 static engine e;
+static uint8_t layout;     /* of the next setup(); only a node gives up a missing or short table */
 static unsigned now[KEYS]; /* the edition of each key; 0: deleted */
 static int lost_is;        /* error of a get of a lost key */
 
@@ -20,7 +21,13 @@ static void setup(void)
 {
     memset(now, 0, sizeof now);
     lost_is = KV_ECORRUPT;
-    engine_start(&e, 4 << 20, kvt_small_sizes);
+    engine_begin(&e);
+    e.options.shape = kvt_small_sizes;
+    e.options.layout = layout;
+    e.memory = 4 << 20;
+    layout = KV_ORDERED;
+    engine_open(&e);
+    engine_idle(&e);
 }
 
 static void teardown(void)
@@ -152,11 +159,6 @@ static int verify(kv_verify_report *r)
 }
 
 /* Empties all caches. */
-static void reopen(void)
-{
-    engine_restart(&e);
-}
-
 /* Flushes, then cuts the power after a random number of background jobs. */
 static void crash(kvt_rng *rng)
 {
@@ -234,14 +236,14 @@ DAMAGE_TEST(a_block_is_lost_and_nothing_else)
 
     fill_levels();
     damage(deepest(), 0, 30);
-    reopen();
+    engine_restart(&e);
     lost = lost_keys();
     cr_assert(lost > 0 && lost < 30, "%u keys of a block are lost", lost);
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 1);
     cr_assert_eq(lost_keys(), lost, "setting it apart changes nothing for readers");
     kvi_lsm_stats(e.l, &s);
-    reopen();
+    engine_restart(&e);
     cr_assert_eq(lost_keys(), lost, "it outlives an opening");
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 1);
@@ -261,7 +263,7 @@ DAMAGE_TEST(compactions_go_on_around_it)
     OK(engine_flush(&e));
     damage(deepest(), 1, 30);
     damage(0, 0, 30);
-    reopen();
+    engine_restart(&e);
     lost = lost_keys();
     cr_assert_gt(lost, 5);
     kvi_lsm_stats(e.l, &s);
@@ -293,7 +295,7 @@ DAMAGE_TEST(lost_keys_may_be_deleted_unread)
 
     fill_levels();
     damage(deepest(), 0, 30);
-    reopen();
+    engine_restart(&e);
     cr_assert_gt(lost_keys(), 0);
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 1);
@@ -316,7 +318,7 @@ DAMAGE_TEST(damaged_metadata_is_repaired_at_once)
     fill_levels();
     for (uint32_t i = 0; i < sizeof places / sizeof places[0]; i++)
         damage(deepest(), i, places[i]);
-    reopen();
+    engine_restart(&e);
     cr_assert_eq(lost_keys(), 0);
     engine_idle(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 0);
@@ -333,12 +335,12 @@ DAMAGE_TEST(quarantined_files_are_deleted_when_disk_space_is_low)
 
     fill_levels();
     damage(deepest(), 0, 30);
-    reopen();
+    engine_restart(&e);
     cr_assert_gt(lost_keys(), 0);
     engine_idle(&e);
     kvi_lsm_stats(e.l, &s);
     cr_assert(s.damaged_files == 1 && s.damaged_bytes > 0);
-    reopen();
+    engine_restart(&e);
     kvi_lsm_stats(e.l, &before);
     cr_assert(before.damaged_files == 1 && before.damaged_bytes == s.damaged_bytes);
     full.capacity = kvi_sim_fs_used(e.env.fs) + (4 << 10);
@@ -361,10 +363,10 @@ DAMAGE_TEST(scrub_finds_missing_ranges_before_a_reader)
 
     fill_levels();
     damage(deepest(), 0, 30);
-    reopen();
+    engine_restart(&e);
     cr_assert_gt(lost_keys(), 0);
     engine_idle(&e);
-    reopen();
+    engine_restart(&e);
     cr_assert_eq(kvi_lsm_lost_count(e.l), 0);
     cr_assert(kvi_lsm_scrubber_step(e.l, &scrubber, 1, &read));
     kvi_lsm_scrubber_stop(&scrubber);
@@ -386,7 +388,7 @@ DAMAGE_TEST(iterator_may_skip_a_missing_range)
     OK(engine_flush(&e));
     damage(0, 0, 30);
     damage(deepest(), 0, 30);
-    reopen();
+    engine_restart(&e);
     OK(kvi_lsm_iter_open(e.l, &all, KVI_LSM_SEQ_LATEST, &it));
     while ((err = kvi_lsm_iter_next(it, NULL)) == KV_OK)
         ;
@@ -407,11 +409,13 @@ DAMAGE_TEST(iterator_may_skip_a_missing_range)
 }
 
 /* A table that is missing, empty, or not a table. */
-DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
+Test(lsm_damage, a_table_of_a_node_may_be_lost_as_a_whole, .fini = teardown)
 {
     kvi_file_name name;
     unsigned lost;
 
+    layout = KV_PLACED;
+    setup();
     for (unsigned how = 0; how < 3; how++) {
         fill_levels();
         (void)find_table(deepest(), 0, name);
@@ -421,12 +425,12 @@ DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
             OK(kvi_sim_fs_truncate(e.env.fs, ENGINE_PATH, name, 0));
         if (how == 2)
             OK(kvi_sim_fs_put_file(e.env.fs, ENGINE_PATH, name, "not a table", 11));
-        reopen();
+        engine_restart(&e);
         lost = lost_keys();
         cr_assert(lost > 50 && lost < KEYS / 2, "%u", lost);
         engine_idle(&e);
         cr_assert_eq(lost_keys(), lost);
-        reopen();
+        engine_restart(&e);
         cr_assert_eq(lost_keys(), lost);
         engine_idle(&e);
         repair_all();
@@ -434,7 +438,7 @@ DAMAGE_TEST(a_table_may_be_lost_as_a_whole)
     }
 }
 
-DAMAGE_TEST(truncated_table_has_lost_its_end)
+Test(lsm_damage, truncated_table_of_a_node_has_lost_its_end)
 {
     unsigned before = KEYS;
 
@@ -443,10 +447,12 @@ DAMAGE_TEST(truncated_table_has_lost_its_end)
         uint64_t size;
         unsigned lost;
 
+        layout = KV_PLACED;
+        setup();
         fill_levels();
         size = find_table(deepest(), 0, name);
         OK(kvi_sim_fs_truncate(e.env.fs, ENGINE_PATH, name, size / 8 * eighths));
-        reopen();
+        engine_restart(&e);
         lost = lost_keys();
         cr_assert_lt(lost, before);
         engine_idle(&e);
@@ -455,7 +461,6 @@ DAMAGE_TEST(truncated_table_has_lost_its_end)
         expect_whole();
         before = lost;
         teardown();
-        setup();
     }
 }
 
@@ -483,7 +488,7 @@ DAMAGE_TEST(unreadable_table_is_kept)
 
         OK(kvi_sim_fs_set_bad_range(e.env.fs, ENGINE_PATH, names[i], i == 0 ? 0 : size - len, len));
     }
-    reopen();
+    engine_restart(&e);
     lost_is = KV_EIO;
     unread = lost_keys();
     cr_assert(unread > 0 && unread < 200, "%u", unread);
@@ -509,7 +514,7 @@ DAMAGE_TEST(unreadable_table_is_read_again_when_the_disk_recovers)
     fill_levels();
     size = find_table(deepest(), 0, name);
     OK(kvi_sim_fs_set_bad_range(e.env.fs, ENGINE_PATH, name, size - 9000, 9000));
-    reopen();
+    engine_restart(&e);
     lost_is = KV_EIO;
     cr_assert_gt(lost_keys(), 0);
     engine_idle(&e);
@@ -528,12 +533,12 @@ DAMAGE_TEST(older_values_under_a_missing_range_do_not_return)
     OK(engine_flush(&e)); /* in level 0, above the deleted values */
     for (int64_t at = 10; at < 4000; at += 300)
         damage(0, 0, at);
-    reopen();
+    engine_restart(&e);
     cr_assert_gt(lost_keys(), 100);
     repair_all();
     expect_whole();
     settle();
-    reopen();
+    engine_restart(&e);
     expect_whole();
 }
 
@@ -561,7 +566,7 @@ static void live(uint64_t seed)
                        (int64_t)kvt_rng_below(&rng, 1000));
         }
         if (kvt_rng_below(&rng, 3) == 0)
-            reopen();
+            engine_restart(&e);
         else if (kvt_rng_below(&rng, 2) == 0)
             crash(&rng);
         (void)lost_keys();
@@ -569,7 +574,7 @@ static void live(uint64_t seed)
             repair_all();
         (void)lost_keys();
     }
-    reopen();
+    engine_restart(&e);
     (void)lost_keys();
     engine_idle(&e);
     for (unsigned tries = 0; tries < 5; tries++) {

@@ -81,10 +81,17 @@ static void break_flush(enum kvi_sim_fs_call call, uint64_t n, enum kvi_sim_cras
     engine_end(&t);
 }
 
-/* The last call of this kind is for the watermark, and the one before it for the edit. */
+/* Returns the number of a flush's calls of this kind up to that for the watermark. Only the write of
+ * the stamp follows, whose failure does no harm. */
+static uint64_t calls_to_watermark(enum kvi_sim_fs_call call)
+{
+    return calls_of_flush(call) - (call == KVI_SIM_CALL_WRITE);
+}
+
+/* The call before that for the watermark is for the edit. */
 static void break_edit_and_watermark(enum kvi_sim_fs_call call)
 {
-    uint64_t calls = calls_of_flush(call);
+    uint64_t calls = calls_to_watermark(call);
 
     for (uint64_t n = calls - 2; n < calls; n++)
         for (int v = 0; v < KVI_SIM_CRASHES; v++)
@@ -104,7 +111,7 @@ Test(lsm_install, a_manifest_that_cannot_be_written_breaks_the_store)
 /* The next session relies on the edit and reuses the log, so damage must not pass as a torn end. */
 static void fail_watermark_and_reopen(enum kvi_sim_fs_call call, bool crashes)
 {
-    uint64_t n = calls_of_flush(call), edit_at;
+    uint64_t n = calls_to_watermark(call), edit_at;
     kvi_file_name name;
 
     begin();

@@ -82,6 +82,13 @@ static uint64_t newest_log(void)
     return kvi_lsm_segment_newest(t.db->store->lsm)->journal.file_no;
 }
 
+/** Writes until the log goes on in a segment that the manifest does not name. */
+static void switch_log(void)
+{
+    for (uint64_t first = newest_log(); newest_log() == first;)
+        kvt_put(t.db, "key", "value");
+}
+
 static void begin_log(kvt_reader_fs *unused, const char *name)
 {
     (void)unused;
@@ -94,6 +101,7 @@ static void begin_log(kvt_reader_fs *unused, const char *name)
 /* A reused log gets its name before its header. S6 too seldom pauses a reader just then. */
 TEST(log_that_gets_its_header_during_the_copy_is_no_damage)
 {
+    switch_log();
     kvi_file_name_log(log_name, newest_log());
     set_log_number(1);
     fs.before = begin_log;

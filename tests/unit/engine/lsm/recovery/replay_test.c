@@ -138,9 +138,7 @@ Test(lsm_replay, refuses_a_log_that_misses_its_newest_segment, .init = setup_clo
     kvi_file_name_log(newest, kvi_lsm_segment_newest(t.l)->journal.file_no);
     OK(engine_close(&t));
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, newest));
-    kvi_sim_env_restart(&t.env);
-    engine_open(&t);
-    engine_check(&t, 1000, 1100, 0);
+    refuses(newest); /* a later session may have written to it */
 }
 
 /* A write that takes the next segment can still be refused for lack of memory or of space for
@@ -275,7 +273,8 @@ Test(lsm_replay, whole_records_after_a_torn_one_never_return, .init = setup_clos
         engine_check(&t, 0, 3, edition);
         engine_check_none(&t, 10, 20);
         put_sized(10, 1, 100 - KVI_JOURNAL_MARK_LEN);
-        cr_assert_eq(segment_at(0)->journal.file_no, kvi_lsm_segments_min_log(t.l, 0));
+        cr_assert_eq(segment_at(0)->journal.file_no,
+                     kvi_lsm_segments_min_log(t.l, 0, &(bool){false}));
         engine_crash(&t, KVI_SIM_KEEP, 2);
         engine_open(&t);
         engine_check_none(&t, 11, 20);
@@ -458,6 +457,7 @@ Test(lsm_replay, replays_a_record_larger_than_the_memtable, .init = setup_closed
 /* Otherwise every open would read these logs again. */
 Test(lsm_replay, keeps_no_log_of_which_all_is_in_tables, .init = setup_closed, .fini = teardown)
 {
+    t.options.shape.segment_bytes = 16 << 10;
     engine_open(&t);
     engine_put_all(&t, 0, 20, 0);
     OK(engine_flush(&t));

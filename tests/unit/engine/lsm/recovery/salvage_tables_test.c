@@ -43,12 +43,13 @@ static void check_older(void)
 }
 
 /* Deletes the newer table. Without KV_SALVAGE, all keys that it may have had return KV_ECORRUPT.
- * quarantined: an open has already replaced it by a table with missing ranges. */
+ * quarantined: it is a node, and an open has already replaced it by a table with missing ranges. */
 static void lose_newer_table(bool quarantined)
 {
     kvi_file_name name;
     unsigned edition;
 
+    t.options.layout = quarantined ? KV_PLACED : KV_ORDERED;
     make_two_tables(name);
     OK(kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
     if (!quarantined)

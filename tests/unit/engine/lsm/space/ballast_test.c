@@ -54,7 +54,9 @@ Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
     bytes = held();
     cr_assert_geq(bytes, 64 << 10);
     cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 1);
-    cr_assert_eq(engine_stats(&t).disk_bytes + 48, kvi_sim_fs_used(t.env.fs), "it counts as used");
+    /* CURRENT does not count, nor does the byte that the close has added to each log. */
+    cr_assert_eq(engine_stats(&t).disk_bytes + 48 + engine_segments(&t), kvi_sim_fs_used(t.env.fs),
+                 "it counts as used");
     engine_check(&t, 0, n, 0);
     engine_end(&t);
 }

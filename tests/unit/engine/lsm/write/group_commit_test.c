@@ -32,7 +32,8 @@ Test(lsm_group_commit, a_write_without_disk_space_is_refused_and_the_store_goes_
 {
     for (unsigned seed = 1; seed <= 30; seed++) {
         engine_begin(&t);
-        kvi_sim_fs_restart(t.env.fs, seed); /* another part each time */
+        t.options.shape.segment_bytes = 16 << 10; /* the first write is not that of a link */
+        kvi_sim_fs_restart(t.env.fs, seed);       /* another part each time */
         engine_open(&t);
         engine_idle(&t);
         engine_put_all(&t, 0, 10 + seed, 0);
