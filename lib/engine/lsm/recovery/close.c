@@ -141,8 +141,23 @@ static int give_up_log(kvi_lsm *l)
     return r < 0 || kvi_list_empty(&l->segments) ? r : kvi_lsm_install_numbers(l);
 }
 
-/** Makes everything durable before a close: syncs the log. If there is none, or if it is in doubt
- *  or lost, flushes all memtables. */
+/** Makes all writes durable: syncs the log. If there is none, or if it is in doubt, flushes all
+ *  memtables. */
+static int sync_writes(kvi_lsm *l)
+{
+    if (l->log) {
+        bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
+        int r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
+
+        if (r == KV_OK && kvi_lsm_log_rest_for_close(l))
+            (void)!flush_all(l); /* if that fails, the log keeps the writes */
+        if (r != KV_ENOSPC)
+            return r;
+    }
+    return flush_all(l);
+}
+
+/** Makes sure that the next session finds all writes. */
 static int settle(kvi_lsm *l)
 {
     int r;
@@ -150,20 +165,13 @@ static int settle(kvi_lsm *l)
     if (l->ephemeral || l->read_only)
         return KV_OK;
     r = rewrite_lost_manifest(l);
-    if (r < 0)
-        return r;
-    if (has_lost_log(l))
-        return give_up_log(l);
-    if (l->log) {
-        bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
-
-        r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
-        if (r == KV_OK && kvi_lsm_log_rest_for_close(l))
-            (void)!flush_all(l); /* if that fails, the log keeps the writes */
-        if (r != KV_ENOSPC)
-            return r;
-    }
-    return flush_all(l);
+    if (r == KV_OK && !has_lost_log(l))
+        return sync_writes(l);
+    if (r == KV_OK)
+        r = give_up_log(l);
+    if (r < 0 && !kvi_list_empty(&l->segments) && !kvi_lsm_is_broken(l))
+        (void)!kvi_lsm_sync_published(l); /* a salvage can use what is left of the log */
+    return r;
 }
 
 /** Deletes the files that would not outlast the close, so that the ballast can take their space. */
