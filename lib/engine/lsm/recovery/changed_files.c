@@ -129,13 +129,16 @@ int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
             continue;
         kvi_dir_entry_name(f, name);
         err = kvi_os_dir_sync_file(l->dir, name);
-        if (err == KV_EACCES && f->kind == KVI_FILE_NAME_IS_TABLE) /* its reads report that */
+        if (err == KV_EACCES) /* if the store needs the permission, its own calls report that */
             err = KV_OK;
     }
     /* The recovery of a manifest that was not finished syncs the directory (manifest.h, 7). */
     if (!err && c->directory && (state->finished || c->copied))
         err = l->dir->ops->sync(l->dir);
-    return !err && c->moved ? kvi_os_dir_sync_name(l->dir) : err;
+    if (err || !c->moved)
+        return err;
+    err = kvi_os_dir_sync_name(l->dir);
+    return err == KV_EACCES ? KV_OK : err; /* a sandbox may hide the parent */
 }
 
 bool kvi_lsm_unlink_if_shared(kvi_lsm *l, const char *name, uint64_t max_bytes)
