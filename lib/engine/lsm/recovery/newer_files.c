@@ -23,12 +23,6 @@ static int report(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_ent
         l, name, kvi_error_set(KV_ECORRUPT, "%s %s %s", name, relation, manifest));
 }
 
-/** Returns err, unless it only says that a file which nothing needs cannot be understood. */
-static int unless_unreadable(int err)
-{
-    return err == KV_ECORRUPT || err == KV_EFORMAT || err == KV_ENOTFOUND ? KV_OK : err;
-}
-
 int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
                               uint8_t *store_id, bool *used)
 {
@@ -75,25 +69,30 @@ int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
     return err;
 }
 
-static int last_seq_of_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, uint64_t *seq)
+/** What a table or a log has. */
+typedef struct contents {
+    uint64_t seq; /* of its last write; 0: none, or unknown */
+    bool has_missing_ranges;
+} contents;
+
+static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents *out)
 {
     kvi_sst_env env = l->sst;
     kvi_sst_table *t;
     int err = kvi_crypt_file_reader(l->store.crypt, l->mem, number, file);
 
-    env.damaged = NULL; /* the table is not the store's to repair */
+    env.damaged = NULL; /* the table may not be the store's to repair */
     if (!err)
-        err = kvi_sst_table_open(&env, *file, number, &t);
+        err = kvi_sst_table_open_within(&env, *file, number, 0, &t);
     if (err)
         return err;
     *file = NULL;
-    *seq = kvi_sst_table_meta(t)->seq_max;
+    *out = (contents){kvi_sst_table_meta(t)->seq_max, kvi_sst_table_has_missing_ranges(t)};
     kvi_sst_table_close(t);
     return KV_OK;
 }
 
-static int last_seq_of_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file,
-                           uint64_t *seq)
+static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
 {
     kvi_journal_reader reader;
     kvi_journal_record record;
@@ -103,13 +102,14 @@ static int last_seq_of_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os
     if (err)
         return err;
     while ((err = kvi_journal_reader_next(&reader, &record)) == KV_OK)
-        if (record.payload.len >= sizeof *seq)
-            *seq = kvi_get_u64(record.payload.data); /* that of the record's first op */
+        if (record.payload.len >= sizeof out->seq)
+            out->seq = kvi_get_u64(record.payload.data); /* that of the record's first op */
     kvi_journal_reader_close(&reader);
     return err;
 }
 
-static int last_seq_of(kvi_lsm *l, const kvi_dir_entry *f, uint64_t *seq)
+/** Leaves *out as it is if the file cannot be understood. */
+static int read_contents(kvi_lsm *l, const kvi_dir_entry *f, contents *out)
 {
     kvi_os_file *file;
     kvi_file_name name;
@@ -119,11 +119,11 @@ static int last_seq_of(kvi_lsm *l, const kvi_dir_entry *f, uint64_t *seq)
     err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
     if (err)
         return err;
-    err = f->kind == KVI_FILE_NAME_IS_TABLE ? last_seq_of_table(l, f->number, &file, seq)
-                                            : last_seq_of_log(l, name, f->number, file, seq);
+    err = f->kind == KVI_FILE_NAME_IS_TABLE ? read_table(l, f->number, &file, out)
+                                            : read_log(l, name, f->number, file, out);
     if (file)
         (void)file->ops->close(file); /* it was only read */
-    return unless_unreadable(err);
+    return err == KV_ECORRUPT || err == KV_EFORMAT || err == KV_ENOTFOUND ? KV_OK : err;
 }
 
 int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
@@ -134,13 +134,33 @@ int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
     if (!state->has_link || l->salvage.mixed)
         return KV_OK;
     for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
-        uint64_t seq = 0;
+        contents found = {.seq = 0};
 
         if ((f->kind == KVI_FILE_NAME_IS_TABLE && f->number >= state->next_file) ||
             (f->kind == KVI_FILE_NAME_IS_LOG && f->number < state->min_log && l->changes.copied))
-            err = last_seq_of(l, f, &seq);
-        if (!err && seq > last_seq)
+            err = read_contents(l, f, &found);
+        if (!err && found.seq > last_seq)
             err = report(l, state, f, "has later writes than");
     }
     return err;
+}
+
+/* A table with missing ranges has the sequences of the one that it has replaced (damage.h, 1). */
+bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f)
+{
+    contents orphan = {.seq = 0}, placeholder = {.seq = 0};
+
+    if (f->kind != KVI_FILE_NAME_IS_TABLE || read_contents(l, f, &orphan) < 0 ||
+        orphan.has_missing_ranges)
+        return false;
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *used = v->level[level].files[i];
+
+            if (used->seq_max == orphan.seq && used->number > f->number &&
+                read_contents(l, &(kvi_dir_entry){used->number, f->kind}, &placeholder) == KV_OK &&
+                placeholder.has_missing_ranges)
+                return true;
+        }
+    return false;
 }

@@ -35,4 +35,8 @@ int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
 int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
                              const kvi_dir_listing *files, uint64_t last_seq) KVI_NODISCARD;
 
+/** Returns whether f, to which v does not refer, is a table with keys that v has recorded as lost.
+ *  Then it may be their only copy. */
+bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f);
+
 #endif

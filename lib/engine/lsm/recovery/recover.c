@@ -235,6 +235,19 @@ static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
     return f->number > 0 && !kvi_dir_entries_have(all, referred->len / sizeof *all, f);
 }
 
+/** Keeps a table that has come back after it was quarantined, in place of its damaged file. */
+static bool keep_missed_table(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
+{
+    kvi_file_name kept;
+
+    if (!kvi_lsm_table_is_missed(l, atomic_load(&l->view)->version, f))
+        return false;
+    kvi_file_name_kept(kept, f->number);
+    kvi_os_log(&l->env, KV_LOG_WARN, "table-came-back",
+               kvi_log_text("file", l->dir->ops->rename(l->dir, name, kept) < 0 ? name : kept));
+    return true;
+}
+
 /** Deletes files that nothing refers to. The next open tries again to delete those that remain. */
 static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
 {
@@ -258,6 +271,8 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
              kvi_lsm_ballast_adopt(l, &files->files[i])))
             continue;
         if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
+            continue;
+        if (keep_missed_table(l, &files->files[i], name))
             continue;
         gone = kvi_lsm_key_change_unlink(l, &files->files[i], name);
         if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some already */
@@ -366,8 +381,8 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     return r;
 }
 
-/** Checks that the logs exist which the last close has named. The manifest of a release before 0.6.0
- *  names no others, and its newest log may have been deleted in favour of an earlier one. */
+/** Checks that the logs exist which the last close has named. The manifest of a release before
+ *  0.6.0 names no others, and its newest log may have been deleted in favour of an earlier one. */
 static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_dir_entry log = {state->closed.newest_log, KVI_FILE_NAME_IS_LOG};

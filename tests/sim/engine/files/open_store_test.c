@@ -2,9 +2,10 @@
  * S11 for a store that is open: other programs delete, truncate, damage or link its files, while it
  * goes on writing.
  *
- * 1. If that happens to a log, the manifest or CURRENT, the store closes with KV_OK, and opens again
- *    with all its writes.
+ * 1. If that happens to a log, the manifest or CURRENT, the store closes with KV_OK, and opens
+ *    again with all its writes.
  * 2. A table that is missing or short is not given up. Its keys can be read when it is back.
+ * 3. If a damaged table was quarantined, an intact copy that comes back is not deleted.
  *
  * SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
@@ -149,4 +150,44 @@ static void delay_table(uint64_t seed)
 Test(s11, a_table_that_comes_back_is_used_again)
 {
     kvt_each_seed(WORTH, 200, delay_table);
+}
+
+static void return_after_quarantine(uint64_t seed)
+{
+    static kvt_files later;
+    kv_verify_report report = KV_VERIFY_REPORT_INIT;
+    const kvt_file *table = NULL;
+    kvi_file_name kept;
+    uint8_t byte;
+
+    begin(seed);
+    OK(kv_compact(m.db, NULL, NULL, NULL, NULL));
+    (void)kvi_sim_exec_run_all(&m.env.exec, 1000);
+    kvt_files_read(&files, m.env.fs, KVT_STORE_PATH);
+    for (const kvt_file *f = files.at; f < files.at + files.count; f++)
+        if (f->kind == KVI_FILE_NAME_IS_TABLE && (!table || f->bytes.len > table->bytes.len))
+            table = f;
+    cr_assert(table);
+    byte = table->bytes.data[0] ^ 1;
+    OK(kvi_sim_fs_patch(m.env.fs, KVT_STORE_PATH, table->name, 0, &byte, 1));
+    cr_assert_eq(kv_verify(m.db, &report), KV_ECORRUPT);
+    (void)kvi_sim_exec_run_all(&m.env.exec, 1000);
+    OK(kvt_machine_close(&m));
+    kvt_tool_copy(m.env.fs, KVT_STORE_PATH, table, table->bytes.len, false);
+    if (kvt_machine_open(&m) == KV_OK) /* a small table may have had all of the store's records */
+        OK(kvt_machine_close(&m));
+    kvt_files_read(&later, m.env.fs, KVT_STORE_PATH);
+    kvi_file_name_kept(kept, table->number);
+    cr_assert(kvt_file_equals(table, kvt_files_find(&later, kept)) ||
+                  kvt_file_equals(table, kvt_files_find(&later, table->name)),
+              "s11: SEED=%llu: the intact %s is gone", (unsigned long long)seed, table->name);
+    kvt_files_free(&later);
+    kvt_files_free(&files);
+    kvt_machine_deinit(&m);
+    kvt_original_deinit(&o);
+}
+
+Test(s11, a_table_that_comes_back_after_its_quarantine_is_not_deleted)
+{
+    kvt_each_seed(WORTH, 100, return_after_quarantine);
 }
