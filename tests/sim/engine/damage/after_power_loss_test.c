@@ -1,7 +1,8 @@
 /*
  * Damage after a power loss. Recovery takes a bad record at the end of the log for a torn one, and
- * drops it with everything after it. That is allowed only for the newest writes. Damage to an older
- * synced write must be reported, whatever the length of the log and the number of sessions.
+ * drops it with everything after it. That is allowed only for the last synced write, or for the
+ * newest ones if the next write was torn. Damage to an older synced write must be reported,
+ * whatever the length of the log and the number of sessions.
  *
  * SEED: the first seed. SEEDS / WORTH runs (sim/scale.h).
  */
@@ -9,6 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "engine/manifest/file_names.h"
 #include "sim/engine/machine.h"
 #include "sim/scale.h"
@@ -18,7 +21,7 @@
 #define WRITES     300u
 #define VALUE_MAX  1000u
 #define LABEL_LEN  16u
-#define TAIL_BYTES (32u << 10) /* kv_open(3): damage in these, and in the last write, may pass */
+#define TAIL_BYTES (16u << 10) /* kv_open(3): before a torn write, damage in these may pass */
 
 typedef struct victim {
     kvi_sim_fs *disk;
@@ -50,9 +53,11 @@ static void search_log(void *user, const char *name)
     kvi_buf_deinit(&bytes);
 }
 
-/** Cuts the power of a copy of the machine, and damages the record of a write there. */
-static void damage(kvt_machine *m, uint64_t seed, unsigned write, unsigned newest)
+/** Cuts the power of a copy of the machine, and damages the record of a write there. torn: the next
+ *  write has overwritten the end marker. */
+static void damage(kvt_machine *m, uint64_t seed, unsigned write, unsigned newest, bool torn)
 {
+    const kvi_journal_position end = kvi_lsm_log_end(m->db->store->lsm);
     victim v = {.at = 0};
     kvt_machine copy;
     int err;
@@ -62,6 +67,8 @@ static void damage(kvt_machine *m, uint64_t seed, unsigned write, unsigned newes
     OK(kvi_sim_fs_each_file(v.disk, KVT_STORE_PATH, search_log, &v));
     cr_assert(v.at > 0, "SEED=%llu: write %u is in no log", (unsigned long long)seed, write);
     OK(kvi_sim_fs_patch(v.disk, KVT_STORE_PATH, v.log, v.at, "W", 1));
+    kvi_file_name_log(v.log, end.file_no);
+    OK(kvi_sim_fs_patch(v.disk, KVT_STORE_PATH, v.log, end.at, "torn", torn ? 4 : 0));
     kvt_machine_init_on(&copy, m->plan, seed, v.disk, m->env.clock.now_ns);
     err = kvt_machine_open(&copy);
     if (err == KV_OK)
@@ -93,7 +100,9 @@ static void run(uint64_t seed)
         while (i > 0 && end[i - 1] - end[old] >= TAIL_BYTES)
             old++;
         if (old > 0 && kvt_rng_below(&rng, 4) == 0)
-            damage(&m, seed, old - 1, i);
+            damage(&m, seed, old - 1, i, true);
+        if (i > 0 && kvt_rng_below(&rng, 4) == 0)
+            damage(&m, seed, i - 1, i, false);
         if (kvt_rng_below(&rng, 150) == 0) {
             OK(kvt_machine_close(&m));
             kvi_sim_env_restart(&m.env);
