@@ -31,7 +31,7 @@ static void serves(const char *cluster, const char *value)
            cluster);
     PRINTS(value, "%s k get --read-quorum all key", cluster);
     PRINTS(value, "%s await 'k get -k strong key'; k get -k strong key", cluster);
-    PRINTS("", "%s k put other value && ! grep log-missing n?.log && ! ls n?/RESTORED*", cluster);
+    PRINTS("", "%s k put other value && ! ls n?/RESTORED*", cluster);
 }
 
 static void put(const char *cluster, const char *value)

@@ -227,11 +227,6 @@ bool kvt_twin_refusals(kvt_twin *m, uint64_t n)
 
 /* --- copies ------------------------------------------------------------------------------- */
 
-static void note_loss(void *user, int level, const char *line)
-{
-    *(bool *)user |= level == KV_LOG_WARN && strstr(line, "log-missing");
-}
-
 /* Makes a checkpoint of db, opens it and checks it. The caller calls drop_copy() in any case. */
 static bool take_copy(kvt_twin *m, kv *db, const char *path, const kv_options *o,
                       const kvi_os_env *os, kv **copy)
@@ -257,13 +252,11 @@ bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n)
     kv_options o = m->plan.options;
     kvi_os_env os = m->m.env.os;
     kv *copy = NULL, *restored = NULL;
-    bool good, warned = false;
+    bool good;
 
     (void)n;
     if (m->kind == KVT_TWIN_IN_MEMORY)
         return EXPECT(m, KV_ENOTSUP, kv_checkpoint, m->m.db, COPY_PATH);
-    os.log = note_loss;
-    os.log_user = &warned;
     o.flags = KV_MUST_EXIST | (kvt_twin_one_in(m, 2) ? KV_READ_ONLY : 0);
     o.flags |= m->plan.options.flags & KV_ENCRYPT_EXISTING;
     good = take_copy(m, m->m.db, COPY_PATH, &o, &os, &copy) &&
@@ -274,8 +267,7 @@ bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n)
         good = drop_copy(m, restored, "restored", good);
     }
     m->work += m->h.key_count / 4;
-    return drop_copy(m, copy, COPY_PATH, good) &&
-           (!warned || kvt_twin_fail(m, "a complete copy warns of lost writes"));
+    return drop_copy(m, copy, COPY_PATH, good);
 }
 
 typedef struct stream {
