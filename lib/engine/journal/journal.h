@@ -71,8 +71,8 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
     KVI_NODISCARD;
 
 /** Like kvi_journal_begin(), for a log, which also gets an end marker and the note of its size.
- *  That size is on disk before the file is named. syncs: syncs these bytes and no others, because in
- *  a reused file the records of earlier logs need never reach the disk. */
+ *  That size is on disk before the file is named. syncs: syncs these bytes and no others, because
+ *  in a reused file the records of earlier logs need never reach the disk. */
 int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
                           uint64_t file_no, const kvi_crypt *crypt, uint64_t size, bool syncs)
     KVI_NODISCARD;
@@ -128,8 +128,8 @@ int kvi_journal_finish(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
  *  rsync would skip it if its size and the second of its last change are the same. */
 void kvi_journal_grow(const kvi_journal *j);
 
-/** Returns true if another program has deleted, replaced, truncated or linked the file, which should
- *  have this name and at least this size. Returns false if that cannot be found out. */
+/** Returns true if another program has deleted, replaced, truncated or linked the file, which
+ *  should have this name and at least this size. Returns false if that cannot be found out. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size);
 
 /** Closes the file and zeroes the journal. Safe on a zeroed one. */

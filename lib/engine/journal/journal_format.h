@@ -40,7 +40,8 @@
  * from there on. The first note of a manifest has the number of the newest log with data that is in
  * no table, the generation of the watermark that it was written with, and the manifest's end; with
  * another generation, it is out of date. The second note of a manifest has the store's last
- * sequence, that generation, and the number of the newest log, or 0. Release 0.1.0a writes no notes.
+ * sequence, that generation, and the number of the newest log, or 0. Release 0.1.0a writes no
+ * notes.
  *
  * The third note, the *link*, names the log that comes next, so that its loss is noticed. That of a
  * log has the number of the next log or 0, and the seed of the records at the log's end. With

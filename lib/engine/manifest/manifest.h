@@ -158,8 +158,8 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
  *  KV_ETOOBIG or KV_ENOSPC, m is unchanged unless it is broken. */
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
 
-/** Raises the next file number with one sync, before a table with unsynced writes gets its name (11).
- *  An opened manifest need not be resumed. Fails like kvi_manifest_append(). */
+/** Raises the next file number with one sync, before a table with unsynced writes gets its name
+ *  (11). An opened manifest need not be resumed. Fails like kvi_manifest_append(). */
 int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 
 /** Records that nothing more will be written, for the next session (7). closed: as in

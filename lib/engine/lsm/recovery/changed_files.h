@@ -6,10 +6,11 @@
  *    files, so the other directory stays as it is. Tables never change, and may stay shared.
  * 2. Tools such as cp and tar sync nothing. A file that has changed after the manifest's stamp
  *    (manifest/manifest.h, 10) may be such a copy, and is synced before the store relies on it. If
- *    the manifest itself or CURRENT has changed, the directory counts as *copied*, and so do all its
- *    files. A false alarm only costs time.
- * 3. Tables are examined only if the directory or a log has changed, so that an untouched store needs
- *    no call for each table. One that alone was overwritten in place is noticed when it is read.
+ *    the manifest itself or CURRENT has changed, the directory counts as *copied*, and so do all
+ *    its files. A false alarm only costs time.
+ * 3. Tables are examined only if the directory or a log has changed, so that an untouched store
+ *    needs no call for each table. One that alone was overwritten in place is noticed when it is
+ *    read.
  * 4. A copy may still be running, and would overwrite new writes. So a store does not open for
  *    writing with a table that is missing or incomplete. Only a node that was not copied does,
  *    because it gets the data from replicas (damage.h).
@@ -23,7 +24,8 @@
 
 #include "engine/lsm/engine.h"
 
-/** Sets l->changes for the store's own files, and checks the tables (4). Changes nothing on disk. */
+/** Sets l->changes for the store's own files, and checks the tables (4). Changes nothing on
+ *  disk. */
 int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 

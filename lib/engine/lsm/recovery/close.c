@@ -196,8 +196,8 @@ static void keep_ballast(kvi_lsm *l)
         kvi_lsm_ballast_rest(l);
 }
 
-/** Stamps the manifest after the last change of the directory, so that the next open finds the store
- *  untouched (changed_files.h). */
+/** Stamps the manifest after the last change of the directory, so that the next open finds the
+ *  store untouched (changed_files.h). */
 static void stamp_manifest(kvi_lsm *l)
 {
     kvi_os_entry dir;

@@ -15,8 +15,8 @@
  *    the manifest is copied again. If the same file is then missing again, the store is damaged.
  * 6. Recovery can still fail because of a race: the notes of a close may name writes that came
  *    after the copies. So its KV_ECORRUPT counts only if both manifests and both lists are equal.
- * 7. A log may name a later one that was begun after the copies were made. Its copy loses that link,
- *    unless the later log is missing.
+ * 7. A log may name a later one that was begun after the copies were made. Its copy loses that
+ *    link, unless the later log is missing.
  * 8. An ingestion is no write in the order of the log (background/ingest.h, 3). One that ends
  *    during the freezing may be present, although earlier writes from that time are not.
  *

@@ -133,7 +133,8 @@ static void clean(trial *t)
             delay(t, f, false);
 }
 
-/** A torn write destroys the end marker before it; after_power_loss_test.c has the bound for that. */
+/** A torn write destroys the end marker before it; after_power_loss_test.c has the bound for
+ *  that. */
 static void flip(trial *t)
 {
     const kvt_original *o = t->o;

@@ -81,8 +81,8 @@ static void break_flush(enum kvi_sim_fs_call call, uint64_t n, enum kvi_sim_cras
     engine_end(&t);
 }
 
-/* Returns the number of a flush's calls of this kind up to that for the watermark. Only the write of
- * the stamp follows, whose failure does no harm. */
+/* Returns the number of a flush's calls of this kind up to that for the watermark. Only the write
+ * of the stamp follows, whose failure does no harm. */
 static uint64_t calls_to_watermark(enum kvi_sim_fs_call call)
 {
     return calls_of_flush(call) - (call == KVI_SIM_CALL_WRITE);
