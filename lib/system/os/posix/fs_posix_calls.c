@@ -43,17 +43,14 @@ int kvi_os_call_sync(int fd)
     return fsync(fd);
 }
 
-/* sync() may return before the writes have ended, and FUSE does not pass syncfs() on to its server.
- * So a sync of fd follows, which is the best available way to wait. */
+/* FUSE does not pass syncfs() on to its server, so a sync of fd follows. That sync is also the
+ * substitute for syncfs(). sync() is none, because it waits for every mount of the machine. */
 int kvi_os_call_sync_file_system(int fd)
 {
 #if KVI_LINUX
-    if (syncfs(fd) == 0)
-        return kvi_os_call_sync(fd);
-    if (!kvi_os_is_refusal(errno))
+    if (syncfs(fd) < 0 && !kvi_os_is_refusal(errno))
         return -1;
 #endif
-    sync();
     return kvi_os_call_sync(fd);
 }
 

@@ -14,7 +14,8 @@
 int kvi_os_call_sync(int fd);
 /** Writes the data and the size of a file to the disk, and past its cache. */
 int kvi_os_call_sync_data(int fd);
-/** Writes the whole file system that contains fd to the disk, and past its cache. */
+/** Writes the whole file system that contains fd to the disk, and past its cache. If the system
+ *  refuses that, syncs only fd. A journaling file system then also commits the creation of fd. */
 int kvi_os_call_sync_file_system(int fd);
 
 /** Returns whether fd is a file of ext4, XFS or tmpfs. Only these are known to sync a write with
