@@ -150,6 +150,10 @@ void kvi_sim_dir_drop_current(kvi_sim_dir *d, const char *name);
 int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool writable,
                      kvi_os_file **out) KVI_NODISCARD;
 
+/* --- sim_key_file.c ------------------------------------------------------------------------ */
+
+extern const struct kvi_os_key_file_ops kvi_sim_key_file_ops;
+
 /* --- sim_map.c ----------------------------------------------------------------------------- */
 
 /** The functions of kvi_os_map_ops. */

@@ -439,7 +439,7 @@ static int open_dir(kvi_os_fs *base, const char *path, bool create_it, bool *cre
 
 int kvi_sim_fs_new(const kvi_mem *mem, uint64_t seed, kvi_sim_fs **out)
 {
-    static const struct kvi_os_fs_ops ops = {open_dir};
+    static const struct kvi_os_fs_ops ops = {open_dir, &kvi_sim_key_file_ops};
     kvi_sim_fs *fs = kvi_mem_zalloc(mem, 1, sizeof *fs);
 
     if (!fs)

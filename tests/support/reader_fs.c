@@ -156,7 +156,7 @@ static int open_dir(kvi_os_fs *base, const char *path, bool create, bool *create
 
 void kvt_reader_fs_init(kvt_reader_fs *fs, const char *path, kvi_os_fs *shared, kvi_os_fs *own)
 {
-    static const struct kvi_os_fs_ops ops = {open_dir};
+    static const struct kvi_os_fs_ops ops = {open_dir, NULL};
 
     *fs = (kvt_reader_fs){.base = {&ops}, .path = path, .shared = shared, .own = own};
 }

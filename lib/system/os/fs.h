@@ -34,6 +34,7 @@
 #include "system/base/base.h"
 #include "system/base/budget.h"
 #include "system/base/mem.h"
+#include "system/base/slice.h"
 
 #define KVI_OS_NAME_MAX 63
 
@@ -181,11 +182,35 @@ struct kvi_os_dir_ops {
     int (*rename_new)(kvi_os_dir *d, const char *from, const char *to);
 };
 
+/** A file of the application that has a key. It may be anywhere, and links to it are followed. */
+typedef struct kvi_os_key_file {
+    const char *path;
+    const char *label; /* names the file in error details, because path may be a key by mistake */
+} kvi_os_key_file;
+
+struct kvi_os_key_file_ops {
+    /* Reads up to cap bytes from the start of the file. It may be a pipe, whose writer is waited
+     * for. Sets *stamp to a number that changes when the file is written, moved or replaced, or to
+     * 0 if it is not a regular file. */
+    int (*read)(kvi_os_fs *fs, const kvi_os_key_file *file, void *buf, size_t cap, size_t *len,
+                uint64_t *stamp);
+    /* Writes a regular file to disk, and the names of all directories and links that lead to it.
+     * Then evicts the file from the page cache, if it can. Skips what is gone, and what cannot be
+     * synced, as on a read-only mount. */
+    int (*sync)(kvi_os_fs *fs, const kvi_os_key_file *file);
+    /* Creates the file with the contents key, for its owner alone. If the file system can rename
+     * without replacing, or has hard links, the file is never incomplete, even after a power loss.
+     * Its name is not synced. temporary is an unused plain name, which a crash may leave beside the
+     * file. KV_EEXIST: the name exists, and is unchanged. */
+    int (*create)(kvi_os_fs *fs, const kvi_os_key_file *file, const char *temporary, kvi_slice key);
+};
+
 struct kvi_os_fs_ops {
     /* Opens the directory path, which may contain symbolic links. create: if the directory is
      * missing, creates it (one level only) and syncs its parent. Sets *created to whether it
      * did. A directory that it finds may not be on disk yet. */
     int (*open_dir)(kvi_os_fs *fs, const char *path, bool create, bool *created, kvi_os_dir **out);
+    const struct kvi_os_key_file_ops *key_files; /* NULL for files in memory */
 };
 
 /** The base structs. The structs of an implementation begin with them. */

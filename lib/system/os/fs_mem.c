@@ -353,7 +353,7 @@ static int mem_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
 
 void kvi_os_fs_mem_init(kvi_os_fs_mem *fs, const kvi_mem *mem, kvi_budget *budget)
 {
-    static const struct kvi_os_fs_ops ops = {mem_open_dir};
+    static const struct kvi_os_fs_ops ops = {mem_open_dir, NULL};
 
     fs->base.ops = &ops;
     fs->mem = mem;

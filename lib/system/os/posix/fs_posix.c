@@ -549,7 +549,7 @@ static int posix_open_dir(kvi_os_fs *base, const char *path, bool create, bool *
 
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
 {
-    static const struct kvi_os_fs_ops ops = {posix_open_dir};
+    static const struct kvi_os_fs_ops ops = {posix_open_dir, &kvi_os_posix_key_file_ops};
 
     *fs = (kvi_os_fs_posix){.base = {&ops}, .mem = mem};
 }

@@ -12,16 +12,10 @@
  */
 #include "system/os/windows/fs_impl.h"
 
-#include <sddl.h>
-#include <stdio.h>
 #include <string.h>
 #include <wchar.h>
 
 #include "system/base/error.h"
-
-/* In SDDL: inherits nothing, and passes full access on to its files. %s is the user. */
-#define PRIVATE_RIGHTS "D:P(A;OICI;FA;;;SY)(A;OICI;FA;;;BA)(A;OICI;FA;;;%s)"
-#define SID_TEXT_MAX   192u
 
 static HANDLE open_handle(const kvi_os_win_dir *d, DWORD access)
 {
@@ -142,37 +136,13 @@ static const struct kvi_os_dir_ops dir_ops = {
 
 /* --- opening ------------------------------------------------------------------------------ */
 
-/* Finds the user of the process. The caller frees *sid by LocalFree(). */
-static DWORD find_user(char **sid)
-{
-    struct {
-        TOKEN_USER token;
-        char sid[SECURITY_MAX_SID_SIZE];
-    } user;
-    DWORD len, error;
-    HANDLE token;
-
-    if (!OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &token))
-        return GetLastError();
-    error = kvi_os_win_result(GetTokenInformation(token, TokenUser, &user, sizeof user, &len) &&
-                              ConvertSidToStringSidA(user.token.User.Sid, sid));
-    (void)CloseHandle(token);
-    return error;
-}
-
 static DWORD create_private(const WCHAR *path)
 {
-    SECURITY_ATTRIBUTES rights = {sizeof rights, NULL, FALSE};
-    char text[sizeof PRIVATE_RIGHTS + SID_TEXT_MAX], *sid = NULL;
-    DWORD error = find_user(&sid);
+    SECURITY_ATTRIBUTES rights;
+    DWORD error = kvi_os_win_private_rights(&rights);
 
-    if (!sid)
+    if (error)
         return error;
-    (void)snprintf(text, sizeof text, PRIVATE_RIGHTS, sid);
-    (void)LocalFree(sid);
-    if (!ConvertStringSecurityDescriptorToSecurityDescriptorA(text, SDDL_REVISION_1,
-                                                              &rights.lpSecurityDescriptor, NULL))
-        return GetLastError();
     error = kvi_os_win_result(CreateDirectoryW(path, &rights));
     (void)LocalFree(rights.lpSecurityDescriptor);
     return error;
@@ -274,7 +244,7 @@ static int win_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
 
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
 {
-    static const struct kvi_os_fs_ops ops = {win_open_dir};
+    static const struct kvi_os_fs_ops ops = {win_open_dir, &kvi_os_win_key_file_ops};
 
     *fs = (kvi_os_fs_posix){.base = {&ops}, .mem = mem};
 }

@@ -1,7 +1,7 @@
 /*
  * Declarations shared by the files of the file system on Windows: fs.c (directories), fs_names.c
  * (opening, renaming and deleting), fs_lock.c (the directory lock), fs_file.c (the bytes of an open
- * file) and fs_path.c (paths and errors).
+ * file), fs_key_file.c (key files), fs_rights.c (access rights) and fs_path.c (paths and errors).
  *
  * A function that returns a DWORD returns 0 or an error of GetLastError().
  */
@@ -60,6 +60,20 @@ DWORD kvi_os_win_full_path(const kvi_mem *mem, const char *path, WCHAR **out) KV
 
 /** Returns the full path of a name in d, which the caller frees, or NULL if out of memory. */
 WCHAR *kvi_os_win_path_of(const kvi_os_win_dir *d, const char *name) KVI_NODISCARD;
+
+/** Does the same for a name in the directory whose full path is the first len units of dir. */
+WCHAR *kvi_os_win_path_in(const kvi_mem *mem, const WCHAR *dir, size_t len, const char *name)
+    KVI_NODISCARD;
+
+/* fs_rights.c */
+
+/** Sets *out to rights for only the user of the process, the administrators and the system. The
+ *  caller frees out->lpSecurityDescriptor by LocalFree(). */
+DWORD kvi_os_win_private_rights(SECURITY_ATTRIBUTES *out) KVI_NODISCARD;
+
+/* fs_key_file.c */
+
+extern const struct kvi_os_key_file_ops kvi_os_win_key_file_ops;
 
 /* fs_names.c */
 

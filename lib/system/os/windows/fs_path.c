@@ -138,17 +138,21 @@ DWORD kvi_os_win_full_path(const kvi_mem *mem, const char *path, WCHAR **out)
     return error;
 }
 
-WCHAR *kvi_os_win_path_of(const kvi_os_win_dir *d, const char *name)
+WCHAR *kvi_os_win_path_in(const kvi_mem *mem, const WCHAR *dir, size_t len, const char *name)
 {
-    size_t len = wcslen(d->full_path);
-    WCHAR *path = kvi_mem_zalloc(d->mem, len + KVI_OS_NAME_MAX + 2, sizeof *path);
+    WCHAR *path = kvi_mem_zalloc(mem, len + KVI_OS_NAME_MAX + 2, sizeof *path);
 
     KVI_ASSERT(strlen(name) <= KVI_OS_NAME_MAX);
     if (!path)
         return NULL;
-    memcpy(path, d->full_path, len * sizeof *path);
+    memcpy(path, dir, len * sizeof *path);
     if (path[len - 1] != L'\\')
         path[len++] = L'\\';
     (void)MultiByteToWideChar(CP_UTF8, 0, name, -1, path + len, KVI_OS_NAME_MAX + 1);
     return path;
+}
+
+WCHAR *kvi_os_win_path_of(const kvi_os_win_dir *d, const char *name)
+{
+    return kvi_os_win_path_in(d->mem, d->full_path, wcslen(d->full_path), name);
 }
