@@ -24,8 +24,6 @@
 #define KVI_API_COMPRESSION_MAX     19
 #define KVI_API_WEIGHT_DEFAULT      100u
 #define KVI_API_ADDRESS_MAX         255u
-#define KVI_API_STORE_KEY_MIN       16u
-#define KVI_API_STORE_KEY_MAX       256u
 #define KVI_API_ZONE_MAX            63u
 #define KVI_API_MESSAGE_MIN         1200u /* smallest kv_transport.max_message */
 

@@ -81,6 +81,7 @@ struct kvi_api_store {
     kvi_os_env env;
     kvi_budget budget;
     kvi_lsm *lsm;
+    struct kvi_lsm_key_files *key_files; /* NULL: the store has none */
     const struct kvi_api_layout *layout; /* layout.h; NULL until the engine is open */
     kvi_os_fork_detector fork;
     uint64_t context_seed;

@@ -212,7 +212,9 @@ kvi_crypt_keys kvt_secrecy_all_keys(void)
 {
     if (!run.on)
         return kvt_secrecy_keys();
-    return (kvi_crypt_keys){store_key(run.generation), store_key(run.generation + 1), run.converts};
+    return (kvi_crypt_keys){.key = store_key(run.generation),
+                            .old_key = store_key(run.generation + 1),
+                            .accepts_plain = run.converts};
 }
 
 void kvt_secrecy_apply(kvi_sim_env *env, kvi_crypt_keys keys, kv_options *o)

@@ -85,6 +85,44 @@ void kvi_crypt_forget_keys(kvi_crypt *c)
         c->keys = kvi_crypt_keys_of(NULL);
 }
 
+/* --- the application's keys ----------------------------------------------------------------- */
+
+static const char *key_option(const kvi_crypt_keys *keys)
+{
+    return keys->file ? "kv_options.store_key_file" : "kv_options.store_key";
+}
+
+static const char *old_key_option(const kvi_crypt_keys *keys)
+{
+    return keys->old_file ? "old_store_key_file" : "old_store_key";
+}
+
+/** Returns the length of the byte order mark before a text, or 0. */
+static size_t mark_len(const uint8_t *text, size_t len)
+{
+    return len > 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+}
+
+bool kvi_crypt_is_zeros(kvi_slice key)
+{
+    static const char ZEROS[] = {0, '0', '\r', '\n'};
+    size_t zeros = mark_len(key.data, key.len);
+
+    while (zeros < key.len && memchr(ZEROS, kvi_slice_bytes(key)[zeros], sizeof ZEROS))
+        zeros++;
+    return key.len > 0 && zeros == key.len;
+}
+
+int kvi_crypt_check_new_key(const kvi_crypt_keys *keys)
+{
+    if (!kvi_crypt_is_zeros(keys->key))
+        return KV_OK;
+    return kvi_error_set(KV_EINVAL,
+                         "cannot use %s as a new key: it has only zeros, so anyone can guess it; "
+                         "use random bytes",
+                         key_option(keys));
+}
+
 /* --- files ---------------------------------------------------------------------------------- */
 
 static const kvi_crypt *in_force(const kvi_crypt *c)
@@ -210,8 +248,7 @@ static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyr
 
     while (end > 0 && (p[end - 1] == '\n' || p[end - 1] == '\r'))
         end--;
-    for (size_t i = end > 3 && memcmp(p, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
-         i < end + ended && len + 2 <= sizeof w->list; i++) {
+    for (size_t i = mark_len(p, end); i < end + ended && len + 2 <= sizeof w->list; i++) {
         uint8_t byte = i < end ? p[i] : '\n';
 
         if (byte == '\n' && crlf)
@@ -233,12 +270,14 @@ static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w
                                  "cannot decrypt the store: %s differs from its key only in line "
                                  "ends or a byte order mark; save it with %s line ends, %s one at "
                                  "its end, and without that mark",
-                                 old ? "old_store_key" : "kv_options.store_key",
+                                 old ? old_key_option(&c->keys) : key_option(&c->keys),
                                  crlf ? "CRLF" : "LF", ended ? "with" : "without");
     }
-    return kvi_error_set(KV_EKEY, "cannot decrypt the store: its key is %s",
-                         c->keys.old_key.len > 0 ? "neither kv_options.store_key nor old_store_key"
-                                                 : "not kv_options.store_key");
+    if (c->keys.old_key.len > 0)
+        return kvi_error_set(KV_EKEY, "cannot decrypt the store: its key is neither %s nor %s",
+                             key_option(&c->keys), old_key_option(&c->keys));
+    return kvi_error_set(KV_EKEY, "cannot decrypt the store: its key is not %s",
+                         key_option(&c->keys));
 }
 
 /** Takes the secrets of a decrypted list. Returns KV_ECORRUPT, without a detail, if it is not
@@ -305,8 +344,10 @@ static int unlock_plain(kvi_crypt *c)
     if (!c || (c->count == 0 && c->keys.key.len == 0)) /* it was opened as a plain store */
         return KV_OK;
     if (!c->keys.accepts_plain)
-        return kvi_error_set(KV_EKEY, "cannot use kv_options.store_key: the store is not "
-                                      "encrypted; add KV_ENCRYPT_EXISTING to convert it");
+        return kvi_error_set(
+            KV_EKEY,
+            "cannot use %s: the store is not encrypted; add KV_ENCRYPT_EXISTING to convert it",
+            key_option(&c->keys));
     c->count = 0;
     c->has_new_key = false;
     return KV_OK;
@@ -402,7 +443,7 @@ int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_fi
 {
     uint64_t seed_mask = 0;
     keyring_work w = {.derived = {0}};
-    int err = kvi_os_rand_numbers(c->env->rand, &seed_mask, 1);
+    int err = kvi_crypt_check_new_key(&c->keys);
 
     KVI_ASSERT(c->count <= KVI_KEYRING_ENTRIES && first_file > kvi_crypt_secret_from(c));
     if (c->count == 0)
@@ -410,6 +451,8 @@ int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_fi
     c->key_from = first_file;
     c->has_new_key = true;
     memcpy(c->store_id, store_id, sizeof c->store_id);
+    if (!err)
+        err = kvi_os_rand_numbers(c->env->rand, &seed_mask, 1);
     if (!err)
         err = c->env->rand->fill(c->env->rand, c->keyring, KVI_KEYRING_SALT_LEN);
     if (!err)

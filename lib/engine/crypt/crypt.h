@@ -22,13 +22,25 @@
 #include "system/base/slice.h"
 #include "system/os/env.h"
 
+#define KVI_CRYPT_STORE_KEY_MIN 16u
+#define KVI_CRYPT_STORE_KEY_MAX 256u
+
 typedef struct kvi_crypt kvi_crypt;
 
 typedef struct kvi_crypt_keys {
     kvi_slice key;      /* empty: the store is not encrypted */
     kvi_slice old_key;  /* also accepted; may be empty */
     bool accepts_plain; /* KV_ENCRYPT_EXISTING */
+    /* The paths of the files that have the keys (lsm/recovery/key_file.h); NULL: none. */
+    const char *file, *old_file;
 } kvi_crypt_keys;
+
+/** Returns whether a key has only zeros, as bytes or as digits. That is often a buffer that was not
+ *  filled, or a file whose contents a crash has lost. */
+bool kvi_crypt_is_zeros(kvi_slice key);
+
+/** Returns KV_EINVAL if a store must not get keys->key, because it has only zeros. */
+int kvi_crypt_check_new_key(const kvi_crypt_keys *keys) KVI_NODISCARD;
 
 /** Where a box is stored. It decrypts nowhere else. */
 typedef struct kvi_crypt_position {
@@ -62,7 +74,8 @@ void kvi_crypt_keep(kvi_crypt *c, uint64_t file_no);
 
 /** Adds a secret for the files from first_file on, none of which exists, and makes a keyring for
  *  the new key. Secrets that were not kept are not in it, but still decrypt in this session.
- *  Returns KV_EBUSY if too many were kept, or KV_EIO. After a failure, c can only be freed. */
+ *  Returns KV_EINVAL for a key of zeros, KV_EBUSY if too many were kept, or KV_EIO. After a
+ *  failure, c can only be freed. */
 int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_file) KVI_NODISCARD;
 
 /** Replaces all secrets by the first one of a new store. Fails like kvi_crypt_change(). */

@@ -281,7 +281,7 @@ static void use_node(void)
     DO(kv_close(client));
     DO(kv_close(node));
 #ifndef KV_WITHOUT_TLS
-    o = (kv_options){.size = sizeof o, .store_key = {key, sizeof key - 1}};
+    o = (kv_options){.size = sizeof o, .store_key_file = "store.key"};
     DO(kv_open("encrypted", &o, &node));
     put_values(node, 0, 1);
     DO(kv_close(node));

@@ -78,7 +78,7 @@ static const rule RULES[] = {
     CALL(linkat), CALL(listen), CALL(lseek), CALL(madvise), CALL(membarrier), CALL(mkdir),
     CALL(mmap), CALL(mprotect), CALL(mremap), CALL(munmap), CALL(newfstatat), CALL(openat),
     CALL(pipe2), CALL(ppoll), CALL(prctl), CALL(pread64), CALL(preadv2),
-    CALL(prlimit64), CALL(pwrite64), CALL(pwritev2), CALL(read), CALL(recvfrom),
+    CALL(prlimit64), CALL(pwrite64), CALL(pwritev2), CALL(read), CALL(readlinkat), CALL(recvfrom),
     CALL(renameat), CALL(renameat2), CALL(rmdir), CALL(rt_sigaction), CALL(rt_sigprocmask),
     CALL(sched_getaffinity), CALL(sched_getscheduler), CALL(sched_setscheduler), CALL(sched_yield),
     CALL(sendmsg), CALL(set_robust_list), CALL(setsockopt), CALL(shutdown), CALL(socket),

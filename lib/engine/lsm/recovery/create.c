@@ -52,22 +52,22 @@ uint64_t kvi_lsm_copy(const kvi_lsm *l)
     return l->store.copy;
 }
 
-int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains)
+int kvi_lsm_find_store_files(const kvi_mem *mem, kvi_os_dir *dir, bool *remains)
 {
-    const kvi_lsm_known nothing = {.prover = {l->mem, l->dir, NULL}};
+    const kvi_lsm_known nothing = {.prover = {mem, dir, NULL}};
     kvi_dir_listing own;
     int r;
 
-    kvi_dir_listing_init(&own, l->mem);
+    kvi_dir_listing_init(&own, mem);
     r = kvi_lsm_own_files_read(&own, &nothing);
     *remains = false;
     for (const kvi_dir_entry *f = own.files; r == KV_OK && !*remains && f < own.files + own.count;
          f++) {
-        uint8_t id[sizeof l->store.id];
+        uint8_t id[16];
 
         *remains = f->kind == KVI_FILE_NAME_IS_LOG || f->kind == KVI_FILE_NAME_IS_TABLE;
         if (f->kind == KVI_FILE_NAME_IS_MANIFEST)
-            r = kvi_lsm_manifest_was_used(l->mem, l->dir, f->number, id, remains);
+            r = kvi_lsm_manifest_was_used(mem, dir, f->number, id, remains);
     }
     kvi_dir_listing_free(&own);
     return r;
@@ -98,7 +98,7 @@ int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
     uint64_t manifest_no = kvi_new_file_number(l->dir, &first, kvi_file_name_manifest);
     kvi_manifest_state state = {.next_file = manifest_no + 1};
     bool remains;
-    int r = kvi_lsm_find_store_files(l, &remains);
+    int r = kvi_lsm_find_store_files(l->mem, l->dir, &remains);
 
     if (r < 0)
         return r;

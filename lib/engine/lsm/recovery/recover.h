@@ -14,7 +14,7 @@ void kvi_lsm_set_layout(kvi_lsm *l, uint8_t layout);
 void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
 
 /** Finds out whether the directory has tables, logs or a used manifest of a store. */
-int kvi_lsm_find_store_files(kvi_lsm *l, bool *remains) KVI_NODISCARD;
+int kvi_lsm_find_store_files(const kvi_mem *mem, kvi_os_dir *dir, bool *remains) KVI_NODISCARD;
 
 /** Creates a new store in the directory: identity, empty version, manifest. Returns KV_ECORRUPT if
  *  it has such files of a store but no CURRENT. */
