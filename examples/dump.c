@@ -13,7 +13,8 @@ static const char USAGE[] =
     "save writes all data of the store in DIR, and does not change it. load creates a store\n"
     "in DIR: a standalone store, or a cluster node. A load that fails leaves no store.\n"
     "\n"
-    "  --store-key-file FILE  the store is encrypted, and its key is in FILE\n"
+    "  --store-key-file FILE  the store is encrypted, and its key is in FILE, which load\n"
+    "                         creates if it is missing; default: $KVCTL_STORE_KEY_FILE\n"
     "  --plain                save such a store, although a dump is not encrypted\n"
     "\n"
     "  kv-dump save data | zstd >data.zst\n"
@@ -37,7 +38,7 @@ static int tell(int err)
 static void tell_warning(void *user, int level, const char *message)
 {
     (void)user;
-    if (level <= KV_LOG_WARN)
+    if (tool_shows_event(level, message))
         fprintf(stderr, "%s\n", message);
 }
 
@@ -96,16 +97,14 @@ int main(int argc, char **argv)
         fputs(USAGE, stderr);
         return 2;
     }
+    if (!key_file)
+        key_file = tool_key_variable();
     if (saves && key_file && !plain) {
         fputs("a dump is not encrypted: add --plain to write it anyway\n", stderr);
         return 2;
     }
-    if (!key_file)
-        tool_warn_of_unused_key("kv-dump encrypts and decrypts only with --store-key-file");
     options.log = tell_warning;
-    err = tell(tool_read_key(key_file, &key, &options.store_key));
-    if (err == KV_OK && !saves)
-        err = tell(tool_sync_key(key_file));
+    err = tell(tool_use_key(key_file, &key, &options.store_key_file, &options.store_key));
     if (err == KV_OK)
         err = saves ? save(argv[2], options) : load(argv[2], options, placed);
     tool_wipe_key(&key);

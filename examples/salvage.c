@@ -13,7 +13,7 @@ static const char USAGE[] =
     "Reads the whole store in DIR, prints each loss, and repairs the store with the rest.\n"
     "With -n it only reports the damage, and changes nothing.\n"
     "\n"
-    "  --store-key-file FILE      the key of an encrypted store\n"
+    "  --store-key-file FILE      the key of an encrypted store ($KVCTL_STORE_KEY_FILE)\n"
     "  --old-store-key-file FILE  also accept this key, and replace it\n"
     "  --encrypt-existing         also accept plain files, and convert the store\n"
     "\n"
@@ -39,6 +39,8 @@ int main(int argc, char **argv)
 
     if (tool_answers(argc, argv, "kv-salvage", USAGE))
         return 0;
+    if (!key_file)
+        key_file = tool_key_variable();
     if (argc != 2 + only_report || (!key_file && (old_key_file || converts))) {
         fputs(USAGE, stderr);
         return 2;
@@ -46,15 +48,10 @@ int main(int argc, char **argv)
     options.flags = KV_SALVAGE | (only_report ? KV_READ_ONLY : KV_MUST_EXIST);
     options.flags |= converts ? (uint32_t)KV_ENCRYPT_EXISTING : 0;
     options.log = report;
-    if (!key_file)
-        tool_warn_of_unused_key("kv-salvage decrypts only with --store-key-file");
-    err = tool_read_key(key_file, &key, &options.store_key);
+    err = tool_use_key(key_file, &key, &options.store_key_file, &options.store_key);
     if (err == KV_OK)
-        err = tool_read_key(old_key_file, &old_key, &options.old_store_key);
-    if (err == KV_OK && !only_report)
-        err = tool_sync_key(key_file);
-    if (err == KV_OK && !only_report)
-        err = tool_sync_key(old_key_file);
+        err = tool_use_key(old_key_file, &old_key, &options.old_store_key_file,
+                           &options.old_store_key);
     tool_keep_modes(argv[argc - 1], &options);
     if (err == KV_OK)
         err = tool_open(argv[argc - 1], options, &db);

@@ -28,7 +28,6 @@ bool tool_take_flag(int *argc, char **argv, const char *name);
 /** Removes "NAME VALUE" or "NAME=VALUE" in the same way. Returns VALUE, or NULL. */
 const char *tool_take_value(int *argc, char **argv, const char *name);
 
-#define TOOL_KEY_MIN 16
 #define TOOL_KEY_MAX 256
 
 /** The key of an encrypted store. Starts as {0}. */
@@ -37,20 +36,19 @@ typedef struct tool_key {
     unsigned char bytes[TOOL_KEY_MAX + 1]; /* the last shows that a file is too long */
 } tool_key;
 
-/** Reads all bytes of a file into key, and points *out at them. Does not read again if key is set,
- *  because the file may be a pipe. Does nothing if path is NULL. No detail repeats the path, which
- *  may be a key by mistake. */
-int tool_read_key(const char *path, tool_key *key, kv_slice *out);
+/** Returns the path in KVCTL_STORE_KEY_FILE, or NULL. */
+const char *tool_key_variable(void);
+
+/** Reads a file into key, unless key is set. Returns false after a failure, and sets errno. */
+bool tool_read_key(const char *path, tool_key *key);
 void tool_wipe_key(tool_key *key);
 
-/** Warns once if KVCTL_STORE_KEY_FILE is set. For a command that goes on without a key; why ends
- *  the sentence. */
-void tool_warn_of_unused_key(const char *why);
+/** Sets *file, a field of kv_options, to path, which may be NULL. If path is a pipe, reads it into
+ *  key and points *bytes at that instead, because a tool may open its store several times. */
+int tool_use_key(const char *path, tool_key *key, const char **file, kv_slice *bytes);
 
-/** Makes a key file durable, as tool_sync_file() does. Call it before a store comes to depend on
- *  the key: a power loss could otherwise empty a new file, and with it all data would be lost. Does
- *  nothing if path is NULL. */
-int tool_sync_key(const char *path);
+/** Returns whether a tool shows this event of libkv without being asked to. */
+bool tool_shows_event(int level, const char *message);
 
 /** Like kv_open() of a directory. If options.memory is 0, the budget is TOOL_MEMORY, or as much
  *  more as a read-only store needs for its log. */
@@ -106,9 +104,8 @@ int tool_load(const char *dir, kv_options options, tool_input *in, kv_policy *po
 /** Like fsync(), also in its result. On macOS that call leaves the data in the disk's cache. */
 int tool_sync(int fd);
 
-/** Syncs a file and all directories that lead to it, also through symbolic links. fd is the open
- *  file, or -1. It skips what cannot be synced, such as a pipe or a read-only file system. Returns
- *  0, or -1 and sets errno. */
+/** Syncs the open file fd, which is at path, and its directory. It skips what cannot be synced,
+ *  such as a pipe. Returns 0, or -1 and sets errno. */
 int tool_sync_file(int fd, const char *path);
 
 #endif

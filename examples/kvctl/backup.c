@@ -256,8 +256,6 @@ static int run_restore(kvctl *ctl)
     if (code == KVCTL_OK && (err = kv_members(ctl->store, NULL, &members)) != KV_ENOTSUP)
         code = kvctl_check(err, "list the members");
     if (code == KVCTL_OK)
-        code = kvctl_sync_store_keys(ctl);
-    if (code == KVCTL_OK)
         code = kvctl_check(kv_checkpoint(ctl->store, dir), "restore to %s", dir);
     if (code != KVCTL_OK)
         return code;

@@ -173,8 +173,6 @@ static int load_new_store(kvctl *ctl, const char *dir, tool_input *in, kv_dump_r
     kv_options options;
     int err, code = kvctl_target_options(ctl, &options);
 
-    if (code == KVCTL_OK)
-        code = kvctl_sync_store_keys(ctl);
     if (code != KVCTL_OK)
         return code;
     options.layout = kvctl_value(ctl, "placed") ? KV_PLACED : KV_ORDERED;

@@ -8,6 +8,7 @@
 #include "maintain.h"
 
 #include <string.h>
+#include <unistd.h>
 
 #define BUDGET_TABLES 8u /* a full table has at least 1/BUDGET_TABLES of the memory budget */
 #define BUDGET_LEAST  ((size_t)4 << 20)
@@ -22,21 +23,11 @@ int kvctl_use_store_keys(kvctl *ctl, kv_options *options)
     if (!file && (old_file || kvctl_value(ctl, "encrypt-existing")))
         return kvctl_usage(ctl, "--%s needs --store-key-file",
                            old_file ? "old-store-key-file" : "encrypt-existing");
-    err = tool_read_key(file, &ctl->store_key, &options->store_key);
+    err = tool_use_key(file, &ctl->store_key, &options->store_key_file, &options->store_key);
     if (err != KV_OK)
         return kvctl_check(err, "use --store-key-file");
-    err = tool_read_key(old_file, &ctl->old_store_key, &options->old_store_key);
-    return kvctl_check(err, "use --old-store-key-file");
-}
-
-int kvctl_sync_store_keys(const kvctl *ctl)
-{
-    int err = tool_sync_key(kvctl_value(ctl, "store-key-file"));
-
-    if (err != KV_OK)
-        return kvctl_check(err, "use --store-key-file");
-    /* Until the change is durable, the store needs the old key, whose file may be a new copy. */
-    err = tool_sync_key(kvctl_value(ctl, "old-store-key-file"));
+    err = tool_use_key(old_file, &ctl->old_store_key, &options->old_store_key_file,
+                       &options->old_store_key);
     return kvctl_check(err, "use --old-store-key-file");
 }
 
@@ -67,20 +58,30 @@ static size_t budget_for(const char *dir)
     return largest > TOOL_MEMORY / BUDGET_TABLES ? TOOL_MEMORY : (size_t)largest * BUDGET_TABLES;
 }
 
+/** libkv would take that for a change that is complete. It reports a file that cannot be read. */
+static bool are_same_keys(kvctl *ctl, const char *file, const char *old_file)
+{
+    tool_key *key = &ctl->store_key, *old = &ctl->old_store_key;
+
+    return tool_read_key(file, key) && tool_read_key(old_file, old) && key->len > 0 &&
+           key->len == old->len && memcmp(key->bytes, old->bytes, key->len) == 0;
+}
+
 static int prepare(kvctl *ctl, kv_options *options)
 {
-    const tool_key *key = &ctl->store_key, *old = &ctl->old_store_key;
+    const char *file = kvctl_value(ctl, "store-key-file");
+    const char *old_file = kvctl_value(ctl, "old-store-key-file");
     int code = kvctl_target_options(ctl, options);
 
     if (code != KVCTL_OK)
         return code;
-    if (key->len == 0)
+    if (!file)
         return kvctl_usage(ctl, "encrypt needs --store-key-file; kvctl keygen makes one");
-    if (key->len == old->len && memcmp(key->bytes, old->bytes, key->len) == 0)
+    if (old_file && are_same_keys(ctl, file, old_file))
         return kvctl_usage(ctl, "the old key and the new one are the same");
-    options->flags = KV_MUST_EXIST | (old->len > 0 ? 0 : KV_ENCRYPT_EXISTING);
+    options->flags = KV_MUST_EXIST | (old_file ? 0 : KV_ENCRYPT_EXISTING);
     tool_keep_modes(kvctl_value(ctl, "dir"), options);
-    return kvctl_sync_store_keys(ctl);
+    return KVCTL_OK;
 }
 
 /** Opens ctl->store, which changes its key, and rewrites its old tables. Sets *stats to the
@@ -116,7 +117,7 @@ static int encrypt_store(kvctl *ctl, kv_options options, kv_statistics *stats)
     }
     code = ctl->store ? kvctl_check(err, "rewrite the old tables")
                       : kvctl_check(err, "encrypt %s", dir);
-    if (err == KV_EKEY)
+    if (err == KV_EKEY && access(kvctl_value(ctl, "store-key-file"), F_OK) == 0)
         kvctl_note("--old-store-key-file names the present key; leave it out for a plain store");
     /* A compaction skips corrupt tables, and still succeeds. */
     if (code == KVCTL_OK && !kvctl_value(ctl, "no-compact") && stats->damaged_tables > 0)
@@ -164,7 +165,8 @@ const kvctl_command kvctl_encrypt_command = {
         "the file are the key, also a line end. If the key is lost, so is the data. After a\n"
         "failure, keep both keys and repeat the command. Earlier backups are not changed.\n"
         "\n"
-        "A new store needs only --store-key-file in the command that creates it.\n",
+        "A new store needs only --store-key-file in the command that creates it. That\n"
+        "command also creates the file if it is missing.\n",
     .examples = "kvctl keygen store.key && kvctl encrypt -d data --store-key-file store.key\n"
                 "kvctl encrypt -d data --old-store-key-file store.key --store-key-file new.key\n",
     .run = run,

@@ -179,7 +179,7 @@ static void report(const kvctl *ctl, const struct import_run *m)
 
 static int import(kvctl *ctl, struct import_run *m)
 {
-    int code = read_all(m, kvctl_value(ctl, "store-key-file") != NULL);
+    int code = read_all(m, kvctl_value(ctl, "store-key-file") || tool_key_variable());
     size_t members = 0;
 
     if (code == KVCTL_OK && m->dry_run)

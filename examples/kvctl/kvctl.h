@@ -255,14 +255,10 @@ void kvctl_log(void *user, int level, const char *message);
     {"plain", 0, NULL, "write the data of an encrypted store without encryption"}
 /* clang-format on */
 
-/** Sets the keys of options from --store-key-file and --old-store-key-file. They are valid until
- *  the frame wipes them after the command. */
+/** Sets the keys of options from --store-key-file and --old-store-key-file. A key from a pipe is
+ *  valid until the frame wipes it after the command. */
 int kvctl_use_store_keys(kvctl *ctl, kv_options *options);
 void kvctl_wipe_store_keys(kvctl *ctl);
-
-/** Syncs the files of both keys. A command calls it before it creates a store, changes its key, or
- *  serves it. Other commands do not, so that they can still read a disk that fails. */
-int kvctl_sync_store_keys(const kvctl *ctl);
 
 /** Refuses a command that would copy an encrypted store to a plain file, unless it has --plain. */
 int kvctl_allow_plain_output(const kvctl *ctl);

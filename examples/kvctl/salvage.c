@@ -67,8 +67,6 @@ static int run(kvctl *ctl)
         options.flags |= KV_ENCRYPT_EXISTING;
     options.log = print_event;
     options.user = &s;
-    if (code == KVCTL_OK && !dry_run)
-        code = kvctl_sync_store_keys(ctl);
     if (code == KVCTL_OK)
         tool_keep_modes(dir, &options);
     if (code == KVCTL_OK)

@@ -3,8 +3,9 @@
  *
  * 1. All threads block the signals that end the node, and the main thread waits for them. So the
  *    store is closed in order, also if the signal comes while it is opened.
- * 2. The environment sets no option. Its variables are meant for the operator's own commands, and
- *    may name another cluster or a weaker credential.
+ * 2. The environment sets only the store's key, without which the node would store plain data. Its
+ *    other variables are meant for the operator's own commands, and may name another cluster or a
+ *    weaker credential.
  * 3. A removed node ends with KVCTL_OK, so that no supervisor restarts it: it would join again. A
  *    node that has to be reopened ends with KVCTL_FAILED, so that a supervisor does restart it.
  * 4. The node is ready when its store is open and it listens. If it waited for its cluster, too,
@@ -164,10 +165,10 @@ static int read_options(kvctl *ctl, server *s)
         code = kvctl_node_log_init(&s->log, ctl);
     if (code == KVCTL_OK)
         code = kvctl_use_seeds(ctl, o);
+    if (code == KVCTL_OK && !kvctl_value(ctl, "store-key-file") && tool_key_variable())
+        code = kvctl_add_value(ctl, "store-key-file", tool_key_variable());
     if (code == KVCTL_OK)
         code = kvctl_use_store_keys(ctl, o);
-    if (code == KVCTL_OK)
-        code = kvctl_sync_store_keys(ctl);
     if (code == KVCTL_OK && s->purpose == KVCTL_FOR_NODE)
         o->flags |= has_other_seed(o) ? KV_REJOIN : KV_RESTORED;
     return code == KVCTL_OK ? kvctl_use_credentials(ctl, o) : code;
@@ -283,8 +284,6 @@ static int run(kvctl *ctl)
     if (code != KVCTL_OK)
         return code;
     check_checkpoint_dir(s.options.checkpoint_dir);
-    if (!s.options.store_key.data) /* only a warning: an existing plain node must still start */
-        tool_warn_of_unused_key("without --store-key-file, this node does not encrypt its files");
     code = serve(ctl, &s);
     /* The store logs through s, so the frame would close it too late. */
     closed = kvctl_close(ctl);
@@ -330,8 +329,8 @@ const kvctl_command kvctl_serve_command = {
         "Runs a node until SIGTERM or SIGINT, or until it is removed from its cluster. It logs\n"
         "to the standard error. A new cluster serves when it has as many nodes as replicas.\n"
         "The same options are right for every later start, also after a lost disk, if each\n"
-        "node has the others as seeds. The variables KVCTL_... have no effect. The policy is\n"
-        "that of the default keyspace of a new cluster; kvctl policy changes it later.\n"
+        "node has the others as seeds. Of the variables, only KVCTL_STORE_KEY_FILE counts.\n"
+        "The policy is that of the default keyspace of a new cluster; kvctl policy changes it.\n"
         "\n"
         "kvctl restore --help has the steps after the loss of one disk, of most, or of all.\n",
     .examples =

@@ -25,7 +25,7 @@ void kvctl_log(void *user, int level, const char *message)
         level = KV_LOG_INFO;
     if (begins(message, "checkpoint-not-wholly-encrypted ")) /* backup.c says it in words */
         level = KV_LOG_INFO;
-    if (level <= (ctl->verbose ? KV_LOG_INFO : KV_LOG_WARN))
+    if (tool_shows_event(level, message) || (ctl->verbose && level <= KV_LOG_INFO))
         kvctl_note("%s", kvctl_own_terms(message).text);
 }
 
@@ -116,11 +116,8 @@ static int open_cluster(kvctl *ctl, kv_options *options)
 static int open_directory(kvctl *ctl, const char *dir, kvctl_access access, kv_options *options)
 {
     bool creates = access == KVCTL_CREATE || access == KVCTL_CREATE_ORDERED;
-    int err, code = creates && tool_lacks_store(dir) ? kvctl_sync_store_keys(ctl) : KVCTL_OK;
+    int err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
 
-    if (code != KVCTL_OK)
-        return code;
-    err = creates ? tool_create(dir, *options, &ctl->store) : KV_EEXIST;
     options->flags |= KV_MUST_EXIST;
     if (!creates && access != KVCTL_WRITE) {
         err = tool_open_to_read(dir, *options, &ctl->store, &ctl->frozen);
@@ -197,6 +194,16 @@ int kvctl_use_table_format(const kvctl *ctl, kv_options *options)
     return KVCTL_OK;
 }
 
+static void warn_of_unused_key(void)
+{
+    static bool warned;
+
+    if (tool_key_variable() && !warned)
+        kvctl_note("warning: KVCTL_STORE_KEY_FILE is ignored: in a cluster, each node has its own "
+                   "key; see kvctl status");
+    warned = true;
+}
+
 int kvctl_target_options(kvctl *ctl, kv_options *options)
 {
     bool has_dir = kvctl_value(ctl, "dir"), has_seeds = kvctl_value(ctl, "seeds");
@@ -219,7 +226,7 @@ int kvctl_target_options(kvctl *ctl, kv_options *options)
         return kvctl_usage(ctl,
                            "--store-key-file needs --dir: in a cluster, each node has its own");
     if (has_seeds && !has_dir)
-        tool_warn_of_unused_key("in a cluster, each node has its own key; see kvctl status");
+        warn_of_unused_key();
     if (has_dir != has_seeds)
         return kvctl_use_store_keys(ctl, options);
     if (has_dir)

@@ -10,6 +10,7 @@ leave, and has kvctl read that:
 1. A store that exists opens with one of the key files on that disk, and has all its data.
 2. Once a command has succeeded, its store exists, and opens with the new key.
 3. Once a conversion or key change has succeeded, the store has no file from before it.
+4. A key file that libkv creates is complete if it exists.
 """
 
 import os
@@ -23,6 +24,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 MARK = "CONFIDENTIAL"
+NEW_KEY = "keys/6.d/k"  # libkv creates this file
 CALLS = ("openat,?open,?mkdir,mkdirat,?rmdir,?unlink,unlinkat,?rename,?renameat,renameat2,"
          "?link,linkat,write,pwrite64,pwritev2,fallocate,ftruncate,fsync,fdatasync")
 HEX = r"((?:\\x[0-9a-f]{2})*)"
@@ -233,6 +235,8 @@ class Run:
 
     def check(self, when: str) -> None:
         for disk in self.model.power_losses(self.rng):
+            if NEW_KEY in disk and len(disk[NEW_KEY][1]) != 65:
+                sys.exit(f"after a power loss {when}, {NEW_KEY} is incomplete")
             for name, store in self.stores.items():
                 if fault := self.fault_of(disk, name, store):
                     sys.exit(f"after a power loss {when}, {name} {fault}")
@@ -274,6 +278,9 @@ def main() -> None:
     r.run("sync . && for d in 3.d 4.d 5.d; do mkdir keys/$d; head -c 32 /dev/urandom >keys/$d/k; "
           "done")
     r.create("stores/new", "keys/3.d/k", ["", one], f"kvctl put -d stores/new a {MARK}")
+
+    r.run("mkdir keys/6.d")
+    r.create("stores/own", NEW_KEY, ["", one], f"kvctl put -d stores/own a {MARK}")
 
     r.create("stores/db", None, ["", one], f"kvctl put -d stores/db a {MARK}")
     r.stores["stores/db"].contents = [one, two]

@@ -74,8 +74,9 @@ TEST(plain_output_must_be_asked_for)
 
 TEST(unusable_key_file_creates_no_store)
 {
-    static const char *const FILES[] = {"empty", "short", "long", "missing", ".", "''"};
+    static const char *const FILES[] = {"empty", "short", "long", "missing/key", ".", "''"};
 
+    make_keys();
     PRINTS("", ": >empty && printf %%15s >short && printf %%257s >long && "
                "kvctl put -d plain a b && kv-dump save plain >dump");
     for (size_t i = 0; i < sizeof FILES / sizeof *FILES; i++) {
@@ -89,16 +90,32 @@ TEST(unusable_key_file_creates_no_store)
     PRINTS("", "test ! -e db");
 }
 
-TEST(key_of_zeros_works_with_a_warning)
+TEST(new_key_of_zeros_is_refused)
 {
     make_keys();
-    PRINTS("",
-           "head -c 32 /dev/zero >bytes && printf '%%064d\\n' 0 >digits && printf %%032d 1 >key");
-    EXITS(0, "store-key-is-zero", "kvctl put -d db a b --store-key-file bytes");
-    EXITS(0, "store-key-is-zero", "kvctl get -d db a --store-key-file bytes");
-    EXITS(0, "store-key-is-zero", "kvctl put -d second a b --store-key-file digits");
-    EXITS(0, "store-key-is-zero", "kv-dump save db --plain --store-key-file bytes >dump");
-    PRINTS("", "kvctl encrypt -d db --old-store-key-file bytes" KEY "2>&1 >report");
+    PRINTS("", "head -c 32 /dev/zero >bytes && printf '%%064d\\n' 0 >digits && "
+               "printf %%032d 1 >key && kvctl put -d db a b" KEY);
+    EXITS(3, "only zeros", "kvctl put -d second a b --store-key-file bytes");
+    EXITS(3, "only zeros", "cat digits | kvctl put -d second a b --store-key-file /dev/stdin");
+    EXITS(3, "only zeros", "kvctl encrypt -d db --old-store-key-file key --store-key-file digits");
+    PRINTS("b", "test ! -e second && kvctl get -d db a" KEY);
+}
+
+TEST(missing_key_file_is_created_only_with_a_store)
+{
+    make_keys();
+    EXITS(0, "back up the key file",
+          "umask 0; kvctl put -d db a CONFIDENTIAL --store-key-file new");
+    PRINTS("new\n", HIDDEN " && grep -qxE '[0-9a-f]{64}' new && find new -perm 600");
+    EXITS(0, "back up the key file",
+          "kv-dump save db --plain --store-key-file new | kv-dump load b --store-key-file b.key");
+    PRINTS("CONFIDENTIAL", "! cmp -s new b.key && kvctl get -d b a --store-key-file b.key");
+    PRINTS("", "kvctl put -d plain a b && ln -s lost link");
+    EXITS(8, "only for a new store", "kvctl put -d db a b --store-key-file lost");
+    EXITS(8, "kvctl keygen", "kvctl encrypt -d plain --store-key-file lost");
+    EXITS(8, "does not exist", "kvctl restore -d c db --store-key-file lost");
+    EXITS(8, "symbolic link", "kvctl put -d c a b --store-key-file link");
+    PRINTS("", "test ! -e lost && test ! -e c && find . -name '*.tmp' -name 'key*'");
 }
 
 TEST(key_is_the_exact_bytes_of_a_file_or_pipe)
@@ -180,7 +197,7 @@ TEST(key_file_is_synced_before_a_store_depends_on_it)
                "kvctl put -d stores/plain a b && kvctl dump -d stores/plain >dump && "
                "kvctl put -d stores/other a b" OTHER);
     for (size_t i = 0; i < sizeof LINES / sizeof *LINES; i++) {
-        PRINTS("", "%s >sums", STATE);
+        PRINTS("", "cat key >new/keys/key && %s >sums", STATE);
         for (size_t n = 0; n < sizeof NEEDED / sizeof *NEEDED; n++)
             EXITS(strstr(LINES[i], "kvctl") ? 3 : 1, "cannot sync the key file", FAIL_SYNC "%s",
                   NEEDED[n], "EIO", LINES[i]);
@@ -190,6 +207,42 @@ TEST(key_file_is_synced_before_a_store_depends_on_it)
           FAIL_SYNC "timeout 20 kvctl serve -d node -l 127.0.0.1:0 --key-file other" KEY, "key",
           "EIO");
     PRINTS("b", "test ! -e node && " FAIL_SYNC "kvctl get -d stores/a a" KEY, "key", "EIO");
+}
+
+TEST(key_file_is_synced_again_only_after_a_change)
+{
+    static const char *const CHANGES[] = {"cat other >key", "cp other copy && mv copy key"};
+
+    make_keys();
+    need_strace();
+    PRINTS("", "cp other key && kvctl put -d db a b" KEY);
+    for (size_t i = 0; i < sizeof CHANGES / sizeof *CHANGES; i++) {
+        PRINTS("", FAIL_SYNC "kvctl put -d db a b" KEY "&& %s", "key", "EIO", CHANGES[i]);
+        EXITS(3, "cannot sync the key file", FAIL_SYNC "kvctl put -d db a c" KEY, "key", "EIO");
+        PRINTS("b", "kvctl get -d db a" KEY "&& kvctl put -d db a b" KEY);
+    }
+}
+
+/* The first process pauses at the call that gives its key file the name, until the second one has
+ * made a store with another key. */
+TEST(stores_that_create_one_key_file_at_once_share_the_key)
+{
+    static const char *const FAULTS[] = {
+        "-e inject=renameat2:error=EINTR:signal=STOP:when=1",
+        "-e inject=renameat2:error=ENOSYS:signal=STOP:when=1",
+        "-e inject=renameat2:error=ENOSYS:signal=STOP:when=1 -e inject=linkat:error=EPERM"};
+
+    make_keys();
+    need_strace();
+    for (size_t i = 0; i < sizeof FAULTS / sizeof *FAULTS; i++)
+        PRINTS("12key\n",
+               "rm -rf keys a b trace && mkdir keys; export KVCTL_STORE_KEY_FILE=keys/key; "
+               "ASAN_OPTIONS=detect_leaks=0 strace -o trace %s "
+               "sh -c 'echo $$ >pid; exec kvctl put -d a k 1' & "
+               "until grep -qs 'stopped by' trace; do kill -0 $! || exit; done; "
+               "kvctl put -d b k 2; kill -CONT $(cat pid); wait $! && "
+               "kvctl get -d a k && kvctl get -d b k && ls keys",
+               FAULTS[i]);
 }
 
 TEST(key_file_that_cannot_be_synced_is_used)
@@ -341,11 +394,16 @@ TEST(import_keeps_no_plain_copy_of_its_input)
     PRINTS("", "(echo key,value && kvctl scan -d db" KEY "| tr '\\t' ,) | cmp - input");
 }
 
-TEST(tools_that_do_not_read_the_variable_say_so)
+TEST(each_tool_takes_the_key_of_the_variable)
 {
-    PRINTS("", "kvctl put -d db a b && kvctl dump -d db >dump");
-    EXITS(0, "is ignored", "KVCTL_STORE_KEY_FILE=key kv-dump load second <dump");
-    EXITS(0, "is ignored", "KVCTL_STORE_KEY_FILE=key kv-salvage second");
+    make_keys();
+    PRINTS("", "kvctl put -d db a CONFIDENTIAL" KEY "&& kvctl put -d plain a b");
+    EXITS(2, "--plain", "KVCTL_STORE_KEY_FILE=key kv-dump save db");
+    PRINTS("CONFIDENTIAL", "export KVCTL_STORE_KEY_FILE=key; kv-dump save db --plain | "
+                           "kv-dump load second && kv-salvage second >report && " HIDDEN
+                           " && kvctl get -d second a");
+    EXITS(1, "not encrypted", "KVCTL_STORE_KEY_FILE=key kv-salvage plain");
+    PRINTS("", "KVCTL_STORE_KEY_FILE=other kv-salvage second >report" KEY);
 }
 
 TEST(client_takes_no_store_key)

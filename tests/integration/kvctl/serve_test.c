@@ -242,13 +242,20 @@ TEST(node_and_client_work_with_certificates, TAGS(clock))
 }
 #endif
 
-TEST(plain_node_starts_and_warns_of_the_key_in_its_environment, TAGS(clock))
+TEST(node_takes_the_key_of_its_environment, TAGS(clock))
 {
+    if (kvi_cipher_check())
+        SKIP("this build has no encryption");
     kvt_nodes_keygen();
-    cr_assert_eq(setenv("KVCTL_STORE_KEY_FILE", "cluster.key", 1), 0);
+    cr_assert_eq(setenv("KVCTL_STORE_KEY_FILE", "store.key", 1), 0);
     kvt_node_start(1, "--create --replicas 1");
     cr_assert_eq(unsetenv("KVCTL_STORE_KEY_FILE"), 0);
-    PRINTS("1\n", K "k status --wait 60s >status && grep -c 'KVCTL_STORE_KEY_FILE is ign' n1.log");
+    PRINTS("", K AWAIT "await 'k put a CONFIDENTIAL' && ! grep -rl CONFIDENTIAL n1");
+    cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
+    PRINTS("1\n", "grep -c store-key-created n1.log");
+    PRINTS("", "kvctl dump -d n1 --plain --store-key-file store.key >dump && rm -r n1 && "
+               "kvctl load -d n1 --placed dump >report");
+    EXITS(8, "kvctl encrypt converts it", "export KVCTL_STORE_KEY_FILE=store.key; " SERVE);
 }
 
 TEST(encrypted_node_gets_a_new_key_and_its_backup_keeps_the_old_one, TAGS(clock))
