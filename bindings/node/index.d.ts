@@ -53,11 +53,15 @@ export interface OpenOptions extends AbstractOpenOptions {
     readOnly?: boolean | undefined;
     /** A level of zstd from 1 to 19, or "fast" for quicker reads. true is the default, level 1. */
     compression?: boolean | number | "fast" | undefined;
-    /** Encrypts the files: 16 to 256 random bytes, not a passphrase. */
+    /** Encrypts the files with the key in this file. For a new store, a missing file is created. */
+    storeKeyFile?: string | undefined;
+    /** If the store has the key in this file, it is replaced by the new one. */
+    oldStoreKeyFile?: string | undefined;
+    /** In place of storeKeyFile: 16 to 256 random bytes, not a passphrase. */
     storeKey?: Uint8Array | undefined;
-    /** If the store has this key, it is replaced by storeKey. */
+    /** In place of oldStoreKeyFile. */
     oldStoreKey?: Uint8Array | undefined;
-    /** Lets storeKey convert a store that is not encrypted. */
+    /** Lets the key convert a store that is not encrypted. */
     encryptExisting?: boolean | undefined;
     /** Creates a store that releases before 0.5.0 can open, and refuses one in table format 2. */
     tableFormat1?: boolean | undefined;

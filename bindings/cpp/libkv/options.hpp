@@ -65,6 +65,8 @@ struct store_options {
     /* An empty key is KV_EINVAL, so that an empty key file does not give a plain store. The store
        keeps no copy of these keys, and does not wipe these strings. */
     std::optional<std::string> store_key{}, old_store_key{};
+    /* The store creates a missing store_key_file for a new store. An empty path is KV_EINVAL. */
+    std::optional<std::filesystem::path> store_key_file{}, old_store_key_file{};
 };
 
 /** A kv_loop, which connects stores within one process. Its transports keep it alive. */
@@ -160,6 +162,12 @@ public:
         return c_str_or_null(texts_.emplace_front(path_text(path)), name);
     }
 
+    /** Returns nullptr only if there is no path. An empty one stays, and the library refuses it. */
+    const char *add(const std::optional<std::filesystem::path> &path, const char *name)
+    {
+        return !path ? nullptr : path->empty() ? "" : add(*path, name);
+    }
+
 private:
     std::forward_list<std::string> texts_;
 };
@@ -211,6 +219,8 @@ inline kv_options struct_of(const store_options &from, path_texts &paths)
         to.store_key = {from.store_key->data(), from.store_key->size()};
     if (from.old_store_key)
         to.old_store_key = {from.old_store_key->data(), from.old_store_key->size()};
+    to.store_key_file = paths.add(from.store_key_file, "store_key_file");
+    to.old_store_key_file = paths.add(from.old_store_key_file, "old_store_key_file");
     return to;
 }
 

@@ -70,12 +70,27 @@ TEST(an_encrypted_store_opens_only_with_its_key)
 
     options.store_key = "";
     assert(CODE_OF(libkv::store("data", options)) == KV_EINVAL);
-    options.store_key = std::string(32, '\0');
+    options.store_key = std::string(31, '\0') + 'k';
     libkv::store("data", options).put("k", "v");
     assert(CODE_OF(libkv::store("data")) == KV_EKEY);
     options.store_key->back() = 1;
     assert(CODE_OF(libkv::store("data", options)) == KV_EKEY);
-    options.old_store_key = std::string(32, '\0');
+    options.old_store_key = std::string(31, '\0') + 'k';
+    assert(libkv::store("data", options).get("k") == "v");
+}
+
+TEST(a_new_store_creates_its_key_file)
+{
+    libkv::store_options options;
+
+    options.store_key_file = "";
+    assert(CODE_OF(libkv::store("data", options)) == KV_EINVAL);
+    options.store_key_file = "first.key";
+    libkv::store("data", options).put("k", "v");
+    assert(CODE_OF(libkv::store("data")) == KV_EKEY);
+    options.old_store_key_file = std::exchange(options.store_key_file, "second.key");
+    assert(CODE_OF(libkv::store("data", options)) == KV_EKEY);
+    std::filesystem::copy_file("first.key", "second.key");
     assert(libkv::store("data", options).get("k") == "v");
 }
 
@@ -85,7 +100,8 @@ TEST(each_option_reaches_its_field)
     const auto transport = libkv::local_network().new_transport();
     /* clang-format off */
     const libkv::store_options from{libkv::default_policy, 1, 2, 3, 4, 5, 6, 7, 8, &allocator, {},
-        {}, 9, 10, "l", "a", {}, "z", 11, transport, {}, "key", 12, 13, 14, "f", "d", "sk", "o"};
+        {}, 9, 10, "l", "a", {}, "z", 11, transport, {}, "key", 12, 13, 14, "f", "d", "sk", "o",
+        "kf", "of"};
     /* clang-format on */
     libkv::detail::path_texts paths;
     const kv_options to = libkv::detail::struct_of(from, paths);
@@ -98,8 +114,10 @@ TEST(each_option_reaches_its_field)
     assert(to.cluster_key.len == 3 && to.timeout_ms == 12 && to.log_limit == 13);
     assert(to.transfer_rate == 14 && to.cluster_key_file == "f"sv && to.checkpoint_dir == "d"sv);
     assert(to.store_key.len == 2 && to.old_store_key.len == 1);
+    assert(to.store_key_file == "kf"sv && to.old_store_key_file == "of"sv);
     /* A new field of kv_options needs one in store_options, and a place in this test. */
-    static_assert(offsetof(kv_options, old_store_key) + sizeof to.old_store_key == sizeof to);
+    static_assert(offsetof(kv_options, old_store_key_file) + sizeof to.old_store_key_file ==
+                  sizeof to);
 }
 
 TEST(the_log_outlives_the_options_and_may_throw)

@@ -102,6 +102,8 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
     o->disk = number(env, from, "disk");
     o->store_key = buffer(env, from, "storeKey");
     o->old_store_key = buffer(env, from, "oldStoreKey");
+    o->store_key_file = buffer(env, from, "storeKeyFile").data;
+    o->old_store_key_file = buffer(env, from, "oldStoreKeyFile").data;
     napi_get_value_int32(env, addon_field(env, from, "compression"), &compression);
     o->compression = compression;
     if (out->path)

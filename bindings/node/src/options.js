@@ -57,8 +57,8 @@ function ttlOf(ttl) {
 /** @type {Record<string, Convert>} */
 const STORE = {
     memory: size, disk: size, maxQueueBytes: size, sync: flag, readOnly: flag, keyspace: text,
-    storeKey: secret, oldStoreKey: secret, encryptExisting: flag,
-    tableFormat1: flag, upgradeTables: flag,
+    storeKeyFile: text, oldStoreKeyFile: text, storeKey: secret, oldStoreKey: secret,
+    encryptExisting: flag, tableFormat1: flag, upgradeTables: flag,
     compression: count(19, { true: 0, false: -1, fast: -2 }),
     logLevel: count(0, { error: 1, warn: 2, info: 3, debug: 4 }),
 };

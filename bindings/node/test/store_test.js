@@ -95,6 +95,23 @@ test("an encrypted store needs its key, which can be changed", async (t) => {
     await db.close();
 });
 
+test("a new store creates its key file, and a key change does not", async (t) => {
+    const [first, second] = [`${newLocation()}.key`, `${newLocation()}.key`];
+    const db = open({ storeKeyFile: first });
+    await db.put("name", "a secret");
+    await db.close();
+    const both = { storeKeyFile: second, oldStoreKeyFile: first };
+    t.is((await causeOf(open(both, db.location))).code, "KV_EKEY");
+    const storeKey = randomBytes(32);
+    fs.writeFileSync(second, storeKey);
+    await db.open(both);
+    await db.close();
+    t.is((await causeOf(db)).code, "KV_EKEY");
+    await db.open({ storeKeyFile: undefined, storeKey });
+    t.is(await db.get("name"), "a secret");
+    await db.close();
+});
+
 test("a plain store is encrypted only on request, and events are printed on request", async (t) => {
     const db = open();
     await db.put("key", "value");

@@ -41,7 +41,8 @@ RECORD(options, U(flags), U(memory), U(durability), U(workers), U(layout), U(sta
        FIELD(SIGNED, compression), U(disk), U(write_rate), FIELD(STRING, listen),
        FIELD(STRING, advertise), FIELD(STRING, zone), U(weight), FIELD(SLICE, cluster_key),
        U(timeout_ms), U(log_limit), U(transfer_rate), FIELD(STRING, cluster_key_file),
-       FIELD(STRING, checkpoint_dir), FIELD(SLICE, store_key), FIELD(SLICE, old_store_key));
+       FIELD(STRING, checkpoint_dir), FIELD(SLICE, store_key), FIELD(SLICE, old_store_key),
+       FIELD(STRING, store_key_file), FIELD(STRING, old_store_key_file));
 #undef STRUCT
 #define STRUCT kv_policy
 RECORD(policy, U(ttl_ms), U(n), U(r), U(w), U(mode), U(conflict));

@@ -53,6 +53,20 @@ class StoreTest(unittest.TestCase):
         with Store(path, Options(store_key=new)) as store:
             self.assertEqual(store.get(b"k"), b"confidential")
 
+    def test_new_store_creates_its_key_file(self) -> None:
+        path, old, new = self.top / "encrypted", self.top / "old.key", self.top / "new.key"
+        self.assertRaises(libkv.InvalidError, Store, path, Options(store_key_file=""))
+        with Store(path, Options(store_key_file=old)) as store:
+            store.put(b"k", b"confidential")
+        Store(path, Options(store_key=old.read_bytes())).close()
+        both = Options(store_key_file=str(new), old_store_key_file=old)
+        self.assertRaisesRegex(libkv.StoreKeyError, "only for a new store", Store, path, both)
+        new.write_bytes(b"secret" * 6)
+        Store(path, both).close()
+        self.assertRaises(libkv.StoreKeyError, Store, path, Options(store_key_file=old))
+        with Store(path, Options(store_key_file=new)) as store:
+            self.assertEqual(store.get(b"k"), b"confidential")
+
     def test_store_keeps_table_format_1_until_it_is_upgraded(self) -> None:
         path, first = self.top / "old", Options(table_format_1=True)
         self.assertEqual(self.store.stats()["table_format"], 2)

@@ -109,7 +109,7 @@ class SiblingsError(Error):
 
 
 class StoreKeyError(Error):
-    """The store_key is wrong or missing, or the store is not encrypted. Nothing was changed."""
+    """The store's key is wrong or missing, or the store is not encrypted. Nothing was changed."""
 
 
 class TooBigError(Error):

@@ -98,8 +98,12 @@ class Options:
     log_limit: int = 0
     compression: int = 0  # a zstd level, COMPRESS_FAST or COMPRESS_NONE
     policy: Policy | None = None
-    store_key: Buffer | None = field(default=None, repr=False)  # 16 to 256 random bytes
-    old_store_key: Buffer | None = field(default=None, repr=False)  # store_key replaces it
+    # Encrypts the files. For a new store, a missing key file is created.
+    store_key_file: PathName | None = field(default=None, repr=False)
+    old_store_key_file: PathName | None = field(default=None, repr=False)  # a key to replace
+    # In place of these files, for keys that are kept elsewhere: 16 to 256 random bytes.
+    store_key: Buffer | None = field(default=None, repr=False)
+    old_store_key: Buffer | None = field(default=None, repr=False)
     encrypt_existing: bool = False  # convert a plain store; set it only once
     table_format_1: bool = False  # create a store that releases before 0.5.0 can open
     upgrade_tables: bool = False  # convert a store to table format 2; this cannot be undone
@@ -187,4 +191,6 @@ def options_fields(options: Options) -> Fields:
         # The library refuses an empty key, so that an empty key file does not give a plain store.
         "store_key": None if options.store_key is None else to_bytes(options.store_key),
         "old_store_key": None if options.old_store_key is None else to_bytes(options.old_store_key),
+        "store_key_file": c_string_or_none(options.store_key_file),
+        "old_store_key_file": c_string_or_none(options.old_store_key_file),
     }
