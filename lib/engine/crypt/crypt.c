@@ -238,15 +238,16 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
     return err;
 }
 
-/** Returns whether key opens the keyring once a byte order mark is removed, and its line ends are
- *  changed to LF, or to CRLF if crlf is set. ended: the last line gets a line end, too. */
+/** Returns whether key opens the keyring once a byte order mark and trailing blanks are removed,
+ *  and its line ends are changed to LF, or to CRLF if crlf is set. ended: the last line gets a line
+ *  end, too. */
 static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
                        keyring_work *w)
 {
     const uint8_t *p = key.data;
     size_t end = key.len, len = 0;
 
-    while (end > 0 && (p[end - 1] == '\n' || p[end - 1] == '\r'))
+    while (end > 0 && memchr("\n\r \t", p[end - 1], 4))
         end--;
     for (size_t i = mark_len(p, end); i < end + ended && len + 2 <= sizeof w->list; i++) {
         uint8_t byte = i < end ? p[i] : '\n';
@@ -266,12 +267,13 @@ static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w
         bool crlf = i & 1, ended = i & 2, old = i & 4;
 
         if (matches_as(old ? c->keys.old_key : c->keys.key, crlf, ended, keyring, w))
-            return kvi_error_set(KV_EKEY,
-                                 "cannot decrypt the store: %s differs from its key only in line "
-                                 "ends or a byte order mark; save it with %s line ends, %s one at "
-                                 "its end, and without that mark",
-                                 old ? old_key_option(&c->keys) : key_option(&c->keys),
-                                 crlf ? "CRLF" : "LF", ended ? "with" : "without");
+            return kvi_error_set(
+                KV_EKEY,
+                "cannot decrypt the store: %s differs from its key only in line "
+                "ends, trailing blanks or a byte order mark; save it with %s line ends, %s one at "
+                "its end, and without such blanks or mark",
+                old ? old_key_option(&c->keys) : key_option(&c->keys), crlf ? "CRLF" : "LF",
+                ended ? "with" : "without");
     }
     if (c->keys.old_key.len > 0)
         return kvi_error_set(KV_EKEY, "cannot decrypt the store: its key is neither %s nor %s",

@@ -142,7 +142,8 @@ TEST(key_file_that_an_editor_has_changed_is_named_as_such)
                  {"the first line\\nthe second line", "LF line ends, without one"},
                  {"the first line\\r\\nthe second line\\r\\n", "CRLF line ends, with one"},
                  {"the first line\\r\\nthe second line", "CRLF line ends, without one"},
-                 {"\\357\\273\\277the first line\\r\\nthe second line\\r\\n\\r\\n", NULL}};
+                 {"\\357\\273\\277the first line\\r\\nthe second line\\r\\n\\r\\n", NULL},
+                 {"the first line\\nthe second line \\t\\n  \\n", NULL}};
 
     make_keys();
     for (size_t i = 0; i < sizeof FORMS / sizeof *FORMS; i++) {
