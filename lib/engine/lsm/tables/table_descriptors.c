@@ -50,7 +50,8 @@ bool kvi_lsm_tables_await(kvi_lsm_tables *t)
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t)
 {
     const kvi_os_descriptor_pool *pool = t->pool;
-    uint64_t others = pool ? pool->open - t->open_count : 0, max = pool ? pool->max : UINT32_MAX;
+    uint64_t others = pool ? pool->open - t->open_count - t->closing : 0;
+    uint64_t max = pool ? pool->max : UINT32_MAX;
 
     return (uint32_t)kvi_min_u64(t->open_max,
                                  kvi_max_u64(max, others + KVI_LSM_TABLES_OPEN_MIN) - others);

@@ -2,8 +2,9 @@
  * The file descriptors of open tables: the limit that the stores of a process share, and the wait
  * of a thread that lacks one.
  *
- * 1. The members of a pool together keep at most pool->max tables open. Only tables that are in
- *    use, and a few for each store, can exceed that, so no store fails or waits for the limit.
+ * 1. The members of a pool together keep at most pool->max tables open, including those that are
+ *    closing (tables.h, 7). Only tables that are in use, and a few for each store, can exceed that,
+ *    so no store fails or waits for the limit.
  * 2. A store that opens a table at the limit advances the clock hand of the next other member. So
  *    idle stores lose all their tables to busy ones. If that member has more open tables, it loses
  *    one even if all are in demand. Otherwise the store may have to close one of its own.
@@ -22,7 +23,7 @@
 
 #define KVI_LSM_TABLES_OPEN_MIN 4u /* tables that a store may always keep open */
 
-/** Returns how many tables may be open now. Requires t->lock. */
+/** Returns how many tables may be in the clock now. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 
 /** Sleeps until an awaited table may have been closed or added. Returns false if there is none. */

@@ -23,6 +23,9 @@
  * that the clock keeps them open. */
 #define STAYING_SHARE 8u
 
+/* While this many tables are closing, none is added to the clock (tables.h, 7). */
+#define CLOSING_MAX 4u
+
 /* After a lack of descriptors: time until twice as many tables may be open again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
 
@@ -38,7 +41,7 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
     t->epoch = epoch;
     kvi_os_mutex_init(&t->lock, KVI_RANK_TABLES, env->jitter);
     kvi_list_init(&t->clock);
-    t->open_count = 0;
+    t->open_count = t->closing = 0;
     t->open_max = KVI_LSM_TABLES_OPEN;
     t->open_max_before = 0;
     t->changed_ns = 0;
@@ -57,7 +60,7 @@ void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst
 
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t)
 {
-    KVI_ASSERT(kvi_list_empty(&t->clock) && t->open_count == 0 && t->memory == 0);
+    KVI_ASSERT(kvi_list_empty(&t->clock) && t->open_count + t->closing == 0 && t->memory == 0);
     kvi_os_cond_deinit(&t->woken);
     kvi_os_mutex_deinit(&t->wait_lock);
     kvi_os_mutex_deinit(&t->lock);
@@ -82,9 +85,18 @@ void kvi_lsm_table_unref(kvi_lsm_table *t)
     kvi_mem_free(t->owner->sst->mem, t);
 }
 
+/* Releases the clock's reference to a closing table. Called without the lock. */
 static void release(kvi_retired *retired)
 {
-    kvi_lsm_table_unref(KVI_CONTAINER_OF(retired, kvi_lsm_table, retired));
+    kvi_lsm_table *table = KVI_CONTAINER_OF(retired, kvi_lsm_table, retired);
+    kvi_lsm_tables *t = table->owner;
+
+    kvi_lsm_table_unref(table);
+    kvi_os_mutex_lock(&t->lock);
+    t->closing--;
+    if (t->pool)
+        t->pool->open--;
+    kvi_os_mutex_unlock(&t->lock);
 }
 
 /* --- the clock, protected by the lock ----------------------------------------------------- */
@@ -147,8 +159,7 @@ static void clock_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
     kvi_list_remove(&table->link);
     level_remove(t, table);
     t->open_count--;
-    if (t->pool)
-        t->pool->open--;
+    t->closing++;
     t->memory -= kvi_sst_table_memory(table->table);
 }
 
@@ -309,6 +320,15 @@ bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists)
     return retire_all(t, &evicted);
 }
 
+/* Returns whether too many tables are closing. Releases those that are due first, because the store
+ * may have no thread that does so. The caller holds no lock and is not within an epoch. */
+static bool is_held_up(kvi_lsm_tables *t)
+{
+    if (t->closing >= CLOSING_MAX)
+        (void)kvi_epoch_poll(t->epoch);
+    return t->closing >= CLOSING_MAX;
+}
+
 /* Closes a table of the next other member that has more than `above`. Returns whether it did.
  * lacks: the caller needs that descriptor, and so waits for it. */
 static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
@@ -329,7 +349,7 @@ static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
         insists = lacks || t->open_count < kvi_max_u64(other->open_count, KVI_LSM_TABLES_OPEN_MIN);
         other->visitors++;
         kvi_os_mutex_unlock(&pool->lock);
-        closed = kvi_lsm_tables_close_one(other, insists);
+        closed = (lacks || !is_held_up(other)) && kvi_lsm_tables_close_one(other, insists);
         if (closed && lacks)
             (void)kvi_lsm_tables_await(other);
         kvi_os_mutex_lock(&pool->lock);
@@ -346,7 +366,7 @@ static void make_space(kvi_lsm_tables *t)
 {
     const kvi_os_descriptor_pool *pool = t->pool;
 
-    if (pool && pool->open >= pool->max && t->open_count < KVI_LSM_TABLES_OPEN)
+    if (!is_held_up(t) && pool && pool->open >= pool->max && t->open_count < KVI_LSM_TABLES_OPEN)
         (void)close_elsewhere(t, 0, false);
 }
 
@@ -393,7 +413,7 @@ static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
         upper -= t->level[i].count;
     }
     most = kvi_lsm_tables_open_limit(t);
-    stays = t->open_count < most || upper < most / STAYING_SHARE;
+    stays = t->closing < CLOSING_MAX && (t->open_count < most || upper < most / STAYING_SHARE);
     kvi_os_mutex_unlock(&t->lock);
     return stays && taken < limit ? limit - taken : 0;
 }
@@ -453,9 +473,13 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
     kvi_list_init(&evicted);
     kvi_os_mutex_lock(&t->lock);
     table = atomic_load(&f->table);
-    kvi_lsm_table_ref(table ? table : mine); /* the caller's reference */
-    if (!table) {
+    if (table) {
+        kvi_lsm_table_ref(table); /* the caller's reference */
+    } else if (t->closing >= CLOSING_MAX) {
+        table = mine; /* the caller gets the only reference */
+    } else {
         table = mine;
+        kvi_lsm_table_ref(table);
         clock_add(t, table);
         recover(t);
         if (kvi_sst_table_can_shrink(table->table))
@@ -491,7 +515,7 @@ static bool may_open_more(kvi_lsm_tables *t)
     bool may;
 
     kvi_os_mutex_lock(&t->lock);
-    may = t->open_count < kvi_lsm_tables_open_limit(t);
+    may = t->closing < CLOSING_MAX && t->open_count < kvi_lsm_tables_open_limit(t);
     kvi_os_mutex_unlock(&t->lock);
     return may;
 }
@@ -554,5 +578,5 @@ void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f)
         clock_remove(t, table);
     kvi_os_mutex_unlock(&t->lock);
     if (table)
-        kvi_lsm_table_unref(table);
+        release(&table->retired);
 }

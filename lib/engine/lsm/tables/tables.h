@@ -14,6 +14,9 @@
  *    Whole tables of deeper levels are closed for them, the deepest first, and are opened again at
  *    their next use.
  * 6. The stores of a process also share a limit of open tables (table_descriptors.h).
+ * 7. An evicted table is *closing* until its epoch ends, which a preempted reader can delay for any
+ *    time. While a few tables are closing, no table is added to the clock. A reader then opens a
+ *    table only for itself, and its last reference closes it. So no reader waits for another.
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -54,6 +57,7 @@ typedef struct kvi_lsm_tables {
     kvi_os_mutex lock; /* rank TABLES; protects the clock; never held during I/O */
     kvi_list clock;
     _Atomic uint32_t open_count; /* other stores read it without the lock */
+    _Atomic uint32_t closing;    /* number of closing tables (7); written under the lock */
     uint32_t open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
     uint64_t changed_ns;       /* when open_max last changed after that */

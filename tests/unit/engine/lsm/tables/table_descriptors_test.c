@@ -113,6 +113,59 @@ Test(lsm_table_descriptors, cursors_of_another_store_stop_no_reader, .init = set
 
 /* --- a slow thread ------------------------------------------------------------------------ */
 
+/** Returns the memory of all tables that are not closed. They are equal, so it tells their number. */
+static size_t memory_of_tables(void)
+{
+    size_t bytes = 0;
+
+    for (store *s = stores; s < stores + STORES; s++)
+        bytes += kvi_budget_held(&s->f.s.budget, KVI_BUDGET_TABLE);
+    return bytes;
+}
+
+/* A reader that is preempted within an epoch keeps evicted tables from being closed. The bits of
+ * `paused` are the stores that have such a reader. */
+Test(lsm_table_descriptors, paused_readers_neither_lift_the_limit_nor_stop_others, .init = setup,
+     .fini = teardown)
+{
+    size_t each, most = 0;
+
+    (void)use_tables(&stores[0], 1);
+    each = memory_of_tables();
+    for (unsigned paused = 1; paused < 1u << STORES; paused++) {
+        kvi_epoch_section sections[STORES];
+
+        for (unsigned i = 0; i < STORES; i++)
+            if (paused >> i & 1)
+                sections[i] = kvi_epoch_enter(stores[i].f.l->epoch);
+        for (unsigned round = 0; round < 10 * STORES; round++) {
+            (void)use_tables(&stores[round % STORES], FILES);
+            most = kvi_max_size(most, memory_of_tables() / each);
+        }
+        for (unsigned i = 0; i < STORES; i++)
+            if (paused >> i & 1)
+                kvi_epoch_leave(stores[i].f.l->epoch, sections[i]);
+        cr_assert_leq(most, LIMIT + 2 * KVI_LSM_TABLES_OPEN_MIN, "%zu tables were open", most);
+        /* Each store caches tables again, without help from its background tasks. */
+        for (store *s = stores; s < stores + STORES; s++)
+            for (unsigned rounds = 0; use_tables(s, LIMIT / 4) > 0; rounds++)
+                cr_assert_lt(rounds, 20, "the store is starved");
+    }
+}
+
+Test(lsm_table_descriptors, a_paused_reader_does_not_empty_the_table_cache, .init = setup,
+     .fini = teardown)
+{
+    kvi_epoch_section section;
+
+    (void)use_tables(&stores[0], FILES);
+    section = kvi_epoch_enter(stores[0].f.l->epoch);
+    for (unsigned round = 0; round < 10; round++)
+        (void)use_tables(&stores[1], FILES);
+    kvi_epoch_leave(stores[0].f.l->epoch, section);
+    cr_assert_geq(stores[0].tables->open_count, LIMIT * 3 / 4);
+}
+
 static _Atomic bool has_resumed;
 
 static size_t table_memory(void)
