@@ -1,5 +1,6 @@
 /*
- * kvctl backup and kvctl restore: copy a store by kv_checkpoint(), which copies damage unnoticed.
+ * kvctl backup and kvctl restore: copy a store by kv_checkpoint(), which reports only the damage
+ * that the store knows.
  *
  * 1. Both verify a backup on this machine. A new backup that fails the check is removed, and an old
  *    one is not restored.
@@ -11,26 +12,17 @@
 #include "maintain.h"
 #include "purpose.h"
 
+#include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-/** Warns if a copy has tables that lack the current key. member NULL: the store of --dir. */
-static void warn_of_old_tables(const kv_member *member, const kv_statistics *stats)
-{
-    if (stats->old_secret_bytes > 0)
-        kvctl_note("warning: the copy%s%s is not wholly encrypted with this key: %s of its tables "
-                   "are plain or have an earlier key; kvctl compact converts a store",
-                   member ? " of " : "", member ? member->address : "",
-                   kvctl_bytes(stats->old_secret_bytes).text);
-}
-
 /** Opens a backup as ctl->store, and verifies it. Sets *options, also after a failure. */
 static int open_backup(kvctl *ctl, kv_options *options, kv_verify_report *report)
 {
     const char *backup = ctl->arguments[0];
-    kv_statistics stats = KV_STATISTICS_INIT;
     int code = kvctl_target_options(ctl, options);
 
     options->flags = KV_READ_ONLY;
@@ -38,9 +30,6 @@ static int open_backup(kvctl *ctl, kv_options *options, kv_verify_report *report
         code = kvctl_check(tool_open(backup, *options, &ctl->store), "open the backup %s", backup);
     if (code == KVCTL_OK)
         code = kvctl_check(kv_verify(ctl->store, report), "rely on the backup %s", backup);
-    if (code == KVCTL_OK)
-        code = kvctl_check(kv_stats(ctl->store, &stats), "look for old tables");
-    warn_of_old_tables(NULL, &stats);
     return code;
 }
 
@@ -63,15 +52,12 @@ static int back_up_member(const kvctl *ctl, const kv_member *member, const kv_op
 {
     const char *name = ctl->arguments[0];
     kv_statistics stats = KV_STATISTICS_INIT;
-    /* Count the old tables first: the node may rewrite them later, but its copy keeps them. */
     int err = kv_node_stats(ctl->store, member->node, op, &stats);
 
     if (err == KV_OK)
         err = kv_node_checkpoint(ctl->store, member->node, name, op);
-    if (err == KV_OK) {
-        warn_of_old_tables(member, &stats);
+    if (err == KV_OK)
         ++*(stats.encrypted ? &encrypted_members : &plain_members);
-    }
     /* The call accepts only names of printable ASCII. */
     if (err == KV_OK)
         kvctl_print_outcome(ctl, member, json_pack("{ss}", "backup", name), "backed up as %s",
@@ -107,23 +93,34 @@ static int back_up_cluster(kvctl *ctl)
     return code;
 }
 
+static bool has_store(const char *dir)
+{
+    char current[PATH_MAX];
+
+    return snprintf(current, sizeof current, "%s/CURRENT", dir) < (int)sizeof current &&
+           access(current, F_OK) == 0;
+}
+
 static int run_backup(kvctl *ctl)
 {
     const char *backup = ctl->arguments[0];
-    bool existed = access(backup, F_OK) == 0;
+    bool existed = access(backup, F_OK) == 0, had_store = has_store(backup);
     kv *db;
-    int code;
+    int code, err;
 
     if (!kvctl_value(ctl, "dir"))
         return back_up_cluster(ctl);
     if (kvctl_value(ctl, "no-verify"))
         return kvctl_usage(ctl, "--no-verify needs --seeds, not --dir");
     code = kvctl_open(ctl, KVCTL_READ_FILES, &db);
-    if (code == KVCTL_OK)
-        code = kvctl_check(kv_checkpoint(db, backup), "back up to %s", backup);
     if (code != KVCTL_OK)
         return code;
-    code = kvctl_close(ctl);
+    err = kv_checkpoint(db, backup);
+    code = kvctl_check(err, "back up to %s", backup);
+    if (err != KV_OK && (err != KV_ECORRUPT || had_store || !has_store(backup)))
+        return code; /* it has made no copy */
+    if (code == KVCTL_OK)
+        code = kvctl_close(ctl);
     if (code == KVCTL_OK)
         code = check_backup(ctl);
     if (code != KVCTL_OK &&

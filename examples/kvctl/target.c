@@ -23,8 +23,6 @@ void kvctl_log(void *user, int level, const char *message)
     /* A cluster works without some of its nodes. If a request does fail, its detail says why. */
     if (begins(message, "tcp-connect-failed ") || begins(message, "tcp-connection-lost "))
         level = KV_LOG_INFO;
-    if (begins(message, "checkpoint-not-wholly-encrypted ")) /* backup.c says it in words */
-        level = KV_LOG_INFO;
     if (tool_shows_event(level, message) || (ctl->verbose && level <= KV_LOG_INFO))
         kvctl_note("%s", kvctl_own_terms(message).text);
 }

@@ -67,6 +67,8 @@ static const struct term {
     {"open it with KV_SALVAGE", "run kvctl salvage"},
     {"add KV_ENCRYPT_EXISTING to convert it", "kvctl encrypt converts it"},
     {"open it with the old key alone, and call kv_compact()", "run kvctl compact with the old key"},
+    {"open it for writing, and call kv_compact()",
+     "run kvctl encrypt on it, or wait until its program has converted it"},
     {"pass the stored policy or NULL", "leave out the options of the policy"},
     {"pass the stored policy", "leave out the options of the policy"},
     {"kv_ring_plan() changes it", "kvctl policy changes it"},

@@ -5,6 +5,7 @@
 
 #include <stdio.h>
 
+#include "engine/lsm/conversion.h"
 #include "system/base/check.h"
 
 const char *kvi_task_name(uint8_t what)
@@ -156,9 +157,10 @@ static void job_returned(kvi_task *t)
     if (t->result.err >= 0 && t->storage->closing)
         kvi_task_result_set(&t->result, kvi_error_set(KV_ECANCELED, "the store is being closed"));
     t->flushed = t->flushed || t->result.err == KV_OK;
-    if (t->result.err < 0 || t->request.done)
+    if (t->result.err < 0 || (t->what == KVI_WIRE_CALL_COMPACT && t->request.done))
         end_engine_steps(t);
-    else if (t->flushed && t->what == KVI_WIRE_CALL_CHECKPOINT)
+    else if (t->flushed && t->what == KVI_WIRE_CALL_CHECKPOINT &&
+             !kvi_lsm_conversion_next_request(t->storage->lsm, &t->request))
         next_table(t);
     else
         next_engine_step(t);

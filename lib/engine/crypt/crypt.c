@@ -33,6 +33,7 @@ struct kvi_crypt {
     _Atomic(kvi_crypt *) renewed; /* the copy that has replaced these secrets; NULL: none */
     kvi_crypt *copies;            /* the list of all copies, which are owned */
     uint64_t plain_below, key_from;
+    uint64_t changed_at; /* first file of the last key change; RENEWED_MAX can raise key_from */
     uint32_t count;                               /* of secrets; 0: the store is plain */
     file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
 };
@@ -140,6 +141,11 @@ const uint8_t *kvi_crypt_keyring(const kvi_crypt *c)
 uint64_t kvi_crypt_newest_from(const kvi_crypt *c)
 {
     return c && c->count > 0 ? c->key_from : 0;
+}
+
+bool kvi_crypt_lacks_key(const kvi_crypt *c, uint64_t file_no)
+{
+    return c && c->count > 0 && file_no < c->changed_at;
 }
 
 uint64_t kvi_crypt_secret_from(const kvi_crypt *c)
@@ -310,8 +316,9 @@ static int decode_list(kvi_crypt *c, keyring_work *w)
         memcpy(c->secrets[i].key, entry + KVI_KEYRING_ENTRY_AT_SECRET, KVI_CRYPT_KEY_LEN);
     }
     for (uint32_t i = 0; i < count; i++)
-        if (i == 0 || i + RENEWED_MAX == count ||
-            c->secrets[i].seed_mask != c->secrets[i - 1].seed_mask)
+        if (i == 0 || c->secrets[i].seed_mask != c->secrets[i - 1].seed_mask)
+            c->key_from = c->changed_at = c->secrets[i].first_file;
+        else if (i + RENEWED_MAX == count)
             c->key_from = c->secrets[i].first_file;
     return KV_OK;
 }
@@ -450,7 +457,7 @@ int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_fi
     KVI_ASSERT(c->count <= KVI_KEYRING_ENTRIES && first_file > kvi_crypt_secret_from(c));
     if (c->count == 0)
         c->plain_below = first_file;
-    c->key_from = first_file;
+    c->key_from = c->changed_at = first_file;
     c->has_new_key = true;
     memcpy(c->store_id, store_id, sizeof c->store_id);
     if (!err)

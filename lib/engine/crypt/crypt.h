@@ -118,6 +118,10 @@ static inline bool kvi_crypt_is_old(const kvi_crypt *c, uint64_t file_no)
     return file_no < kvi_crypt_newest_from(c);
 }
 
+/** Returns whether the file is plain or has an earlier key. Other files are old only because their
+ *  secret is to leave a keyring with many renewals. c may be NULL. */
+bool kvi_crypt_lacks_key(const kvi_crypt *c, uint64_t file_no);
+
 /** Returns the index of an encrypted file's secret. If that secret was dropped, the file gets
  *  another one, and so reads as damaged. */
 uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no);

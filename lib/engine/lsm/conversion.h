@@ -8,6 +8,8 @@
  * 2. A pause in proportion to its size follows each rewrite, which limits the average rate.
  * 3. Tables that were old before this session are *overdue*. The first is due at once, and a close
  *    completes its rewrite (compact_task.c, 2), so short sessions make progress, too.
+ * 4. A checkpoint takes no table that is plain or has an earlier key. Its caller requests their
+ *    rewrites first, without pauses.
  *
  * The compaction task, except where a function says otherwise.
  */
@@ -18,6 +20,7 @@
 #include "engine/manifest/version.h"
 
 struct kvi_lsm_pick;
+struct kvi_lsm_request;
 
 typedef struct kvi_lsm_conversion {
     _Atomic uint64_t left;      /* bytes of old tables that may be on the disk */
@@ -30,6 +33,14 @@ typedef struct kvi_lsm_conversion {
 /** Returns the size of the old tables of v. All are old in a store that was opened read-only with a
  *  key that it does not have yet. Any thread. */
 uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v);
+
+/** Returns a table of v that is plain or has an earlier key, or NULL. damaged: also one that no
+ *  compaction can read (damage.h). Any thread. */
+const kvi_version_file *kvi_lsm_old_table(const kvi_lsm *l, const kvi_version *v, bool damaged);
+
+/** Sets *r to a new request for the rewrite of such a table (4). Returns false if none is left that
+ *  a compaction can read. Any thread that holds no lock. */
+bool kvi_lsm_conversion_next_request(kvi_lsm *l, struct kvi_lsm_request *r);
 
 /** Counts the old tables of v. For opening, after the key change. */
 void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v);

@@ -80,6 +80,10 @@ uint32_t kvi_lsm_damage_incomplete_tables(kvi_lsm_damage *d);
  *  thread, which may be within an epoch but holds no lock. */
 void kvi_lsm_damage_report(void *lsm, uint64_t table);
 
+/** Returns whether this session has met damage in the table, and has not found it intact since.
+ *  Any thread that holds no lock. */
+bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f);
+
 /** Processes the list. Run by the compaction task between compactions. */
 void kvi_lsm_damage_process(kvi_lsm *l);
 

@@ -197,9 +197,22 @@ TEST(backup_is_restored_unless_it_is_damaged, TAGS(clock))
         "rm -r db; printf rust | dd of=$(ls -S saved/*.sst | head -n 1) bs=1 seek=8 conv=notrunc");
     EXITS(5, "cannot rely on the backup", "kvctl restore -d db saved");
     EXITS(5, "cannot dump", "kvctl dump -d saved dump");
-    EXITS(5, "cannot rely on the backup", "kvctl backup -d saved again");
+    EXITS(5, "checkpoint without damage", "kvctl backup -d saved again");
     EXITS(5, "the copy is removed", "mkdir empty; kvctl backup -d saved empty");
     PRINTS("empty\nlog\nsaved\n", "ls; ls -A empty");
+}
+
+TEST(backup_finds_damage_that_the_store_has_not_met, TAGS(clock))
+{
+    EXITS(0, "",
+          "for key in a b; do head -c 50000 /dev/urandom | kvctl put -d db $key; done && "
+          "kvctl compact -d db && kvctl backup -d db saved && "
+          "printf rust | dd of=$(ls -S db/*.sst | head -n 1) bs=1 seek=75000 conv=notrunc");
+    EXITS(5, "cannot rely on the backup", "kvctl backup -d db again");
+    /* A compaction replaces the block by a missing range. */
+    EXITS(5, "missing ranges", "kvctl compact -d db 2>log; kvctl backup -d db again");
+    EXITS(3, "not empty", "kvctl backup -d db saved");
+    PRINTS("", "test ! -e again && test -e saved/CURRENT");
 }
 
 TEST(compact_frees_the_space_of_a_deleted_value, TAGS(clock))

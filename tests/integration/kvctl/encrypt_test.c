@@ -320,13 +320,15 @@ TEST(encrypt_fails_if_a_plain_table_cannot_be_deleted)
     PRINTS("", "kvctl encrypt -d db >report" KEY "&& " HIDDEN);
 }
 
-TEST(copy_with_old_tables_says_so)
+TEST(store_with_old_tables_is_not_copied)
 {
     make_keys();
     PRINTS("", "(kvctl put -d db a 1 && kvctl compact -d db && kvctl encrypt -d db --no-compact" KEY
                ") >report");
-    EXITS(0, "not wholly encrypted", "kvctl backup -d db monday" KEY);
-    EXITS(0, "not wholly encrypted", "kvctl restore -d restored monday" KEY);
+    EXITS(3, "run kvctl encrypt", "kvctl backup -d db monday" KEY);
+    EXITS(3, "run kvctl encrypt", "cp -r db copy && kvctl restore -d restored copy" KEY);
+    PRINTS("", "test ! -e monday && test ! -e restored && kvctl encrypt -d copy >report" KEY
+               "&& kvctl restore -d restored copy >report" KEY);
     /* Each session that writes converts a table, however short it is. */
     PRINTS("", "kvctl put -d db b 2" KEY "&& kvctl backup -d db tuesday 2>&1 >report" KEY);
 }

@@ -104,17 +104,28 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
     kvi_lsm_damage *d = &l->damage;
     bool fresh;
 
-    if (l->read_only)
-        return;
     kvi_os_mutex_lock(&d->lock);
     fresh = d->count < KVI_LSM_DAMAGED_MAX && !find(d, table);
     if (fresh)
         d->list[d->count++] = (kvi_lsm_damaged){table, KVI_LSM_DAMAGE_FOUND, false, 0};
     kvi_os_mutex_unlock(&d->lock);
+    if (l->read_only) /* only its checkpoints use the list */
+        return;
     if (fresh)
         atomic_store(&d->fresh, true);
     if (fresh || kvi_os_mono_ns(l->env.clock) >= kvi_lsm_recheck_deadline(l))
         kvi_lsm_recheck(l);
+}
+
+bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f)
+{
+    bool listed;
+
+    kvi_os_mutex_lock(&d->lock);
+    listed = find(d, f->number) != NULL;
+    kvi_os_mutex_unlock(&d->lock);
+    /* A quarantine sets these flags before it removes the table from the list. */
+    return listed || atomic_load(&f->kept) || atomic_load(&f->incomplete);
 }
 
 /* --- processing the list ------------------------------------------------------------------ */

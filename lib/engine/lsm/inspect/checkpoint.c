@@ -4,8 +4,7 @@
  * 1. A checkpoint copies one version, with the sequence up to which its tables are complete. The
  *    version is held until the end, so none of its tables is deleted meanwhile.
  * 2. Tables never change, so a hard link is as good as a copy. Bytes are copied, and synced, only
- *    if a link is impossible, or would have the wrong mode. If a table is missing or truncated, so
- *    it is in the copy, which opens with the same loss.
+ *    if a link is impossible, or would have the wrong mode.
  * 3. CURRENT is written last, when everything else, including its name, is on disk
  *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
  * 4. The new directory is locked meanwhile, like that of an open store.
@@ -13,12 +12,20 @@
  *    identity in it belongs to the original directory (identity/record.h).
  * 6. A store that is open read-only cannot flush. Its logs are included, and the copy replays them.
  *    They are copied, not linked, because the next session writes to them.
+ * 7. Each table of the copy is opened, which shows whether it is truncated or has missing ranges.
+ *    Its data is read only if the store has met damage there. The copy of a damaged store is
+ *    completed, because a failing disk may allow no later one, and the result is KV_ECORRUPT.
+ * 8. No file is taken that is plain or has an earlier key (conversion.h). The caller has the old
+ *    tables rewritten first. If one is left, nothing is created.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "engine/crypt/crypt_file.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/file_proof.h"
+#include "engine/sstable/table_verify.h"
 #include "system/base/check.h"
 
 #define COPY_CHUNK ((size_t)256 << 10)
@@ -32,8 +39,9 @@ typedef struct kvi_lsm_copying {
     kvi_manifest_state state;        /* its version is referenced */
     bool no_links;                   /* a link was refused, so others would be too */
     kvi_buf chunk;
-    kvi_buf logs;          /* names of the copied logs, kvi_file_name each */
-    uint32_t level, index; /* position of the next table */
+    kvi_buf logs;                 /* names of the copied logs, kvi_file_name each */
+    uint32_t level, index;        /* position of the next table */
+    kvi_sst_verify_result damage; /* what the copy lacks (7) */
 } checkpoint;
 
 /* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
@@ -160,53 +168,94 @@ static int copy_file(checkpoint *c, kvi_os_file *from, uint64_t size, const char
     return err ? err : closed;
 }
 
-/* Reports a missing table to the store. The copy is made without it. */
-static int miss_table(const checkpoint *c, const kvi_version_file *f, const char *name)
-{
-    kvi_os_log(&c->l->env, KV_LOG_ERROR, "checkpoint-lacks-table", kvi_log_text("file", name));
-    kvi_lsm_damage_report(c->l, f->number);
-    return KV_OK;
-}
-
 static int copy_table(checkpoint *c, const kvi_version_file *f, const char *name)
 {
     kvi_os_file *from;
     int err = c->l->dir->ops->open(c->l->dir, name, KVI_OS_READ, &from);
 
-    if (err == KV_ENOENT)
-        return miss_table(c, f, name);
     return err ? err : copy_file(c, from, f->size, name);
 }
 
-static int take_table(checkpoint *c, const kvi_version_file *f)
+static int link_or_copy(checkpoint *c, const kvi_version_file *f, const char *name)
 {
     kvi_os_dir *dir = c->l->dir;
-    kvi_file_name name;
     int err = KV_ENOTSUP;
 
-    kvi_file_name_table(name, f->number);
     if (dir->ops->link && !c->no_links)
         err = dir->ops->link(dir, name, c->to);
-    if (err == KV_ENOENT)
-        return miss_table(c, f, name);
     if (err != KV_ENOTSUP && err != KV_ECONFLICT)
         return err;
     c->no_links = err == KV_ENOTSUP;
     return copy_table(c, f, name);
 }
 
+/* Reads the whole table, and closes file. Returns KV_ECORRUPT if it has a problem. */
+static int verify_table(const checkpoint *c, const kvi_version_file *f, kvi_os_file *file)
+{
+    const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
+    kvi_sst_verify_result found = {.problems = 0};
+    int err = kvi_sst_table_verify(&c->l->sst, file, f->number, &recorded, &found);
+
+    (void)file->ops->close(file); /* it was only read */
+    return err || found.problems == 0 ? err : kvi_error_set(KV_ECORRUPT, "%s", found.first);
+}
+
+/* Checks a table in the new directory (7). Returns KV_ECORRUPT if it is damaged. */
+static int check_table(const checkpoint *c, const kvi_version_file *f, const char *name)
+{
+    const kvi_sst_env *sst = &c->l->sst;
+    kvi_sst_table *table;
+    kvi_os_file *file;
+    int err = c->to->ops->open(c->to, name, KVI_OS_READ, &file);
+
+    if (!err)
+        err = kvi_crypt_file_reader(sst->crypt, sst->mem, f->number, &file);
+    if (err)
+        return err;
+    if (kvi_lsm_damage_is_suspected(&c->l->damage, f))
+        return verify_table(c, f, file);
+    err = kvi_sst_table_open_within(sst, file, f->number, 0, &table);
+    if (err) {
+        (void)file->ops->close(file);
+        return err;
+    }
+    if (kvi_sst_table_has_missing_ranges(table))
+        err = kvi_error_set(KV_ECORRUPT, "table %s has missing ranges", name);
+    kvi_sst_table_close(table);
+    return err;
+}
+
+/* Adds a table to the copy. Damage is only recorded. */
+static int take_table(checkpoint *c, const kvi_version_file *f)
+{
+    kvi_file_name name;
+    int err;
+
+    kvi_file_name_table(name, f->number);
+    do
+        err = link_or_copy(c, f, name);
+    while (again(c, err));
+    if (err == KV_ENOENT)
+        err = kvi_error_set(KV_ECORRUPT, "table %s is missing", name);
+    else if (!err)
+        do
+            err = check_table(c, f, name);
+        while (again(c, err));
+    if (err != KV_ECORRUPT)
+        return err;
+    kvi_lsm_damage_report(c->l, f->number);
+    return kvi_sst_verify_result_add(&c->damage, err);
+}
+
 /* Takes the next table, and returns KVI_AGAIN. KV_OK: none is left. */
 static int take_next_table(checkpoint *c)
 {
     const kvi_version *v = c->state.version;
-    int err;
 
     for (; c->level < KVI_LSM_LEVELS; c->level++, c->index = 0)
         if (c->index < v->level[c->level].count) {
-            do
-                err = take_table(c, v->level[c->level].files[c->index]);
-            while (again(c, err));
-            c->index++;
+            int err = take_table(c, v->level[c->level].files[c->index++]);
+
             return err ? err : KVI_AGAIN;
         }
     return KV_OK;
@@ -264,6 +313,10 @@ static int take_logs(checkpoint *c)
     do
         err = find_logs(c);
     while (again(c, err));
+    if (!err && c->logs.len == 0 && kvi_lsm_view_unflushed_bytes(atomic_load(&c->l->view)) > 0)
+        return kvi_error_set(KV_ECORRUPT,
+                             "cannot create a checkpoint: the log was deleted after the store was "
+                             "opened; put it back, or use kv_dump() before you close the store");
     for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_file_name))
         do
             err = copy_log(c, (const char *)c->logs.data + at);
@@ -363,6 +416,28 @@ static void checkpoint_init(checkpoint *c, kvi_lsm *l, const char *path)
     kvi_buf_init(&c->logs, l->mem);
 }
 
+/* Fails if the copy would get an old file (8). No later version of this session has a new one. */
+static int check_converted(kvi_lsm *l)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    const kvi_version_file *old = kvi_lsm_old_table(l, v, true);
+    int err = KV_OK;
+
+    if (l->read_only && (old || kvi_crypt_needs_change(l->store.crypt)))
+        err = kvi_error_set(KV_EREADONLY,
+                            "cannot create a checkpoint: the store has files that are plain or "
+                            "have an earlier key, and is open read-only; open it for writing, and "
+                            "call kv_compact()");
+    else if (old)
+        err = kvi_error_set(KV_ECORRUPT,
+                            "cannot create a checkpoint: table %06" PRIu64 ".sst is plain or has "
+                            "an earlier key, and is too damaged to be rewritten; check the disk, "
+                            "or open the store with KV_SALVAGE",
+                            old->number);
+    kvi_version_unref(v);
+    return err;
+}
+
 /* Opens the directory or takes the next table, and returns KVI_AGAIN. KV_OK: no table is left. */
 static int copy_next(checkpoint *c)
 {
@@ -370,12 +445,25 @@ static int copy_next(checkpoint *c)
 
     if (c->state.version)
         return take_next_table(c);
-    err = open_dir(c);
+    err = check_converted(c->l);
+    if (!err)
+        err = open_dir(c);
     if (!err) {
         take_state(c);
         err = draw_copy(c);
     }
     return err ? err : KVI_AGAIN;
+}
+
+static int report_damage(const checkpoint *c)
+{
+    return kvi_error_set(KV_ECORRUPT,
+                         "cannot create a checkpoint without damage: %s; keep your older backups, "
+                         "and %s",
+                         c->damage.first,
+                         c->l->traits.repairs_losses
+                             ? "try again when the node has repaired the table"
+                             : "restore the table, or open the store with KV_SALVAGE");
 }
 
 /* Completes the copy, or deletes it if the last step has failed with err. Releases everything. */
@@ -395,17 +483,13 @@ static int finish(checkpoint *c, int err)
         undo(c);
         err = kvi_error_set(err, "%s", detail);
     }
-    if (!err && kvi_lsm_old_bytes(c->l, c->state.version) > 0)
-        kvi_os_log(&c->l->env, KV_LOG_WARN, "checkpoint-not-wholly-encrypted",
-                   kvi_log_text("path", c->path),
-                   kvi_log_number("old-bytes", kvi_lsm_old_bytes(c->l, c->state.version)));
     kvi_version_unref(c->state.version);
     kvi_budget_release(c->l->budget, KVI_BUDGET_WORK, c->chunk.cap);
     kvi_buf_deinit(&c->chunk);
     kvi_buf_deinit(&c->logs);
     if (c->to)
         (void)c->to->ops->close(c->to);
-    return err;
+    return err || c->damage.problems == 0 ? err : report_damage(c);
 }
 
 int kvi_lsm_checkpoint(kvi_lsm *l, const char *path)

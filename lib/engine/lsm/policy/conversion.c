@@ -4,7 +4,7 @@
 #include "engine/lsm/conversion.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/policy/pick.h"
+#include "engine/lsm/policy/requested.h"
 #include "system/base/retry.h"
 
 #define BYTE_NS        (KVI_SECOND_NS >> 22) /* 4 MiB per second */
@@ -26,6 +26,29 @@ uint64_t kvi_lsm_old_bytes(const kvi_lsm *l, const kvi_version *v)
             if (v->level[level].files[i]->number < from)
                 bytes += v->level[level].files[i]->size;
     return bytes;
+}
+
+const kvi_version_file *kvi_lsm_old_table(const kvi_lsm *l, const kvi_version *v, bool damaged)
+{
+    for (uint32_t level = 0; l->store.crypt && level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i];
+
+            if (kvi_crypt_lacks_key(l->store.crypt, f->number) &&
+                (damaged || !atomic_load(&f->incomplete)))
+                return f;
+        }
+    return NULL;
+}
+
+bool kvi_lsm_conversion_next_request(kvi_lsm *l, kvi_lsm_request *r)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    const kvi_version_file *f = kvi_lsm_old_table(l, v, false);
+
+    *r = (kvi_lsm_request){.table = f ? f->number : 0};
+    kvi_version_unref(v);
+    return r->table != 0;
 }
 
 void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v)

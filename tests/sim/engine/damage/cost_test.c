@@ -4,7 +4,7 @@
  * A bit flips anywhere in a table, or the file is missing, empty, truncated, or another file. The
  * store still opens, also read-only. Each key has the correct value or returns KV_ECORRUPT, from
  * single gets, from gets of many keys, and from iterators. A wrong bit costs at most the keys of
- * one block. A checkpoint can be taken, and has lost nothing more.
+ * one block. A checkpoint reports the loss, and has lost nothing more.
  *
  * SEED: the seed of the store. One byte in EACH is tried; other seeds try other bytes.
  */
@@ -72,10 +72,15 @@ static bool check_copy(kvt_stage *g, size_t lost)
     kv_options options = plan->options;
     kv *spaces[KVT_SCENE_SPACES];
     size_t also;
+    kv_statistics stats = KV_STATISTICS_INIT;
     int r = kv_checkpoint(g->m.db, "copy");
 
-    options.flags = 0;
-    if (r == KV_OK)
+    if (r == KV_EREADONLY && kv_stats(g->m.db, &stats) == KV_OK && stats.old_secret_bytes > 0)
+        return true; /* only a writer can complete the key change */
+    if (r == KV_OK && lost > 0)
+        return kvt_stage_fail(g, "a checkpoint hides that %zu keys are lost", lost);
+    options.flags = r == KV_OK ? 0 : KV_READ_ONLY; /* a writer refuses an incomplete table */
+    if (r == KV_OK || r == KV_ECORRUPT)
         r = kvi_api_open("copy", &options, &g->m.env.os, &plan->shape, &spaces[0]);
     if (r == KV_OK)
         r = kv_space(spaces[0], KVT_SCENE_OTHER, NULL, &spaces[1]);

@@ -119,8 +119,9 @@ Test(conversion, rewrite_leaves_the_reserve_of_a_disk_alone)
     vault v;
 
     begin_cold(&v, NULL, 2000);
-    OK(change_key(&v, NULL));
+    OK(vault_open(&v, NULL, NULL, 0));
     OK(kv_checkpoint(v.m.db, BACKUP)); /* its links keep the old tables */
+    OK(change_key(&v, NULL));
     idle(&v, 0);
     left = stats_of(&v).old_secret_bytes;
     faults.capacity = kvi_sim_fs_used(v.m.env.fs) + stats_of(&v).disk_reserve + left / 2;
@@ -162,20 +163,61 @@ Test(conversion, table_that_cannot_be_deleted_still_counts)
     }
 }
 
-Test(conversion, checkpoint_with_old_tables_says_so)
+/* --- checkpoints ------------------------------------------------------------------------------ */
+
+/** Requires that a checkpoint fails with err and this text before it has created anything. */
+static void expect_no_checkpoint(vault *v, int err, const char *text)
 {
+    cr_assert_eq(kv_checkpoint(v->m.db, BACKUP), err, "%s", kv_error_detail());
+    cr_assert(strstr(kv_error_detail(), text), "%s", kv_error_detail());
+    cr_assert_eq(kvi_sim_fs_each_file(v->m.env.fs, BACKUP, vault_note_name, v), KV_ENOENT);
+}
+
+Test(conversion, reader_makes_no_checkpoint_with_old_files)
+{
+    for (unsigned i = 0; i < 4; i++) {
+        const char *old_key = i % 2 ? KEY_A : NULL;
+        uint32_t reader = i / 2 ? KV_FROZEN : KV_READ_ONLY;
+        vault v;
+
+        vault_begin(&v, NULL);
+        OK(vault_open(&v, old_key, NULL, 0));
+        vault_put(&v, 3); /* only the log has them */
+        OK(vault_open(&v, KEY_B, old_key, reader | KV_ENCRYPT_EXISTING));
+        expect_no_checkpoint(&v, KV_EREADONLY, "open it for writing");
+        OK(vault_open(&v, old_key, NULL, 0));
+        vault_fill(&v);
+        OK(change_key(&v, old_key));
+        OK(vault_open(&v, KEY_B, NULL, reader));
+        expect_no_checkpoint(&v, KV_EREADONLY, "open it for writing");
+        vault_end(&v);
+    }
+}
+
+Test(conversion, checkpoint_takes_no_old_table_that_cannot_be_rewritten)
+{
+    const char *table;
     vault v;
 
     begin_cold(&v, NULL, 2000);
-    for (unsigned i = 0; i < 3; i++) {
-        unsigned warnings = v.warnings;
+    OK(change_key(&v, NULL));
+    table = vault_load(&v, ".sst");
+    OK(kvi_sim_fs_set_bad_range(v.m.env.fs, KVT_STORE_PATH, table, 0, 1));
+    expect_no_checkpoint(&v, KV_ECORRUPT, table);
+    vault_end(&v);
+}
 
-        OK(vault_open(&v, KEY_B, NULL, KV_ENCRYPT_EXISTING | (i ? 0 : KV_READ_ONLY)));
-        if (i == 2)
-            OK(kv_compact(v.m.db, NULL, NULL, NULL, NULL));
-        OK(kv_checkpoint(v.m.db, (char[]){'b', (char)('0' + i), '\0'}));
-        cr_assert_eq(v.warnings - warnings, i < 2);
-    }
+Test(conversion, checkpoint_rewrites_only_old_tables)
+{
+    uint64_t old;
+    vault v;
+
+    begin_cold(&v, NULL, 2000);
+    OK(change_key(&v, NULL));
+    old = stats_of(&v).old_secret_bytes;
+    vault_fill(&v);
+    OK(kv_checkpoint(v.m.db, BACKUP));
+    cr_assert_eq(stats_of(&v).compaction_read_bytes, old);
     vault_end(&v);
 }
 
@@ -335,8 +377,11 @@ static void check_loss(procedure *p)
     vault_end(&after);
 }
 
-/** Changes the key, waits for the conversion or asks for it, backs up and restores. */
-static void run_procedure(vault *v, const char *old_key, const char *key, bool compacts)
+/** What completes the conversion of a procedure. */
+enum converter { BY_REST, BY_COMPACTION, BY_CHECKPOINT, CONVERTERS };
+
+/** Changes the key, converts the store, backs up and restores. */
+static void run_procedure(vault *v, const char *old_key, const char *key, enum converter by)
 {
     procedure p = {.v = v, .old_key = old_key, .key = key};
     kv_options o;
@@ -347,11 +392,11 @@ static void run_procedure(vault *v, const char *old_key, const char *key, bool c
     OK(vault_open(v, key, old_key, old_key ? 0 : KV_ENCRYPT_EXISTING));
     p.changed = true;
     p.first_new = kvi_crypt_newest_from(v->m.db->store->lsm->store.crypt);
-    if (compacts)
+    if (by == BY_COMPACTION)
         OK(kv_compact(v->m.db, NULL, NULL, NULL, NULL));
-    else
+    else if (by == BY_REST)
         idle(v, 2 * KVI_SECOND_NS);
-    cr_assert_eq(stats_of(v).old_secret_bytes, 0);
+    cr_assert_eq(stats_of(v).old_secret_bytes > 0, by == BY_CHECKPOINT);
     OK(kv_checkpoint(v->m.db, BACKUP));
     p.backed_up = true;
     o = v->plan.options;
@@ -371,7 +416,7 @@ static void run_procedure(vault *v, const char *old_key, const char *key, bool c
 
 Test(conversion, power_loss_at_each_mutation_of_a_procedure)
 {
-    for (unsigned i = 0; i < 4; i++) {
+    for (unsigned i = 0; i < 2 * CONVERTERS; i++) {
         const char *old_key = i % 2 ? KEY_A : NULL;
         vault v;
 
@@ -379,7 +424,7 @@ Test(conversion, power_loss_at_each_mutation_of_a_procedure)
         OK(vault_open(&v, old_key, NULL, 0));
         vault_fill(&v);
         vault_close(&v);
-        run_procedure(&v, old_key, KEY_B, i / 2);
+        run_procedure(&v, old_key, KEY_B, (enum converter)(i / 2));
         vault_end(&v);
     }
 }
@@ -391,6 +436,6 @@ Test(conversion, power_loss_while_a_full_keyring_is_freed)
     begin_full_keyring(&v);
     v.count = 50;                 /* reading all keys after each power loss would take long */
     v.plan.shape.table_bytes = 0; /* many new tables would take long, too */
-    run_procedure(&v, KEY_B, KEY_A, true);
+    run_procedure(&v, KEY_B, KEY_A, BY_COMPACTION);
     vault_end(&v);
 }

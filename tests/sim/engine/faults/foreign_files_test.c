@@ -25,7 +25,6 @@
 #include "engine/manifest/file_names.h"
 #include "sim/engine/power/workload.h"
 #include "sim/scale.h"
-#include "sim/sim_disk.h"
 #include "support/check.h"
 
 #define WORTH     40u
@@ -305,15 +304,22 @@ static void read_and_copy(sharing *s, uint32_t flag)
     kvt_machine m;
     names copied = {.count = 0};
     kv *copy;
+    int err;
 
     plan.options.flags |= flag;
     start_copy(s, &m, &plan);
     open_copy(s, &m, "a reader");
     OK(kv_verify(m.db, &report));
     OK(kv_stats(m.db, &stats));
-    if (stats.old_secret_bytes > 0) /* without links, the checkpoint copies plain tables */
-        m.env.fs->on_write = NULL;
-    OK(kv_checkpoint(m.db, "copy"));
+    err = kv_checkpoint(m.db, "copy");
+    if (err == KV_EREADONLY && stats.old_secret_bytes > 0) { /* only a writer can convert */
+        OK(kvt_machine_close(&m));
+        plan.options.flags &= ~flag;
+        open_copy(s, &m, "a writer");
+        err = kv_checkpoint(m.db, "copy");
+        plan.options.flags |= flag;
+    }
+    OK(err);
     OK(kvt_machine_close(&m));
     OK(kvi_sim_fs_each_file(m.env.fs, "copy", note_name, &copied));
     for (size_t i = 0; i < copied.count; i++)

@@ -50,7 +50,6 @@ typedef struct process {
 
 typedef struct kvt_readers {
     reader at[READERS];
-    unsigned old_table_warnings;
     process waiting; /* the readers while the writer runs, and the reverse */
 } kvt_readers;
 
@@ -98,9 +97,7 @@ static void note_event(void *user, int level, const char *line)
     kvt_twin *m = user;
 
     m->spoiled += strstr(line, "freeze-spoiled") != NULL;
-    if (strstr(line, "checkpoint-not-wholly-encrypted"))
-        m->readers->old_table_warnings++;
-    else if (level <= KV_LOG_WARN)
+    if (level <= KV_LOG_WARN)
         (void)kvt_twin_fail(m, "a frozen view or its checkpoint warns: %s", line);
 }
 
@@ -111,8 +108,6 @@ static int open_as(reader *r, const char *path, uint32_t flags, kv **out)
     o.flags = flags;
     o.memory = READER_MEMORY;
     kvt_secrecy_apply(&r->env, kvt_secrecy_all_keys(), &o);
-    if (o.flags & KV_ENCRYPT_EXISTING) /* its checkpoint may copy plain files */
-        r->env.fs->on_write = NULL;
     return kvi_api_open(path, &o, &r->env.os, NULL, out);
 }
 
@@ -195,12 +190,12 @@ static bool check_checkpoint(kvt_twin *m, reader *r, uint64_t state)
 {
     kv_statistics s = KV_STATISTICS_INIT;
     uint64_t seq = m->h.last_seq[state];
-    bool good;
+    bool good = EXPECT(m, KV_OK, kv_stats, r->db, &s);
+    int err = CALL(m, kv_checkpoint)(r->db, "copy");
 
-    m->readers->old_table_warnings = 0;
-    good = EXPECT(m, KV_OK, kv_checkpoint, r->db, "copy") && EXPECT(m, KV_OK, kv_stats, r->db, &s);
-    if (good && m->readers->old_table_warnings != (s.old_secret_bytes > 0))
-        return kvt_twin_fail(m, "a checkpoint must warn if it has old tables, and only then");
+    if (err == KV_EREADONLY && s.old_secret_bytes > 0) /* only the writer can convert the store */
+        return good;
+    good = good && kvt_twin_expect(m, "the checkpoint of a frozen view", err, KV_OK);
     for (unsigned life = 0; good && life < 2; life++) {
         kv *copy = NULL;
 

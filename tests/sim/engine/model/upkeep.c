@@ -227,6 +227,20 @@ bool kvt_twin_refusals(kvt_twin *m, uint64_t n)
 
 /* --- copies ------------------------------------------------------------------------------- */
 
+/* Returns whether the store uses files that are plain or have an earlier key. */
+static bool has_old_files(kv *db)
+{
+    kvi_lsm *l = db->store->lsm;
+    kvi_version *v = kvi_lsm_version_current(l);
+    bool any = kvi_crypt_needs_change(l->store.crypt);
+
+    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++)
+            any |= kvi_crypt_lacks_key(l->store.crypt, v->level[level].files[i]->number);
+    kvi_version_unref(v);
+    return any;
+}
+
 /* Makes a checkpoint of db, opens it and checks it. The caller calls drop_copy() in any case. */
 static bool take_copy(kvt_twin *m, kv *db, const char *path, const kv_options *o,
                       const kvi_os_env *os, kv **copy)
@@ -234,6 +248,7 @@ static bool take_copy(kvt_twin *m, kv *db, const char *path, const kv_options *o
     return EXPECT(m, KV_OK, kv_checkpoint, db, path) &&
            kvt_twin_expect(m, "opening a checkpoint",
                            kvi_api_open(path, o, os, &m->plan.shape, copy), KV_OK) &&
+           (!has_old_files(*copy) || kvt_twin_fail(m, "a checkpoint has old tables")) &&
            kvt_twin_check_copy(m, "a checkpoint", *copy, kvt_machine_now_ms(&m->m));
 }
 
@@ -257,8 +272,10 @@ bool kvt_twin_checkpoint(kvt_twin *m, uint64_t n)
     (void)n;
     if (m->kind == KVT_TWIN_IN_MEMORY)
         return EXPECT(m, KV_ENOTSUP, kv_checkpoint, m->m.db, COPY_PATH);
+    if (m->plan.options.flags & KV_READ_ONLY && has_old_files(m->m.db))
+        return EXPECT(m, KV_EREADONLY, kv_checkpoint, m->m.db, COPY_PATH);
     o.flags = KV_MUST_EXIST | (kvt_twin_one_in(m, 2) ? KV_READ_ONLY : 0);
-    o.flags |= m->plan.options.flags & KV_ENCRYPT_EXISTING;
+    o.old_store_key = (kv_slice){NULL, 0};
     good = take_copy(m, m->m.db, COPY_PATH, &o, &os, &copy) &&
            kvt_twin_expect(m, "a checkpoint", kvt_table_formats_check(&m->formats, copy, false),
                            KV_OK);

@@ -318,6 +318,30 @@ SIM_TEST(a_checkpoint_has_the_log_too)
     cr_assert_eq(read_untouched(&kvt_small_sizes), whole, "the copy wrote to the original");
 }
 
+static void note_log(void *log, const char *name)
+{
+    if (strstr(name, ".log"))
+        (void)snprintf(log, KVI_OS_NAME_MAX, "%s", name);
+}
+
+SIM_TEST(a_checkpoint_fails_if_the_log_has_vanished)
+{
+    open_as(&options, NULL);
+    kvt_put(t.db, "key", "value");
+    close_store();
+    open_as(&reading, NULL);
+    for (;;) {
+        char log[KVI_OS_NAME_MAX] = "";
+
+        OK(kvi_sim_fs_each_file(t.env.fs, "store", note_log, log));
+        if (!log[0])
+            break;
+        OK(kvi_sim_fs_remove_file(t.env.fs, "store", log));
+    }
+    cr_assert_eq(kv_checkpoint(t.db, "copy"), KV_ECORRUPT);
+    close_store();
+}
+
 SIM_TEST(a_placed_store_is_read_too)
 {
     uint64_t sum;
