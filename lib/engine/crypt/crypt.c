@@ -34,7 +34,7 @@ struct kvi_crypt {
     kvi_crypt *copies;            /* the list of all copies, which are owned */
     uint64_t plain_below, key_from;
     uint64_t changed_at; /* first file of the last key change; RENEWED_MAX can raise key_from */
-    uint32_t count;                               /* of secrets; 0: the store is plain */
+    uint32_t count;      /* of secrets; 0: the store is plain */
     file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
 };
 

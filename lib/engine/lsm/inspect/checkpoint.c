@@ -200,19 +200,23 @@ static int verify_table(const checkpoint *c, const kvi_version_file *f, kvi_os_f
     return err || found.problems == 0 ? err : kvi_error_set(KV_ECORRUPT, "%s", found.first);
 }
 
-/* Checks a table in the new directory (7). Returns KV_ECORRUPT if it is damaged. */
+/* Checks a table in the new directory (7). Returns KV_ECORRUPT if it is damaged. Syncs it if
+ * another program may have written the linked file, and this session has not synced it. */
 static int check_table(const checkpoint *c, const kvi_version_file *f, const char *name)
 {
     const kvi_sst_env *sst = &c->l->sst;
     kvi_sst_table *table;
     kvi_os_file *file;
-    int err = c->to->ops->open(c->to, name, KVI_OS_READ, &file);
+    bool suspected = kvi_lsm_damage_is_suspected(&c->l->damage, f);
+    int err = c->l->read_only || suspected ? kvi_os_dir_sync_file(c->to, name) : KV_OK;
 
+    if (!err)
+        err = c->to->ops->open(c->to, name, KVI_OS_READ, &file);
     if (!err)
         err = kvi_crypt_file_reader(sst->crypt, sst->mem, f->number, &file);
     if (err)
         return err;
-    if (kvi_lsm_damage_is_suspected(&c->l->damage, f))
+    if (suspected)
         return verify_table(c, f, file);
     err = kvi_sst_table_open_within(sst, file, f->number, 0, &table);
     if (err) {

@@ -342,6 +342,48 @@ SIM_TEST(a_checkpoint_fails_if_the_log_has_vanished)
     close_store();
 }
 
+static void note_table(void *table, const char *name)
+{
+    if (strstr(name, ".sst"))
+        (void)snprintf(table, KVI_OS_NAME_MAX, "%s", name);
+}
+
+/** Writes a table of the store again without a sync, as an archiver does. */
+static void unpack_table(void)
+{
+    kvi_os_fs *fs = t.env.os.fs;
+    char name[KVI_OS_NAME_MAX] = "";
+    kvi_os_file *file;
+    kvi_os_dir *dir;
+    kvi_buf bytes;
+
+    kvi_buf_init(&bytes, t.env.os.mem);
+    OK(kvi_sim_fs_each_file(t.env.fs, "store", note_table, name));
+    OK(kvi_sim_fs_file_bytes(t.env.fs, "store", name, &bytes));
+    OK(kvi_sim_fs_remove_file(t.env.fs, "store", name));
+    OK(fs->ops->open_dir(fs, "store", false, &(bool){false}, &dir));
+    OK(dir->ops->open(dir, name, KVI_OS_CREATE, &file));
+    OK(file->ops->write(file, 0, bytes.data, bytes.len));
+    OK(file->ops->close(file));
+    OK(dir->ops->close(dir));
+    kvi_buf_deinit(&bytes);
+}
+
+SIM_TEST(a_checkpoint_of_unsynced_tables_survives_a_power_loss)
+{
+    open_as(&options, NULL);
+    kvt_put(t.db, "key", "value");
+    OK(kv_flush(t.db));
+    close_store();
+    unpack_table();
+    open_as(&reading, NULL);
+    OK(kv_checkpoint(t.db, "copy"));
+    crash(KVI_SIM_DROP);
+    OK(kvi_api_open("copy", &reading, &t.env.os, NULL, &t.db));
+    OK(kv_get(t.db, "key", 3, NULL, NULL));
+    close_store();
+}
+
 SIM_TEST(a_placed_store_is_read_too)
 {
     uint64_t sum;
