@@ -68,7 +68,7 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
             r = kvi_journal_sync(&s->journal);
         if (r < 0)
             return r;
-        s->published = s->synced = s->used;
+        s->synced = s->published = s->used;
     }
     return KV_OK;
 }
