@@ -2,9 +2,9 @@
  * The cost of a damaged table: only the damaged data are lost.
  *
  * A bit flips anywhere in a table, or the file is missing, empty, truncated, or another file. The
- * store still opens, also read-only. Each key has the correct value or returns KV_ECORRUPT, from
- * single gets, from gets of many keys, and from iterators. A wrong bit costs at most the keys of
- * one block. A checkpoint reports the loss, and has lost nothing more.
+ * store still opens; without a whole file, at least read-only. Each key has the correct value or
+ * returns KV_ECORRUPT, from single gets, from gets of many keys, and from iterators. A wrong bit
+ * costs at most the keys of one block. A checkpoint reports the loss, and has lost nothing more.
  *
  * SEED: the seed of the store. One byte in EACH is tried; other seeds try other bytes.
  */
@@ -160,6 +160,22 @@ static void damage_file(kvi_sim_fs *disk, const char *name, const char *other, u
     kvi_buf_deinit(&bytes);
 }
 
+/** A writer waits for a table that is missing, or was replaced by a shorter file (S11). */
+static bool is_incomplete(kvt_stage *g, const char *name)
+{
+    kvi_buf before, now;
+    bool shorter;
+
+    kvi_buf_init(&before, kvt_machine_mem());
+    kvi_buf_init(&now, kvt_machine_mem());
+    read_table(g->scene->disk, name, &before);
+    shorter = kvi_sim_fs_file_bytes(g->m.env.fs, KVT_STORE_PATH, name, &now) != KV_OK ||
+              now.len < before.len;
+    kvi_buf_deinit(&before);
+    kvi_buf_deinit(&now);
+    return shorter;
+}
+
 static void try_files(kvt_scene *scene, const tables *t, size_t i)
 {
     for (unsigned n = 0; n < 2 * KINDS; n++) {
@@ -168,6 +184,8 @@ static void try_files(kvt_scene *scene, const tables *t, size_t i)
         scene->plan.options.flags = n % 2 ? KV_MAP_FILES : KV_READ_ONLY;
         kvt_stage_begin(&g, scene);
         damage_file(g.m.env.fs, t->names[i], t->names[(i + 1) % t->count], n / 2);
+        if (is_incomplete(&g, t->names[i]) && n / 2 != EMPTY && n / 2 != HALF)
+            scene->plan.options.flags |= KV_READ_ONLY;
         cr_assert(judge(&g, SIZE_MAX - 1, 0), "s5: SEED=%llu, damage %u of %s: %s",
                   (unsigned long long)scene->seed, n / 2, t->names[i], g.why);
         kvt_stage_end(&g);
