@@ -109,9 +109,8 @@ static int spill(kvi_lsm_replay *r)
     kvi_version_edit_init(&edit, l->mem);
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
-    /* The replayed log may not be synced yet. A salvage that a crash interrupts is repeated, and a
-     * shared manifest must not change. */
-    if (result == KV_OK && !l->salvage.begun && !l->changes.shared)
+    /* A salvage that a crash interrupts is repeated, and a shared manifest must not change. */
+    if (result == KV_OK && r->unsynced && !l->salvage.begun && !l->changes.shared)
         result = kvi_manifest_reserve(&l->manifest,
                                       atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
     if (result == KV_OK)
@@ -424,8 +423,10 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
         result = kvi_lsm_salvage_accept_loss(l, reader->name, result);
         return result < 0 ? result : kvi_journal_reader_skip_damage(reader);
     }
-    if (result == KV_OK)
+    if (result == KV_OK) {
+        r->unsynced |= record.offset >= reader->synced;
         result = replay_record(r, &record, end);
+    }
     if (result == KV_OK && *end)
         result = check_missing(r);
     if (result == KV_OK && *end) {

@@ -55,6 +55,7 @@ typedef struct kvi_lsm_replay {
     bool last_log_continued;
     /* Bytes that must be in memory at once: of the largest record, or of all if read-only. */
     uint64_t need;
+    bool unsynced;       /* a record was read that a power loss may still take */
     bool exceeds_budget; /* a record does not fit, so the rest of the log is only measured */
 } kvi_lsm_replay;
 
