@@ -114,7 +114,7 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
 
 void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced)
 {
-    kvi_put_u64(out, (at - synced) ^ kvi_journal_end_mask(j->slot_seed, at));
+    kvi_put_u64(out, kvi_journal_end_encode(j->slot_seed, at, at - synced));
 }
 
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,

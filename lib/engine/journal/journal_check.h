@@ -55,11 +55,17 @@ static inline uint64_t kvi_journal_mark_sum(uint64_t seed, uint64_t at, const ui
     return kvi_hash64(mark, KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_mix64(seed + at));
 }
 
-/** Returns the mask of the end marker at offset at of the file. Other bytes pass for a marker with
- *  a chance of at / 2^67. */
-static inline uint64_t kvi_journal_end_mask(uint64_t seed, uint64_t at)
+/** Returns the end marker at offset at of the file. Other bytes pass for one with a chance of
+ *  at / 2^67. The factor makes that hold also for a marker that is torn or has a flipped bit. */
+static inline uint64_t kvi_journal_end_encode(uint64_t seed, uint64_t at, uint64_t distance)
 {
-    return kvi_mix64(~seed + at);
+    return distance * UINT64_C(0x9e3779b97f4a7c15) ^ kvi_mix64(~seed + at);
+}
+
+/** Returns the distance that was encoded. The factor is the inverse of the other, modulo 2^64. */
+static inline uint64_t kvi_journal_end_decode(uint64_t seed, uint64_t at, uint64_t marker)
+{
+    return (marker ^ kvi_mix64(~seed + at)) * UINT64_C(0xf1de83e19937733d);
 }
 
 /** Adds len bytes, a multiple of 8, to a running sum. The result does not depend on how the bytes

@@ -12,7 +12,7 @@
  *   record  = payload length u32 (never 0), count u32, checksum u64, payload,
  *             zeros up to a multiple of 8
  *   mark    = salt u64 (bit 31 set: no record is that long), checksum u64 (of the salt)
- *   end marker = u64: the distance back to a synced offset, XORed with a mask (journal_check.h)
+ *   end marker = u64: the distance back to a synced offset, scrambled (journal_check.h)
  *
  * The checksums of slots, notes, records and marks are XXH3-64. Their seeds depend on store, kind,
  * file number and offset; that of a record also covers its length and count (journal_check.h). So
@@ -47,10 +47,9 @@
  * log has the number of the next log or 0, and the seed of the records at the log's end. With
  * another seed it is out of date, because a session has continued the log. That of a manifest has
  * two log numbers: if MIN_LOG is one of them, that log exists. Its third number counts as a value
- * of NEXT_FILE. The fourth note of a log has the size
- * of its file, which may be longer. That of a manifest, the *stamp*, has the id of its file and the
- * time of its last change before the stamp (os/fs.h). Releases before 0.6.0 neither write nor read
- * these notes.
+ * of NEXT_FILE. The fourth note of a log has the size of its file, which may be longer. That of a
+ * manifest, the *stamp*, has the id of its file and the time of its last change before the stamp
+ * (os/fs.h). Releases before 0.6.0 neither write nor read these notes.
  *
  * Payload of a log record (count = number of ops): sequence of the first op u64, ops…
  *   op = kind u8 (sstable/tag.h), key length varint, value length varint, key, value

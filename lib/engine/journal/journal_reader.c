@@ -385,7 +385,7 @@ static int decrypt_record(kvi_journal_reader *r, kvi_journal_record *record)
 /* Returns whether bytes are the end marker for offset at, and then raises r->proved. */
 static bool take_end(kvi_journal_reader *r, const uint8_t *bytes, uint64_t at)
 {
-    uint64_t distance = kvi_get_u64(bytes) ^ kvi_journal_end_mask(r->slot_seed, at);
+    uint64_t distance = kvi_journal_end_decode(r->slot_seed, at, kvi_get_u64(bytes));
 
     if (distance > at || distance % KVI_JOURNAL_ALIGN != 0)
         return false;
