@@ -92,7 +92,9 @@ static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents 
     return KV_OK;
 }
 
-static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
+/** Reads the records before offset *synced, and then sets that to what the log shows. */
+static int read_records(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file,
+                        uint64_t *synced, contents *out)
 {
     kvi_journal_reader reader;
     kvi_journal_record record;
@@ -102,10 +104,21 @@ static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *
     if (err)
         return err;
     while ((err = kvi_journal_reader_next(&reader, &record)) == KV_OK)
-        if (record.payload.len >= sizeof out->seq)
+        if (record.offset < *synced && record.payload.len >= sizeof out->seq)
             out->seq = kvi_get_u64(record.payload.data); /* that of the record's first op */
+    *synced = kvi_max_u64(reader.synced, reader.proved);
     kvi_journal_reader_close(&reader);
-    return err;
+    return err == KV_ENOTFOUND || err == KV_ECORRUPT ? KV_OK : err;
+}
+
+/* Only synced records count: a log in doubt may end with refused writes (doubt.h). The end marker
+ * that shows which ones were synced comes after them, so the log is read twice. */
+static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
+{
+    uint64_t synced = 0;
+    int err = read_records(l, name, number, file, &synced, out);
+
+    return err ? err : read_records(l, name, number, file, &synced, out);
 }
 
 /** Leaves *out as it is if the file cannot be understood. */
