@@ -18,6 +18,7 @@
 
 #define SEEDS 8u
 #define WORTH 100u
+#define COPIES_MAX 256u
 #define FIRST "first" /* shorter than the prefix of any deleted range */
 
 enum kind { TINY, MEDIUM, LARGEST, ANY_SIZE, BATCHES, CROWDS, RANGES, MIXED, KINDS };
@@ -27,19 +28,18 @@ static kv_options options;
 static kvi_rng rng;
 static uint64_t seed, syncs_seen;
 static uint8_t *bytes;
-static unsigned opened;
+static kvi_sim_fs *copies[COPIES_MAX];
+static unsigned copy_count, opened;
 
-static void open_copy(kvi_sim_fs *fs)
+static void open_copy(kvi_sim_fs *copy)
 {
     kv_options reading = options;
-    kvi_sim_fs *copy;
     kvi_sim_env env;
     kv_iter *it;
     kv *db;
 
     reading.flags = KV_READ_ONLY;
     reading.memory += options.log_limit ? options.memory / 4 : 0;
-    OK(kvi_sim_fs_crash_copy(fs, KVI_SIM_KEEP, seed, &copy));
     kvi_sim_env_init_on(&env, &t.real, seed, copy);
     cr_assert_eq(kvi_api_open("store", &reading, &env.os, NULL, &db), KV_OK,
                  "seed %u: a reader has no space for the log: %s", (unsigned)seed,
@@ -53,6 +53,19 @@ static void open_copy(kvi_sim_fs *fs)
     opened++;
 }
 
+static void take_copy(kvi_sim_fs *fs)
+{
+    cr_assert_lt(copy_count, COPIES_MAX);
+    OK(kvi_sim_fs_crash_copy(fs, KVI_SIM_KEEP, seed, &copies[copy_count++]));
+}
+
+/** Runs between writes, because the writer may hold its locks while it changes the disk. */
+static void open_copies(void)
+{
+    while (copy_count > 0)
+        open_copy(copies[--copy_count]);
+}
+
 /** The log is longest just before the manifest records a flush, which a sync precedes. */
 static void before_change(void *user, kvi_sim_fs *fs, uint64_t n)
 {
@@ -60,7 +73,7 @@ static void before_change(void *user, kvi_sim_fs *fs, uint64_t n)
 
     (void)user, (void)n;
     if (syncs != syncs_seen)
-        open_copy(fs);
+        take_copy(fs);
     syncs_seen = syncs;
 }
 
@@ -153,10 +166,11 @@ static void run_seed(void)
     kvt_put(t.db, FIRST, "value");
     opened = 0;
     kvi_sim_fs_set_hook(t.env.fs, before_change, NULL);
-    for (size_t written = 0; written < 2 * options.memory;)
+    for (size_t written = 0; written < 2 * options.memory; open_copies())
         written += write_one((enum kind)(seed % KINDS));
     kvi_sim_fs_set_hook(t.env.fs, NULL, NULL);
-    open_copy(t.env.fs);
+    take_copy(t.env.fs);
+    open_copies();
     cr_assert_gt(opened, 2, "seed %u", (unsigned)seed);
     kvt_store_end(&t);
     free(bytes);
