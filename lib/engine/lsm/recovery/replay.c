@@ -446,7 +446,7 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
 {
     kvi_lsm *l = r->lsm;
     kvi_journal_reader reader;
-    bool records = false, named, kept;
+    bool records = false, named, used, kept;
     int result = open_log(r, number, &reader);
 
     if (result < 0)
@@ -461,9 +461,10 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     }
     if (result == KV_ENOTFOUND)
         result = KV_OK;
-    if (number >= r->named)
-        r->named = kvi_journal_reader_next_log(&reader);
-    if (!*end && (reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named))
+    used = reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named;
+    if (number >= r->named) /* a log that a recovery has emptied may name one that it has deleted */
+        r->named = used ? kvi_journal_reader_next_log(&reader) : 0;
+    if (!*end && used)
         r->last_used = number;
     r->last_log = number;
     r->last_log_continued =
