@@ -48,6 +48,7 @@ int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *fi
                           .last_seq = state->flushed_seq,
                           .flushed = state->flushed_seq,
                           .settled = state->flushed_seq,
+                          .closed_seq = state->closed.last_seq,
                           .version = state->version};
     kvi_list_init(&r->segments);
     kvi_version_ref(r->version);
@@ -110,7 +111,7 @@ static int spill(kvi_lsm_replay *r)
     atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     /* A salvage that a crash interrupts is repeated, and a shared manifest must not change. */
-    if (result == KV_OK && r->unsynced && !l->salvage.begun && !l->changes.shared)
+    if (result == KV_OK && r->last_seq > r->closed_seq && !l->salvage.begun && !l->changes.shared)
         result = kvi_manifest_reserve(&l->manifest,
                                       atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
     if (result == KV_OK)
@@ -423,10 +424,8 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
         result = kvi_lsm_salvage_accept_loss(l, reader->name, result);
         return result < 0 ? result : kvi_journal_reader_skip_damage(reader);
     }
-    if (result == KV_OK) {
-        r->unsynced |= record.offset >= reader->synced;
+    if (result == KV_OK)
         result = replay_record(r, &record, end);
-    }
     if (result == KV_OK && *end)
         result = check_missing(r);
     if (result == KV_OK && *end) {

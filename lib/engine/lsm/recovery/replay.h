@@ -55,7 +55,7 @@ typedef struct kvi_lsm_replay {
     bool last_log_continued;
     /* Bytes that must be in memory at once: of the largest record, or of all if read-only. */
     uint64_t need;
-    bool unsynced;       /* a record was read that a power loss may still take */
+    uint64_t closed_seq; /* the last close has synced the log up to this sequence */
     bool exceeds_budget; /* a record does not fit, so the rest of the log is only measured */
 } kvi_lsm_replay;
 
