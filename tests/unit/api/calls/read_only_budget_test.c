@@ -16,10 +16,10 @@
 #include "system/base/rng.h"
 #include "unit/api/fixture.h"
 
-#define SEEDS 8u
-#define WORTH 100u
+#define SEEDS      8u
+#define WORTH      100u
 #define COPIES_MAX 256u
-#define FIRST "first" /* shorter than the prefix of any deleted range */
+#define FIRST      "first" /* shorter than the prefix of any deleted range */
 
 enum kind { TINY, MEDIUM, LARGEST, ANY_SIZE, BATCHES, CROWDS, RANGES, MIXED, KINDS };
 
