@@ -107,8 +107,7 @@ int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *rec
                        bool synced, size_t *done) KVI_NODISCARD;
 
 /** Makes sure that no valid record or mark is at offset of a log's file, also after a power loss.
- *  end: the end marker for that offset, or NULL. Returns the errors of a synced append
- *  (os/fs.h). */
+ *  end: the end marker for that offset. Returns the errors of a synced append (os/fs.h). */
 int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *end) KVI_NODISCARD;
 
 /** Calls fdatasync(). */

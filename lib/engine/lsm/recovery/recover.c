@@ -73,8 +73,11 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
+/* Syncs all of the file. It may be an unsynced copy, which a power loss would leave without its
+ * header, like a destroyed log. */
 static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 {
+    static const uint8_t no_record[KVI_JOURNAL_RECORD_HEADER];
     kvi_os_file *file;
     kvi_file_name name;
     int r;
@@ -83,7 +86,9 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
     r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
     if (r < 0)
         return r;
-    r = kvi_journal_invalidate(file, KVI_JOURNAL_HEADER_LEN, NULL);
+    r = file->ops->write(file, KVI_JOURNAL_HEADER_LEN, no_record, sizeof no_record);
+    if (r == KV_OK)
+        r = file->ops->sync(file);
     (void)file->ops->close(file); /* the write was synced */
     return r;
 }
