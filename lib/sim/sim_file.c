@@ -157,6 +157,11 @@ static int file_size(kvi_os_file *f, uint64_t *bytes)
     return err;
 }
 
+static uint64_t file_id(kvi_os_file *f)
+{
+    return handle_of(f)->node->born;
+}
+
 static int file_close(kvi_os_file *f)
 {
     kvi_sim_file_handle *h = handle_of(f);
@@ -179,7 +184,7 @@ int kvi_sim_file_new(kvi_sim_fs *fs, kvi_sim_inode *node, const char *name, bool
                                                   kvi_sim_map_populate, kvi_sim_map_store};
     static const struct kvi_os_file_ops ops = {
         file_read,   file_write,   file_sync, file_size,  file_prefetch, file_close, NULL,
-        file_append, file_reserve, NULL,      file_evict, &mapping,      NULL,
+        file_append, file_reserve, NULL,      file_evict, &mapping,      NULL,       file_id,
     };
     kvi_sim_file_handle *h = kvi_mem_zalloc(fs->mem, 1, sizeof *h);
 

@@ -133,8 +133,7 @@ int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *en
     uint8_t header[KVI_JOURNAL_RECORD_HEADER] = {0};
     size_t done;
 
-    if (end)
-        memcpy(header, end, KVI_JOURNAL_END_LEN);
+    memcpy(header, end, KVI_JOURNAL_END_LEN);
     return file->ops->append(file, offset, header, sizeof header, true, &done);
 }
 
@@ -306,14 +305,15 @@ void kvi_journal_grow(const kvi_journal *j)
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
+    uint64_t id = j->file->ops->id ? j->file->ops->id(j->file) : 0, own_size;
     kvi_os_entry named;
-    uint64_t own_size;
     size_t got;
 
     if (dir->ops->stat(dir, name, &named) < 0 || j->file->ops->size(j->file, &own_size) < 0 ||
         j->file->ops->read(j->file, 0, header, sizeof header, &got) < 0)
         return false;
     return named.size < size || named.size != own_size || named.links > 1 ||
+           (id != 0 && id != named.id) ||
            kvi_get_u64(header + KVI_JOURNAL_AT_CHECKSUM) != kvi_journal_header_sum(header);
 }
 

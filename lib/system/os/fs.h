@@ -130,6 +130,9 @@ struct kvi_os_file_ops {
     /* Optional (NULL: not needed). Sets the name in error details after the file was renamed. No
      * other thread may use the file meanwhile. */
     void (*renamed)(kvi_os_file *f, const char *name);
+    /* Optional (NULL: no program can replace an open file). Returns the file's kvi_os_entry.id, or
+     * 0 if that is unknown. */
+    uint64_t (*id)(kvi_os_file *f);
 };
 
 struct kvi_os_dir_ops {

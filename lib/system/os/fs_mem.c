@@ -180,7 +180,7 @@ static int mem_open(kvi_os_dir *base, const char *name, enum kvi_os_open how, kv
 {
     static const struct kvi_os_file_ops ops = {
         mem_read,   mem_write, mem_sync, mem_size, NULL, mem_close, NULL,
-        mem_append, NULL,      NULL,     NULL,     NULL, NULL,
+        mem_append, NULL,      NULL,     NULL,     NULL, NULL,      NULL,
     };
     mem_dir *d = (mem_dir *)(void *)base;
     mem_file *f = kvi_mem_zalloc(d->mem, 1, sizeof *f);

@@ -103,17 +103,16 @@ static int flush_all(kvi_lsm *l)
     return r < 0 ? r : flush_full(l);
 }
 
-static int rewrite_lost_manifest(kvi_lsm *l)
+static bool has_lost_manifest(kvi_lsm *l)
 {
     kvi_manifest *m = &l->manifest;
     kvi_os_entry current;
     kvi_file_name name;
 
     kvi_file_name_manifest(name, m->journal.file_no);
-    m->damaged |= kvi_journal_is_lost(&m->journal, l->dir, name, m->end) ||
-                  (l->dir->ops->stat(l->dir, KVI_FILE_NAME_CURRENT, &current) == KV_OK &&
-                   current.size < KVI_CURRENT_LEN);
-    return m->damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
+    return m->damaged || kvi_journal_is_lost(&m->journal, l->dir, name, m->end) ||
+           (l->dir->ops->stat(l->dir, KVI_FILE_NAME_CURRENT, &current) == KV_OK &&
+            current.size < KVI_CURRENT_LEN);
 }
 
 static bool has_lost_log(kvi_lsm *l)
@@ -134,8 +133,6 @@ static int give_up_log(kvi_lsm *l)
 {
     int r;
 
-    kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
-               kvi_log_text("step", "keep other programs away from the store's *.log files"));
     l->log = false;
     r = flush_all(l);
     return r < 0 || kvi_list_empty(&l->segments) ? r : kvi_lsm_install_numbers(l);
@@ -164,9 +161,13 @@ static int settle(kvi_lsm *l)
 
     if (l->ephemeral || l->read_only)
         return KV_OK;
-    r = rewrite_lost_manifest(l);
-    if (r == KV_OK && !has_lost_log(l))
+    l->manifest.damaged = has_lost_manifest(l);
+    if (has_lost_log(l))
+        kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
+                   kvi_log_text("step", "keep other programs away from the store's *.log files"));
+    else if (!l->manifest.damaged) /* what has overwritten it may have overwritten a log, too */
         return sync_writes(l);
+    r = l->manifest.damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
     if (r == KV_OK)
         r = give_up_log(l);
     if (r < 0 && !kvi_list_empty(&l->segments) && !kvi_lsm_is_broken(l))

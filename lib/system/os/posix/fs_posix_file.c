@@ -207,6 +207,14 @@ static int posix_size(kvi_os_file *base, uint64_t *bytes)
     return KV_OK;
 }
 
+static uint64_t posix_id(kvi_os_file *base)
+{
+    const posix_file *f = (posix_file *)(void *)base;
+    struct stat st;
+
+    return fstat(f->fd, &st) == 0 ? st.st_ino : 0;
+}
+
 /* Like pwrite(2). synced: uses RWF_DSYNC, which writes and syncs in one system call. */
 static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data, size_t len,
                           bool synced)
@@ -394,7 +402,7 @@ kvi_os_file *kvi_os_posix_file_new(const kvi_mem *mem, const char *dir_path, con
     static const struct kvi_os_file_ops ops = {
         posix_read,  posix_write,      posix_sync,    posix_size,    posix_prefetch,
         close_file,  posix_write_back, posix_append,  posix_reserve, posix_read_cached,
-        posix_evict, &mapping,         posix_renamed,
+        posix_evict, &mapping,         posix_renamed, posix_id,
     };
     size_t cap = strlen(dir_path) + KVI_OS_NAME_MAX + 2;
     posix_file *f = kvi_mem_zalloc(mem, 1, sizeof *f + cap);
