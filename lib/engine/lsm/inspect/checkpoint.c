@@ -26,6 +26,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/file_proof.h"
 #include "engine/sstable/table_verify.h"
+#include "system/base/bytes.h"
 #include "system/base/check.h"
 
 #define COPY_CHUNK ((size_t)256 << 10)
@@ -308,8 +309,36 @@ static int copy_log(checkpoint *c, const char *name)
     return err;
 }
 
+/* Reads a log of the copy as recovery would. *seq: the last write that the copy has so far.
+ * *named: the log that has to come next, or 0. */
+static int check_log(const checkpoint *c, const char *name, uint64_t *seq, uint64_t *named)
+{
+    kvi_journal_reader reader;
+    kvi_journal_record record;
+    kvi_os_file *file;
+    uint64_t number = 0;
+    int err = c->to->ops->open(c->to, name, KVI_OS_READ, &file);
+
+    if (err)
+        return err;
+    (void)kvi_file_name_parse(name, &number);
+    err = kvi_journal_reader_open(&reader, c->l->mem, file, name, KVI_JOURNAL_LOG, c->l->store.id,
+                                  number, c->l->store.crypt);
+    if (!err) {
+        while ((err = kvi_journal_reader_next(&reader, &record)) == KV_OK)
+            if (record.payload.len >= sizeof *seq && kvi_get_u64(record.payload.data) == *seq + 1)
+                *seq += record.count;
+        if (err == KV_ENOTFOUND && number == *named)
+            *named = kvi_journal_reader_next_log(&reader);
+        kvi_journal_reader_close(&reader);
+    }
+    (void)file->ops->close(file); /* it was only read */
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
 static int take_logs(checkpoint *c)
 {
+    uint64_t seq = c->state.flushed_seq, named = c->l->has_log ? c->l->min_log : 0;
     int err;
 
     if (!c->l->read_only)
@@ -317,14 +346,22 @@ static int take_logs(checkpoint *c)
     do
         err = find_logs(c);
     while (again(c, err));
-    if (!err && c->logs.len == 0 && kvi_lsm_view_unflushed_bytes(atomic_load(&c->l->view)) > 0)
-        return kvi_error_set(KV_ECORRUPT,
-                             "cannot create a checkpoint: the log was deleted after the store was "
-                             "opened; put it back, or use kv_dump() before you close the store");
-    for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_file_name))
+    for (size_t at = 0; !err && at < c->logs.len; at += sizeof(kvi_file_name)) {
+        const char *name = (const char *)c->logs.data + at;
+
         do
-            err = copy_log(c, (const char *)c->logs.data + at);
+            err = copy_log(c, name);
         while (again(c, err));
+        if (!err)
+            do
+                err = check_log(c, name, &seq, &named);
+            while (again(c, err));
+    }
+    if (err == KV_ECORRUPT || (!err && (seq < atomic_load(&c->l->synced_seq) || named > 0)))
+        return kvi_error_set(KV_ECORRUPT,
+                             "cannot create a checkpoint: a log was deleted or damaged after the "
+                             "store was opened; put it back, or use kv_dump() before you close the "
+                             "store");
     return err;
 }
 
@@ -467,7 +504,7 @@ static int report_damage(const checkpoint *c)
                          c->damage.first,
                          c->l->traits.repairs_losses
                              ? "try again when the node has repaired the table"
-                             : "restore the table, or open the store with KV_SALVAGE");
+                             : "restore one of them, or open the store with KV_SALVAGE");
 }
 
 /* Completes the copy, or deletes it if the last step has failed with err. Releases everything. */

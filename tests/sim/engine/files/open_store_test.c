@@ -1,11 +1,12 @@
 /*
- * S11 for a store that is open: other programs delete, truncate, damage or link its files, while it
- * goes on writing.
+ * S11 for a store that is open: other programs delete, truncate, damage or replace its files,
+ * while it goes on writing.
  *
  * 1. If that happens to a log, the manifest or CURRENT, the store closes with KV_OK, and opens
  *    again with all its writes.
  * 2. A table that is missing or short is not given up. Its keys can be read when it is back.
  * 3. If a damaged table was quarantined, an intact copy that comes back is not deleted.
+ * 4. The checkpoint of a reader has all writes, or fails.
  *
  * SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
@@ -71,7 +72,9 @@ static void end(void)
 
 static void take_away(const kvt_file *f)
 {
-    if (draw(2))
+    if (draw(3) == 0) /* rsync replaces a file by a copy */
+        kvt_tool_copy(m.env.fs, KVT_STORE_PATH, f, f->bytes.len, false);
+    else if (draw(2))
         kvt_tool_remove(m.env.fs, KVT_STORE_PATH, f->name);
     else /* logrotate truncates a log, or replaces it by an empty file */
         kvt_tool_copy(m.env.fs, KVT_STORE_PATH, f, 0, draw(2) == 0);
@@ -116,6 +119,44 @@ static void damage_manifest(uint64_t seed)
 Test(s11, the_close_rewrites_a_manifest_that_was_found_damaged)
 {
     kvt_each_seed(WORTH, 100, damage_manifest);
+}
+
+static void lose_logs_of_reader(uint64_t seed)
+{
+    int err;
+
+    begin(seed);
+    OK(kvt_machine_close(&m));
+    o.plan.options.flags = KV_READ_ONLY;
+    OK(kvt_machine_open(&m));
+    kvt_files_read(&files, m.env.fs, KVT_STORE_PATH);
+    for (const kvt_file *f = files.at; f < files.at + files.count; f++)
+        if (f->kind == KVI_FILE_NAME_IS_LOG && draw(2)) {
+            if (draw(2))
+                take_away(f);
+            else
+                kvt_tool_copy(m.env.fs, KVT_STORE_PATH, f, (size_t)draw(f->bytes.len), true);
+        }
+    err = kv_checkpoint(m.db, "copy");
+    cr_assert(err == KV_OK || err == KV_ECORRUPT, "%s", kv_error_detail());
+    OK(kvt_machine_close(&m));
+    if (err == KV_OK) {
+        for (const kvt_file *f = files.at; f < files.at + files.count; f++)
+            kvt_tool_remove(m.env.fs, KVT_STORE_PATH, f->name);
+        kvt_files_free(&files);
+        kvt_files_read(&files, m.env.fs, "copy");
+    }
+    for (const kvt_file *f = files.at; f < files.at + files.count; f++)
+        kvt_tool_copy(m.env.fs, KVT_STORE_PATH, f, f->bytes.len, false);
+    o.plan.options.flags = 0;
+    cr_assert_eq(kvt_machine_open(&m), KV_OK, "s11: SEED=%llu: %s", (unsigned long long)seed,
+                 kv_error_detail());
+    end();
+}
+
+Test(s11, the_checkpoint_of_a_reader_has_all_logs_or_fails)
+{
+    kvt_each_seed(WORTH, 200, lose_logs_of_reader);
 }
 
 static void delay_table(uint64_t seed)
