@@ -85,7 +85,7 @@ int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     const kvi_version *v = state->version;
     uint64_t newest_ns = state->stamp.changed_ns;
     kvi_os_entry dir;
-    int err = l->ephemeral || l->frozen ? KV_OK : examine_journals(l, state, files, &newest_ns);
+    int err = l->ephemeral ? KV_OK : examine_journals(l, state, files, &newest_ns);
 
     if (err || l->ephemeral || l->read_only)
         return err;

@@ -167,23 +167,19 @@ static bool has_logs_of(const kvi_dir_listing *a, const kvi_dir_listing *b)
     return true;
 }
 
-/** Copies the logs, and then lists the directory again into *after. */
-static int take_logs(freezer *z, kvi_dir_listing *after)
+/** Copies the logs that were listed before, and then lists the directory again into *after. */
+static int take_logs(freezer *z, const kvi_dir_listing *before, kvi_dir_listing *after)
 {
-    kvi_dir_listing before;
-    int err = kvi_dir_listing_read(&before, z->l->mem, z->dir->live);
+    int err = KV_OK;
 
-    if (err)
-        return err;
-    for (size_t i = before.count; !err && i-- > 0;)
-        if (before.files[i].kind == KVI_FILE_NAME_IS_LOG &&
-            before.files[i].number >= z->state.min_log)
-            err = take_log(z, &before.files[i]);
+    for (size_t i = before->count; !err && i-- > 0;)
+        if (before->files[i].kind == KVI_FILE_NAME_IS_LOG &&
+            before->files[i].number >= z->state.min_log)
+            err = take_log(z, &before->files[i]);
     if (!err)
         err = kvi_dir_listing_read(after, z->l->mem, z->dir->live);
     if (!err)
-        z->disturbed |= !has_logs_of(&before, after) || !has_logs_of(after, &before);
-    kvi_dir_listing_free(&before);
+        z->disturbed |= !has_logs_of(before, after) || !has_logs_of(after, before);
     return err;
 }
 
@@ -256,6 +252,49 @@ static int take_manifest_and_tables(freezer *z)
     return err ? err : hold_tables(z);
 }
 
+static int copy_header(freezer *z, const kvi_dir_entry *f)
+{
+    kvi_os_file *file;
+    uint64_t size;
+    int err = begin_copy(z, f, &file, &size);
+
+    if (err)
+        return err;
+    err = finish_copy(z, file, z->header_len, size);
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}
+
+/** Adds the listed files that may be newer than the state (freeze.h, 9). */
+static int take_newer_files(freezer *z, const kvi_dir_listing *before)
+{
+    kvi_os_dir *live = z->dir->live;
+    uint8_t id[16];
+    uint64_t manifest_no = z->state.manifest_no;
+    int err = KV_OK;
+
+    for (const kvi_dir_entry *f = before->files; !err && f < before->files + before->count; f++) {
+        bool has_data = (f->kind == KVI_FILE_NAME_IS_TABLE && f->number >= z->state.next_file) ||
+                        (f->kind == KVI_FILE_NAME_IS_LOG && f->number < z->state.min_log);
+        bool is_manifest =
+            f->kind == KVI_FILE_NAME_IS_MANIFEST && f->number != z->state.manifest_no;
+        kvi_os_entry entry = {.type = KVI_OS_ABSENT};
+        kvi_file_name name;
+
+        kvi_dir_entry_name(f, name);
+        if (has_data || is_manifest)
+            err = live->ops->stat(live, name, &entry);
+        if (!err && entry.type == KVI_OS_REGULAR)
+            err = has_data ? kvi_lsm_frozen_dir_hold(z->dir, f, false) : copy_header(z, f);
+        if (!err && is_manifest) /* the writer may have switched to it meanwhile */
+            err = kvi_current_read(live, id, &manifest_no);
+        if (err == KV_ENOENT || err == KV_EACCES)
+            err = KV_OK;
+    }
+    z->disturbed |= manifest_no != z->state.manifest_no;
+    return err;
+}
+
 /* --- the whole freezing ------------------------------------------------------------------- */
 
 int kvi_lsm_freeze_spoiled(const kvi_lsm *l, kvi_lsm_race *race)
@@ -293,22 +332,28 @@ static int repeat(freezer *z, int (*step)(freezer *))
 int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race)
 {
     freezer z = {.l = l, .race = race};
-    kvi_dir_listing remaining;
+    kvi_dir_listing before, remaining;
     int err = kvi_lsm_frozen_dir_new(l->mem, l->dir, &z.dir);
 
     if (err)
         return err;
     l->dir = &z.dir->base;
+    kvi_dir_listing_init(&before, l->mem);
     kvi_dir_listing_init(&remaining, l->mem);
     err = repeat(&z, take_manifest);
     if (!err)
-        err = take_logs(&z, &remaining);
+        err = kvi_dir_listing_read(&before, l->mem, z.dir->live);
+    if (!err)
+        err = take_logs(&z, &before, &remaining);
     if (!err)
         err = repeat(&z, take_manifest_and_tables);
-    if (!err) {
+    if (!err)
         kvi_lsm_frozen_dir_retain(z.dir, KVI_FILE_NAME_IS_LOG, &remaining, z.state.min_log);
+    if (!err && !z.disturbed && !l->salvage.wanted)
+        err = take_newer_files(&z, &before);
+    if (!err)
         l->raced = race->disturbed = z.disturbed;
-    }
+    kvi_dir_listing_free(&before);
     kvi_dir_listing_free(&remaining);
     kvi_version_unref(z.state.version);
     return err;

@@ -19,6 +19,9 @@
  *    link, unless the later log is missing.
  * 8. An ingestion is no write in the order of the log (background/ingest.h, 3). One that ends
  *    during the freezing may be present, although earlier writes from that time are not.
+ * 9. If the writer has changed nothing, recovery also gets files that the state does not name,
+ *    because they may show that it is outdated (newer_files.h). Only those of the first list count:
+ *    later ones may have writes that came after the copies.
  *
  * One thread, while the store is being opened.
  */

@@ -138,11 +138,14 @@ static int dir_stat(kvi_os_dir *dir, const char *name, kvi_os_entry *out)
 {
     const kvi_lsm_frozen_dir *d = dir_of(dir);
     frozen_file *f = find(d, name);
+    int err;
 
-    if (f && !f->base.ops)
-        return d->live->ops->stat(d->live, name, out);
-    *out = (kvi_os_entry){.type = f ? KVI_OS_REGULAR : KVI_OS_ABSENT};
-    return f ? file_size(&f->base, &out->size) : KV_OK;
+    *out = (kvi_os_entry){.type = KVI_OS_ABSENT};
+    err = f ? d->live->ops->stat(d->live, name, out) : KV_OK;
+    if (err || !f || !f->base.ops)
+        return err;
+    out->type = KVI_OS_REGULAR;
+    return file_size(&f->base, &out->size);
 }
 
 static int dir_list(kvi_os_dir *dir, kvi_os_list_fn *fn, void *user)

@@ -3,7 +3,7 @@
  * afterwards. freeze.h fills it. It implements the reading calls of os/fs.h.
  *
  * 1. A file is a copy in memory, a held descriptor, or a name that is passed on to the live
- *    directory. No other name exists.
+ *    directory. No other name exists. The id and the time of a file are those of its live name.
  * 2. It has no call that changes or locks anything. It has no link either, because the live name of
  *    a table may be gone. So a checkpoint copies from the descriptors.
  * 3. Its files must be closed before it.

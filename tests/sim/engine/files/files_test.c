@@ -376,7 +376,7 @@ static void run_trial(trial *t, void (*harm)(trial *t))
     begin(t);
     harm(t);
     least = t->least;
-    if (draw(t, 4) == 0 && open_store(t, draw(t, 2) || t->is_outdated ? KV_READ_ONLY : KV_FROZEN))
+    if (draw(t, 4) == 0 && open_store(t, draw(t, 2) ? KV_READ_ONLY : KV_FROZEN))
         OK(kvt_machine_close(&t->m));
     t->least = least;
     if (!open_store(t, 0)) {
