@@ -374,7 +374,7 @@ int kvi_crypt_unlock(kvi_crypt *c, const uint8_t store_id[16], const uint8_t *ke
         return err;
     if (!c)
         return kvi_error_set(KV_EKEY, "cannot decrypt the store: it is encrypted, but "
-                                      "kv_options.store_key is not set");
+                                      "kv_options.store_key is not set, nor store_key_file");
     if (kvi_get_u64(keyring + KVI_KEYRING_AT_CHECKSUM) !=
         kvi_hash64(keyring, KVI_KEYRING_AT_CHECKSUM, 0))
         return kvi_error_set(KV_ECORRUPT, "the checksum of the store's keyring does not match");

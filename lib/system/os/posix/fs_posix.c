@@ -156,10 +156,10 @@ static int open_name(posix_dir *d, const char *name, int flags)
     if (fd < 0 && (errno == ELOOP || errno == EMLINK)) /* FreeBSD reports a link as EMLINK */
         return d->follows_links && flags == O_RDONLY
                    ? open_target(d, name)
-                   : kvi_error_set(
-                         KV_EIO,
-                         "cannot open %s/%s: it is a symbolic link, which needs KV_READ_ONLY",
-                         d->path, name);
+                   : kvi_error_set(KV_EIO,
+                                   "cannot open %s/%s: it is a symbolic link, which needs "
+                                   "KV_READ_ONLY; to write, copy the store with cp -rL",
+                                   d->path, name);
     if (fd < 0)
         return kvi_os_posix_error(errno, "open %s/%s", d->path, name);
     if (fstat(fd, &st) < 0)
