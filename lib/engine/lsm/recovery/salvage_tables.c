@@ -6,6 +6,7 @@
  * rewritten.
  */
 #include "engine/lsm/engine.h"
+#include "engine/lsm/files/file_proof.h"
 #include "engine/lsm/files/output.h"
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest.h"
@@ -26,7 +27,8 @@ static int read_entries(kvi_sst_table *t)
     return r;
 }
 
-/** Returns KV_ECORRUPT if entries of the table are lost. */
+/** Returns KV_ECORRUPT if entries of the table are lost, or only the end of its file. No quarantine
+ *  replaces an incomplete file of a standalone store, because a copy may still complete it. */
 static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -49,7 +51,7 @@ static int check_table(const kvi_lsm *l, const kvi_version_file *f)
     else
         r = read_entries(t);
     kvi_sst_table_close(t);
-    return r;
+    return r < 0 ? r : kvi_lsm_file_check_complete(l->dir, f);
 }
 
 /** Records the table if it is damaged or missing. Adds the removal of a missing one to the edit. */

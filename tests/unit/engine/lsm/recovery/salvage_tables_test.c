@@ -1,6 +1,7 @@
 /*
  * Salvage of stores with missing or damaged tables.
  */
+#include "engine/sstable/table_format.h"
 #include "unit/engine/lsm/one_engine.h"
 
 /* Entries 0 to 99 of edition 0 in one table, 50 to 149 of edition 1 in a newer one. */
@@ -113,4 +114,32 @@ Test(lsm_salvage_tables, truncated_table_keeps_its_beginning, .init = setup_clos
     }
     cr_assert_gt(newer, 0);
     cr_assert_lt(newer, 50);
+}
+
+/* Every entry can be read, but no background work replaces a table that a copy may complete. */
+Test(lsm_salvage_tables, table_that_lacks_only_its_end_is_rewritten, .init = setup_closed,
+     .fini = teardown)
+{
+    for (size_t cut = 1; cut < 300; cut += 37) {
+        kvi_file_name name;
+        kvi_buf bytes;
+        uint64_t number;
+
+        make_two_tables(name);
+        (void)kvi_file_name_parse(name, &number);
+        kvi_buf_init(&bytes, engine_mem());
+        OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &bytes));
+        OK(kvi_sim_fs_truncate(t.env.fs, ENGINE_PATH, name, bytes.len - cut));
+        kvi_buf_deinit(&bytes);
+        t.options.salvage = true;
+        engine_open(&t);
+        cr_assert(!engine_has_table(&t, number), "%zu bytes are missing", cut);
+        t.options.salvage = false;
+        engine_reopen(&t);
+        engine_check(&t, 0, 50, 0);
+        if (cut <= KVI_SST_FOOTER_LEN)
+            engine_check(&t, 50, 150, 1);
+        engine_end(&t);
+        engine_begin(&t);
+    }
 }
