@@ -8,6 +8,8 @@
  *    manifest is in force, no file in the directory is changed or deleted, so after a crash the
  *    directory can be salvaged again.
  * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again.
+ *    A missing table gets a stand-in of that name, which has only the magic number of a footer.
+ *    So a later open knows that the table is no orphan if it arrives after all.
  * 4. A placed store counts as a copy afterwards (identity/directory.h), because it may have
  *    forgotten its votes and acknowledged writes.
  * 5. A read-only salvage changes nothing on disk: everything that was read stays in memory.
@@ -26,12 +28,14 @@
 #include "engine/lsm/lsm.h"
 #include "engine/manifest/manifest.h"
 
+struct kvi_dir_entry;
 struct kvi_dir_listing;
 
 typedef struct kvi_lsm_salvage {
     bool wanted;     /* KV_SALVAGE was requested */
     bool begun;      /* something is missing or damaged */
     kvi_buf damaged; /* names of the damaged files, kvi_file_name each */
+    kvi_buf missing; /* numbers of the tables that are lost as a whole, uint64_t each */
     uint64_t losses; /* number of places where something is missing or damaged */
     /* The version contains all tables that were found, at any level where they fit. A lower level
      * may have newer entries, and two tables may have the same ones. It stays so in a read-only
@@ -56,7 +60,7 @@ int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODIS
 int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
                           kvi_manifest_state *out) KVI_NODISCARD;
 
-/** Logs each table of v that is missing in left; left NULL: each one that is damaged. */
+/** Logs and records each table of v that is missing in left; left NULL: logs each damaged one. */
 void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left);
 
 /** Reads all tables of an intact manifest. Records each missing or damaged one, and removes the
@@ -87,6 +91,13 @@ int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l) KVI_NODISCARD;
 /** Renames the file, to which nothing refers, if it is damaged, and returns true; otherwise returns
  *  false. Called once the new manifest is in force. */
 bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name);
+
+/** Writes the stand-ins of the missing tables (3). Called after the damaged files are renamed. */
+void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l);
+
+/** Returns whether f, to which nothing refers, is a table that the store has given up, and has at
+ *  least as many bytes as the file that was kept for it. */
+bool kvi_lsm_salvage_came_back(const kvi_lsm *l, const struct kvi_dir_entry *f);
 
 /** Logs what the store contains now. */
 void kvi_lsm_salvage_report(kvi_lsm *l);

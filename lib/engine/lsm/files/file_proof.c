@@ -13,11 +13,10 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-#define MAGIC_LEN    4u
-#define HEAD_LEN     512u
-#define FOOTER_MAGIC 12u         /* distance of a table's magic number from the end of the file */
-#define BLOCKS_LEN   (64u << 10) /* bytes of a table that are searched for a block */
-#define TRIES_MAX    64u         /* checksums that are computed in that search */
+#define MAGIC_LEN  4u
+#define HEAD_LEN   512u
+#define BLOCKS_LEN (64u << 10) /* bytes of a table that are searched for a block */
+#define TRIES_MAX  64u         /* checksums that are computed in that search */
 
 /** Returns whether the first bytes of a table contain a data block of this store and this file. A
  *  compressed block does not store its length, so it is sought after the previous trailer. */
@@ -60,7 +59,7 @@ static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t numb
     int err = KV_OK;
 
     if (size >= KVI_SST_FOOTER_LEN)
-        err = file->ops->read(file, size - FOOTER_MAGIC, magic, sizeof magic, &got);
+        err = file->ops->read(file, size - KVI_LSM_FOOTER_MAGIC, magic, sizeof magic, &got);
     *own = !err && got == sizeof magic && kvi_get_u32(magic) == KVI_SST_MAGIC;
     if (!err && !*own)
         err = kvi_crypt_file_recognize(file, size, own);

@@ -11,6 +11,9 @@
 /** A salvage appends this to the name of a damaged file. */
 #define KVI_LSM_KEPT_SUFFIX ".damaged"
 
+/** Distance of a table's magic number from the end of the file. */
+#define KVI_LSM_FOOTER_MAGIC 12u
+
 typedef struct kvi_lsm_prover {
     const kvi_mem *mem;
     kvi_os_dir *dir;

@@ -240,16 +240,22 @@ static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
     return f->number > 0 && !kvi_dir_entries_have(all, referred->len / sizeof *all, f);
 }
 
-/** Keeps a table that has come back after it was quarantined, in place of its damaged file. */
-static bool keep_missed_table(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
+/** Keeps a table that has come back after a quarantine or a salvage, in place of its kept file. If
+ *  too little is left of that file to prove that it is the store's, both stay as they are. */
+static bool keep_missed_table(kvi_lsm *l, const kvi_dir_listing *files, const kvi_dir_entry *f,
+                              const char *name)
 {
+    const kvi_dir_entry earlier = {f->number, KVI_FILE_NAME_IS_KEPT};
+    bool missed = kvi_lsm_table_is_missed(l, atomic_load(&l->view)->version, f), renamed;
     kvi_file_name kept;
 
-    if (!kvi_lsm_table_is_missed(l, atomic_load(&l->view)->version, f))
+    if (!missed && !kvi_lsm_salvage_came_back(l, f))
         return false;
     kvi_file_name_kept(kept, f->number);
+    renamed = (missed || kvi_dir_entries_have(files->files, files->count, &earlier)) &&
+              l->dir->ops->rename(l->dir, name, kept) == KV_OK;
     kvi_os_log(&l->env, KV_LOG_WARN, "table-came-back",
-               kvi_log_text("file", l->dir->ops->rename(l->dir, name, kept) < 0 ? name : kept));
+               kvi_log_text("file", renamed ? kept : name));
     return true;
 }
 
@@ -277,7 +283,7 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
             continue;
         if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
             continue;
-        if (keep_missed_table(l, &files->files[i], name))
+        if (keep_missed_table(l, files, &files->files[i], name))
             continue;
         gone = kvi_lsm_key_change_unlink(l, &files->files[i], name);
         if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some already */
@@ -431,8 +437,10 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
         r = recover_from(l, state, files);
     if (r == KV_OK)
         kvi_lsm_conversion_start(l, atomic_load(&l->view)->version);
-    if (r == KV_OK && !l->read_only)
+    if (r == KV_OK && !l->read_only) {
         delete_orphans(l, files);
+        kvi_lsm_salvage_leave_stand_ins(l);
+    }
     if (r == KV_OK)
         r = kvi_lsm_key_change_finish(l, files);
     if (r == KV_OK)

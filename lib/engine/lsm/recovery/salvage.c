@@ -10,6 +10,9 @@
 #include "engine/lsm/keyspace.h"
 #include "engine/lsm/recovery/recover.h"
 #include "engine/manifest/file_names.h"
+#include "engine/manifest/new_file.h"
+#include "engine/sstable/table_format.h"
+#include "system/base/bytes.h"
 
 #define SHOWN_MAX 80u /* limit of a key's text, with its NUL */
 
@@ -17,11 +20,13 @@ void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout)
 {
     l->salvage = (kvi_lsm_salvage){.wanted = wanted, .layout = layout};
     kvi_buf_init(&l->salvage.damaged, l->mem);
+    kvi_buf_init(&l->salvage.missing, l->mem);
 }
 
 void kvi_lsm_salvage_deinit(kvi_lsm *l)
 {
     kvi_buf_deinit(&l->salvage.damaged);
+    kvi_buf_deinit(&l->salvage.missing);
 }
 
 static bool is_damaged(const kvi_lsm_salvage *s, const char *name)
@@ -91,6 +96,8 @@ void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_vers
             kvi_file_name_table(name, f->number);
             if (left ? has_table(left, f->number) : !is_damaged(&l->salvage, name))
                 continue;
+            if (left) /* without memory the table gets no stand-in */
+                (void)!kvi_buf_append(&l->salvage.missing, &f->number, sizeof f->number);
             kvi_os_log(&l->env, KV_LOG_WARN, "salvage-table", kvi_log_text("file", name),
                        kvi_log_text("lost", left ? "all" : "some"),
                        kvi_log_number("entries", f->entries),
@@ -137,6 +144,60 @@ bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
     else
         kvi_os_log(&l->env, KV_LOG_INFO, "damaged-file-kept", kvi_log_text("file", kept));
     return true;
+}
+
+/** The magic number proves that the file is the store's, so kv_remove() deletes it. */
+static int write_stand_in(kvi_os_dir *dir, uint64_t table)
+{
+    uint8_t footer[KVI_SST_FOOTER_LEN] = {0};
+    kvi_os_file *file;
+    kvi_file_name kept;
+    int r = kvi_new_file_create(dir, table, &file);
+
+    if (r < 0)
+        return r;
+    kvi_put_u32(footer + sizeof footer - KVI_LSM_FOOTER_MAGIC, KVI_SST_MAGIC);
+    r = file->ops->write(file, 0, footer, sizeof footer);
+    if (r == KV_OK)
+        r = file->ops->sync(file);
+    (void)file->ops->close(file); /* the write was synced */
+    kvi_file_name_kept(kept, table);
+    if (r == KV_OK)
+        r = kvi_new_file_name(dir, table, kept, NULL);
+    if (r < 0)
+        kvi_new_file_abandon(dir, table);
+    return r;
+}
+
+/* The salvage is in force already, so a failure here does not fail the open. A table that could not
+ * be opened has been kept itself, and needs no stand-in. */
+void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l)
+{
+    const kvi_buf *missing = &l->salvage.missing;
+    bool written = false;
+    uint64_t table;
+
+    for (size_t at = 0; at < missing->len; at += sizeof table) {
+        memcpy(&table, missing->data + at, sizeof table);
+        written |= write_stand_in(l->dir, table) == KV_OK;
+    }
+    if (written)
+        (void)!l->dir->ops->sync(l->dir);
+}
+
+bool kvi_lsm_salvage_came_back(const kvi_lsm *l, const kvi_dir_entry *f)
+{
+    const kvi_dir_entry kept = {f->number, KVI_FILE_NAME_IS_KEPT};
+    kvi_os_entry now, before;
+    kvi_file_name name, kept_name;
+
+    if (f->kind != KVI_FILE_NAME_IS_TABLE)
+        return false;
+    kvi_dir_entry_name(f, name);
+    kvi_dir_entry_name(&kept, kept_name);
+    return l->dir->ops->stat(l->dir, kept_name, &before) == KV_OK &&
+           before.type == KVI_OS_REGULAR && l->dir->ops->stat(l->dir, name, &now) == KV_OK &&
+           now.size >= before.size;
 }
 
 void kvi_lsm_salvage_report(kvi_lsm *l)

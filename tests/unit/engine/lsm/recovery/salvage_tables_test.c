@@ -143,3 +143,38 @@ Test(lsm_salvage_tables, table_that_lacks_only_its_end_is_rewritten, .init = set
         engine_begin(&t);
     }
 }
+
+/* A late table is the only copy of the keys that the salvage has given up. It does not
+ * replace a file that is too short to prove whose it is. */
+Test(lsm_salvage_tables, table_that_arrives_after_the_salvage_is_kept, .init = setup_closed,
+     .fini = teardown)
+{
+    for (unsigned is_short = 0; is_short < 2; is_short++) {
+        kvi_file_name name, kept;
+        kvi_buf bytes, found;
+        uint64_t number;
+
+        make_two_tables(name);
+        (void)kvi_file_name_parse(name, &number);
+        kvi_file_name_kept(kept, number);
+        kvi_buf_init(&bytes, engine_mem());
+        kvi_buf_init(&found, engine_mem());
+        OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, name, &bytes));
+        OK(is_short ? kvi_sim_fs_truncate(t.env.fs, ENGINE_PATH, name, 100)
+                    : kvi_sim_fs_remove_file(t.env.fs, ENGINE_PATH, name));
+        t.options.salvage = true;
+        engine_open(&t);
+        t.options.salvage = false;
+        engine_reopen(&t);
+        OK(kvi_sim_fs_put_file(t.env.fs, ENGINE_PATH, name, bytes.data, bytes.len));
+        engine_reopen(&t);
+        engine_reopen(&t);
+        OK(kvi_sim_fs_file_bytes(t.env.fs, ENGINE_PATH, is_short ? name : kept, &found));
+        cr_assert(kvi_slice_eq(kvi_buf_slice(&found), kvi_buf_slice(&bytes)));
+        cr_assert_eq(engine_has_table(&t, number), is_short);
+        kvi_buf_deinit(&bytes);
+        kvi_buf_deinit(&found);
+        engine_end(&t);
+        engine_begin(&t);
+    }
+}
