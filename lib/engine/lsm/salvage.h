@@ -18,7 +18,8 @@
  * manifest: it takes the newest intact one or, if there is none, all existing tables. Then it is
  * unknown which tables are newer, but each entry still has its sequence. salvage_merge.c restores
  * the order, by merging everything into new tables of one level. salvage_tables.c handles damaged
- * or missing tables if the manifest is intact.
+ * or missing tables if the manifest is intact. salvage_newer.c finds out whether an intact manifest
+ * is an older copy, which then counts as damaged.
  *
  * One thread, while the store is being opened.
  */
@@ -41,6 +42,7 @@ typedef struct kvi_lsm_salvage {
      * may have newer entries, and two tables may have the same ones. It stays so in a read-only
      * session. */
     bool mixed;
+    bool outdated;   /* the manifest is intact, but other files have later writes */
     bool incomplete; /* the version has damaged tables, and reads skip their missing ranges */
     bool guessed;    /* the layout was lost with the manifest, and is derived from the keys */
     uint8_t layout;  /* as kvi_lsm_options.layout */
@@ -53,6 +55,19 @@ void kvi_lsm_salvage_deinit(kvi_lsm *l);
  *  NULL: in none that exists. If it is damage and a salvage was requested, logs the loss and
  *  returns KV_OK: continue without the lost data. Otherwise returns err. */
 int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODISCARD;
+
+/** Has the file kept like a damaged one, although no loss is known. */
+int kvi_lsm_salvage_plan_to_keep(kvi_lsm *l, const char *name) KVI_NODISCARD;
+
+/** Replaces files and *state, which is not mixed, by a mixed one if the manifest is an older copy.
+ *  The caller owns the version of *state, also after a failure. */
+int kvi_lsm_salvage_use_newer(kvi_lsm *l, struct kvi_dir_listing *files, kvi_manifest_state *state)
+    KVI_NODISCARD;
+
+/** Records each table and log as damaged that the salvage does not use, although it has writes that
+ *  the salvage lacks. */
+int kvi_lsm_salvage_keep_newer(kvi_lsm *l, const struct kvi_dir_listing *files,
+                               const kvi_manifest_state *state) KVI_NODISCARD;
 
 /** Finds out the state of the store without its manifest, which cannot be read or does not match
  *  the existing tables. err: the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
@@ -70,6 +85,9 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const struct kvi_dir_listing *files, kvi_
 
 /** Rewrites the damaged tables without what is lost. Nothing refers to the new tables yet. */
 int kvi_lsm_salvage_rewrite(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
+
+/** Returns whether v has the table with this number. */
+bool kvi_lsm_salvage_has_table(const kvi_version *v, uint64_t number);
 
 /** Returns whether the table was recorded as damaged. */
 bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f);

@@ -9,7 +9,8 @@
  *    flushed.
  * 4. A manifest that was in force in another store, because its tables would be deleted with it.
  *
- * A salvage keeps them like damaged files. One thread, while the store is being opened.
+ * A salvage uses such tables and logs (salvage_newer.c), and keeps such manifests like damaged
+ * files. One thread, while the store is being opened.
  */
 #ifndef KVI_LSM_NEWER_FILES_H
 #define KVI_LSM_NEWER_FILES_H

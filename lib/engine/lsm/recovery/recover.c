@@ -375,6 +375,8 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
         r = check_last_seq(l, state, &replay);
     if (r == KV_OK)
         r = kvi_lsm_check_other_data(l, state, files, replay.last_seq);
+    if (r == KV_OK && l->salvage.begun)
+        r = kvi_lsm_salvage_keep_newer(l, files, state);
     if (r == KV_OK && l->salvage.guessed)
         r = check_layout(l, l->salvage.layout);
     if (r == KV_OK && !l->read_only)
@@ -417,7 +419,7 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
     /* A salvage may have found a keyring, but no file of its last secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
-    int r = l->salvage.begun ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
+    int r = l->salvage.guessed ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
 
     if (r == KV_OK)
         r = kvi_lsm_changes_find(l, state, files);
@@ -448,12 +450,13 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     return r;
 }
 
-/** Loads the manifest, and lists the store's files. */
+/** Loads the manifest, and lists the store's files. A salvage must not pass over a table that it
+ *  fails to read, because it may need one that the manifest does not name. */
 static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
     kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},
                            .state = state,
-                           .whole = true,
+                           .whole = !l->salvage.wanted,
                            .logged = l->log || l->read_only};
     int r;
 
@@ -488,6 +491,8 @@ static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *st
         return r;
     kvi_lsm_set_identity(l, &state->store);
     if (l->salvage.wanted && !l->salvage.mixed)
+        r = kvi_lsm_salvage_use_newer(l, files, state);
+    if (r == KV_OK && l->salvage.wanted && !l->salvage.mixed)
         r = kvi_lsm_salvage_tables(l, files, &state->version);
     if (r < 0)
         kvi_version_unref(state->version);

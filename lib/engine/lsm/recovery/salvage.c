@@ -37,20 +37,26 @@ static bool is_damaged(const kvi_lsm_salvage *s, const char *name)
     return false;
 }
 
+int kvi_lsm_salvage_plan_to_keep(kvi_lsm *l, const char *name)
+{
+    kvi_file_name file = "";
+
+    if (is_damaged(&l->salvage, name))
+        return KV_OK;
+    (void)snprintf(file, sizeof file, "%s", name);
+    return kvi_buf_append(&l->salvage.damaged, file, sizeof file);
+}
+
 int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err)
 {
     kvi_lsm_salvage *s = &l->salvage;
-    kvi_file_name file = "";
 
     if (err != KV_ECORRUPT || !s->wanted)
         return err;
     kvi_os_log(&l->env, KV_LOG_WARN, "salvage-loss", kvi_log_text("error", kvi_error_detail()));
     s->begun = true;
     s->losses++;
-    if (!name || is_damaged(s, name))
-        return KV_OK;
-    (void)snprintf(file, sizeof file, "%s", name);
-    return kvi_buf_append(&s->damaged, file, sizeof file);
+    return name ? kvi_lsm_salvage_plan_to_keep(l, name) : KV_OK;
 }
 
 bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f)
@@ -61,7 +67,7 @@ bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f)
     return is_damaged(&l->salvage, name);
 }
 
-static bool has_table(const kvi_version *v, uint64_t number)
+bool kvi_lsm_salvage_has_table(const kvi_version *v, uint64_t number)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++)
@@ -94,7 +100,7 @@ void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_vers
             kvi_file_name name;
 
             kvi_file_name_table(name, f->number);
-            if (left ? has_table(left, f->number) : !is_damaged(&l->salvage, name))
+            if (left ? kvi_lsm_salvage_has_table(left, f->number) : !is_damaged(&l->salvage, name))
                 continue;
             if (left) /* without memory the table gets no stand-in */
                 (void)!kvi_buf_append(&l->salvage.missing, &f->number, sizeof f->number);

@@ -5,7 +5,7 @@
  *    of each log and manifest. Without one of these, nothing can be read. CURRENT counts as
  *    missing if no journal has its identity, and two agree on another.
  * 2. The newest manifest is as good as the one that CURRENT named, if it is intact and all of its
- *    tables exist.
+ *    tables exist, and no other file has later writes (salvage_newer.c).
  * 3. Otherwise each table that can be opened belongs to the store. Some may have been compacted but
  *    not deleted yet, or may be incomplete. Merging them by sequence does no harm, except that a
  *    deleted key may reappear if its delete was compacted away.
@@ -472,7 +472,8 @@ static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_
         return r;
     kvi_lsm_set_identity(l, &s.store);
     r = list_again(l, files, named, &s);
-    whole = whole && s.version && kvi_manifest_check_tables(files, s.version) == KV_OK;
+    whole = whole && !l->salvage.outdated && s.version &&
+            kvi_manifest_check_tables(files, s.version) == KV_OK;
     if (r == KV_OK && !whole) {
         l->salvage.mixed = true;
         s.closed = (kvi_manifest_closed){0};
