@@ -87,9 +87,10 @@ struct kvi_sim_fs {
     void (*on_write)(const char *name, const void *data, size_t len);
     bool off; /* the power is off: calls fail and change nothing */
     size_t open_dirs, open_files;
-    uint64_t births;     /* seed of the next inode's birth number */
-    bool no_birth_times; /* every file has the birth number 0 */
-    uint64_t now_ns;     /* time of the last change of a file or directory */
+    uint64_t births;       /* seed of the next inode's birth number */
+    bool no_birth_times;   /* every file has the birth number 0 */
+    uint64_t now_ns;       /* time of the last change of a file or directory */
+    uint64_t cloned_bytes; /* the pages that clones hold */
 };
 
 /** Returns the time of a change that is being made. Each change takes a nanosecond. */
@@ -173,6 +174,12 @@ bool kvi_sim_takes_effect(kvi_sim_fs *fs, int result);
 
 /** Counts a mutation and calls the hook. Call this before the mutation changes anything. */
 void kvi_sim_mutation(kvi_sim_fs *fs);
+
+/** Returns the bytes that are left of the capacity; UINT64_MAX: the disk has none. */
+uint64_t kvi_sim_free_bytes(const kvi_sim_fs *fs);
+
+/** Returns KV_ENOSPC if the disk has no inode for a new file with this name. */
+int kvi_sim_check_inodes(const kvi_sim_fs *fs, const char *name) KVI_NODISCARD;
 
 /** Returns how many of the len bytes at offset fit on the disk. */
 size_t kvi_sim_space_left(const kvi_sim_fs *fs, const kvi_sim_inode *n, uint64_t offset,

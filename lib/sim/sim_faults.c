@@ -83,15 +83,68 @@ static uint64_t taken_bytes(const kvi_sim_fs *fs, const kvi_sim_inode *n)
 
 uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs)
 {
-    uint64_t bytes = 0;
+    uint64_t bytes = fs->cloned_bytes;
 
     KVI_LIST_EACH(at, &fs->nodes) {
         const kvi_sim_inode *n = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
 
         if (n->named || n->opens > 0)
-            bytes += taken_bytes(fs, n);
+            bytes += taken_bytes(fs, n) - (uint64_t)n->shared * KVI_SIM_PAGE;
     }
     return bytes;
+}
+
+uint64_t kvi_sim_free_bytes(const kvi_sim_fs *fs)
+{
+    uint64_t capacity = fs->faults.capacity;
+
+    return capacity == 0 ? UINT64_MAX : capacity - kvi_min_u64(kvi_sim_fs_used(fs), capacity);
+}
+
+uint32_t kvi_sim_fs_inodes(const kvi_sim_fs *fs)
+{
+    uint32_t count = 0;
+
+    KVI_LIST_EACH(at, &fs->nodes) {
+        const kvi_sim_inode *n = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
+
+        count += n->named || n->opens > 0;
+    }
+    return count;
+}
+
+int kvi_sim_check_inodes(const kvi_sim_fs *fs, const char *name)
+{
+    if (fs->faults.inodes == 0 || kvi_sim_fs_inodes(fs) < fs->faults.inodes)
+        return KV_OK;
+    return kvi_error_set(KV_ENOSPC, "%s: the simulated disk has no inode left", name);
+}
+
+void kvi_sim_fs_clone_files(kvi_sim_fs *fs)
+{
+    KVI_LIST_EACH(at, &fs->nodes) {
+        kvi_sim_inode *n = KVI_CONTAINER_OF(at, kvi_sim_inode, link);
+
+        for (size_t i = 0; n->named && i < n->count; i++) {
+            if (!n->slots[i].cur || n->slots[i].shared)
+                continue;
+            n->slots[i].shared = true;
+            n->shared++;
+            fs->cloned_bytes += KVI_SIM_PAGE;
+        }
+    }
+}
+
+/* Takes a page of *left for each shared one from offset to end. Returns the offset of the first
+ * that gets none, or end. */
+static uint64_t unshare(const kvi_sim_inode *n, uint64_t offset, uint64_t end, uint64_t *left)
+{
+    for (uint64_t i = offset / KVI_SIM_PAGE; i < n->count && i * KVI_SIM_PAGE < end; i++) {
+        if (n->slots[i].shared && *left < KVI_SIM_PAGE)
+            return i * KVI_SIM_PAGE;
+        *left -= n->slots[i].shared ? KVI_SIM_PAGE : 0;
+    }
+    return end;
 }
 
 /* Returns the bytes of the pages that were overwritten, and are on the disk twice until a sync. */
@@ -111,17 +164,19 @@ static uint64_t copied_bytes(const kvi_sim_fs *fs)
 
 size_t kvi_sim_space_left(const kvi_sim_fs *fs, const kvi_sim_inode *n, uint64_t offset, size_t len)
 {
-    uint64_t used, left, end;
+    uint64_t used, left, end, unshared;
 
     if (fs->faults.capacity == 0)
         return len;
     used = kvi_sim_fs_used(fs) + (fs->faults.copies_on_write ? copied_bytes(fs) : 0);
     left = fs->faults.capacity > used ? fs->faults.capacity - used : 0;
+    unshared = unshare(n, offset, offset + len, &left);
     end = fs->faults.copies_on_write ? (offset / KVI_SIM_PAGE + left / KVI_SIM_PAGE) * KVI_SIM_PAGE
                                      : taken_bytes(fs, n) + left;
     if (fs->faults.whole_pages)
         end -= end % KVI_SIM_PAGE;
-    return offset >= end ? 0 : (size_t)kvi_min_u64(len, end - offset);
+    end = kvi_min_u64(end, unshared);
+    return offset >= end ? 0 : (size_t)(end - offset);
 }
 
 /* Flips a bit in [offset, offset + len), unless its page is dirty: only data on disk can rot. */

@@ -11,6 +11,8 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
+#define LARGE_DISK (UINT64_C(1) << 40) /* the free space that is shown beside a hidden capacity */
+
 static void check_name(const char *name)
 {
     KVI_ASSERT(name[0] != '\0' && strlen(name) <= KVI_OS_NAME_MAX && !strchr(name, '/'));
@@ -131,8 +133,10 @@ static int add_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 static int create(kvi_sim_dir *d, const char *name, kvi_sim_inode **out)
 {
     kvi_sim_inode *node;
-    int err = kvi_sim_inode_new(d->fs->mem, &node);
+    int err = kvi_sim_check_inodes(d->fs, name);
 
+    if (!err)
+        err = kvi_sim_inode_new(d->fs->mem, &node);
     if (err)
         return err;
     kvi_sim_fs_adopt(d->fs, node);
@@ -350,11 +354,10 @@ static int dir_close(kvi_os_dir *base)
 static int dir_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_sim_fs *fs = handle_of(base)->dir->fs;
-    uint64_t capacity = fs->faults.capacity, used = kvi_sim_fs_used(fs);
 
     if (fs->off)
         return kvi_error_set(KV_EIO, "the simulated machine is off");
-    *bytes = capacity == 0 ? UINT64_MAX : capacity > used ? capacity - used : 0;
+    *bytes = fs->faults.hides_capacity ? LARGE_DISK : kvi_sim_free_bytes(fs);
     return KV_OK;
 }
 

@@ -41,8 +41,17 @@ kvi_os_fs *kvi_sim_fs_os(kvi_sim_fs *fs);
 /** Returns the number of open files and directories. */
 size_t kvi_sim_fs_open_count(const kvi_sim_fs *fs);
 
-/** Returns the total size of all files that have a name or are open, in bytes. */
+/** Returns the total size of all files that have a name or are open, and of their clones, in
+ *  bytes. */
 uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs);
+
+/** Returns the number of files that have a name or are open. */
+uint32_t kvi_sim_fs_inodes(const kvi_sim_fs *fs);
+
+/** Clones all files, as cp(1) does on XFS. The clones have no names, and share each page that was
+ *  ever written. The next write to such a page needs a free one, and deleting its file does not
+ *  free it. A crash copy has no clones. */
+void kvi_sim_fs_clone_files(kvi_sim_fs *fs);
 
 /* --- power loss ---------------------------------------------------------------------------- */
 
@@ -127,7 +136,10 @@ typedef struct kvi_sim_fs_faults {
     int error;         /* error code of random failures; KV_OK: KV_EIO */
     uint64_t capacity; /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
     bool whole_pages;  /* each file takes a multiple of the page size, as on a real file system */
-    bool evict;        /* after a failed sync, reads return the data on disk */
+    /* As with the quota of a user: the capacity is enforced, but free_space does not show it. */
+    bool hides_capacity;
+    uint32_t inodes; /* limit of kvi_sim_fs_inodes(); one more file is KV_ENOSPC; 0: no limit */
+    bool evict;      /* after a failed sync, reads return the data on disk */
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
      * also in place. The page that it replaces is free after the next sync. */
     bool copies_on_write;

@@ -184,6 +184,8 @@ static int write_cur(kvi_sim_inode *n, uint64_t offset, const uint8_t *data, siz
             return err;
         memcpy(slot->cur->bytes + p.at, data, p.len);
         slot->dirty = true;
+        n->shared -= slot->shared;
+        slot->shared = false;
         data += p.len;
         offset += p.len;
         len -= p.len;
@@ -379,6 +381,7 @@ int kvi_sim_inode_resize(kvi_sim_inode *n, uint64_t size)
     if (err)
         return err;
     for (size_t i = keep; i < n->count; i++) {
+        n->shared -= n->slots[i].shared;
         kvi_sim_page_replace(&n->slots[i].cur, NULL, n->mem);
         kvi_sim_page_replace(&n->slots[i].disk, NULL, n->mem);
     }

@@ -29,6 +29,7 @@
 typedef struct kvi_sim_slot {
     kvi_sim_page *cur, *disk;
     bool dirty;
+    bool shared; /* its space on the disk belongs to a clone (kvi_sim_fs_clone_files()) */
 } kvi_sim_slot;
 
 /** A write since the last sync. Its bytes are at op_bytes.data + at. */
@@ -49,6 +50,7 @@ typedef struct kvi_sim_inode {
     uint32_t sharers; /* number of directory handles that hold a shared lock */
     kvi_sim_slot *slots;
     size_t count, cap;
+    size_t shared; /* number of shared slots */
     uint64_t cur_size, disk_size;
     bool size_dirty; /* the file has grown since the last sync; then its last page is dirty too */
     bool loose;      /* ops does not include all unsynced writes */
