@@ -150,7 +150,8 @@ enum kvi_sst_scan { KVI_SST_CACHED, KVI_SST_BYPASS_CACHE, KVI_SST_SKIP_DAMAGED, 
 int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
 
 /** Moves a cursor of kvi_sst_table_cursor() to the entry that lies at this share of the table's
- *  bytes, from 0 to below 1. *end: the share at which that entry ends. Reads one data block. */
+ *  bytes, from 0 to below 1. Entries count by their compressed size. *end: the share at which that
+ *  entry ends. Reads one data block. */
 int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end) KVI_NODISCARD;
 
 /** Switches a cursor to another table of the same store, which must stay open until the cursor is

@@ -11,6 +11,7 @@
  */
 #include "engine/sstable/block_cache.h"
 #include "engine/sstable/block_cursor.h"
+#include "engine/sstable/block_share.h"
 #include "engine/sstable/table_finder.h"
 #include "engine/sstable/table_readahead.h"
 #include "system/base/check.h"
@@ -383,28 +384,6 @@ static void op_close(kvi_cursor *c)
     kvi_mem_free(tc->find.t->ctx->mem, tc);
 }
 
-/* Moves to the entry at a share of the bytes of the loaded block. Sets *end to its end. */
-static int seek_share_of_block(table_cursor *tc, double share, double *end)
-{
-    const size_t overhead = 16; /* slot and tag */
-    const kvi_cursor *c = &tc->data.c;
-    size_t all = 0, upto = 0;
-    int err;
-
-    for (err = kvi_sst_block_cursor_first(&tc->data); !err && c->valid;
-         err = kvi_sst_block_cursor_next(&tc->data))
-        all += overhead + c->key.len + c->value.len;
-    if (!err)
-        err = kvi_sst_block_cursor_first(&tc->data);
-    for (; !err && c->valid; err = kvi_sst_block_cursor_next(&tc->data)) {
-        upto += overhead + c->key.len + c->value.len;
-        *end = (double)upto / (double)all;
-        if (*end > share || upto == all)
-            break;
-    }
-    return blame_data(tc, err);
-}
-
 int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end)
 {
     table_cursor *tc = self(c);
@@ -422,8 +401,9 @@ int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end)
     tc->row = 0;
     err = load(tc);
     if (!err)
-        err =
-            seek_share_of_block(tc, (share * bytes - (double)at.offset) / (double)at.len, &within);
+        err = blame_data(tc, kvi_sst_block_seek_share(
+                                 tc->find.t->ctx, &tc->data, at.len,
+                                 (share * bytes - (double)at.offset) / (double)at.len, &within));
     if (!err)
         *end = ((double)at.offset + within * (double)at.len) / bytes;
     return err;

@@ -1,0 +1,18 @@
+/*
+ * Finds the entry that lies at a share of a data block's stored bytes. The entries of a block are
+ * compressed together, and some shrink far more than others. So an entry counts by the bytes that
+ * it adds to the compressed size of those before it.
+ */
+#ifndef KVI_SSTABLE_BLOCK_SHARE_H
+#define KVI_SSTABLE_BLOCK_SHARE_H
+
+#include "engine/sstable/block_cursor.h"
+#include "engine/sstable/table_env.h"
+
+/** Moves bc to the entry at this share, from 0 to 1, of a block that takes stored_len bytes in its
+ *  file. *end: the share at which that entry ends. Compresses parts of the block a few times.
+ *  KV_ECORRUPT without a detail, as the block cursor returns it, or KV_ENOMEM. */
+int kvi_sst_block_seek_share(const kvi_sst_env *ctx, kvi_sst_block_cursor *bc, uint64_t stored_len,
+                             double share, double *end) KVI_NODISCARD;
+
+#endif
