@@ -11,6 +11,11 @@
 #define SPLITS_MAX  2u  /* data that was split this often is not joined */
 #define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
 
+#define TINY_PART    4u /* a tiny table has less than 1 / this of shape.table_bytes */
+/* Tiny tables may waste 1 / WASTE_PART of all bytes, and WASTE_BLOCKS blocks more. */
+#define WASTE_PART   8u
+#define WASTE_BLOCKS UINT64_C(4)
+
 uint32_t kvi_lsm_table_count(const kvi_version *v)
 {
     uint32_t count = 0;
@@ -42,10 +47,26 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
     return kvi_version_description_bytes(v, 0) > shape->description_bytes / LEVEL0_PART;
 }
 
+/** Returns whether the unused ends of tiny tables' blocks take much of the disk space (8). */
+static bool blocks_are_wasted(const kvi_version *v, const kvi_lsm_sizes *shape)
+{
+    uint64_t bytes = 0, wasted = 0;
+
+    for (uint32_t level = 1; level < KVI_LSM_LEVELS; level++)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            uint64_t size = v->level[level].files[i]->size;
+
+            bytes += size;
+            if (size < shape->table_bytes / TINY_PART)
+                wasted += kvi_align_up(size, KVI_LSM_DISK_BLOCK) - size;
+        }
+    return wasted > bytes / WASTE_PART + WASTE_BLOCKS * KVI_LSM_DISK_BLOCK;
+}
+
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
     return kvi_lsm_table_count(v) - v->level[0].count > 2 * (uint64_t)shape->level_tables ||
-           description_bytes(v, 1) > shape->description_bytes;
+           description_bytes(v, 1) > shape->description_bytes || blocks_are_wasted(v, shape);
 }
 
 kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,

@@ -17,11 +17,15 @@
  * 7. If key lengths differ widely, a split can raise the aim (5), and a join lower it again.
  *    So data that was split twice is not joined before it is merged, or the two would never end.
  *    The last level is exempt, because no data is under it that would cause a split.
+ * 8. Each table takes whole blocks of the disk. So tiny ones are joined, however few they are, such
+ *    as those of keys in order of which most have expired.
  */
 #ifndef KVI_LSM_TABLE_SIZE_H
 #define KVI_LSM_TABLE_SIZE_H
 
 #include "engine/lsm/policy/pick.h"
+
+#define KVI_LSM_DISK_BLOCK 4096u /* files occupy whole blocks of this size */
 
 uint32_t kvi_lsm_table_count(const kvi_version *v);
 
@@ -36,8 +40,8 @@ uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, ui
 /** Returns whether level 0 is full by its descriptions (6). */
 bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes *shape);
 
-/** Returns whether the store has twice the tables that it aims at (1, 5). Level 0 does not count,
- *  or a few small flushes would cause joins of old data. */
+/** Returns whether the store has twice the tables that it aims at (1, 5), or tiny ones (8). Level 0
+ *  does not count, or a few small flushes would cause joins of old data. */
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape);
 
 /** Picks the join (4) that writes the fewest bytes for each table that it saves, among adjacent
