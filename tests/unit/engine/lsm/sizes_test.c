@@ -101,7 +101,9 @@ Test(lsm_sizes, an_idle_store_has_a_small_log_and_an_empty_memtable, .fini = tea
         kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
         engine_idle(&t);
     }
-    cr_assert_lt(kvi_sim_fs_used(t.env.fs), 100 << 10, "the log stays large");
+    cr_assert_lt(kvi_sim_fs_used(t.env.fs) - atomic_load(&t.l->disk_space.held), 100 << 10,
+                 "the log stays large");
+    cr_assert_leq(atomic_load(&t.l->disk_space.held), 24 << 10, "the ballast stays large");
     cr_assert_eq(kvi_lsm_view_unflushed_bytes(atomic_load(&t.l->view)), 0);
     engine_check(&t, 0, SETTINGS, VERSIONS);
 }
