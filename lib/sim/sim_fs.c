@@ -350,6 +350,23 @@ static int dir_close(kvi_os_dir *base)
     return err;
 }
 
+/* Not counted as a call, because it leaves the disk as it was. */
+static int dir_probe(kvi_os_dir *base, const char *name, uint64_t most, bool may_write,
+                     uint64_t *bytes)
+{
+    const kvi_sim_fs *fs = handle_of(base)->dir->fs;
+    uint64_t left = kvi_sim_free_bytes(fs);
+    int err = kvi_sim_check_inodes(fs, name);
+
+    if (fs->off)
+        return kvi_error_set(KV_EIO, "the simulated machine is off");
+    if (fs->faults.allocates_by_writing && !may_write)
+        return kvi_error_set(KV_ENOTSUP, "the simulated disk allocates space only by writing it");
+    if (!err)
+        *bytes = left >= most ? most : left - left / 32;
+    return err;
+}
+
 /* Not counted as a call, because it does not access the disk. */
 static int dir_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
@@ -402,6 +419,7 @@ static const struct kvi_os_dir_ops dir_ops = {
     dir_close,  dir_free_space,
     dir_birth,  dir_sync_name,
     dir_stat,   kvi_os_dir_check_and_rename,
+    dir_probe,
 };
 
 static int open_dir(kvi_os_fs *base, const char *path, bool create_it, bool *created,

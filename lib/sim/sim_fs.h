@@ -138,6 +138,7 @@ typedef struct kvi_sim_fs_faults {
     bool whole_pages;  /* each file takes a multiple of the page size, as on a real file system */
     /* As with the quota of a user: the capacity is enforced, but free_space does not show it. */
     bool hides_capacity;
+    bool allocates_by_writing; /* as without fallocate(2): a probe has to write */
     uint32_t inodes; /* limit of kvi_sim_fs_inodes(); one more file is KV_ENOSPC; 0: no limit */
     bool evict;      /* after a failed sync, reads return the data on disk */
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,

@@ -5,7 +5,12 @@
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
 
-uint64_t kvi_lsm_disk_space_on_disk(const kvi_lsm *l)
+uint64_t kvi_lsm_disk_space_files(const kvi_lsm *l)
+{
+    return atomic_load(&l->disk_space.used) + atomic_load(&l->disk_space.manifest);
+}
+
+uint64_t kvi_lsm_disk_space_reported(const kvi_lsm *l)
 {
     uint64_t left = UINT64_MAX;
 
@@ -14,9 +19,54 @@ uint64_t kvi_lsm_disk_space_on_disk(const kvi_lsm *l)
     return left;
 }
 
+/** Returns as many of these free bytes as a limit of the store's files leaves. */
+static uint64_t within(const kvi_lsm *l, uint64_t bytes, uint64_t limit)
+{
+    if (limit == UINT64_MAX)
+        return bytes;
+    return kvi_min_u64(bytes, limit - kvi_min_u64(kvi_lsm_disk_space_files(l), limit));
+}
+
+uint64_t kvi_lsm_disk_space_within_quota(const kvi_lsm *l)
+{
+    uint64_t quota = atomic_load(&l->disk_space.quota);
+
+    return within(l, kvi_lsm_disk_space_reported(l), quota > 0 ? quota : UINT64_MAX);
+}
+
+uint64_t kvi_lsm_disk_space_for_ballast(const kvi_lsm *l)
+{
+    return within(l, kvi_lsm_disk_space_within_quota(l),
+                  atomic_load(&l->room.tight) ? l->disk_space.limit : UINT64_MAX);
+}
+
+bool kvi_lsm_disk_space_exceeds_limit(const kvi_lsm *l)
+{
+    return atomic_load(&l->room.tight) && kvi_lsm_disk_space_files(l) > l->disk_space.limit;
+}
+
+/** Returns the free bytes of the disk, without the ballast. */
+static uint64_t free_bytes(const kvi_lsm *l)
+{
+    return atomic_load(&l->disk_space.lacks) == KVI_LSM_LACKS_BYTES
+               ? 0
+               : kvi_lsm_disk_space_within_quota(l);
+}
+
+static uint64_t with_ballast(const kvi_lsm *l, uint64_t bytes)
+{
+    return bytes < UINT64_MAX ? bytes + atomic_load(&l->disk_space.held) : bytes;
+}
+
+uint64_t kvi_lsm_disk_space_on_disk(const kvi_lsm *l)
+{
+    return with_ballast(l, free_bytes(l));
+}
+
 int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
 {
-    uint64_t left = kvi_lsm_disk_space_on_disk(l);
+    /* The last refusal of the ballast may be outdated. */
+    uint64_t left = with_ballast(l, kvi_lsm_disk_space_within_quota(l));
 
     if (left >= bytes)
         return KV_OK;
@@ -24,35 +74,32 @@ int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
                          (unsigned long long)left, (unsigned long long)bytes);
 }
 
-uint64_t kvi_lsm_disk_space_unused(const kvi_lsm *l)
-{
-    const kvi_lsm_disk_space *r = &l->disk_space;
-    uint64_t used = atomic_load(&r->used) + atomic_load(&r->manifest),
-             left = kvi_lsm_disk_space_on_disk(l);
-
-    return r->limit < UINT64_MAX ? kvi_min_u64(left, r->limit - kvi_min_u64(used, r->limit)) : left;
-}
-
-/** Adds unfinished tables and the ballast. They count as left, because the reserve includes
- *  them. */
-static uint64_t with_reserved_files(const kvi_lsm_disk_space *r, uint64_t left)
+/** Adds unfinished tables. They count as left, because the reserve includes them. */
+static uint64_t with_unfinished(const kvi_lsm *l, uint64_t left)
 {
     for (size_t i = 0; left < UINT64_MAX && i < KVI_LSM_BUILDING; i++)
-        left += atomic_load(&r->building[i]);
-    return left < UINT64_MAX ? left + atomic_load(&r->held) : left;
+        left += atomic_load(&l->disk_space.building[i]);
+    return left;
 }
 
 uint64_t kvi_lsm_disk_space_left(const kvi_lsm *l)
 {
-    return with_reserved_files(&l->disk_space, kvi_lsm_disk_space_unused(l));
+    if (kvi_lsm_disk_space_lacks_files(l))
+        return 0;
+    return with_unfinished(l, with_ballast(l, within(l, free_bytes(l), l->disk_space.limit)));
 }
 
 uint64_t kvi_lsm_disk_space_left_for_deletes(const kvi_lsm *l)
 {
-    return with_reserved_files(&l->disk_space, kvi_lsm_disk_space_on_disk(l));
+    return with_unfinished(l, kvi_lsm_disk_space_on_disk(l));
 }
 
 bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
 {
     return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
+}
+
+bool kvi_lsm_disk_space_lacks_files(const kvi_lsm *l)
+{
+    return atomic_load(&l->disk_space.lacks) == KVI_LSM_LACKS_FILES;
 }

@@ -42,9 +42,8 @@ void kvi_lsm_log_has_grown(kvi_lsm *l);
 /** Switches a large log to a small segment if nothing was written after last_seq, so that a flush
  *  up to last_seq frees all other segments. Called before that flush is installed. */
 void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq);
-/** Frees the segments that a store does not need after idle_ns without a write, and restores the
- *  ballast (ballast.h, 5). Returns the delay until the next call, or KVI_OS_STEP_NONE. For the
- *  compaction task. */
+/** Frees the segments that a store does not need after idle_ns without a write. Returns the delay
+ *  until the next call, or KVI_OS_STEP_NONE. For the compaction task. */
 uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns);
 /** Returns whether the log is empty and small, and needs no other segment before half of it is
  *  used. Then makes the prepared segment spare. Requires `write_lock`. */

@@ -176,6 +176,15 @@ static void fit_to_unit(kvi_lsm_sizes *s, const kvi_lsm_sizes *ample, uint64_t u
         kvi_min_u64(ample->manifest_bytes, kvi_max_u64(unit / MANIFEST_PART, MANIFEST_FLOOR));
 }
 
+uint64_t kvi_lsm_sizes_ample_room(const kvi_lsm *l)
+{
+    const kvi_lsm_sizes *ample = &l->room.ample;
+
+    return ROOM_UNITS *
+           kvi_max_u64(ample->reserve_bytes / RESERVE_UNITS,
+                       kvi_max_u64(ample->table_bytes, 2 * (uint64_t)ample->idle_log_bytes));
+}
+
 void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room)
 {
     kvi_lsm_room *r = &l->room;

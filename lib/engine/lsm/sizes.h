@@ -2,9 +2,9 @@
  * The sizes of memtables, tables, log segments and the reserve. They derive from the memory budget,
  * and shrink to fit the disk.
  *
- * 1. The *room* is what the store's files take plus the free space of the disk, or kv_options.disk
- *    if that is less. The store's own writes do not change it. Other programs do, so each
- *    measurement of the disk space (disk_space.h) fits the sizes again.
+ * 1. The *room* is what the store's files take plus the free space of the disk, or a quota or
+ *    kv_options.disk if that is less. The store's own writes do not change it. Other programs do,
+ *    so each measurement of the disk space (disk_space.h) fits the sizes again.
  * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
  *    and the reserve eight. Each has a floor, because files take whole blocks.
  * 3. No size exceeds the one that the budget gives. So a room of at least 16 budgets and 256 MiB
@@ -42,6 +42,9 @@ void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
 /** Decides how much of the budget the block cache and whole indexes leave free. That depends on the
  *  traits, so the opening thread calls it after recovery, and before any task runs. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l);
+
+/** Returns the least room that is not tight (3). */
+uint64_t kvi_lsm_sizes_ample_room(const kvi_lsm *l);
 
 /** Fits the sizes to a room of this many bytes. Takes `write_lock`. */
 void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room);

@@ -118,7 +118,7 @@ struct kvi_os_file_ops {
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates
      * their disk space, so that writing and overwriting them needs no further space, as far as the
      * file system can guarantee that. The size is on disk after a sync. After a failure the file
-     * may have any size up to len (fallocate). */
+     * may have any size up to len, and the call may be repeated (fallocate). */
     int (*reserve)(kvi_os_file *f, uint64_t len);
     /* Optional (NULL: not supported). Reads len bytes if all of them are in the page cache, and
      * never waits for the disk. Returns false otherwise, and after any error. */
@@ -183,6 +183,11 @@ struct kvi_os_dir_ops {
     /* Like rename, but returns KV_EEXIST if `to` exists. On a file system that cannot check this
      * within the rename, it is checked immediately before. */
     int (*rename_new)(kvi_os_dir *d, const char *from, const char *to);
+    /* Optional (NULL: free_space shows every limit). Sets *bytes to the size, up to `most`, that a
+     * new file can have, less a sixteenth at most. That obeys quotas. Allocates the space for a
+     * moment, in a new file `name`, which a crash may leave. KV_ENOTSUP: the file system allocates
+     * space only by writing it, which may_write forbids. KV_ENOSPC: no file can be created. */
+    int (*probe)(kvi_os_dir *d, const char *name, uint64_t most, bool may_write, uint64_t *bytes);
 };
 
 /** A file of the application that has a key. It may be anywhere, and links to it are followed. */

@@ -330,6 +330,7 @@ static int mem_open_dir(kvi_os_fs *base, const char *path, bool create, bool *cr
         mem_dir_close, mem_free_space,
         NULL,          NULL,
         mem_stat,      kvi_os_dir_check_and_rename,
+        NULL,
     };
     kvi_os_fs_mem *fs = (kvi_os_fs_mem *)(void *)base;
     mem_dir *d;

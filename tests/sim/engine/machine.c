@@ -210,10 +210,10 @@ static void take_stock(void *user, const char *name)
         known = is_table(inv->version, number);
         inv->tables += known;
         break;
-    case KVI_FILE_NAME_IS_TMP:
-        known = number == KVI_LSM_BALLAST_NO && atomic_load(&inv->lsm->disk_space.held) > 0;
-        break;
     case KVI_FILE_NAME_OTHER:
+        known = kvi_lsm_ballast_has_name(name);
+        break;
+    case KVI_FILE_NAME_IS_TMP:
     case KVI_FILE_NAME_IS_NEW:
         break;
     }

@@ -152,9 +152,11 @@ void kvi_lsm_compact_run(void *lsm)
 
 void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
 {
-    bool due =
-        begun || l->conversion.overdue || atomic_load(&l->level0_count) >= l->shape.level0_compact;
+    bool lacks_files = kvi_lsm_disk_space_lacks_files(l) && atomic_load(&l->stats.flushes) > 0;
+    bool due = begun || l->conversion.overdue || lacks_files ||
+               atomic_load(&l->level0_count) >= l->shape.level0_compact;
 
+    l->caught_up &= !lacks_files; /* the last flush has taken a file (disk_space.h, 15) */
     if (l->caught_up || l->read_only || l->ephemeral)
         return;
     if (l->conversion.overdue) /* the last flushes may have abandoned a rewrite */

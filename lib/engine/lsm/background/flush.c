@@ -17,6 +17,7 @@
 #include "engine/lsm/files/output.h"
 #include "engine/lsm/policy/retention.h"
 #include "engine/lsm/space/refusal.h"
+#include "engine/lsm/write/admission.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
@@ -439,7 +440,10 @@ static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
 
     if (l->imm_count == KVI_LSM_IMM_MAX)
         return wait_for_space(l, waiter, &l->flush_task);
-    if (atomic_load(&l->level0_count) >= l->shape.level0_stall)
+    if (atomic_load(&l->level0_count) >= l->shape.level0_stall ||
+        (kvi_lsm_disk_space_lacks_files(l) && kvi_lsm_disk_space_is_low(l) &&
+         atomic_load(&l->level0_count) >=
+             kvi_lsm_level0_stall(atomic_load(&l->view)->version, &l->shape, true)))
         return wait_for_space(l, waiter, &l->compact_task);
     r = kvi_lsm_rotate(l, 0);
     if (r != KV_ENOMEM)

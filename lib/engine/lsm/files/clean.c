@@ -54,11 +54,13 @@ static int delete_file(kvi_lsm *l, const kvi_version_file *f)
 
     kvi_file_name_table(name, f->number);
     r = l->dir->ops->unlink(l->dir, name);
-    if (r == KV_OK || r == KV_ENOENT)
+    if (r == KV_OK || r == KV_ENOENT) {
         kvi_lsm_disk_space_sub(l, f->size);
-    else
+        kvi_lsm_ballast_refill(l);
+    } else {
         kvi_os_log(&l->env, KV_LOG_WARN, "table-not-deleted", kvi_log_text("file", name),
                    kvi_log_text("error", kvi_error_detail()));
+    }
     return r;
 }
 

@@ -84,7 +84,7 @@ static bool is_ballast(const uint8_t head[HEAD_LEN], uint64_t size)
 {
     static const uint8_t zeros[HEAD_LEN];
 
-    return size % KVI_LSM_BALLAST_CHUNK == 0 && memcmp(head, zeros, HEAD_LEN) == 0;
+    return size % KVI_LSM_OLD_BALLAST_CHUNK == 0 && memcmp(head, zeros, HEAD_LEN) == 0;
 }
 
 static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_entry *f,
@@ -98,7 +98,7 @@ static int prove_head(const kvi_lsm_prover *p, kvi_os_file *file, const kvi_dir_
         return err;
     if (f->number == 0)
         *own = kvi_get_u32(head + KVI_CURRENT_AT_MAGIC) == KVI_CURRENT_MAGIC;
-    else if (f->kind == KVI_FILE_NAME_IS_TMP && f->number == KVI_LSM_BALLAST_NO)
+    else if (f->kind == KVI_FILE_NAME_IS_TMP && f->number == KVI_LSM_OLD_BALLAST_NO)
         *own = is_ballast(head, size);
     else
         *own = is_journal(p, head);

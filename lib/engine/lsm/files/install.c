@@ -198,8 +198,10 @@ int kvi_lsm_manifest_reserve(kvi_lsm *l)
  *  Requires `manifest_lock`. */
 static int record(kvi_lsm *l, const kvi_version_edit *edit, kvi_version *version)
 {
-    int r = l->ephemeral ? KV_OK : kvi_manifest_append(&l->manifest, edit);
+    int r = kvi_lsm_disk_space_claim_manifest(l);
 
+    if (r == KV_OK && !l->ephemeral)
+        r = kvi_manifest_append(&l->manifest, edit);
     if (r < 0 && l->manifest.broken < 0 && !l->doubt.version) {
         kvi_version_ref(version);
         l->doubt.version = version;

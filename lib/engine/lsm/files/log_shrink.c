@@ -4,7 +4,6 @@
 #include "engine/lsm/log_shrink.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/space/ballast.h"
 #include "system/base/check.h"
 
 #define REST_NS    (10 * KVI_SECOND_NS)
@@ -220,7 +219,7 @@ uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns)
     spare = l->spare_count > 0;
     preparing = l->preparing;
     kvi_os_mutex_unlock(&l->write_lock);
-    if (!due && !shrinks && !spare && !kvi_lsm_ballast_is_used_up(l))
+    if (!due && !shrinks && !spare)
         return KVI_OS_STEP_NONE;
     if (idle_ns < REST_NS)
         return REST_NS - idle_ns;
@@ -230,7 +229,6 @@ uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns)
     if ((due && come_to_rest(l, flushed_seq)) || shrinks)
         shrink_flushed(l, flushed_seq);
     (void)kvi_lsm_segments_trim(l, 0);
-    kvi_lsm_ballast_rest(l);
     return KVI_OS_STEP_NONE;
 }
 

@@ -53,6 +53,7 @@ typedef struct kvi_lsm_pick_limits {
     uint64_t max_bytes;   /* the disk space for its new tables */
     uint64_t spare_bytes; /* the disk space by which tables may grow (table_size.h) */
     uint64_t part_bytes;  /* the disk space of a table beside its entries; 0: it is negligible */
+    uint64_t table_bytes; /* files are scarce, so tables may be this large; 0: they are not */
     uint32_t inputs;      /* it can open this many tables of level 0, and as many levels */
     bool may_join;
 } kvi_lsm_pick_limits;

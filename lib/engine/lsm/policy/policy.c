@@ -427,7 +427,7 @@ bool kvi_lsm_policy_pick_for_ranges(const kvi_lsm_policy *p, const kvi_version *
 uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     uint64_t free_percent = p->free_bytes / (kvi_version_bytes(v) / 100 + 1);
-    bool crowded = kvi_lsm_tables_are_many(v, p->shape);
+    bool crowded = kvi_lsm_tables_are_many(v, p->shape) || p->limits.table_bytes > 0;
     search s = {
         .p = p,
         .v = v,

@@ -82,6 +82,15 @@ kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_siz
     return (kvi_lsm_table_size){kvi_max_u64(bytes, shape->table_bytes), shape->table_entries};
 }
 
+kvi_lsm_table_size kvi_lsm_table_size_within(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                             const kvi_lsm_pick_limits *limits, uint32_t level)
+{
+    kvi_lsm_table_size size = kvi_lsm_table_size_of(v, shape, limits->spare_bytes, level);
+
+    size.bytes = kvi_max_u64(size.bytes, limits->table_bytes);
+    return size;
+}
+
 uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare)
 {
     return shape->merge_tables * kvi_lsm_table_size_of(v, shape, spare, KVI_LSM_LAST_LEVEL).bytes;
@@ -128,9 +137,10 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
                        const kvi_lsm_pick_limits *limits, uint32_t level, kvi_lsm_run among,
                        kvi_lsm_pick *out)
 {
-    kvi_lsm_table_size aim = kvi_lsm_table_size_of(v, shape, limits->spare_bytes, level);
-    uint64_t step =
-        kvi_min_u64(kvi_lsm_step_bytes(v, shape, limits->spare_bytes), limits->usual_bytes);
+    kvi_lsm_table_size aim = kvi_lsm_table_size_within(v, shape, limits, level);
+    uint64_t step = kvi_min_u64(
+        kvi_max_u64(kvi_lsm_step_bytes(v, shape, limits->spare_bytes), limits->table_bytes),
+        limits->usual_bytes);
     uint64_t least = UINT64_MAX; /* bytes written per table saved */
     kvi_lsm_run run;
 

@@ -33,6 +33,10 @@ uint32_t kvi_lsm_table_count(const kvi_version *v);
 kvi_lsm_table_size kvi_lsm_table_size_of(const kvi_version *v, const kvi_lsm_sizes *shape,
                                          uint64_t spare, uint32_t level);
 
+/** Like kvi_lsm_table_size_of(). If files are scarce, the size may be larger. */
+kvi_lsm_table_size kvi_lsm_table_size_within(const kvi_version *v, const kvi_lsm_sizes *shape,
+                                             const kvi_lsm_pick_limits *limits, uint32_t level);
+
 /** Returns the size of shape.merge_tables tables. A smaller compaction is divided only for lack of
  *  disk space. */
 uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, uint64_t spare);

@@ -10,7 +10,6 @@
 #include "engine/lsm/charge.h"
 #include "engine/lsm/iter/deleted_runs.h"
 #include "engine/lsm/recovery/recover.h"
-#include "engine/lsm/space/ballast.h"
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
@@ -185,18 +184,6 @@ static void delete_leftovers(kvi_lsm *l)
     (void)kvi_lsm_segments_trim(l, 0);
 }
 
-/** Keeps ballast for the next session if the disk is full (ballast.h). No task runs. */
-static void keep_ballast(kvi_lsm *l)
-{
-    bool low = kvi_lsm_disk_space_is_low(l);
-
-    delete_leftovers(l);
-    if (low)
-        kvi_lsm_disk_space_renew_ballast(l);
-    else if (atomic_load(&l->room.tight))
-        kvi_lsm_ballast_rest(l);
-}
-
 /** Stamps the manifest after the last change of the directory, so that the next open finds the
  *  store untouched (changed_files.h). */
 static void stamp_manifest(kvi_lsm *l)
@@ -240,7 +227,8 @@ int kvi_lsm_close(kvi_lsm *l)
         if (!kvi_manifest_is_finished(&l->manifest, &closed))
             grow_logs(l);
         kvi_manifest_finish(&l->manifest, &closed);
-        keep_ballast(l);
+        delete_leftovers(l);
+        kvi_lsm_disk_space_stop(l);
         stamp_manifest(l);
     }
     kvi_lsm_free(l);

@@ -276,11 +276,6 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
             kvi_lsm_damage_count_kept_file(l, name);
             continue;
         }
-        /* The deletion of shared ballast would free no space. */
-        if (files->files[i].kind == KVI_FILE_NAME_IS_TMP &&
-            (kvi_lsm_unlink_if_shared(l, name, UINT64_MAX) ||
-             kvi_lsm_ballast_adopt(l, &files->files[i])))
-            continue;
         if (!is_orphan(&files->files[i], &referred) || kvi_lsm_salvage_keep_file(l, name))
             continue;
         if (keep_missed_table(l, files, &files->files[i], name))

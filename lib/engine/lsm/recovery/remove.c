@@ -14,6 +14,7 @@
 #include "engine/lsm/recovery/foreign.h"
 #include "engine/lsm/recovery/key_file.h"
 #include "engine/lsm/recovery/own_files.h"
+#include "engine/lsm/space/ballast.h"
 #include "engine/manifest/current.h"
 #include "system/base/error.h"
 
@@ -144,6 +145,8 @@ static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
         err = unlink_if_empty(dir, KVI_FILE_NAME_BIRTH_MARK);
     if (!err)
         err = kvi_lsm_key_files_remove_receipts(dir);
+    if (!err)
+        err = kvi_lsm_ballast_remove(dir);
     for (size_t i = 0; !err && i < l->count; i++) {
         kvi_file_name name;
 

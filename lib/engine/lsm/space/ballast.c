@@ -1,216 +1,414 @@
 /*
- * The ballast file; see the header for the contract.
+ * The files of the ballast, and the probe; see the header for the contract.
  */
 #include "engine/lsm/space/ballast.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #include "engine/lsm/engine.h"
-#include "engine/lsm/policy/pick.h"
+#include "engine/lsm/policy/table_size.h"
 #include "engine/manifest/dir_listing.h"
+#include "system/base/check.h"
 
-#define BYTES_LEAST    (UINT64_C(256) << 10)
-#define BYTES_MOST     (UINT64_C(64) << 20)  /* some file systems allocate by writing */
-#define STANDING_LEAST (UINT64_C(128) << 10) /* fewer bytes of tables need no ballast */
+#define FILES            KVI_LSM_BALLAST_FILES
+#define PROBE_FILE       FILES                /* the number in the name of the probe's file */
+#define PROBE_PAUSE_NS   (100 * KVI_MS_NS)    /* between probes of a store that does not change */
+#define WRITING_PAUSE_NS (500 * KVI_MS_NS)    /* between probes that have to write */
+#define LIMIT_AGE_NS     (60 * KVI_SECOND_NS) /* after this time, a limit is tested again */
+/* A probe has at least this many budgets or bytes, whichever is less. So it finds a small quota
+ * early, while there is space for the ballast of a tight room. */
+#define PROBE_BUDGETS    8u
+#define PROBE_LEAST      (UINT64_C(32) << 20)
 
-static uint64_t largest_table_bytes(kvi_lsm *l)
+static uint64_t now_ns(const kvi_lsm *l)
 {
-    kvi_version *v = kvi_lsm_version_current(l);
-    uint64_t bytes = 0;
-
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            bytes = kvi_max_u64(bytes, v->level[level].files[i]->size);
-    kvi_version_unref(v);
-    return bytes;
+    return kvi_os_mono_ns(l->env.clock);
 }
 
-/* Returns the size of the ballast: enough for the next log segments, a flush of all memtables, and
- * a rewrite of the largest tables. Tables may be much larger than their usual size, and nothing
- * frees their space without that rewrite. */
-static uint64_t wanted_bytes(kvi_lsm *l, uint64_t left)
+static void name_of(kvi_file_name name, uint32_t file)
 {
-    uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
-    uint64_t tables = KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
-    uint64_t most = kvi_max_u64(BYTES_LEAST, kvi_min_u64(2 * memory + tables, BYTES_MOST));
-
-    most = kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * largest_table_bytes(l));
-    if (atomic_load(&l->room.tight)) /* long keys need more (disk_space.h, 13) */
-        most = kvi_max_u64(most, kvi_min_u64(atomic_load(&l->disk_space.reserve), BYTES_MOST));
-    return kvi_min_u64(left - left / 8, most) / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
+    (void)snprintf(name, sizeof(kvi_file_name), "ballast-%u.libkv-new", (unsigned)file + 1);
 }
 
-static int fill(kvi_os_file *file, uint64_t bytes)
+bool kvi_lsm_ballast_has_name(const char *name)
 {
-    int err = file->ops->reserve ? file->ops->reserve(file, bytes) : KV_ENOTSUP;
+    for (uint32_t file = 0; file <= PROBE_FILE; file++) {
+        kvi_file_name own;
 
-    return err ? err : file->ops->sync(file);
-}
-
-/* Returns the size of unfinished tables: these bytes are free again if their work fails. */
-static uint64_t table_bytes_written(const kvi_lsm *l)
-{
-    uint64_t bytes = 0;
-
-    for (size_t i = 0; i < KVI_LSM_BUILDING; i++)
-        bytes += atomic_load(&l->disk_space.building[i]);
-    return bytes;
-}
-
-/* Requires `manifest_lock`. */
-static void create(kvi_lsm *l, uint64_t bytes)
-{
-    kvi_os_file *file;
-    kvi_file_name name;
-    int err;
-
-    if (atomic_exchange(&l->disk_space.holding, true))
-        return;
-    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
-    err = kvi_os_dir_lookup(l->dir, name) == KV_OK
-              ? KV_EEXIST
-              : kvi_new_file_create(l->dir, KVI_LSM_BALLAST_NO, &file);
-    if (!err) {
-        err = fill(file, bytes);
-        (void)file->ops->close(file); /* it contains only zeros */
-        if (!err)
-            err = kvi_new_file_name(l->dir, KVI_LSM_BALLAST_NO, name, NULL);
-        if (err)
-            kvi_new_file_abandon(l->dir, KVI_LSM_BALLAST_NO);
+        name_of(own, file);
+        if (strcmp(name, own) == 0)
+            return true;
     }
-    if (err) {
-        atomic_store(&l->disk_space.holding, false);
-        return;
+    return false;
+}
+
+int kvi_lsm_ballast_remove(kvi_os_dir *dir)
+{
+    int err = KV_OK;
+
+    for (uint32_t file = 0; !err && file <= PROBE_FILE; file++) {
+        kvi_file_name name;
+        kvi_os_entry entry;
+
+        name_of(name, file);
+        err = dir->ops->stat(dir, name, &entry);
+        if (!err && entry.type == KVI_OS_REGULAR)
+            err = dir->ops->unlink(dir, name);
     }
+    return err;
+}
+
+/* --- single files; all of this requires the lock ------------------------------------------ */
+
+static void add(kvi_lsm *l, uint32_t file, uint64_t bytes)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    b->bytes[file] = bytes;
     kvi_lsm_disk_space_add(l, bytes);
-    atomic_store(&l->disk_space.held, bytes);
+    b->most_held = kvi_max_u64(b->most_held, atomic_fetch_add(&l->disk_space.held, bytes) + bytes);
 }
 
-/* Requires `manifest_lock`. */
-static bool release(kvi_lsm *l)
+static void drop(kvi_lsm *l, uint32_t file)
 {
-    uint64_t bytes = atomic_exchange(&l->disk_space.held, 0), left;
+    kvi_lsm_ballast *b = l->disk_space.ballast;
     kvi_file_name name;
 
-    if (bytes == 0)
+    name_of(name, file);
+    kvi_os_dir_unlink_quietly(b->dir, name); /* if that fails, the file is replaced later */
+    atomic_fetch_sub(&l->disk_space.held, b->bytes[file]);
+    kvi_lsm_disk_space_sub(l, b->bytes[file]);
+    b->bytes[file] = 0;
+}
+
+static void find(kvi_lsm *l)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    for (uint32_t file = 0; !b->found && file <= PROBE_FILE; file++) {
+        kvi_file_name name;
+        kvi_os_entry entry;
+
+        name_of(name, file);
+        if (b->dir->ops->stat(b->dir, name, &entry) < 0 || entry.type != KVI_OS_REGULAR)
+            continue;
+        /* A file that another directory has too would free no space. */
+        if (file == PROBE_FILE || entry.size == 0 || entry.links > 1)
+            kvi_os_dir_unlink_quietly(b->dir, name);
+        else
+            add(l, file, entry.size);
+        b->inherited = true;
+    }
+    b->found = true;
+}
+
+static uint32_t count_files(const kvi_lsm_ballast *b)
+{
+    uint32_t count = 0;
+
+    for (uint32_t file = 0; file < FILES; file++)
+        count += b->bytes[file] > 0;
+    return count;
+}
+
+/** Returns the smallest file, or FILES if there is none. */
+static uint32_t smallest(const kvi_lsm_ballast *b)
+{
+    uint32_t least = FILES;
+
+    for (uint32_t file = 0; file < FILES; file++)
+        if (b->bytes[file] > 0 && (least == FILES || b->bytes[file] <= b->bytes[least]))
+            least = file;
+    return least;
+}
+
+/** Creates another file. Sets *lacks if the disk refuses it. Returns whether the file exists. */
+static bool create(kvi_lsm *l, uint64_t bytes, enum kvi_lsm_lack *lacks)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    kvi_file_name name;
+    kvi_os_file *f;
+    uint32_t file = 0;
+    int err, closed;
+
+    while (b->bytes[file] > 0)
+        file++;
+    name_of(name, file);
+    err = b->dir->ops->open(b->dir, name, KVI_OS_CREATE, &f);
+    if (err == KV_EEXIST && b->dir->ops->unlink(b->dir, name) == KV_OK)
+        err = b->dir->ops->open(b->dir, name, KVI_OS_CREATE, &f);
+    if (err == KV_ENOSPC) {
+        kvi_lsm_ballast_note_no_file(l);
+        *lacks = KVI_LSM_LACKS_FILES;
+    }
+    if (err)
         return false;
-    left = kvi_lsm_disk_space_unused(l);
-    if (left < UINT64_MAX)
-        atomic_store(&l->disk_space.given, kvi_max_u64(left + bytes + table_bytes_written(l),
-                                                       atomic_load(&l->disk_space.given)));
-    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
-    kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next session takes it over */
-    kvi_lsm_disk_space_sub(l, bytes);
-    atomic_store(&l->disk_space.retries, UINT32_MAX);
-    atomic_store(&l->disk_space.holding, false);
-    return true;
+    err = f->ops->reserve ? f->ops->reserve(f, bytes) : KV_ENOTSUP;
+    closed = f->ops->close(f); /* a network file system reports a lack of space here */
+    if (err == KV_ENOSPC || closed == KV_ENOSPC) {
+        *lacks = KVI_LSM_LACKS_BYTES;
+        b->refused = true;
+    }
+    if (err || closed)
+        kvi_os_dir_unlink_quietly(b->dir, name);
+    else
+        add(l, file, bytes);
+    return !err && !closed;
 }
 
-/* Creates a ballast of this size, unless the present one has most of it. */
-static void grow(kvi_lsm *l, uint64_t bytes)
+bool kvi_lsm_ballast_give(kvi_lsm *l)
 {
-    kvi_os_mutex_lock(&l->manifest_lock);
-    if (atomic_load(&l->disk_space.held) < bytes - bytes / 4)
-        (void)release(l);
-    create(l, bytes);
-    kvi_os_mutex_unlock(&l->manifest_lock);
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    uint32_t file;
+
+    KVI_ASSERT(kvi_os_mutex_held(&b->lock));
+    find(l);
+    file = smallest(b);
+    if (file < FILES)
+        drop(l, file);
+    b->given |= file < FILES;
+    return file < FILES;
 }
 
-void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left)
+bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l)
 {
-    uint64_t bytes = wanted_bytes(l, left + atomic_load(&l->disk_space.held));
+    const kvi_lsm_ballast *b = l->disk_space.ballast;
 
-    if (l->ephemeral || bytes == 0 || left <= atomic_load(&l->disk_space.given) ||
-        table_bytes_written(l) > 0 || atomic_load(&l->disk_space.compacting) > 0 ||
-        (atomic_load(&l->disk_space.holding) && !atomic_load(&l->room.tight)))
+    return l->log && atomic_load(&b->started) && !kvi_lsm_doubt_exists(&l->doubt) &&
+           b->most_held > 0 && b->most_held <= KVI_LSM_BALLAST_LEAST_BYTES;
+}
+
+/* --- the size ----------------------------------------------------------------------------- */
+
+/** Returns the size that the free space allows (3). Requires the lock. */
+static uint64_t possible_bytes(const kvi_lsm *l)
+{
+    uint64_t left = kvi_lsm_disk_space_for_ballast(l);
+
+    if (left == UINT64_MAX)
+        return left;
+    left += atomic_load(&l->disk_space.held);
+    return left - left / 8;
+}
+
+/** Requires the lock. */
+static void refill(kvi_lsm *l)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    uint64_t each =
+        kvi_align_up(b->wanted.bytes / kvi_max_u64(b->wanted.files, 1), KVI_LSM_DISK_BLOCK);
+    enum kvi_lsm_lack lacks = KVI_LSM_LACKS_NOTHING;
+    bool paused = now_ns(l) < b->paused_ns && atomic_load(&b->started);
+
+    if (atomic_load(&l->disk_space.lacks) != KVI_LSM_LACKS_NOTHING)
+        atomic_store(&b->probed_ns, now_ns(l));
+    for (uint32_t round = 0; !paused && round < 2 * FILES; round++) {
+        uint64_t held = atomic_load(&l->disk_space.held), bytes = each, possible;
+        bool replaces = count_files(b) >= b->wanted.files;
+        bool enough = held + each / 2 >= b->wanted.bytes;
+
+        if (replaces && (enough || b->bytes[smallest(b)] > each - each / 4))
+            break;
+        possible = possible_bytes(l);
+        held -= replaces ? b->bytes[smallest(b)] : 0;
+        if (!replaces && (enough || held + each > possible))
+            bytes = KVI_LSM_DISK_BLOCK; /* the file holds an inode */
+        if (held + bytes > possible)
+            break;
+        if (replaces)
+            drop(l, smallest(b));
+        if (!create(l, bytes, &lacks))
+            break;
+    }
+    atomic_store(&l->disk_space.lacks, lacks);
+}
+
+void kvi_lsm_ballast_find(kvi_lsm *l)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    if (!b)
         return;
-    grow(l, bytes);
-    /* The estimate at a release lacks the rounding of unfinished tables to whole blocks. */
-    atomic_store(&l->disk_space.given, left);
+    kvi_os_mutex_lock(&b->lock);
+    find(l);
+    kvi_os_mutex_unlock(&b->lock);
+}
+
+void kvi_lsm_ballast_resize(kvi_lsm *l, kvi_lsm_ballast_size size)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    KVI_ASSERT(size.files <= FILES && (size.files > 0) == (size.bytes > 0));
+    if (!b)
+        return;
+    kvi_os_mutex_lock(&b->lock);
+    b->wanted = size;
+    if (size.files > 0)
+        find(l);
+    while (atomic_load(&l->disk_space.held) >
+               size.bytes + size.bytes / 2 + (uint64_t)size.files * KVI_LSM_DISK_BLOCK ||
+           (atomic_load(&l->disk_space.held) > 0 && kvi_lsm_disk_space_exceeds_limit(l)))
+        (void)kvi_lsm_ballast_give(l);
+    refill(l);
+    kvi_os_mutex_unlock(&b->lock);
+}
+
+void kvi_lsm_ballast_refill(kvi_lsm *l)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    char detail[KVI_ERROR_DETAIL_MAX];
+
+    if (!b || !atomic_load(&b->started))
+        return;
+    kvi_os_mutex_lock(&b->lock);
+    (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+    refill(l);
+    kvi_error_note("%s", detail);
+    kvi_os_mutex_unlock(&b->lock);
 }
 
 bool kvi_lsm_ballast_release(kvi_lsm *l)
 {
-    bool released;
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    bool any = false;
 
-    if (!atomic_load(&l->disk_space.holding))
+    if (!b)
         return false;
-    kvi_os_mutex_lock(&l->manifest_lock);
-    released = release(l);
-    kvi_os_mutex_unlock(&l->manifest_lock);
-    return released;
-}
-
-/* Returns the size of the standing ballast (5), or 0. */
-static uint64_t standing_bytes(kvi_lsm *l, uint64_t reserve)
-{
-    kvi_version *v = kvi_lsm_version_current(l);
-    uint64_t tables = kvi_version_bytes(v);
-    uint64_t bytes =
-        kvi_min_u64(kvi_min_u64(tables, reserve), 2 * (uint64_t)l->room.ample.segment_bytes);
-
-    kvi_version_unref(v);
-    return tables < STANDING_LEAST ? 0 : bytes / KVI_LSM_BALLAST_CHUNK * KVI_LSM_BALLAST_CHUNK;
-}
-
-void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve)
-{
-    kvi_lsm_disk_space *r = &l->disk_space;
-    uint64_t flushes = atomic_load(&l->stats.flushes), held = atomic_load(&r->held), bytes = 0;
-    bool ample = left / 2 >= reserve;
-
-    if (atomic_load(&l->room.tight))
-        bytes = standing_bytes(l, reserve);
-    if (held > bytes + bytes / 2)
-        (void)kvi_lsm_ballast_release(l);
-    /* Once for each flush, so that work that keeps failing does not go on forever. */
-    if (bytes > 0 && ample && atomic_exchange(&r->adjusted, flushes) != flushes)
-        grow(l, bytes);
-}
-
-bool kvi_lsm_ballast_is_used_up(kvi_lsm *l)
-{
-    return atomic_load(&l->room.tight) && atomic_load(&l->stats.flushes) > 0 &&
-           !atomic_load(&l->disk_space.holding) && standing_bytes(l, UINT64_MAX) > 0;
-}
-
-void kvi_lsm_ballast_rest(kvi_lsm *l)
-{
-    uint64_t left, bytes;
-
-    if (!kvi_lsm_ballast_is_used_up(l))
-        return;
-    left = kvi_lsm_disk_space_left(l);
-    bytes = standing_bytes(l, kvi_min_u64(atomic_load(&l->disk_space.reserve), left - left / 8));
-    if (bytes > 0 && table_bytes_written(l) == 0)
-        grow(l, bytes);
-}
-
-bool kvi_lsm_ballast_adopt(kvi_lsm *l, const kvi_dir_entry *listed)
-{
-    kvi_os_file *file;
-    kvi_file_name name;
-    uint64_t bytes;
-    int err;
-
-    if (listed->kind != KVI_FILE_NAME_IS_TMP || listed->number != KVI_LSM_BALLAST_NO)
-        return false;
-    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
-    err = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
-    if (err)
-        return false;
-    err = file->ops->size(file, &bytes);
-    (void)file->ops->close(file); /* it was only read */
-    if (err || bytes == 0)
-        return false;
-    kvi_lsm_disk_space_add(l, bytes);
-    atomic_store(&l->disk_space.holding, true);
-    atomic_store(&l->disk_space.held, bytes);
-    return true;
+    kvi_os_mutex_lock(&b->lock);
+    while (!kvi_lsm_ballast_is_for_journals(l) && kvi_lsm_ballast_give(l))
+        any = true;
+    if (any)
+        b->paused_ns = now_ns(l) + KVI_SECOND_NS;
+    /* Work that has used up the ballast was planned for more space than there is. */
+    if (any || (b->given && now_ns(l) >= b->replanned_ns)) {
+        b->replanned_ns = now_ns(l) + KVI_SECOND_NS;
+        atomic_store(&l->disk_space.retries, UINT32_MAX);
+    }
+    b->given = false;
+    kvi_os_mutex_unlock(&b->lock);
+    return any;
 }
 
 bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
 {
-    for (size_t i = 0; i < files->count; i++)
-        if (kvi_lsm_ballast_adopt(l, &files->files[i]))
-            return kvi_lsm_ballast_release(l);
-    return false;
+    const kvi_dir_entry old = {KVI_LSM_OLD_BALLAST_NO, KVI_FILE_NAME_IS_TMP};
+    kvi_file_name name;
+
+    if (!l->disk_space.ballast || !kvi_dir_entries_have(files->files, files->count, &old))
+        return kvi_lsm_ballast_release(l);
+    kvi_dir_entry_name(&old, name);
+    kvi_os_dir_unlink_quietly(l->dir, name);
+    return true;
+}
+
+/* --- limits that the disk does not report ------------------------------------------------- */
+
+void kvi_lsm_ballast_note_no_file(kvi_lsm *l)
+{
+    /* Work that has just failed is planned differently now. */
+    if (!kvi_lsm_ballast_files_are_scarce(l))
+        atomic_store(&l->disk_space.retries, UINT32_MAX);
+    atomic_store(&l->disk_space.ballast->few_files_ns, now_ns(l) + LIMIT_AGE_NS);
+    atomic_store(&l->disk_space.lacks, KVI_LSM_LACKS_FILES);
+    atomic_store(&l->disk_space.left, 0);
+    atomic_store(&l->disk_space.low, true);
+}
+
+bool kvi_lsm_ballast_files_are_scarce(const kvi_lsm *l)
+{
+    uint64_t until_ns =
+        l->disk_space.ballast ? atomic_load(&l->disk_space.ballast->few_files_ns) : 0;
+
+    return until_ns > 0 && now_ns(l) < until_ns;
+}
+
+bool kvi_lsm_ballast_limit_is_stale(const kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+
+    return (atomic_load(&r->quota) > 0 || atomic_load(&r->lacks) != KVI_LSM_LACKS_NOTHING) &&
+           now_ns(l) >= atomic_load(&r->ballast->probed_ns) + PROBE_PAUSE_NS;
+}
+
+/** Requires the lock. */
+static bool probe_is_due(const kvi_lsm *l, uint64_t used, uint64_t most)
+{
+    const kvi_lsm_ballast *b = l->disk_space.ballast;
+    uint64_t age_ns = now_ns(l) - atomic_load(&b->probed_ns);
+    bool changed = used != b->probed_used || age_ns >= PROBE_PAUSE_NS;
+
+    /* A ballast of an earlier session may have been left at a limit. */
+    if (!atomic_load(&b->grown) && !b->refused && !b->inherited)
+        return false;
+    if (b->refused)
+        return true;
+    if (atomic_load(&l->disk_space.quota) == 0)
+        return !atomic_load(&b->probes_write) && used + most - most / 4 > b->proved && changed;
+    /* A probe that fails is slow on btrfs, so a known quota is tested only if puts depend on it. */
+    if (!kvi_lsm_disk_space_is_low(l))
+        return age_ns >= LIMIT_AGE_NS;
+    return atomic_load(&b->probes_write) ? age_ns >= WRITING_PAUSE_NS : changed;
+}
+
+/** Probes for up to `most` bytes. Returns whether the disk has them. Requires the lock. */
+static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    kvi_file_name name;
+    uint64_t got = 0;
+    int err;
+
+    name_of(name, PROBE_FILE);
+    err = b->dir->ops->probe(b->dir, name, most, may_write, &got);
+    if (err == KV_ENOTSUP)
+        atomic_store(&b->probes_write, true);
+    if (err)
+        return false;
+    b->proved = used + got;
+    if (got < most)
+        atomic_store(&l->disk_space.quota, b->proved);
+    return got == most;
+}
+
+/** Requires the lock. */
+static void probe(kvi_lsm *l, uint64_t needed)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+    uint64_t used = kvi_lsm_disk_space_files(l), quota = atomic_load(&l->disk_space.quota);
+    uint64_t left = quota - kvi_min_u64(used, quota);
+    /* The probe leaves half of the disk to other programs. */
+    uint64_t allowed = kvi_lsm_disk_space_reported(l) / 2;
+    uint64_t least = kvi_min_u64(PROBE_BUDGETS * (uint64_t)l->budget->limit, PROBE_LEAST);
+    uint64_t most = kvi_min_u64(kvi_max_u64(2 * needed, least), allowed);
+
+    if (most < KVI_LSM_DISK_BLOCK || !probe_is_due(l, used, most))
+        return;
+    if (quota == 0) {
+        (void)probe_for(l, used, most, b->refused);
+    } else {
+        /* The quota has shrunk the sizes. It is gone only if those of an ample room would fit. */
+        uint64_t usual = kvi_min_u64(left + left / 2 + KVI_LSM_BALLAST_LEAST_BYTES, allowed);
+        uint64_t ample = kvi_min_u64(kvi_max_u64(most, 2 * l->room.ample.reserve_bytes), allowed);
+
+        if (probe_for(l, used, usual, true) && probe_for(l, used, ample, true))
+            atomic_store(&l->disk_space.quota, 0);
+    }
+    atomic_fetch_add(&b->probes, 1);
+    atomic_store(&b->probed_ns, now_ns(l));
+    b->refused = false;
+    b->probed_used = used;
+}
+
+void kvi_lsm_ballast_probe(kvi_lsm *l, uint64_t needed)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    if (!b || !atomic_load(&b->written))
+        return;
+    kvi_os_mutex_lock(&b->lock);
+    find(l);
+    if (b->dir->ops->probe)
+        probe(l, needed);
+    kvi_os_mutex_unlock(&b->lock);
 }

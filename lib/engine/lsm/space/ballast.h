@@ -1,60 +1,120 @@
 /*
- * Ballast: a file that occupies disk space while the disk is full, even while the store is closed,
- * so that other programs cannot take that space. Deletes make a full disk usable again, but they
- * need a little space for the tables that free the rest.
+ * Ballast: files of zeros that hold a part of the reserve (disk_space.h). Deletes make a full disk
+ * usable again, but they need a little space for the tables that free the rest. The free space that
+ * a disk reports does not assure that: other programs may take it, a quota or a lack of inodes may
+ * forbid its use, and an overwrite needs some if the block is shared with a copy.
  *
- * 1. Created when the disk has less free space than the reserve of disk_space.h. It takes most of
- *    what is left, but no more than a few tables need.
- * 2. Released when a flush, a compaction, the log or a recovery finds no space, and when the disk
- *    is no longer full, except for (5). While the disk stays full, it is created again only if more
- *    is free than before, so that work that keeps failing does not go on forever.
- * 3. The file is named like an unfinished log segment of libkv 0.1.0, so that version deletes or
- *    adopts it when it opens the store. If another program has taken the name, there is no ballast.
- * 4. It is created and released under `manifest_lock`. So work that finds no space because the
- *    ballast is just taking it, or is not deleted yet, waits and then gets that space.
- * 5. The small log of a tight room (sizes.h) holds few deletes. So there, a store with some tables
- *    keeps a *standing* ballast before the disk is full: no more than its tables, its reserve, or
- *    two log segments of an ample room. It is sized after a flush, if twice the reserve is left.
- *    With less, compactions need its space all the time, so it returns only at rest and at a close.
- * 6. In a tight room, the store's own limit counts like the size of the disk. The ballast stays
- *    within that limit, and is released when other files reach it.
+ * 1. To the store, the ballast is free space. A call that finds no space deletes one file of the
+ *    ballast after another, until it succeeds (ballast_dir.h). The ballast takes the space back as
+ *    soon as a table is deleted. So the store never gives up more of it than it is using.
+ * 2. If the ballast cannot get space or inodes that the disk reports as free, the store has none
+ *    left either. Puts are refused then, while the ballast still has what deletes need.
+ * 3. disk_space.c decides its size. It takes at most seven eighths of the space left.
+ * 4. The files are never synced, because a file that a power loss takes frees its space. They have
+ *    fixed names, and no listing of the store includes them. A session looks for them only when it
+ *    needs them.
+ * 5. In a tight room, the store's own limit counts like the size of the disk.
+ * 6. A quota is found before it is reached, by a *probe*: a short allocation of twice the space
+ *    that the store may need before its next measurement. The result counts like the size of the
+ *    disk. A store that is not growing makes no probe. If the file system allocates space only by
+ *    writing it, the store keeps the ballast of a full disk instead, and probes after a refusal.
+ * 7. The least ballast alone is too small for a flush and its edit of the manifest. An edit that is
+ *    refused halfway would stop deletes (doubt.h), so tables get none of its bytes.
  *
- * Any thread that holds no lock may call these functions.
+ * A store in memory or read-only has no ballast, and the functions do nothing there. Any thread may
+ * call them, under any lock of the engine unless they say otherwise.
  */
 #ifndef KVI_LSM_BALLAST_H
 #define KVI_LSM_BALLAST_H
 
-#include "system/base/base.h"
+#include <stdatomic.h>
 
-#define KVI_LSM_BALLAST_NO    1u          /* the number in its file name; no log has it */
-#define KVI_LSM_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
+#include "system/os/fs.h"
+#include "system/os/lock.h"
+
+#define KVI_LSM_BALLAST_FILES       16u /* at most */
+/* The least ballast has the files that deletes need at once: three log segments, a flushed table,
+ * and two of a compaction. Its bytes suffice for the deletes of a store with a few keys. */
+#define KVI_LSM_BALLAST_LEAST_FILES 6u
+#define KVI_LSM_BALLAST_LEAST_BYTES (UINT64_C(24) << 10)
+
+/* Up to libkv 0.5.0, the ballast was one file, named like an unfinished log segment. */
+#define KVI_LSM_OLD_BALLAST_NO    1u          /* the number in its file name; no log has it */
+#define KVI_LSM_OLD_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
 
 typedef struct kvi_lsm kvi_lsm;
-struct kvi_dir_entry;
 struct kvi_dir_listing;
 
-/** Creates the ballast, or enlarges a standing one, unless background work is writing tables. left:
- *  free bytes on the disk. */
-void kvi_lsm_ballast_create(kvi_lsm *l, uint64_t left);
+typedef struct kvi_lsm_ballast_size {
+    uint64_t bytes; /* of all files together */
+    uint32_t files;
+} kvi_lsm_ballast_size;
 
-/** Creates, resizes or releases the ballast of a store that is not low on space (2 and 5). */
-void kvi_lsm_ballast_adjust(kvi_lsm *l, uint64_t left, uint64_t reserve);
+typedef struct kvi_lsm_ballast {
+    kvi_os_dir *dir; /* the store's directory itself, whose calls take nothing from the ballast */
+    _Atomic bool started; /* the store is open, and not closing */
+    _Atomic bool written; /* it has written to a file since */
+    _Atomic bool grown;   /* it has created a file since, or is about to */
+    _Atomic uint32_t probes;
+    _Atomic uint64_t probed_ns;            /* when the disk was last tested for space */
+    _Atomic uint64_t few_files_ns;         /* files count as scarce until then */
+    _Atomic bool probes_write;             /* the file system allocates space only by writing it */
+    kvi_os_mutex lock;                     /* protects the rest; held while the files change */
+    bool found;                            /* the files of earlier sessions were looked for */
+    bool inherited;                        /* there were some */
+    bool refused;                          /* a call has found no space since the last probe */
+    uint64_t bytes[KVI_LSM_BALLAST_FILES]; /* size of each file; 0: it does not exist */
+    kvi_lsm_ballast_size wanted;
+    uint64_t most_held;    /* its largest size in this session */
+    uint64_t paused_ns;    /* no file is created before this time */
+    bool given;            /* a file was deleted since work last failed */
+    uint64_t replanned_ns; /* such work is not repeated again before this time */
+    uint64_t proved;       /* size to which the store's files could grow at the last probe */
+    uint64_t probed_used;  /* their size at that time */
+} kvi_lsm_ballast;
 
-/** Returns whether the store has written tables in this session, and lacks its standing ballast
- *  (5). */
-bool kvi_lsm_ballast_is_used_up(kvi_lsm *l);
+/** Takes over the files of earlier sessions, unless that was done. */
+void kvi_lsm_ballast_find(kvi_lsm *l);
 
-/** Creates a used-up standing ballast again, for a store that is at rest or closing. */
-void kvi_lsm_ballast_rest(kvi_lsm *l);
+/** Sets the size of the ballast, and creates or deletes files for it. */
+void kvi_lsm_ballast_resize(kvi_lsm *l, kvi_lsm_ballast_size size);
 
-/** Releases the ballast. Returns whether there was any. */
+/** Creates the files that the ballast lacks, as far as there is space. Keeps this thread's
+ *  error detail. */
+void kvi_lsm_ballast_refill(kvi_lsm *l);
+
+/** Deletes one file. Returns false if there is none. Requires the ballast's lock. */
+bool kvi_lsm_ballast_give(kvi_lsm *l);
+
+/** Returns whether the ballast's bytes are only for the log and the manifest (7). Requires its
+ *  lock. */
+bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l);
+
+/** Deletes all files, for work that has failed at a call that cannot be repeated, such as a sync.
+ *  Obeys (7). Returns whether it deleted any. None is created for a second, so that the work is
+ *  repeated only once. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
 
-/** Returns whether the file is the ballast of an earlier session, and takes it over. For
- *  opening. */
-bool kvi_lsm_ballast_adopt(kvi_lsm *l, const struct kvi_dir_entry *file);
-
-/** Like kvi_lsm_ballast_release(), for the ballast of an earlier session. For opening. */
+/** Like kvi_lsm_ballast_release(), and also for the ballast of libkv 0.5.0. For opening. */
 bool kvi_lsm_ballast_release_old(kvi_lsm *l, const struct kvi_dir_listing *files);
+
+/** Makes a probe (6) if one is due. needed: the bytes that the store may need. */
+void kvi_lsm_ballast_probe(kvi_lsm *l, uint64_t needed);
+
+/** Returns whether the disk has a limit that it does not report, which may be gone by now. */
+bool kvi_lsm_ballast_limit_is_stale(const kvi_lsm *l);
+
+/** Notes that the disk has refused a new file. Disk space is low until a measurement says
+ *  otherwise. */
+void kvi_lsm_ballast_note_no_file(kvi_lsm *l);
+
+/** Returns whether the disk has lately refused a new file. */
+bool kvi_lsm_ballast_files_are_scarce(const kvi_lsm *l);
+
+/** Returns whether this is the name of a file of the ballast. */
+bool kvi_lsm_ballast_has_name(const char *name);
+
+/** Deletes the ballast of a store that is not open. */
+int kvi_lsm_ballast_remove(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

@@ -17,11 +17,15 @@
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
 /* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
 #define WORK_KEYS       96u
-#define DISK_BLOCK      4096u /* files occupy whole blocks of this size */
 /* Keys that a table of one entry costs: in its block, index and bounds, and in the manifest. */
 #define PART_KEYS       8u
 /* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
 #define ENTRY_LEAST     64u
+
+#define BALLAST_USUAL  (UINT64_C(256) << 10)
+#define BALLAST_MOST   (UINT64_C(64) << 20)  /* some file systems allocate by writing */
+#define BALLAST_TABLES (UINT64_C(128) << 10) /* the log can hold the deletes of fewer bytes */
+#define BLIND_BYTES    (UINT64_C(1) << 20)   /* a smaller store is not worth a ballast of zeros */
 
 static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
 
@@ -124,7 +128,7 @@ static uint64_t description_bytes(const kvi_lsm *l, const kvi_version *v)
 
 uint64_t kvi_lsm_disk_space_part_bytes(const kvi_lsm *l, const kvi_version *v)
 {
-    return atomic_load(&l->room.tight) ? DISK_BLOCK + PART_KEYS * average_key(v) : 0;
+    return atomic_load(&l->room.tight) ? KVI_LSM_DISK_BLOCK + PART_KEYS * average_key(v) : 0;
 }
 
 /** Returns the average size of the entries that are not deletes; 0: there are none. */
@@ -149,24 +153,40 @@ static uint64_t reserve_bytes(kvi_lsm *l)
     return bytes;
 }
 
-/** Records the space left for reports. disk: the free bytes of the disk. */
-static void note_left(kvi_lsm_disk_space *r, uint64_t left, uint64_t disk)
+/** Records the space left for reports. */
+static void note_left(kvi_lsm *l, uint64_t left)
 {
-    uint64_t used = atomic_load(&r->used) + atomic_load(&r->manifest);
+    kvi_lsm_disk_space *r = &l->disk_space;
 
     atomic_store(&r->left, left);
     atomic_store(&r->limited,
-                 r->limit < UINT64_MAX && disk >= r->limit - kvi_min_u64(used, r->limit));
+                 r->limit < UINT64_MAX &&
+                     kvi_lsm_disk_space_within_quota(l) >=
+                         r->limit - kvi_min_u64(kvi_lsm_disk_space_files(l), r->limit));
 }
 
 uint64_t kvi_lsm_disk_space_available(kvi_lsm *l)
 {
     uint64_t disk = kvi_lsm_disk_space_on_disk(l);
 
-    if (disk < UINT64_MAX)
-        disk += atomic_load(&l->disk_space.held);
+    if (kvi_lsm_disk_space_lacks_files(l))
+        return disk;
     return kvi_min_u64(
         disk, kvi_max_u64(kvi_lsm_disk_space_left(l), atomic_load(&l->disk_space.reserve)));
+}
+
+uint64_t kvi_lsm_disk_space_table_bytes(const kvi_lsm *l)
+{
+    uint64_t left, reserve = atomic_load(&l->disk_space.reserve);
+
+    if (!kvi_lsm_ballast_files_are_scarce(l))
+        return 0;
+    left = kvi_min_u64(kvi_lsm_disk_space_on_disk(l),
+                       l->disk_space.limit -
+                           kvi_min_u64(kvi_lsm_disk_space_files(l), l->disk_space.limit));
+    /* The reserve grows by four times the largest table. */
+    return kvi_max_u64((left - kvi_min_u64(reserve, left)) / KVI_LSM_PICK_SPLIT_TABLES / 2,
+                       l->shape.table_bytes);
 }
 
 uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
@@ -199,24 +219,103 @@ bool kvi_lsm_disk_space_awaits_flush(kvi_lsm *l, const kvi_version *v)
            kvi_lsm_disk_space_left(l) < atomic_load(&l->disk_space.reserve);
 }
 
-/** Returns the bytes that a ballast may take. In a tight room, a store at its limit needs one as on
- *  a full disk, because its log is too small for the deletes (ballast.h, 5). */
-static uint64_t for_ballast(const kvi_lsm *l)
+/** Writes the byte at offset again, if the file has one. Then no copy shares its block. */
+static int unshare_block(kvi_os_file *file, uint64_t offset)
 {
-    return atomic_load(&l->room.tight) ? kvi_lsm_disk_space_unused(l)
-                                       : kvi_lsm_disk_space_on_disk(l);
+    uint8_t byte;
+    size_t got;
+
+    if (file->ops->read(file, offset, &byte, 1, &got) < 0 || got == 0)
+        return KV_OK;
+    return file->ops->write(file, offset, &byte, 1);
 }
 
-void kvi_lsm_disk_space_renew_ballast(kvi_lsm *l)
+int kvi_lsm_disk_space_claim_manifest(kvi_lsm *l)
 {
-    uint64_t disk;
+    const kvi_manifest *m = &l->manifest;
+    const uint64_t offsets[] = {0, m->end,
+                                m->end + KVI_LSM_DISK_BLOCK}; /* the watermark, and the record */
+    int err = KV_OK;
 
-    (void)kvi_lsm_ballast_release(l); /* there may be space for a larger one now */
-    atomic_store(&l->disk_space.given, 0);
-    disk = for_ballast(l);
-    if (disk / 2 < reserve_bytes(l)) /* the next writes need the space of the leftovers again */
-        kvi_lsm_ballast_create(l, disk);
+    if (!l->disk_space.ballast || m->broken ||
+        kvi_lsm_disk_space_within_quota(l) >= KVI_LSM_BALLAST_LEAST_BYTES)
+        return KV_OK;
+    for (size_t i = 0; !err && i < sizeof offsets / sizeof *offsets; i++)
+        err = unshare_block(m->journal.file, offsets[i]);
+    return err;
 }
+
+/* --- the size of the ballast -------------------------------------------------------------- */
+
+/** Returns the bytes that deletes need on a full disk: the next log segments, a flush of all
+ *  memtables, and a rewrite of the largest tables. Those may be much larger than their usual size,
+ *  and nothing frees their space without that rewrite. */
+static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t reserve)
+{
+    uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
+    uint64_t usual = 2 * memory + KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
+    uint64_t most = atomic_load(&l->room.tight) /* long keys need more than usual (13) */
+                        ? BALLAST_MOST
+                        : kvi_min_u64(kvi_max_u64(usual, BALLAST_USUAL), BALLAST_MOST);
+
+    return kvi_min_u64(reserve,
+                       kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table));
+}
+
+/** Returns whether the store may be near a quota that no probe has looked for (ballast.h, 6). */
+static bool is_blind(const kvi_lsm *l)
+{
+    const kvi_lsm_disk_space *r = &l->disk_space;
+
+    return atomic_load(&r->ballast->probes_write) && atomic_load(&r->quota) == 0 &&
+           (!l->log || kvi_lsm_disk_space_files(l) >= atomic_load(&r->held) + BLIND_BYTES);
+}
+
+/** Returns the size of the ballast, whether the store is open or closed. A store that is nearly
+ *  full keeps what deletes need. The small log of a tight room holds few deletes, so there a store
+ *  with some tables always keeps a part of that. */
+static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
+{
+    kvi_version *v = kvi_lsm_version_current(l);
+    uint64_t tables = kvi_version_bytes(v), bytes = 0;
+    uint64_t left = kvi_min_u64(kvi_lsm_disk_space_for_ballast(l), UINT64_MAX / 2) +
+                    atomic_load(&l->disk_space.held);
+    /* With little space, tables cannot grow, and a table of deletes is split for those under it. */
+    uint64_t files = kvi_min_u64(KVI_LSM_BALLAST_LEAST_FILES + kvi_lsm_table_count(v) / 2,
+                                 KVI_LSM_BALLAST_FILES);
+
+    if (left / 2 < reserve)
+        bytes = full_ballast_bytes(l, v, reserve);
+    else if (is_blind(l))
+        bytes = full_ballast_bytes(l, v, reserve + 2 * (uint64_t)l->shape.memtable_bytes);
+    else if (atomic_load(&l->room.tight) && tables >= BALLAST_TABLES)
+        bytes =
+            kvi_min_u64(kvi_min_u64(tables, reserve), 2 * (uint64_t)l->room.ample.segment_bytes);
+    kvi_version_unref(v);
+    return (kvi_lsm_ballast_size){bytes, bytes > 0 ? (uint32_t)files : 0};
+}
+
+/** keeps_least: the store needs at least the least ballast. */
+static void resize_ballast(kvi_lsm *l, uint64_t reserve, bool keeps_least)
+{
+    kvi_lsm_ballast_size size = ballast_size(l, reserve);
+
+    if (keeps_least) {
+        size.bytes = kvi_max_u64(size.bytes, KVI_LSM_BALLAST_LEAST_BYTES);
+        size.files = (uint32_t)kvi_max_u64(size.files, KVI_LSM_BALLAST_LEAST_FILES);
+    }
+    kvi_lsm_ballast_resize(l, size);
+}
+
+void kvi_lsm_disk_space_stop(kvi_lsm *l)
+{
+    if (!l->disk_space.ballast)
+        return;
+    atomic_store(&l->disk_space.ballast->started, false);
+    resize_ballast(l, reserve_bytes(l), kvi_lsm_ballast_files_are_scarce(l));
+}
+
+/* --- measurements ------------------------------------------------------------------------- */
 
 static bool has_stalled_writers(kvi_lsm *l)
 {
@@ -228,17 +327,58 @@ static bool has_stalled_writers(kvi_lsm *l)
     return any;
 }
 
-void kvi_lsm_disk_space_fit(kvi_lsm *l)
+static void fit_sizes(kvi_lsm *l)
 {
-    const kvi_lsm_disk_space *r = &l->disk_space;
     uint64_t room;
 
     if (!l->room.followed)
         return;
-    room = kvi_lsm_disk_space_on_disk(l);
+    room = kvi_lsm_disk_space_within_quota(l);
     if (room < UINT64_MAX)
-        room += atomic_load(&r->used) + atomic_load(&r->manifest);
-    kvi_lsm_sizes_fit(l, kvi_min_u64(room, r->limit));
+        room += kvi_lsm_disk_space_files(l);
+    kvi_lsm_sizes_fit(l, kvi_min_u64(room, l->disk_space.limit));
+}
+
+/** Finds the room, and fits the sizes to it. The active memtable fills without a measurement. */
+static void find_room(kvi_lsm *l)
+{
+    const kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    if (b && atomic_load(&b->written))
+        kvi_lsm_ballast_probe(l, reserve_bytes(l) + l->shape.memtable_bytes);
+    else if (b && l->room.followed && kvi_lsm_disk_space_reported(l) < kvi_lsm_sizes_ample_room(l))
+        kvi_lsm_ballast_find(l); /* the room includes the ballast */
+    fit_sizes(l);
+}
+
+/** Resizes the ballast, and finds the room again if that meets a quota. Returns the reserve. */
+static uint64_t hold_reserve(kvi_lsm *l)
+{
+    const kvi_lsm_ballast *b = l->disk_space.ballast;
+    uint64_t reserve = reserve_bytes(l);
+
+    if (!b || !atomic_load(&b->started))
+        return reserve;
+    resize_ballast(l, reserve, l->room.followed && atomic_load(&b->written));
+    if (atomic_load(&l->disk_space.lacks) != KVI_LSM_LACKS_BYTES)
+        return reserve;
+    find_room(l);
+    reserve = reserve_bytes(l);
+    resize_ballast(l, reserve, l->room.followed);
+    return reserve;
+}
+
+void kvi_lsm_disk_space_fit(kvi_lsm *l)
+{
+    kvi_lsm_ballast *b = l->disk_space.ballast;
+
+    if (b && atomic_load(&b->started)) {
+        atomic_store(&b->written, true);
+        atomic_store(&b->grown, true);
+    }
+    find_room(l);
+    if (b && is_blind(l)) /* the ballast takes the place of the probe */
+        (void)hold_reserve(l);
 }
 
 /** Tells the application whether puts fail. In memory, that changes as values are replaced. */
@@ -252,28 +392,19 @@ static void report(kvi_lsm *l, bool full, uint64_t left, uint64_t reserve)
 void kvi_lsm_disk_space_measure(kvi_lsm *l)
 {
     kvi_lsm_disk_space *r = &l->disk_space;
-    uint64_t reserve, left, unused;
+    uint64_t reserve, left;
     bool low, full, was;
 
-    kvi_lsm_disk_space_fit(l);
-    reserve = reserve_bytes(l);
+    find_room(l);
+    reserve = hold_reserve(l);
     left = kvi_lsm_disk_space_left(l);
-    unused = for_ballast(l);
     low = left < reserve;
     /* In a tight room, the disk counts as full only once a put is refused (disk_space.h, 10). */
     full =
         low && (!atomic_load(&l->room.tight) || atomic_load(&r->refused) || l->traits.refuses_puts);
-    note_left(r, left, kvi_lsm_disk_space_on_disk(l));
-    /* At the store's own limit, no work fails and releases the ballast. */
-    if (unused == 0 && atomic_load(&r->limited))
-        (void)kvi_lsm_ballast_release(l);
-    if (!low) {
+    note_left(l, left);
+    if (!low)
         atomic_store(&r->refused, false);
-        kvi_lsm_ballast_adjust(l, left, reserve);
-        atomic_store(&r->given, 0);
-    } else if (full && unused < reserve) {
-        kvi_lsm_ballast_create(l, unused);
-    }
     if (atomic_load(&r->awaited) > 0 && !has_stalled_writers(l))
         atomic_store(&r->awaited, 0);
     atomic_store(&r->reserve, reserve);
@@ -290,6 +421,15 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
         kvi_lsm_unstall(l);
 }
 
+void kvi_lsm_disk_space_start(kvi_lsm *l)
+{
+    if (l->disk_space.ballast)
+        atomic_store(&l->disk_space.ballast->started, true);
+    if (!l->log) /* its first write to a file is a whole memtable */
+        kvi_lsm_disk_space_fit(l);
+    kvi_lsm_disk_space_measure(l);
+}
+
 bool kvi_lsm_disk_space_is_wanted(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *r = &l->disk_space;
@@ -301,7 +441,8 @@ bool kvi_lsm_disk_space_watch_low(kvi_lsm *l)
 {
     bool low = kvi_lsm_disk_space_is_low(l);
 
-    if (low && kvi_lsm_disk_space_left(l) >= atomic_load(&l->disk_space.reserve))
+    if (low && (kvi_lsm_disk_space_left(l) >= atomic_load(&l->disk_space.reserve) ||
+                kvi_lsm_ballast_limit_is_stale(l)))
         kvi_lsm_task_request(&l->clean_task);
     return low;
 }
@@ -370,7 +511,7 @@ bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
  *  deleted. */
 static bool has_reserve_on_disk(const kvi_lsm *l)
 {
-    return kvi_lsm_disk_space_on_disk(l) / 2 >= atomic_load(&l->disk_space.reserve);
+    return kvi_lsm_disk_space_within_quota(l) / 2 >= atomic_load(&l->disk_space.reserve);
 }
 
 bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
@@ -381,7 +522,7 @@ bool kvi_lsm_disk_space_work_failed(kvi_lsm *l, int err)
     KVI_ASSERT(err < 0);
     if (err != KV_ENOSPC)
         return true;
-    note_left(r, kvi_lsm_disk_space_left(l), kvi_lsm_disk_space_on_disk(l));
+    note_left(l, kvi_lsm_disk_space_left(l));
     kvi_os_mutex_lock(&l->write_lock);
     r->seen_full = !has_reserve_on_disk(l);
     first = r->failures++ == 0;
@@ -427,10 +568,7 @@ void kvi_lsm_disk_space_defer_check(kvi_lsm *l)
 
 bool kvi_lsm_disk_space_begin_refusing(kvi_lsm *l)
 {
-    if (!atomic_load(&l->room.tight) || atomic_exchange(&l->disk_space.refused, true))
-        return false;
-    atomic_store(&l->disk_space.given, 0); /* no work is failing (ballast.h, 2) */
-    return true;
+    return atomic_load(&l->room.tight) && !atomic_exchange(&l->disk_space.refused, true);
 }
 
 /* A small store can be emptied within the pause after a refusal. */

@@ -13,7 +13,11 @@ static const char *ways_to_grow(const kvi_lsm *l)
 {
     if (l->ephemeral)
         return "raise kv_options.memory";
-    return atomic_load(&l->disk_space.limited) ? "raise kv_options.disk" : "free disk space";
+    if (kvi_lsm_disk_space_lacks_files(l))
+        return "free inodes and disk space";
+    if (atomic_load(&l->disk_space.limited))
+        return "raise kv_options.disk";
+    return atomic_load(&l->disk_space.quota) > 0 ? "raise the quota" : "free disk space";
 }
 
 /** Returns the advice to delete keys, or "" if that would not leave `more` bytes beyond the
@@ -23,6 +27,8 @@ static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
     const kvi_lsm_view *v = atomic_load(&l->view);
     uint64_t stored = kvi_version_bytes(v->version) + kvi_lsm_view_unflushed_bytes(v);
 
+    if (kvi_lsm_disk_space_lacks_files(l))
+        left = kvi_lsm_disk_space_on_disk(l) / 2; /* half, so that the sum cannot overflow */
     if (stored == 0 || left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
         return "";
     return kvi_lsm_has_snapshots(l, UINT64_MAX)
@@ -50,6 +56,8 @@ int kvi_lsm_disk_space_refuse(kvi_lsm *l)
     if (l->ephemeral)
         (void)snprintf(what, sizeof what, "the memory budget of %zu bytes is full",
                        l->budget->limit);
+    else if (kvi_lsm_disk_space_lacks_files(l))
+        (void)snprintf(what, sizeof what, KVI_LSM_DISK_FULL ", and refuses new files");
     else if (atomic_load(&l->disk_space.limited))
         (void)snprintf(what, sizeof what, "the limit kv_options.disk of %llu bytes is reached",
                        (unsigned long long)r->limit);

@@ -404,6 +404,20 @@ static int posix_free_space(kvi_os_dir *base, uint64_t *bytes)
     return rc < 0 ? kvi_os_posix_error(errno, "get the free space of %s", d->path) : KV_OK;
 }
 
+static int posix_probe(kvi_os_dir *base, const char *name, uint64_t most, bool may_write,
+                       uint64_t *bytes)
+{
+    posix_dir *d = (posix_dir *)(void *)base;
+    int fd = open_name(d, name, O_RDWR | O_CREAT | O_EXCL), err;
+
+    if (fd < 0)
+        return fd;
+    err = kvi_os_posix_probe(fd, d->path, most, may_write, bytes);
+    (void)kvi_os_fork_close(fd);
+    kvi_os_dir_unlink_quietly(base, name);
+    return err;
+}
+
 static int posix_birth(kvi_os_dir *base, const char *name, uint64_t *number)
 {
     posix_dir *d = (posix_dir *)(void *)base;
@@ -457,7 +471,7 @@ static int posix_sync_name(kvi_os_dir *base)
 static const struct kvi_os_dir_ops dir_ops = {
     posix_open,     posix_rename,    posix_unlink, posix_link,       posix_list,
     posix_dir_sync, posix_lock,      posix_share,  posix_dir_close,  posix_free_space,
-    posix_birth,    posix_sync_name, posix_stat,   posix_rename_new,
+    posix_birth,    posix_sync_name, posix_stat,   posix_rename_new, posix_probe,
 };
 
 /* Opens path, which was just created, and syncs its parent. Returns a descriptor or a KV_E code,

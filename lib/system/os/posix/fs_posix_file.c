@@ -308,6 +308,57 @@ static int posix_reserve(kvi_os_file *base, uint64_t len)
     return err;
 }
 
+/* Returns 0 or an errno. A network file system may report a lack of space only at the sync. */
+static int try_writing(int fd, uint64_t len)
+{
+    static const uint8_t zeros[ZEROS];
+    ssize_t n = 0;
+
+    for (uint64_t at = 0; n >= 0 && at < len; at += ZEROS)
+        KVI_OS_RETRY(n, pwrite(fd, zeros, (size_t)kvi_min_u64(ZEROS, len - at), (off_t)at));
+    if (n >= 0)
+        KVI_OS_RETRY(n, kvi_os_call_sync_data(fd));
+    return n < 0 ? errno : 0;
+}
+
+/* Allocates len bytes and frees them again. Returns 0 or an errno. A truncation frees the space at
+ * once, whereas XFS frees that of a deleted file in the background. */
+static int try_allocation(int fd, uint64_t len, bool may_write)
+{
+    int rc, errnum;
+
+    KVI_OS_RETRY(rc, kvi_os_call_allocate(fd, (off_t)len));
+    errnum = rc < 0 ? errno : 0;
+    if (may_write && kvi_os_is_refusal(errnum))
+        errnum = try_writing(fd, len);
+    KVI_OS_RETRY(rc, ftruncate(fd, 0));
+    return rc < 0 ? errno : errnum;
+}
+
+int kvi_os_posix_probe(int fd, const char *dir_path, uint64_t most, bool may_write, uint64_t *bytes)
+{
+    uint64_t fits = 0, fails = most, len = most;
+    struct rlimit limit;
+
+    if (getrlimit(RLIMIT_FSIZE, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY &&
+        (uint64_t)limit.rlim_cur < most)
+        return kvi_error_set(KV_ENOTSUP, "cannot test %s for space: the size of files is limited",
+                             dir_path);
+    do {
+        int errnum = try_allocation(fd, len, may_write);
+
+        if (kvi_os_is_refusal(errnum) || errnum == EFBIG)
+            return kvi_error_set(KV_ENOTSUP, "cannot allocate space in %s without writing it",
+                                 dir_path);
+        if (errnum && errnum != ENOSPC && errnum != EDQUOT)
+            return kvi_os_posix_error(errnum, "allocate space in %s", dir_path);
+        *(errnum ? &fails : &fits) = len;
+        len = (fits + (fails - fits) / 2) / ZEROS * ZEROS;
+    } while (len > fits && fails - fits > fits / 16);
+    *bytes = fits;
+    return KV_OK;
+}
+
 static void posix_prefetch(kvi_os_file *base, uint64_t offset, size_t len)
 {
     const posix_file *f = (const posix_file *)(const void *)base;

@@ -404,6 +404,36 @@ Test(os_fs_posix, a_disk_that_reports_no_size_is_not_full, TAGS(clock), .init = 
         SKIP("no permission to mount");
     cr_assert_eq(result, 0);
 }
+
+/* Returns 0: correct; 77: this machine does not allow mounts. */
+static int probe_small_disk(void *arg)
+{
+    const uint64_t size = 1 << 20;
+    uint64_t all = 0, part = 0, left = 0;
+    kvi_os_dir *d = NULL;
+    bool created;
+
+    (void)arg;
+    if (unshare(CLONE_NEWNS) || mount("", "/", "", MS_REC | MS_PRIVATE, NULL) ||
+        mount("tmpfs", root, "tmpfs", 0, "size=1m"))
+        return 77;
+    if (open_dir(root, false, &created, &d) || d->ops->probe(d, "p", 5 * size, false, &all) ||
+        d->ops->probe(d, "p", size / 3, false, &part) || d->ops->free_space(d, &left))
+        return 1;
+    if (left != size || kvi_os_dir_lookup(d, "p") != KV_ENOENT)
+        return 2;
+    return all <= size && all >= size - size / 16 && part == size / 3 ? 0 : 3;
+}
+
+Test(os_fs_posix, a_probe_finds_the_space_and_leaves_it_free, TAGS(clock), .init = setup,
+     .fini = teardown)
+{
+    int result = kvt_in_child(probe_small_disk, NULL);
+
+    if (result == 77)
+        SKIP("no permission to mount");
+    cr_assert_eq(result, 0);
+}
 #endif
 
 /* --- links ---------------------------------------------------------------------------------- */

@@ -28,6 +28,19 @@ static uint64_t held(void)
     return atomic_load(&t.l->disk_space.held);
 }
 
+static void count_ballast(void *user, const char *name)
+{
+    *(unsigned *)user += kvi_lsm_ballast_has_name(name);
+}
+
+static unsigned files(void)
+{
+    unsigned count = 0;
+
+    OK(kvi_sim_fs_each_file(t.env.fs, t.options.path, count_ballast, &count));
+    return count;
+}
+
 static unsigned fill(void)
 {
     unsigned n = 0;
@@ -53,7 +66,7 @@ Test(lsm_ballast, it_is_held_over_a_close_and_by_the_next_session)
     reopen_on_full_disk();
     bytes = held();
     cr_assert_geq(bytes, 64 << 10);
-    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 1);
+    cr_assert_geq(files(), KVI_LSM_BALLAST_LEAST_FILES);
     /* CURRENT does not count, nor does the byte that the close has added to each log. */
     cr_assert_eq(engine_stats(&t).disk_bytes + 48 + engine_segments(&t), kvi_sim_fs_used(t.env.fs),
                  "it counts as used");
@@ -79,7 +92,7 @@ Test(lsm_ballast, ballast_is_released_for_a_flush_or_if_unneeded)
     engine_repair(&t);
     kvi_lsm_disk_space_measure(t.l);
     cr_assert_eq(held(), 0);
-    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);
+    cr_assert_eq(files(), 0);
     engine_end(&t);
 }
 
@@ -153,41 +166,121 @@ Test(lsm_ballast, each_kind_of_work_retries_once_after_a_release)
     engine_end(&t);
 }
 
-/* A compaction finds no space beside the ballast. Its unfinished tables take whole blocks, so their
- * deletion frees more than their bytes. A new ballast would make the next attempt fail as well. */
-Test(lsm_ballast, it_is_not_made_again_from_the_space_of_failed_work)
+/* The work has failed at a sync. A new ballast would make it fail, and be repeated, without end. */
+Test(lsm_ballast, it_is_not_made_again_before_failed_work_is_repeated)
 {
-    uint64_t capacity;
-
     (void)fill();
     engine_idle(&t);
-    (void)kvi_lsm_ballast_release(t.l);
-    capacity = kvi_sim_fs_used(t.env.fs) + (64 << 10);
-    set_capacity(capacity);
-    kvi_lsm_disk_space_renew_ballast(t.l);
     cr_assert_gt(held(), 0);
-    set_capacity(capacity - 4096);
-    cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_COMPACTION));
-    set_capacity(capacity);
+    while (held() > 0)
+        cr_assert(kvi_lsm_disk_space_make_way(t.l, KVI_LSM_FOR_COMPACTION));
     kvi_lsm_disk_space_measure(t.l);
     cr_assert_eq(held(), 0);
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
+    kvi_lsm_disk_space_measure(t.l);
+    cr_assert_gt(held(), 0);
     engine_end(&t);
 }
 
-/* Returns a number that tells one ballast file from the next; 0: there is none. */
+Test(lsm_ballast, a_call_takes_only_what_it_needs_and_is_repeated)
+{
+    kvi_os_file *file;
+    uint64_t before;
+    unsigned count;
+
+    (void)fill();
+    reopen_on_full_disk();
+    before = held();
+    count = files();
+    OK(t.l->dir->ops->open(t.l->dir, "other", KVI_OS_CREATE, &file));
+    OK(file->ops->write(file, 0, "x", 1));
+    cr_assert_eq(files(), count - 1);
+    FAILS(file->ops->write(file, before, "x", 1), KV_ENOSPC, "other");
+    cr_assert_eq(files(), 0);
+    OK(file->ops->close(file));
+    OK(t.l->dir->ops->unlink(t.l->dir, "other"));
+    kvi_lsm_ballast_refill(t.l);
+    cr_assert_gt(held(), before / 2);
+    engine_end(&t);
+}
+
+Test(lsm_ballast, that_of_an_earlier_release_is_replaced)
+{
+    static const uint8_t zeros[4 * KVI_LSM_OLD_BALLAST_CHUNK];
+    kvi_file_name name;
+    kvi_os_dir *dir;
+    kvi_os_fs *fs;
+
+    (void)fill();
+    fs = t.env.os.fs;
+    OK(engine_close(&t));
+    kvi_sim_env_restart(&t.env);
+    OK(fs->ops->open_dir(fs, t.options.path, false, &(bool){false}, &dir));
+    OK(kvi_lsm_ballast_remove(dir));
+    OK(dir->ops->close(dir));
+    kvi_file_name_log_tmp(name, KVI_LSM_OLD_BALLAST_NO);
+    OK(kvi_sim_fs_put_file(t.env.fs, t.options.path, name, zeros, sizeof zeros));
+    set_capacity(kvi_sim_fs_used(t.env.fs));
+    engine_open(&t);
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TMP), 0);
+    cr_assert_geq(held(), sizeof zeros / 2);
+    engine_end(&t);
+}
+
+Test(lsm_ballast, it_is_removed_with_the_store)
+{
+    (void)fill();
+    OK(engine_close(&t));
+    cr_assert_gt(files(), 0);
+    OK(kvi_lsm_remove(t.env.os.fs, t.env.os.mem, t.options.path));
+    cr_assert_eq(files(), 0);
+    kvi_sim_env_restart(&t.env);
+    set_capacity(0);
+    engine_open(&t);
+    engine_end(&t);
+}
+
+/* A quota shrinks the sizes like a small disk, and they grow again when it is lifted. */
+Test(lsm_ballast, a_hidden_quota_is_found_and_forgotten)
+{
+    const kvi_sim_fs_faults quota = {.capacity = DISK, .hides_capacity = true};
+    unsigned n = 0;
+    int r;
+
+    engine_begin(&t);
+    t.options.shape = (kvi_lsm_sizes){0};
+    engine_open(&t);
+    kvi_sim_fs_set_faults(t.env.fs, &quota);
+    while ((r = engine_try_put(&t, n, 0)) == KV_OK)
+        n++;
+    FAILS(r, KV_ENOSPC, "raise the quota");
+    cr_assert(atomic_load(&t.l->room.tight));
+    set_capacity(0);
+    kvi_sim_clock_advance(&t.env.clock, KVI_SECOND_NS);
+    engine_put(&t, n, 0);
+    cr_assert_not(atomic_load(&t.l->room.tight));
+    engine_end(&t);
+}
+
+/* Returns a number that changes if any file of the ballast does; 0: there is none. */
 static uint64_t birth_of_ballast(void)
 {
     kvi_os_fs *fs = t.env.os.fs;
-    uint64_t birth = 0;
-    kvi_file_name name;
+    uint64_t sum = 0;
     kvi_os_dir *dir;
     bool created;
 
-    kvi_file_name_log_tmp(name, KVI_LSM_BALLAST_NO);
     OK(fs->ops->open_dir(fs, t.options.path, false, &created, &dir));
-    (void)dir->ops->birth(dir, name, &birth);
+    for (unsigned file = 1; file <= KVI_LSM_BALLAST_FILES; file++) {
+        uint64_t birth = 0;
+        kvi_file_name name;
+
+        (void)snprintf(name, sizeof name, "ballast-%u.libkv-new", file);
+        (void)dir->ops->birth(dir, name, &birth);
+        sum += birth;
+    }
     OK(dir->ops->close(dir));
-    return birth;
+    return sum;
 }
 
 /* With smaller memtables, the recovery has to flush some of the log. Returns true if it has needed

@@ -1,0 +1,16 @@
+/*
+ * The directory of a writable store, as the engine sees it: a call that finds no disk space takes
+ * it from the ballast, and is repeated (ballast.h, 1). A failed sync is never repeated, because the
+ * second one could succeed without the data. Files that are opened for reading are those of the
+ * directory itself.
+ */
+#ifndef KVI_LSM_BALLAST_DIR_H
+#define KVI_LSM_BALLAST_DIR_H
+
+#include "engine/lsm/space/ballast.h"
+
+/** Replaces l->dir by such a directory, which owns the former one and the state of the ballast.
+ *  Does nothing if the store has no ballast. KV_OK or KV_ENOMEM. */
+int kvi_lsm_ballast_dir_open(kvi_lsm *l) KVI_NODISCARD;
+
+#endif
