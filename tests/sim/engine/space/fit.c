@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "api/options.h"
+#include "sim/sim_disk.h"
 #include "system/base/hash.h"
 
 #define VALUE_MAX     (UINT32_C(8) << 20)
@@ -107,6 +108,9 @@ void kvt_fit_set_capacity(fit_run *r, uint64_t bytes)
 {
     r->capacity = bytes;
     kvt_room_set(r->m.env.fs, bytes);
+    r->m.env.fs->faults.hides_capacity = r->hidden;
+    r->m.env.fs->faults.allocates_by_writing = r->allocates_by_writing;
+    r->m.env.fs->faults.inodes = r->inodes;
 }
 
 static void add_log_bytes(void *user, const char *name)
@@ -320,4 +324,11 @@ void kvt_fit_begin(fit_run *r)
     kvi_sim_env_set_slice(&r->m.env, kvt_fit_below(r, 3) == 0 ? KVI_OS_SLICE : 0);
     kvt_fit_set_capacity(r, r->disk);
     CHECK(r, kvt_machine_open(&r->m) == KV_OK, "no store is created");
+}
+
+void kvt_fit_end(fit_run *r)
+{
+    kvt_fit_read_all(r);
+    CHECK(r, kvt_machine_close(&r->m) == KV_OK, "the close fails");
+    kvt_machine_deinit(&r->m);
 }

@@ -26,6 +26,9 @@ typedef struct fit_run {
     uint64_t disk;       /* its size; 0: unlimited */
     uint64_t least_room; /* the least that the other program or the quota leaves */
     uint64_t capacity;   /* bytes that the other program leaves now */
+    bool hidden;         /* the capacity is a quota that the free space does not show */
+    bool allocates_by_writing;
+    uint32_t inodes; /* number of files that the disk can have; 0: unlimited */
     uint32_t key_len, value_max, jobs;
     bool in_order;
     uint32_t keys;        /* number of keys that the overwrites draw from */
@@ -43,6 +46,8 @@ typedef struct fit_run {
 void kvt_fit_draw_run(fit_run *r, uint64_t seed);
 /** Creates the store. In a third of the runs it works in slices, as a stepped store does. */
 void kvt_fit_begin(fit_run *r);
+/** Compares the store with the model, closes it, and frees the machine. */
+void kvt_fit_end(fit_run *r);
 
 uint64_t kvt_fit_below(fit_run *r, uint64_t n);
 uint32_t kvt_fit_draw_len(fit_run *r);
