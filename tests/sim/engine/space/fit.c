@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "api/options.h"
+#include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "sim/sim_disk.h"
 #include "system/base/hash.h"
 
@@ -129,13 +131,13 @@ static void add_log_bytes(void *user, const char *name)
 }
 
 /** Checks the size of the log. Tables count with their garbage; the memtable is only sampled. */
-static void check_log(fit_run *r, const kv_statistics *s)
+static void check_log(fit_run *r, const kv_statistics *s, uint64_t tombstones)
 {
     struct {
         fit_run *r;
         uint64_t bytes;
     } sum = {r, 0};
-    uint64_t contents = r->live;
+    uint64_t contents = r->live + tombstones;
 
     for (size_t level = 0; level < KV_LEVELS; level++)
         contents += s->table_bytes[level];
@@ -151,10 +153,11 @@ void kvt_fit_restart(fit_run *r)
 
     if (how == 0) {
         kv_statistics s = kvt_fit_stats_of(r);
+        uint64_t unflushed = kvi_lsm_view_unflushed_bytes(atomic_load(&r->m.db->store->lsm->view));
 
         CHECK(r, kvt_machine_close(&r->m) == KV_OK, "the close fails");
         if (s.log_bytes > 0)
-            check_log(r, &s);
+            check_log(r, &s, kvi_min_u64(r->erased, unflushed));
         kvi_sim_env_restart(&r->m.env);
     } else if (how == 1) {
         kvt_machine_kill(&r->m);
@@ -204,6 +207,7 @@ void kvt_fit_erase_all(fit_run *r)
         if (r->size[key] == 0)
             continue;
         kvt_fit_erase(r, key);
+        r->erased += r->key_len;
         kvt_fit_pass(r, false);
         if (++count % period != 0 || count / period > INTERRUPTIONS)
             continue;
@@ -212,6 +216,7 @@ void kvt_fit_erase_all(fit_run *r)
         else if (habit == 1)
             CHECK(r, kv_flush(r->m.db) == KV_OK, "a flush of deletes fails");
     }
+    r->erased = 0;
 }
 
 /** Deletes the keys from `first` to `end` in one write. A transaction reads the first one. */
@@ -290,7 +295,7 @@ void kvt_fit_rest(fit_run *r)
     }
     s = kvt_fit_stats_of(r);
     if (s.log_bytes > (64 << 10)) /* otherwise the log may be that of a crashed session */
-        check_log(r, &s);
+        check_log(r, &s, 0);
 }
 
 void kvt_fit_draw_run(fit_run *r, uint64_t seed)

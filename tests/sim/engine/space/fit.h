@@ -35,6 +35,7 @@ typedef struct fit_run {
     uint32_t size[KEYS];  /* of the entry; 0: there is none */
     uint32_t stamp[KEYS]; /* decides the bytes of its value */
     uint64_t live;
+    uint64_t erased; /* bytes of the deletes that the running kvt_fit_erase_all() has made */
 } fit_run;
 
 #define CHECK(r, condition, what)                                                              \
