@@ -182,3 +182,29 @@ int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f)
     return kvi_error_set(KV_ECORRUPT, "table %s is incomplete: it should have %llu bytes", name,
                          (unsigned long long)f->size);
 }
+
+int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
+                              uint8_t *store_id, bool *used)
+{
+    kvi_journal_reader reader;
+    kvi_os_file *file;
+    kvi_file_name name;
+    size_t got;
+    int err;
+
+    kvi_file_name_manifest(name, number);
+    err = dir->ops->open(dir, name, KVI_OS_READ, &file);
+    if (err)
+        return err;
+    memset(store_id, 0, 16);
+    err = file->ops->read(file, KVI_JOURNAL_AT_STORE, store_id, 16, &got);
+    if (!err)
+        err = kvi_journal_reader_open_headless(&reader, mem, file, name, KVI_JOURNAL_MANIFEST,
+                                               store_id, number, NULL);
+    if (!err) {
+        *used = reader.synced > 0 && (reader.generation > 1 || reader.file_size != reader.synced);
+        kvi_journal_reader_close(&reader);
+    }
+    (void)file->ops->close(file); /* it was only read */
+    return err;
+}

@@ -35,4 +35,9 @@ int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own
  *  is too short, or its end is allocated but not written. */
 int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f) KVI_NODISCARD;
 
+/** Sets *used to whether CURRENT has named this manifest. One that a crash has left unused has
+ *  nothing after its first record. store_id: gets the 16 bytes from its header. */
+int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
+                              uint8_t *store_id, bool *used) KVI_NODISCARD;
+
 #endif

@@ -1,7 +1,6 @@
 /*
  * Creates a store: its identity, an empty version, and the first manifest; see recover.h.
  */
-#include "engine/lsm/recovery/newer_files.h"
 #include "engine/lsm/recovery/own_files.h"
 #include "engine/lsm/recovery/recover.h"
 #include "system/base/hash.h"

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "engine/crypt/crypt_file.h"
+#include "engine/lsm/files/file_proof.h"
 #include "engine/sstable/table.h"
 #include "system/base/bytes.h"
 
@@ -21,32 +22,6 @@ static int report(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_ent
     l->changes.mixed = true;
     return kvi_lsm_salvage_accept_loss(
         l, name, kvi_error_set(KV_ECORRUPT, "%s %s %s", name, relation, manifest));
-}
-
-int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
-                              uint8_t *store_id, bool *used)
-{
-    kvi_journal_reader reader;
-    kvi_os_file *file;
-    kvi_file_name name;
-    size_t got;
-    int err;
-
-    kvi_file_name_manifest(name, number);
-    err = dir->ops->open(dir, name, KVI_OS_READ, &file);
-    if (err)
-        return err;
-    memset(store_id, 0, ID_LEN);
-    err = file->ops->read(file, KVI_JOURNAL_AT_STORE, store_id, ID_LEN, &got);
-    if (!err)
-        err = kvi_journal_reader_open_headless(&reader, mem, file, name, KVI_JOURNAL_MANIFEST,
-                                               store_id, number, NULL);
-    if (!err) {
-        *used = reader.synced > 0 && (reader.generation > 1 || reader.file_size != reader.synced);
-        kvi_journal_reader_close(&reader);
-    }
-    (void)file->ops->close(file); /* it was only read */
-    return err;
 }
 
 int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,

@@ -23,11 +23,6 @@
 #define KVI_LSM_MIXED_REMEDY \
     KVI_LSM_RESTORE_REMEDY "; otherwise put the newest CURRENT, MANIFEST and logs back"
 
-/** Sets *used to whether CURRENT has named this manifest. One that a crash has left unused has
- *  nothing after its first record. store_id: gets the 16 bytes from its header. */
-int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
-                              uint8_t *store_id, bool *used) KVI_NODISCARD;
-
 /** Returns KV_ECORRUPT for a newer manifest (1 and 4), unless this is a salvage. */
 int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
                                   const kvi_dir_listing *files) KVI_NODISCARD;
