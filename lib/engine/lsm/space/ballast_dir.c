@@ -154,6 +154,11 @@ static void file_evict(kvi_os_file *base)
     file_of(base)->file->ops->evict(file_of(base)->file);
 }
 
+static uint64_t file_id(kvi_os_file *base)
+{
+    return file_of(base)->file->ops->id(file_of(base)->file);
+}
+
 static void file_renamed(kvi_os_file *base, const char *name)
 {
     kvi_os_file *f = file_of(base)->file;
@@ -199,6 +204,7 @@ static struct kvi_os_file_ops file_ops(const struct kvi_os_file_ops *own)
         .evict = own->evict ? file_evict : NULL,
         .mapping = own->mapping ? &mapping : NULL,
         .renamed = file_renamed,
+        .id = own->id ? file_id : NULL,
     };
 }
 
