@@ -48,6 +48,7 @@ int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
 typedef struct contents {
     uint64_t seq; /* of its last write; 0: none, or unknown */
     bool has_missing_ranges;
+    bool synced_only; /* set by the caller: other records of a log do not count */
 } contents;
 
 static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents *out)
@@ -62,7 +63,8 @@ static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents 
     if (err)
         return err;
     *file = NULL;
-    *out = (contents){kvi_sst_table_meta(t)->seq_max, kvi_sst_table_has_missing_ranges(t)};
+    out->seq = kvi_sst_table_meta(t)->seq_max;
+    out->has_missing_ranges = kvi_sst_table_has_missing_ranges(t);
     kvi_sst_table_close(t);
     return KV_OK;
 }
@@ -86,14 +88,14 @@ static int read_records(kvi_lsm *l, const char *name, uint64_t number, kvi_os_fi
     return err == KV_ENOTFOUND || err == KV_ECORRUPT ? KV_OK : err;
 }
 
-/* Only synced records count: a log in doubt may end with refused writes (doubt.h). The end marker
- * that shows which ones were synced comes after them, so the log is read twice. */
+/* The end marker that shows which records were synced comes after them, so the log is read twice
+ * if only they count. */
 static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
 {
-    uint64_t synced = 0;
+    uint64_t synced = out->synced_only ? 0 : UINT64_MAX;
     int err = read_records(l, name, number, file, &synced, out);
 
-    return err ? err : read_records(l, name, number, file, &synced, out);
+    return err || !out->synced_only ? err : read_records(l, name, number, file, &synced, out);
 }
 
 /** Leaves *out as it is if the file cannot be understood. */
@@ -117,12 +119,14 @@ static int read_contents(kvi_lsm *l, const kvi_dir_entry *f, contents *out)
 int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
                              const kvi_dir_listing *files, uint64_t last_seq)
 {
+    /* A log of the store itself may end with refused writes (doubt.h). A checkpoint has none. */
+    const bool is_checkpoint = state->finished && state->closed.last_seq == 0;
     int err = KV_OK;
 
     if (!state->has_link || l->salvage.mixed)
         return KV_OK;
     for (const kvi_dir_entry *f = files->files; !err && f < files->files + files->count; f++) {
-        contents found = {.seq = 0};
+        contents found = {.synced_only = !is_checkpoint};
 
         if ((f->kind == KVI_FILE_NAME_IS_TABLE && f->number >= state->next_file) ||
             (f->kind == KVI_FILE_NAME_IS_LOG && f->number < state->min_log && l->changes.copied))
