@@ -113,7 +113,7 @@ Test(lsm_table_descriptors, cursors_of_another_store_stop_no_reader, .init = set
 
 /* --- a slow thread ------------------------------------------------------------------------ */
 
-/** Returns the memory of all tables that are not closed. They are equal, so it tells their number. */
+/** Returns the memory of all tables that are not closed. All have the same size. */
 static size_t memory_of_tables(void)
 {
     size_t bytes = 0;
