@@ -68,6 +68,21 @@ static size_t length_at(const uint8_t *p)
     return len ? kvi_journal_record_len(len) : 0;
 }
 
+/** Loads a journal, and clears the end marker of a log, which length_at() cannot tell. */
+static const char *load_records(vault *v, const char *part)
+{
+    const char *name = vault_load(v, part);
+    uint8_t *file = v->bytes.data;
+    uint64_t seed = kvi_journal_seed(KVI_JOURNAL_LOG, file + KVI_JOURNAL_AT_STORE,
+                                     kvi_get_u64(file + KVI_JOURNAL_AT_NUMBER));
+
+    for (size_t at = KVI_JOURNAL_HEADER_LEN; at + KVI_JOURNAL_END_LEN <= v->bytes.len;
+         at += KVI_JOURNAL_ALIGN)
+        if (kvi_journal_end_decode(seed, at, kvi_get_u64(file + at)) <= at)
+            memset(file + at, 0, KVI_JOURNAL_END_LEN);
+    return name;
+}
+
 /** Corrects the checksums of all records and marks. Removes the watermarks, and so the notes. */
 static void correct_journal(uint8_t *file)
 {
@@ -91,7 +106,7 @@ static void correct_journal(uint8_t *file)
 /** Changes bytes of each record. Also replaces each but the last by marks, if these fit. */
 static void alter_records(vault *v, const char *part, const char *left_out_detail)
 {
-    const char *name = vault_load(v, part);
+    const char *name = load_records(v, part);
     unsigned left_out = 0;
 
     correct_journal(v->bytes.data);
@@ -115,7 +130,7 @@ static void alter_records(vault *v, const char *part, const char *left_out_detai
         correct_journal(v->bytes.data);
         FAILS(open_with(v, name, &v->bytes), KV_ECORRUPT, left_out_detail);
         left_out++;
-        vault_load(v, part);
+        load_records(v, part);
     }
     cr_assert_gt(left_out, 0);
 }
