@@ -11,7 +11,8 @@
  *    manifest like any other, so it survives a crash.
  * 2. The damaged file is kept under another name for inspection, as long as all such files have at
  *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
- *    deleted when disk space is low.
+ *    deleted when disk space is low. A standalone store spares an intact one, such as a table that
+ *    has come back, because it may be the only copy of its keys.
  * 3. Compactions skip tables with missing ranges and work around them (pick.c).
  * 4. A cluster node asks which ranges are missing, fetches their data from other replicas, writes
  *    it again, and reports that (repair/table_repair.h). Then the table with missing ranges is
@@ -92,7 +93,7 @@ void kvi_lsm_damage_process(kvi_lsm *l);
 bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f);
 /** Counts a file that an earlier session kept. For opening. */
 void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name);
-/** Deletes all kept files to free disk space. */
+/** Deletes the kept files to free disk space (2). */
 void kvi_lsm_damage_drop_kept(kvi_lsm *l);
 
 /* --- shared by damage*.c ------------------------------------------------------------------ */

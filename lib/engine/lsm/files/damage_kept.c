@@ -1,6 +1,7 @@
 /*
  * The files of damaged tables that are kept for inspection; see damage.h.
  */
+#include "engine/crypt/crypt_file.h"
 #include "engine/lsm/damage.h"
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/file_proof.h"
@@ -45,6 +46,41 @@ void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name)
 
 /** Deletes all kept files to free disk space. Some may be gone already, deleted after an
  *  inspection. */
+static int read_all(kvi_sst_table *t)
+{
+    kvi_cursor *c;
+    int r = kvi_sst_table_cursor(t, KVI_SST_BYPASS_CACHE, &c);
+
+    if (r < 0)
+        return r;
+    for (r = c->ops->first(c); r == KV_OK && c->valid;)
+        r = c->ops->next(c);
+    c->ops->close(c);
+    return r;
+}
+
+/** Returns false only if the kept file is known to be damaged. */
+static bool may_be_intact(kvi_lsm *l, const char *name, uint64_t number)
+{
+    kvi_sst_env env = l->sst;
+    kvi_os_file *file = NULL;
+    kvi_sst_table *t;
+    int r = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
+
+    env.damaged = NULL; /* the table is not the store's to repair */
+    if (r == KV_OK)
+        r = kvi_crypt_file_reader(l->store.crypt, l->mem, number, &file);
+    if (r == KV_OK)
+        r = kvi_sst_table_open_within(&env, file, number, 0, &t);
+    if (r == KV_OK) {
+        r = read_all(t);
+        kvi_sst_table_close(t);
+    } else if (file) {
+        (void)file->ops->close(file); /* it was only read */
+    }
+    return r != KV_ECORRUPT && r != KV_EFORMAT;
+}
+
 void kvi_lsm_damage_drop_kept(kvi_lsm *l)
 {
     const kvi_lsm_prover prover = {l->mem, l->dir, l->store.id};
@@ -62,6 +98,8 @@ void kvi_lsm_damage_drop_kept(kvi_lsm *l)
             kvi_lsm_file_prove(&prover, &files.files[i], &own) < 0 || !own)
             continue;
         kvi_dir_entry_name(&files.files[i], name);
+        if (!l->traits.repairs_losses && may_be_intact(l, name, files.files[i].number))
+            continue;
         if (l->dir->ops->unlink(l->dir, name) < 0)
             kvi_lsm_damage_count_kept_file(l, name);
     }

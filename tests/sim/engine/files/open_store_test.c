@@ -10,7 +10,9 @@
  *
  * SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
+#include "api/store.h"
 #include "engine/journal/journal_format.h"
+#include "engine/lsm/damage.h"
 #include "sim/engine/files/original.h"
 #include "sim/scale.h"
 #include "support/check.h"
@@ -215,8 +217,10 @@ static void return_after_quarantine(uint64_t seed)
     (void)kvi_sim_exec_run_all(&m.env.exec, 1000);
     OK(kvt_machine_close(&m));
     kvt_tool_copy(m.env.fs, KVT_STORE_PATH, table, table->bytes.len, false);
-    if (kvt_machine_open(&m) == KV_OK) /* a small table may have had all of the store's records */
+    if (kvt_machine_open(&m) == KV_OK) { /* a small table may have had all of the store's records */
+        kvi_lsm_damage_drop_kept(m.db->store->lsm); /* as when disk space is low */
         OK(kvt_machine_close(&m));
+    }
     kvt_files_read(&later, m.env.fs, KVT_STORE_PATH);
     kvi_file_name_kept(kept, table->number);
     cr_assert(kvt_file_equals(table, kvt_files_find(&later, kept)) ||
