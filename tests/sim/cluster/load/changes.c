@@ -179,6 +179,17 @@ static void leave_free(c1_load *l, unsigned machine, uint64_t bytes)
     kvi_sim_fs_set_faults(fs, &faults);
 }
 
+/* Leaves a node a little less than its reserve. Its ballast counts as space left. */
+static void take_reserve(c1_load *l, unsigned machine, uint64_t reserve)
+{
+    const uint64_t wanted = reserve - reserve / 16;
+    kv_statistics s = KV_STATISTICS_INIT;
+
+    leave_free(l, machine, wanted);
+    if (kv_stats(l->db[machine][0], &s) == KV_OK && s.disk_left > wanted)
+        leave_free(l, machine, wanted - kvi_min_u64(s.disk_left - wanted, wanted));
+}
+
 /* Returns true if each node among the first machines says that it refuses puts. shrinks: takes
  * space from those that do not. */
 static bool are_full(c1_load *l, unsigned machines, bool shrinks)
@@ -194,7 +205,7 @@ static bool are_full(c1_load *l, unsigned machines, bool shrinks)
             continue;
         full = false;
         if (shrinks)
-            leave_free(l, i, s.disk_reserve - s.disk_reserve / 16);
+            take_reserve(l, i, s.disk_reserve);
     }
     return full;
 }
