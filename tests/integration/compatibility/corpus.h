@@ -33,6 +33,9 @@
  *              (repair/scrub.h), and with an exception in its record of a loss
  *   1-8ae4e9c  release 0.5.0
  *   2-8ae4e9c  release 0.5.0: encrypted stores
+ *   1-03485f7  0.6.0 as of commit 03485f7: logs have end markers, and logs and manifests have links
+ *              (journal/journal_format.h)
+ *   2-03485f7  the same, encrypted
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
