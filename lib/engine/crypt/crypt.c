@@ -250,10 +250,11 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
 static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
                        keyring_work *w)
 {
+    static const char BLANKS[] = {'\n', '\r', ' ', '\t'};
     const uint8_t *p = key.data;
     size_t end = key.len, len = 0;
 
-    while (end > 0 && memchr("\n\r \t", p[end - 1], 4))
+    while (end > 0 && memchr(BLANKS, p[end - 1], sizeof BLANKS))
         end--;
     for (size_t i = mark_len(p, end); i < end + ended && len + 2 <= sizeof w->list; i++) {
         uint8_t byte = i < end ? p[i] : '\n';
