@@ -185,10 +185,11 @@ void guest_measure_process(unsigned stores, enum guest_meter descriptors)
     struct rlimit limit;
 
     for (const struct dirent *e; fds && (e = readdir(fds));) {
-        char target[GUEST_PATH_MAX] = "";
+        char link[sizeof "/proc/self/fd/" + sizeof e->d_name], target[GUEST_PATH_MAX] = "";
 
+        (void)snprintf(link, sizeof link, "/proc/self/fd/%s", e->d_name);
         if (strtol(e->d_name, NULL, 10) <= guest.peers_fd || /* the check's own */
-            readlinkat(dirfd(fds), e->d_name, target, sizeof target - 1) < 0 ||
+            readlink(link, target, sizeof target - 1) < 0 || /* a sandbox refuses readlinkat */
             strncmp(target, "/proc/", 6) == 0 || strncmp(target, "socket:", 7) == 0)
             continue;
         if (strstr(target, ".sst"))

@@ -413,6 +413,11 @@ static void sandbox(guest_actor *a)
 
     if (!kvt_seccomp_read_manual(&for_store, &for_tcp, &optional))
         guest_violation("cannot read the system calls of kv_security(7)");
+#ifndef SYS_readlink /* then the meter of descriptors needs this call */
+    for (size_t i = 0; i < optional.count; i++)
+        if (strcmp(optional.names[i], "readlinkat") == 0)
+            memmove(&optional.names[i], &optional.names[--optional.count], sizeof *optional.names);
+#endif
     /* prctl() installs the filters, so it comes last. */
     for (size_t i = 0; i < optional.count; i++)
         if (!kvt_calls_have(&for_tcp, optional.names[i]) &&
