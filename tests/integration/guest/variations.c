@@ -436,15 +436,23 @@ static void sandbox(guest_actor *a)
 
 /* --- Rest ----------------------------------------------------------------------------------- */
 
+#define BALLAST_FILES 6u /* kv_production(7) */
+
+/* The ballast of a store on an ample disk has a limit of its own. */
 static unsigned count_logs(guest_actor *a)
 {
-    unsigned count = 0;
+    unsigned count = 0, ballast = 0;
     DIR *dir;
 
     (void)snprintf(a->path, sizeof a->path, "%s/store", guest.dir);
     dir = opendir(a->path);
     for (const struct dirent *e; dir && (e = readdir(dir));)
-        count += strstr(e->d_name, ".log") || strstr(e->d_name, ".libkv-new");
+        if (strncmp(e->d_name, "ballast-", strlen("ballast-")) == 0)
+            ballast++;
+        else
+            count += strstr(e->d_name, ".log") || strstr(e->d_name, ".libkv-new");
+    if (ballast > BALLAST_FILES)
+        guest_violation("the ballast has %u files, not %u", ballast, BALLAST_FILES);
     if (dir)
         (void)closedir(dir);
     return count;
