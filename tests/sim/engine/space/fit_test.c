@@ -19,6 +19,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "sim/engine/space/fit.h"
 
 #define TTL_MS       600000u
@@ -189,6 +191,18 @@ static uint64_t table_bytes(fit_run *r)
     return bytes;
 }
 
+/** Returns the bytes of the tables in level 0 that a flush has left uncompressed, as it does while
+ *  writers wait for it. A compaction shrinks these even if they have no garbage. */
+static uint64_t uncompressed_bytes(const fit_run *r)
+{
+    const kvi_version *v = atomic_load(&r->m.db->store->lsm->view)->version;
+    uint64_t bytes = 0;
+
+    for (uint32_t i = 0; i < v->level[0].count; i++)
+        bytes += v->level[0].files[i]->has_compression ? 0 : v->level[0].files[i]->size;
+    return r->plan.options.compression == KV_COMPRESS_NONE ? 0 : bytes;
+}
+
 /** Returns a value of which only the first random_len bytes differ from those of other values. The
  *  rest is zeros, or compresses only beside another such value. */
 static kv_slice mixed_value(uint32_t stamp, size_t len, size_t random_len, bool zeros)
@@ -233,7 +247,7 @@ static void run_garbage(uint64_t seed)
     kvi_sim_clock_advance(&r.m.env.clock, TTL_MS * KVI_MS_NS);
     for (unsigned i = 0; i < 5; i++)
         kvt_fit_rest(&r);
-    at_rest = table_bytes(&r);
+    at_rest = table_bytes(&r) - uncompressed_bytes(&r);
     CHECK(&r, kv_compact(r.m.db, NULL, NULL, NULL, NULL) == KV_OK, "a compaction fails");
     r.live = table_bytes(&r);
     CHECK(&r, at_rest <= r.live * 3 / 2 + r.disk / 64 * 3 / 4, "garbage stays");
