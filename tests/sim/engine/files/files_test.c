@@ -79,10 +79,22 @@ static bool may_lack_link(const kvt_original *o, const kvt_file *log)
     return o->crash != KVI_SIM_KEEP && o->first_log < log->number;
 }
 
+/** Returns whether the store has only been created. Without CURRENT, its directory is then that of
+ *  an interrupted creation, which rightly gets a new store. */
+static bool is_unused(const kvt_original *o)
+{
+    for (const kvt_file *f = o->files.at; f < o->files.at + o->files.count; f++)
+        if (f->kind == KVI_FILE_NAME_IS_LOG || f->kind == KVI_FILE_NAME_IS_TABLE)
+            return false;
+    return o->acked == 0;
+}
+
 static void delay(trial *t, const kvt_file *f, bool is_short)
 {
     size_t len = is_short && f->bytes.len > 0 ? (size_t)draw(t, f->bytes.len) : 0;
 
+    if (len == 0 && f->kind == KVI_FILE_NAME_IS_CURRENT && is_unused(t->o))
+        return;
     if (len > 0)
         kvt_tool_copy(t->m.env.fs, KVT_STORE_PATH, f, len, draw_in_place(t));
     else
