@@ -101,8 +101,7 @@ typedef struct kvi_api_layout {
     void (*step)(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
     /* Processes the results of the executor's jobs that kv_step() has just run. */
     void (*after_jobs)(kvi_api_store *s);
-    /* Standalone: the slow path of kvi_api_follow_begun(). */
-    void (*finish_begun)(kvi_api_store *s, enum kvi_api_access access);
+    void (*follow)(kvi_api_store *s, enum kvi_api_access access); /* order.h */
     /* Returns the nanoseconds until `step` has work; 0: now; -1: not before a wake-up. */
     int64_t (*deadline)(kvi_api_store *s);
 
@@ -124,21 +123,6 @@ const kvi_api_layout *kvi_api_placed_layout(void);
 static inline bool kvi_api_has_cluster(void)
 {
     return kvi_api_placed_layout() != NULL;
-}
-
-/** Returns whether a step has begun, but not run, requests that this kind of call must follow. */
-static inline bool kvi_api_has_begun(const kvi_api_store *s, enum kvi_api_access access)
-{
-    return KVI_UNLIKELY(s->stepped) && s->runner.begun[access] > s->runner.steps.ran;
-}
-
-/** Keeps a blocking call from overtaking the requests that a step has begun: waits for them, or
- *  runs them. Leaves their syncs to the executor, and their callbacks to kv_step(). For any store,
- *  but not in a callback. */
-static inline void kvi_api_follow_begun(kvi_api_store *s, enum kvi_api_access access)
-{
-    if (kvi_api_has_begun(s, access))
-        s->layout->finish_begun(s, access);
 }
 
 #endif

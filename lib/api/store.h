@@ -130,7 +130,7 @@ struct kvi_api_store {
 struct kv_snap {
     kvi_api_store *store;
     kvi_lsm_snapshot view; /* its seq is KVI_LSM_SEQ_LATEST while it is on runner.snapshots */
-    uint64_t ticket;       /* its place among the requests, while it is on runner.snapshots */
+    uint64_t ticket;       /* its place among the requests, if the runner takes it */
     _Atomic uint32_t refs;
 };
 

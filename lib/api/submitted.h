@@ -68,6 +68,7 @@ typedef struct kvi_api_submitted {
         struct {
             kvi_post begin, cancel;
             kvi_request request;
+            kvi_turn *turn; /* of a page, between its requests */
         } placed;
     };
 } kvi_api_submitted;
@@ -81,6 +82,8 @@ void kvi_api_submitted_state_deinit(kvi_api_store *s);
 /** Refuses a request as kvi_api_submitted_start() would, before anything is copied for it. Called
  *  only while calls.refusing is set, so that other requests take the lock only once. */
 int kvi_api_submitted_check(kvi_api_store *s, const kv_request *request) KVI_NODISCARD;
+/** Returns whether no request is in flight, except those of watches. */
+bool kvi_api_submitted_none(kvi_api_store *s);
 /** Creates a call with copies of the request's key, value and context. KV_ENOMEM. */
 int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submitted **out)
     KVI_NODISCARD;
@@ -138,6 +141,8 @@ void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result
 void kvi_api_runner_init(kvi_api_store *s);
 /** Frees the runner, which is closed or was never started. */
 void kvi_api_runner_deinit(kvi_api_store *s);
+/** Allocates what the runner needs from its first request on. KV_ENOMEM. */
+int kvi_api_runner_prepare(kvi_api_store *s) KVI_NODISCARD;
 /** Starts the runner thread if the store needs one and it is not running. KV_ENOMEM. */
 int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
 /** Runs the thread's loop once. Returns how long it then sleeps, unless runner.work is set; -1:
@@ -153,8 +158,11 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns);
 /** Returns when kvi_api_step_requests() has work, like kvi_api_step_runner_deadline(). */
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 
-/** Runs or awaits the requests that a step has begun: the slow path of kvi_api_follow_begun(). */
-void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access);
+/** For a blocking call: returns when the requests up to a ticket have run, except for their syncs.
+ *  Runs them itself, unless another thread does. Leaves their callbacks to the stepping thread. */
+void kvi_api_step_follow(kvi_api_store *s, uint64_t ticket);
+/** The slow path of kvi_api_follow_key(). */
+void kvi_api_runner_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access);
 
 /** Returns the earlier of two deadlines in nanoseconds, where -1 means none. */
 static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
@@ -168,13 +176,12 @@ static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
  *  least one if possible. Has the executor sync the written requests that must be durable.
  *  memory_only: stops at a request that needs a worker, and returns true then. */
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
-/** For a blocking call: runs the requests up to a ticket. If a write is stalled or throttled, waits
- *  for it if `waits` is set, and otherwise returns. No callback can run meanwhile. So reads beyond
- *  the limit of results (5) stay in the queue, each with a snapshot of its turn. */
-void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket, bool waits);
+/** For a blocking call: runs the requests up to a ticket, and waits for stalled and throttled
+ *  writes. No callback may be able to run meanwhile. So reads beyond the limit of results (5) stay
+ *  in the queue, each with a snapshot of its turn. */
+void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket);
 /** Returns a reference to a snapshot that is taken after all requests that were submitted so far,
- *  and before any later write. Blocking calls follow it, as if a step had begun it. Never waits.
- *  The host's thread of a stepped store. KV_ENOMEM. */
+ *  and before any later write. Never waits. Any thread. KV_ENOMEM. */
 int kvi_api_step_runner_snapshot(kvi_api_store *s, kv_snap **out) KVI_NODISCARD;
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. */
 void kvi_api_step_runner_end_synced(kvi_api_store *s);

@@ -18,8 +18,7 @@
 #include "system/os/thread.h"
 
 #define KVI_API_SUBMITTED_MAX            65536u /* limit of requests in flight; then KV_EBUSY */
-/* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. Their
- * results take another 1/8. */
+/* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. */
 #define KVI_API_SUBMITTED_BUDGET_DIVISOR 8u
 
 /** Used by any thread, under `lock` unless stated otherwise. */
@@ -64,33 +63,34 @@ typedef struct kvi_api_deferred_write {
     uint64_t stalled_ns; /* monotonic time of the first failed try; 0: none failed */
 } kvi_api_deferred_write;
 
-/** The progress of the requests of an ordered store (step_runner.c). Used by one thread at a
- *  time (step_worker.c), except for the fields under calls.lock. */
+/** The progress of the requests of an ordered store (step_runner.c). Used by the thread that
+ *  owns the runner (step_worker.c), except for atomic fields and those under calls.lock. */
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
-    uint64_t ticket;      /* the request that the attempt belongs to; 0: none */
-    kvi_lsm_delay delay;  /* the last write's delay; no other write starts before its end */
-    uint64_t resume_ns;   /* when to ask the engine about that delay again; 0: it is over */
-    kvi_list unsynced;    /* kvi_api_submitted.link: written, waiting for the next sync */
-    kvi_list syncing;     /* kvi_api_submitted.link: covered by the sync in progress */
-    kvi_list *postponed;  /* during kvi_api_step_runner_run_up_to(); otherwise NULL */
+    uint64_t ticket;            /* the request that the attempt belongs to; 0: none */
+    kvi_lsm_delay delay;        /* the last write's delay; no other write starts before its end */
+    _Atomic uint64_t resume_ns; /* when to ask the engine about that delay again; 0: it is over */
+    kvi_list unsynced;          /* kvi_api_submitted.link: written, waiting for the next sync */
+    kvi_list syncing;           /* kvi_api_submitted.link: covered by the sync in progress */
+    kvi_list *postponed;        /* during kvi_api_step_runner_run_up_to(); otherwise NULL */
     _Atomic uint64_t ran; /* all requests up to this ticket have run, except for their syncs */
     uint64_t sync_seq;
     kvi_os_job sync_job;
     kvi_api_deferred_wait sync;
 } kvi_api_step_runner;
 
-/** The kinds of blocking calls, by the submitted requests that they must not overtake. */
+/** The kinds of calls, by the submitted requests that they must not overtake (order.h). */
 enum kvi_api_access {
-    KVI_API_READS,  /* follows writes, unless these are stalled or throttled */
-    KVI_API_WRITES, /* follows all requests; so does a call that syncs or flushes */
+    KVI_API_READS,  /* follows writes; so does a call that syncs or flushes */
+    KVI_API_WRITES, /* follows reads and writes */
     KVI_API_ACCESSES
 };
 
 /** Runs the requests of an ordered store (runner.c). */
 typedef struct kvi_api_runner {
-    kvi_list waiting;    /* under calls.lock */
-    atomic_bool started; /* the thread is running; set under calls.lock */
+    kvi_list waiting;     /* under calls.lock */
+    atomic_bool started;  /* the thread is running; set under calls.lock */
+    atomic_bool prepared; /* the filters have their memory; set under calls.lock */
     kvi_os_thread thread;
     kvi_os_notifier work; /* the thread sleeps on it */
     _Atomic bool stop;    /* tells the thread, or the job, to end */
@@ -98,14 +98,18 @@ typedef struct kvi_api_runner {
     /* step_worker.c: */
     kvi_os_job job;
     kvi_api_deferred_wait job_end;
-    bool at_worker; /* the stepping thread has submitted the job, and has not seen its end */
-    /* For each kind of blocking call, the ticket of the last request that it must follow: */
-    uint64_t newest[KVI_API_ACCESSES]; /* among all submitted requests; under calls.lock */
-    uint64_t begun[KVI_API_ACCESSES];  /* among those that a step has begun; the host's thread */
-    kvi_list snapshots; /* kv_snap.view.link: to be taken in their turn; under calls.lock */
+    bool at_worker;     /* the stepping thread has submitted the job, and has not seen its end */
+    atomic_bool owned;  /* a thread, or the job, owns the runner */
+    kvi_list followers; /* the blocking calls that wait for the owner; under calls.lock */
+    _Atomic uint64_t wanted; /* the least ticket that one of them waits for; UINT64_MAX: none */
+    kvi_list snapshots;      /* kv_snap.view.link: to be taken in their turn; under calls.lock */
     /* overtake.c, under calls.lock: */
     kvi_list candidates[2]; /* gets whose earlier writes have all run, and the other gets */
-    kvi_api_write_filter writes;
+    kvi_api_write_filter writes, reads;
+    kvi_os_event *try_ended; /* set after the try of a get; NULL: no thread sleeps on it */
+    /* For each kind of call, the ticket of the newest request that it may have to follow. Read
+     * without the lock. */
+    _Atomic uint64_t newest[KVI_API_ACCESSES];
 } kvi_api_runner;
 
 #endif

@@ -8,12 +8,17 @@
 #define PROBES     3u
 #define PREFIX_MAX 63u /* longest prefix, in bytes; prefix_lens has a bit for each length */
 
+static uint16_t *slot_of(const kvi_api_write_filter *f, uint64_t hash)
+{
+    return &f->slots[hash & ((1u << f->bits) - 1)];
+}
+
 void kvi_api_write_filter_add(kvi_api_write_filter *f, kvi_slice key)
 {
     uint64_t hash = kvi_hash64(key.data, key.len, 0);
 
-    for (unsigned i = 0; i < PROBES; i++, hash /= KVI_API_WRITE_FILTER_SLOTS)
-        f->slots[hash % KVI_API_WRITE_FILTER_SLOTS] = (uint16_t)f->ticket;
+    for (unsigned i = 0; i < PROBES; i++, hash >>= f->bits)
+        *slot_of(f, hash) = (uint16_t)f->ticket;
 }
 
 void kvi_api_write_filter_add_range(kvi_api_write_filter *f, kvi_slice from, kvi_slice to)
@@ -31,8 +36,8 @@ static uint64_t find_exactly(const kvi_api_write_filter *f, const void *key, siz
 {
     uint64_t hash = kvi_hash64(key, len, 0), age = 0;
 
-    for (unsigned i = 0; i < PROBES; i++, hash /= KVI_API_WRITE_FILTER_SLOTS)
-        age = kvi_max_u64(age, (uint16_t)(f->ticket - f->slots[hash % KVI_API_WRITE_FILTER_SLOTS]));
+    for (unsigned i = 0; i < PROBES; i++, hash >>= f->bits)
+        age = kvi_max_u64(age, (uint16_t)(f->ticket - *slot_of(f, hash)));
     return f->ticket - age;
 }
 

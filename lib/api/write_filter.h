@@ -1,5 +1,5 @@
 /*
- * Tells which submitted write a get must follow. It works like a Bloom filter whose slots hold
+ * Tells which submitted write a call must follow; another filter has the reads. It works like a Bloom filter whose slots hold
  * tickets instead of bits, so nothing has to be removed when a write has run.
  *
  * 1. An answer is never below the ticket of the last write that may change the key. A collision
@@ -7,14 +7,16 @@
  * 2. A slot has the low bits of a ticket, and stands for the newest ticket with these bits.
  * 3. A deleted range counts as a write of all keys that begin with the common prefix of its bounds.
  *
- * Keys are physical. A zeroed filter is empty. The owner synchronizes access.
+ * Keys are physical. The filter of the reads treats them as writes. The owner synchronizes access.
  */
 #ifndef KVI_API_WRITE_FILTER_H
 #define KVI_API_WRITE_FILTER_H
 
 #include "system/base/slice.h"
 
-#define KVI_API_WRITE_FILTER_SLOTS    8192u
+#define KVI_API_WRITE_FILTER_BITS     13u
+#define KVI_API_WRITE_FILTER_SLOTS    (1u << KVI_API_WRITE_FILTER_BITS)
+#define KVI_API_READ_FILTER_BITS      11u /* only blocking writes ask this filter */
 /** A write of more keys would fill the filter. It is noted as a range without bounds. */
 #define KVI_API_WRITE_FILTER_KEYS_MAX (KVI_API_WRITE_FILTER_SLOTS / 2)
 
@@ -22,7 +24,8 @@ typedef struct kvi_api_write_filter {
     uint64_t ticket;       /* the newest write's; the owner raises it, and then adds its keys */
     uint64_t range_ticket; /* ticket of the newest write with a range */
     uint64_t prefix_lens;  /* bit n: a deleted range has a common prefix of n bytes */
-    uint16_t slots[KVI_API_WRITE_FILTER_SLOTS];
+    uint16_t *slots;       /* borrowed, and zeroed at first */
+    unsigned bits;         /* there are 2^bits slots */
 } kvi_api_write_filter;
 
 void kvi_api_write_filter_add(kvi_api_write_filter *f, kvi_slice key);

@@ -117,7 +117,6 @@ static int commit_current(kv_batch *batch, const kv_op *op, kv_result *result)
     kvi_api_result_clear(result);
     if (err)
         return err;
-    kvi_api_follow_begun(batch->object.store, KVI_API_WRITES);
     if (kvi_api_batch_count(batch) > 0)
         return commit(batch, op, result);
     if (result)

@@ -3,7 +3,7 @@
  * in between.
  */
 #include "api/check.h"
-#include "api/layout.h"
+#include "api/order.h"
 #include "api/range.h"
 #include "api/wait.h"
 #include "system/base/error.h"
@@ -93,7 +93,7 @@ int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *use
     if (err)
         return err;
     c.store = db->store;
-    kvi_api_follow_begun(c.store, KVI_API_WRITES);
+    kvi_api_follow(c.store, KVI_API_READS);
     kvi_api_borrow(c.store, KVI_API_LIVE_CALLS);
     cancel = kvi_os_cancel_defer(); /* the progress callback must not be canceled */
     err =

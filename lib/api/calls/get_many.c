@@ -12,10 +12,12 @@
 #include <stdio.h>
 
 #include "api/check.h"
+#include "api/key.h"
 #include "api/latency.h"
-#include "api/layout.h"
+#include "api/order.h"
 #include "api/result.h"
 #include "api/txn/txn_op.h"
+#include "api/txn_state.h"
 #include "engine/lsm/view.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -214,11 +216,34 @@ static int get_placed(many *m)
 
 /* --- the call ----------------------------------------------------------------------------- */
 
+/* Waits for the earlier requests of a standalone store that write one of the keys. KV_ENOMEM. */
+static int follow(const many *m)
+{
+    kvi_api_store *s = m->db->store;
+
+    if (m->op && m->op->txn && m->op->txn->object.borrowers == 0)
+        kvi_api_txn_follow(m->op->txn);
+    if (m->op && (m->op->snapshot || m->op->txn))
+        return KV_OK;
+    for (size_t i = 0; i < m->count && kvi_api_has_earlier(s, KVI_API_READS); i++) {
+        kvi_api_key key;
+        int err = kvi_api_key_init(&key, m->db, m->asked[i]);
+
+        if (err)
+            return err;
+        kvi_api_follow_key(s, kvi_api_key_slice(&key), KVI_API_READS);
+        kvi_api_key_deinit(&key, m->db);
+    }
+    return KV_OK;
+}
+
 /* Reads all keys. Returns an error only if the call has failed as a whole. */
 static int run(many *m)
 {
-    int err = KV_OK;
+    int err = m->db->store->placed ? KV_OK : follow(m);
 
+    if (err)
+        return err;
     if (m->results && !(m->keys = copy_keys(m->db, m->asked, m->count)))
         return no_memory(m);
     for (size_t i = 0; m->results && !err && i < m->count; i++)
@@ -279,10 +304,8 @@ static int get_current(kv *db, const kv_slice *keys, size_t count, const kv_op *
     if (err) /* the results are unusable, so they are not cleared */
         return refuse(&m, NULL, codes, err);
     err = check(&m);
-    if (!err && count > 0) {
-        kvi_api_follow_begun(db->store, KVI_API_READS);
+    if (!err && count > 0)
         err = run(&m);
-    }
     if (err)
         return refuse(&m, results, codes, err);
     return m.failed ? kvi_error_set(m.failed, "%s", m.detail) : KV_OK;

@@ -2,6 +2,7 @@
  * kv_range_size(): asks the engine for an estimate, in the caller's thread.
  */
 #include "api/check.h"
+#include "api/order.h"
 #include "api/range.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -41,6 +42,7 @@ int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
     err = check(db, range, e);
     if (err)
         return err;
+    kvi_api_follow(db->store, KVI_API_READS);
     space = *db; /* a handle of a cluster node has no prefix */
     space.prefix_len = (uint8_t)kvi_keyspace_put_prefix(space.prefix, space.space);
     err = kvi_api_bounds_init(&b, &space, range);

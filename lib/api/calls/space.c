@@ -5,6 +5,7 @@
 #include "api/calls/space.h"
 
 #include "api/check.h"
+#include "api/order.h"
 #include "api/policy.h"
 #include "api/space_use.h"
 #include "system/base/error.h"
@@ -66,7 +67,7 @@ int kv_space_drop(kv *db, const char *name)
         err = kvi_api_check_writable(db->store);
     if (err)
         return err;
-    kvi_api_follow_begun(db->store, KVI_API_WRITES);
+    kvi_api_follow(db->store, KVI_API_WRITES);
     return db->store->layout->space_drop(db->store, name);
 }
 

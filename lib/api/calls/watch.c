@@ -106,10 +106,8 @@ static int next_current(kv_watch *w, uint32_t wait_ms, kv_result *result, bool t
                                        "has no field for the event of a watch");
     if (!err)
         err = kvi_api_result_prepare(result, w->space.store);
-    if (!err) {
-        kvi_api_follow_begun(w->space.store, KVI_API_READS);
+    if (!err)
         err = read_event(w, wait_ms * KVI_MS_NS, result);
-    }
     if (err)
         kvi_api_result_clear(result);
     return err;

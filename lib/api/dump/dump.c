@@ -7,7 +7,7 @@
 #include "api/calls/space.h"
 #include "api/check.h"
 #include "api/dump/dump_stream.h"
-#include "api/layout.h"
+#include "api/order.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -159,7 +159,7 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
     if (err)
         return err;
     s = db->store;
-    kvi_api_follow_begun(s, KVI_API_READS);
+    kvi_api_follow(s, KVI_API_READS);
     d.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
     d.out.write = write;

@@ -18,7 +18,7 @@
 #include "api/check.h"
 #include "api/dump/load_entry.h"
 #include "api/dump/load_missing.h"
-#include "api/layout.h"
+#include "api/order.h"
 #include "api/policy.h"
 #include "api/result.h"
 #include "api/wait.h"
@@ -403,7 +403,7 @@ static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differ
     if (err)
         return err;
     s = db->store;
-    kvi_api_follow_begun(s, KVI_API_WRITES);
+    kvi_api_follow(s, KVI_API_WRITES);
     l.db = &s->root; /* the callback may close a keyspace handle */
     kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;

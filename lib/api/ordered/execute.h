@@ -20,6 +20,12 @@
 
 /** Takes note of a call that has just joined the queue. Requires calls.lock. */
 void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call);
+/** Takes note of a read of all keys, which has the newest ticket. Requires calls.lock. */
+void kvi_api_overtake_note_reader(kvi_api_store *s, uint64_t ticket);
+/** Returns the ticket that a blocking call on a physical key must follow. */
+uint64_t kvi_api_overtake_ticket(kvi_api_store *s, kvi_slice key, enum kvi_api_access access);
+/** Waits while another thread tries the first request of the queue. For the owner of the runner. */
+void kvi_api_overtake_await_try(kvi_api_store *s);
 /** Ends the gets that may overtake, until end_ns, a monotonic time. Tries at least one. */
 void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns);
 /** Returns whether kvi_api_overtake() has work. */

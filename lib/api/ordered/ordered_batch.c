@@ -4,6 +4,7 @@
  */
 #include "api/batch.h"
 #include "api/expiry.h"
+#include "api/order.h"
 #include "api/ordered/ordered.h"
 #include "api/range.h"
 #include "api/wait.h"
@@ -31,7 +32,7 @@ int kvi_api_ordered_delete_range(const kv *db, const kv_range *range, const kv_o
 
     if (err)
         return err;
-    kvi_api_follow_begun(db->store, KVI_API_WRITES);
+    kvi_api_follow(db->store, KVI_API_WRITES);
     err = write_range(db, &b.physical, durability);
     kvi_api_bounds_deinit(&b, db);
     if (!err)
@@ -98,12 +99,27 @@ static int make_ops(kv_batch *b, kvi_lsm_write *w)
     return KV_OK;
 }
 
+/** Waits for the earlier requests that have a key of the batch. */
+static void follow_keys(const kv_batch *b)
+{
+    kvi_api_store *s = b->object.store;
+    const kvi_api_batch_entry *e = kvi_api_batch_entries(b);
+
+    if (b->ranges > 0)
+        kvi_api_follow(s, KVI_API_WRITES);
+    for (size_t i = 0; i < kvi_api_batch_count(b) && kvi_api_has_earlier(s, KVI_API_WRITES); i++)
+        kvi_api_follow_key(s, kvi_slice_of(b->bytes.data + e[i].key_at, e[i].key_len),
+                           KVI_API_WRITES);
+}
+
 static int commit(kv_batch *b, const kv_op *op, kv_result *result)
 {
     uint8_t durability = kvi_api_durability(b->object.store, op);
     kvi_lsm_write w = {.synced = durability == KV_DISK};
-    int err = make_ops(b, &w);
+    int err;
 
+    follow_keys(b);
+    err = make_ops(b, &w);
     if (!err)
         err = kvi_api_write(b->object.store, &w);
     if (!err && durability == KV_DISK)

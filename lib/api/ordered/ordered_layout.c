@@ -24,7 +24,7 @@ static void ordered_close(kvi_api_store *s)
 
 static int ordered_call_init(kvi_api_submitted *call)
 {
-    const kvi_api_store *s = call->space.store;
+    kvi_api_store *s = call->space.store;
     kv_result *result = &call->ordered.result;
     int err;
 
@@ -32,7 +32,9 @@ static int ordered_call_init(kvi_api_submitted *call)
     kvi_list_init(&call->ordered.candidate);
     if (call->ask.call == KV_REQUEST_WATCH) /* a watch may wait long, so it gets no memory yet */
         return KV_OK;
-    err = kvi_api_result_prepare(result, s);
+    err = KVI_LIKELY(s->runner.prepared) ? KV_OK : kvi_api_runner_prepare(s);
+    if (!err)
+        err = kvi_api_result_prepare(result, s);
     if (err)
         return err;
     result->held->submitted = true;
@@ -53,9 +55,6 @@ static void ordered_call_deinit(kvi_api_submitted *call)
 static bool ordered_enqueue(kvi_api_store *s, kvi_api_submitted *call)
 {
     kvi_list_push_back(&s->runner.waiting, &call->link);
-    s->runner.newest[KVI_API_WRITES] = call->ticket;
-    if (kvi_api_is_write(call))
-        s->runner.newest[KVI_API_READS] = call->ticket;
     kvi_api_overtake_note(s, call);
     return true;
 }
@@ -113,6 +112,11 @@ static void ordered_after_jobs(kvi_api_store *s)
         kvi_api_step_runner_end_synced(s);
 }
 
+static void ordered_follow(kvi_api_store *s, enum kvi_api_access access)
+{
+    kvi_api_step_follow(s, s->runner.newest[access]);
+}
+
 const kvi_api_layout *kvi_api_ordered_layout(void)
 {
     static const kvi_api_layout layout = {
@@ -135,7 +139,7 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .outcome = ordered_outcome,
         .step = ordered_step,
         .after_jobs = ordered_after_jobs,
-        .finish_begun = kvi_api_step_finish_begun,
+        .follow = ordered_follow,
         .deadline = kvi_api_step_requests_deadline,
     };
 

@@ -4,6 +4,7 @@
  */
 #include "api/ordered/ordered_watch.h"
 
+#include "api/order.h"
 #include "api/step.h"
 
 /* --- waiting ------------------------------------------------------------------------------ */
@@ -67,7 +68,7 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
 
     if (kvi_api_results_are_full(s)) { /* the caller may wait for a write after those reads */
         kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
-        kvi_api_follow_begun(s, KVI_API_READS);
+        kvi_api_follow(s, KVI_API_READS);
     }
     kvi_os_notifier_clear(&s->calls.wake);
     due_ns = kvi_api_earlier(kvi_api_step_job_deadline(s), kvi_api_step_requests_deadline(s));
@@ -103,6 +104,10 @@ static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
 
 static int ordered_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
 {
+    const kvi_api_ordered_watch *ow = w->side;
+
+    if (kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE) /* a round reads one snapshot */
+        kvi_api_follow(w->space.store, KVI_API_READS);
     for (;;) {
         int err = read_until_idle(w->side, result);
 

@@ -7,14 +7,13 @@
  *    watch. It leaves the rest to an urgent job. The host's thread does so with all writes, because
  *    an append to the log blocks on a busy disk; the store's thread only with those that need a
  *    cold read or meet a sync.
- * 2. Either the stepping thread or that job owns the runner (step_runner.c), so requests keep their
- *    order. The job goes on until nothing is ready, however seldom the host steps.
+ * 2. One thread at a time *owns* the runner (step_runner.c), so requests keep their order. The job
+ *    goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
- * 4. A step that leaves requests to the job, behind a stalled or throttled write, or until results
- *    are delivered, has begun all that were submitted by then. The host cannot tell them from those
- *    that have run, so its next blocking call takes the runner back and runs them first.
- *
- * On the stepping thread, except for the job.
+ * 4. A blocking call that must follow a request (api/order.h) is a *follower*. It cannot rely on the
+ *    stepping thread, which may be its own, or in a callback that waits for it. So it becomes the
+ *    owner and runs the requests itself. If another thread owns the runner, it waits for that one,
+ *    which stops when it has run the request.
  */
 #include "api/ordered/execute.h"
 #include "api/ordered/ordered_watch.h"
@@ -42,13 +41,67 @@ static int64_t runner_deadline(kvi_api_store *s)
     return kvi_api_earlier(kvi_api_step_runner_deadline(s), watches_deadline(s, false));
 }
 
+static bool try_to_own(kvi_api_runner *r)
+{
+    return !atomic_exchange(&r->owned, true);
+}
+
+/** A thread that waits for the owner of the runner. The struct is on its stack. */
+typedef struct follower {
+    kvi_list link;
+    kvi_os_event woken;
+} follower;
+
+/* No wake-up is lost: a follower sets `wanted` and then tries to own the runner, and the owner
+ * clears `owned` and then reads `wanted`. */
+static void give_up(kvi_api_store *s)
+{
+    kvi_api_runner *r = &s->runner;
+
+    r->owned = false;
+    if (KVI_LIKELY(r->wanted == UINT64_MAX))
+        return;
+    kvi_os_mutex_lock(&s->calls.lock);
+    r->wanted = UINT64_MAX;
+    while (!kvi_list_empty(&r->followers)) {
+        follower *f = KVI_LIST_FIRST(&r->followers, follower, link);
+
+        kvi_list_remove(&f->link);
+        kvi_os_event_set(&f->woken, KV_OK);
+    }
+    kvi_os_mutex_unlock(&s->calls.lock);
+}
+
+/** Returns true if this thread now owns the runner. Otherwise waits until the owner gives it up. */
+static bool own_or_wait(kvi_api_store *s, uint64_t ticket)
+{
+    kvi_api_runner *r = &s->runner;
+    follower me;
+    bool owns;
+
+    if (try_to_own(r))
+        return true;
+    kvi_os_event_init(&me.woken);
+    kvi_os_mutex_lock(&s->calls.lock);
+    r->wanted = kvi_min_u64(r->wanted, ticket);
+    owns = try_to_own(r);
+    if (!owns)
+        kvi_list_push_back(&r->followers, &me.link);
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (!owns)
+        (void)kvi_os_event_wait(&me.woken, s->env.exec);
+    kvi_os_event_deinit(&me.woken);
+    return owns;
+}
+
 static void worker_run(void *user)
 {
     kvi_api_store *s = user;
     kvi_api_runner *r = &s->runner;
 
     run_all_kinds(s, kvi_os_mono_ns(s->env.clock) + KVI_API_WORKER_SLICE_NS);
-    if (runner_deadline(s) != 0 || r->stop) {
+    if (runner_deadline(s) != 0 || r->stop || r->wanted != UINT64_MAX) {
+        give_up(s);
         kvi_api_deferred_wait_end(&r->job_end, KV_OK);
         return;
     }
@@ -56,6 +109,7 @@ static void worker_run(void *user)
     s->env.exec->ops->submit(s->env.exec, &r->job);
 }
 
+/** Makes the job the owner in place of this thread. */
 static void hand_over(kvi_api_store *s)
 {
     kvi_api_runner *r = &s->runner;
@@ -79,41 +133,46 @@ static bool is_at_worker(kvi_api_runner *r)
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
 {
     kvi_api_runner *r = &s->runner;
+    bool held_up = true; /* requests may wait for the disk, or for space */
 
-    if (s->offloads) {
+    if (s->offloads)
         run_watches(s, true, end_ns);
-        if (!is_at_worker(r) &&
-            (kvi_api_step_runner_run(s, true, end_ns) || watches_deadline(s, false) == 0))
+    if (!is_at_worker(r) && try_to_own(r)) {
+        if (!s->offloads)
+            run_all_kinds(s, end_ns);
+        if (s->offloads &&
+            (kvi_api_step_runner_run(s, true, end_ns) || watches_deadline(s, false) == 0)) {
             hand_over(s);
-    } else {
-        run_all_kinds(s, end_ns);
+        } else {
+            held_up = r->steps.ticket != 0 || r->steps.resume_ns > 0;
+            give_up(s);
+        }
     }
-    if (r->at_worker || r->steps.ticket != 0 || r->steps.resume_ns > 0 ||
-        kvi_api_results_are_full(s)) { /* the remaining requests count as begun */
-        kvi_os_mutex_lock(&s->calls.lock);
-        memcpy(r->begun, r->newest, sizeof r->begun);
-        kvi_os_mutex_unlock(&s->calls.lock);
+    if (held_up)
         kvi_api_overtake(s, end_ns);
+}
+
+void kvi_api_step_follow(kvi_api_store *s, uint64_t ticket)
+{
+    while (s->runner.steps.ran < ticket) {
+        if (!own_or_wait(s, ticket))
+            continue;
+        kvi_api_step_runner_run_up_to(s, ticket);
+        give_up(s);
+        /* The store's thread may have found the runner owned, and gone to sleep. */
+        if (!s->stepped || kvi_api_has_callbacks(s) || kvi_api_step_requests_deadline(s) == 0)
+            kvi_api_runner_wake(s);
     }
 }
 
-void kvi_api_step_finish_begun(kvi_api_store *s, enum kvi_api_access access)
+void kvi_api_runner_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access)
 {
-    kvi_api_runner *r = &s->runner;
-
-    if (r->at_worker) {
-        r->stop = true;
-        (void)kvi_api_deferred_wait_join(&r->job_end);
-        r->stop = r->at_worker = false;
-    }
-    kvi_api_step_runner_run_up_to(s, r->begun[access], access == KVI_API_WRITES);
-    if (kvi_api_has_callbacks(s) || kvi_api_step_requests_deadline(s) == 0)
-        kvi_api_wake_host(s);
+    kvi_api_step_follow(s, kvi_api_overtake_ticket(s, key, access));
 }
 
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
-    int64_t due = is_at_worker(&s->runner) ? -1 : runner_deadline(s);
+    int64_t due = is_at_worker(&s->runner) || s->runner.owned ? -1 : runner_deadline(s);
 
     if (due == 0 || kvi_api_may_overtake(s))
         return 0;

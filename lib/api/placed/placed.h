@@ -103,6 +103,8 @@ bool kvi_api_placed_discard(const kvi_api_store *s, kvi_request *q);
 
 /** Passes the request to the coordinator and waits until it has ended. */
 void kvi_api_request_run(kvi_api_store *s, kvi_request *q);
+/** Implements kvi_api_follow(). */
+void kvi_api_placed_follow(kvi_api_store *s, enum kvi_api_access access);
 /** Runs many requests, and waits for all of them. Their timeouts count from this call. */
 int kvi_api_placed_run_many(const kv *db, kvi_api_many *many) KVI_NODISCARD;
 

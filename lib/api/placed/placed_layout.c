@@ -89,6 +89,7 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .outcome = placed_outcome,
         .step = placed_step,
         .after_jobs = placed_after_jobs,
+        .follow = kvi_api_placed_follow,
         .deadline = placed_deadline,
         .run = kvi_api_placed_run,
         .run_many = kvi_api_placed_run_many,

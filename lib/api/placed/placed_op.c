@@ -180,6 +180,21 @@ void kvi_api_request_run(kvi_api_store *s, kvi_request *q)
     run_all(s, q, 1, NULL);
 }
 
+void kvi_api_placed_follow(kvi_api_store *s, enum kvi_api_access access)
+{
+    kvi_request q;
+
+    if (kvi_api_submitted_none(s))
+        return;
+    kvi_api_request_init_empty(
+        &q, &s->root, access == KVI_API_READS ? KVI_REQUEST_SCAN : KVI_REQUEST_DELETE_RANGE, NULL,
+        s->env.mem);
+    q.order = KVI_ORDER_BARRIER;
+    q.timeout_ns = UINT64_MAX; /* each of the earlier requests has a timeout */
+    kvi_api_request_run(s, &q);
+    kvi_request_deinit(&q);
+}
+
 int kvi_api_placed_run_many(const kv *db, kvi_api_many *many)
 {
     kvi_api_store *s = db->store;
@@ -244,6 +259,7 @@ void kvi_api_placed_begin(kvi_post *post, kvi_node *n)
     kvi_request *q = &call->placed.request;
 
     q->result_space = &call->space.store->calls.result_space;
+    q->order = KVI_ORDER_SUBMITTED;
     q->done = submitted_done;
     kvi_node_begin(n, q);
 }

@@ -27,6 +27,7 @@ static inline void set_options(kvi_request *q, const kv *db, enum kvi_request_ca
     if (!op)
         op = &all_defaults;
     q->call = call;
+    q->order = KVI_ORDER_BLOCKING;
     q->space = db->space;
     q->flags = op->flags & ~(uint32_t)KV_REQUIRE_CONTEXT; /* the wire has no such flag */
     /* A read-only store reads its own replica only. */

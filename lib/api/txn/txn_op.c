@@ -5,6 +5,7 @@
 
 #include "api/check.h"
 #include "api/expiry.h"
+#include "api/order.h"
 #include "api/range.h"
 #include "api/result.h"
 #include "api/space_use.h"
@@ -13,6 +14,12 @@
 #include "system/base/number.h"
 
 /* --- reading ------------------------------------------------------------------------------ */
+
+void kvi_api_txn_follow(kv_txn *t)
+{
+    if (!t->reads.has_snapshot)
+        kvi_api_follow(t->object.store, KVI_API_READS);
+}
 
 /** Returns whether the transaction has written the key. *own: the put that gives it a value now, or
  *  NULL. */

@@ -21,4 +21,8 @@ int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint
  *  transaction has written the key. */
 void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
 
+/** For a blocking call that may read in an idle transaction. If that is its first read, waits for
+ *  the earlier requests that its snapshot must have (api/order.h). */
+void kvi_api_txn_follow(kv_txn *t);
+
 #endif

@@ -6,7 +6,8 @@
 
 #include "api/write_filter.h"
 
-static kvi_api_write_filter f;
+static uint16_t slots[KVI_API_WRITE_FILTER_SLOTS];
+static kvi_api_write_filter f = {.slots = slots, .bits = KVI_API_WRITE_FILTER_BITS};
 
 static uint64_t find(const char *key, uint64_t ran)
 {

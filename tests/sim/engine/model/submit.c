@@ -1,8 +1,7 @@
 /*
  * The asynchronous requests of a twin. Their results must be those of the order of their
  * submission, whichever overtake others or wait for callbacks. So the array takes them in that
- * order when all have ended. A blocking write or a new iterator has its place in that order, too:
- * after a step of a stepped store, and otherwise after the callbacks of the requests that matter.
+ * order when all have ended. A blocking call or a new iterator has its place in that order, too.
  *
  * A request judges expiry at some time between its submission and its callback. Only transactions
  * put expiring values here, because the time of their puts is known.
@@ -162,27 +161,15 @@ static bool await(kvt_twin *m, const submitted *s)
     return s->ticket == 0 || kvt_twin_await(m, &s->ends);
 }
 
-/** Makes the blocking call of s follow the earlier requests, or only their writes if it reads. */
-static bool follow(kvt_twin *m, const submitted *all, const submitted *s)
-{
-    if (m->plan.options.mode == KV_STEPPED)
-        return kvt_twin_step(m, 0);
-    for (const submitted *e = all; e < s; e++)
-        if ((e->change_count > 0 || s->call != KV_REQUEST_NEXT) && !await(m, e))
-            return false;
-    return true;
-}
-
 /** Opens an iterator before the key, in the place of s. */
-static bool open_in_turn(kvt_twin *m, const submitted *all, const submitted *s, kv_txn *txn,
-                         kv_iter **it)
+static bool open_in_turn(kvt_twin *m, const submitted *s, kv_txn *txn, kv_iter **it)
 {
     const kv_range range = {.size = sizeof range, .txn = txn};
     kvi_slice k = m->h.keys[s->at.key];
     bool renews = !txn && kvt_twin_one_in(m, 3);
     kv *db = m->spaces[s->at.space];
 
-    return (!renews || EXPECT(m, KV_OK, kv_iter_open, db, NULL, it)) && follow(m, all, s) &&
+    return (!renews || EXPECT(m, KV_OK, kv_iter_open, db, NULL, it)) &&
            (renews ? EXPECT(m, KV_OK, kv_iter_renew, *it, kvt_twin_one_in(m, 2) ? &range : NULL)
                    : EXPECT(m, KV_OK, kv_iter_open, db, &range, it)) &&
            EXPECT(m, KV_OK, kv_iter_seek, *it, k.data, k.len);
@@ -201,7 +188,7 @@ static bool prepare(kvt_twin *m, const submitted *all, submitted *s, kv_request 
     if (s->call == KV_REQUEST_NEXT) {
         q->op = NULL;
         q->limit = 1;
-        return open_in_turn(m, all, s, op->txn, &q->iter);
+        return open_in_turn(m, s, op->txn, &q->iter);
     }
     if (s->call == KV_REQUEST_BATCH || s->call == KV_REQUEST_COMMIT)
         return (op->txn || EXPECT(m, KV_OK, kv_batch_new, m->m.db, &q->batch)) &&
@@ -259,18 +246,38 @@ static bool submit_one(kvt_twin *m, const submitted *all, submitted *s, bool sma
     return good;
 }
 
-/** Makes a blocking write or opens an iterator. s describes that like a request that has ended. */
-static bool call_in_turn(kvt_twin *m, const submitted *all, submitted *s)
+static void get_in_turn(kvt_twin *m, submitted *s)
 {
+    kvi_slice k = m->h.keys[s->at.key];
+    kv_result r = KV_RESULT_INIT;
+    kv *db = m->spaces[s->at.space];
+
+    if (kvt_twin_one_in(m, 4))
+        (void)CALL(m, kv_get_many)(db, &k, 1, NULL, &r, &s->err);
+    else
+        s->err = CALL(m, kv_get)(db, k.data, k.len, NULL, &r);
+    s->end_ms = kvt_machine_now_ms(&m->m);
+    if (r.count > 0)
+        keep_value(s, r.values[0]);
+    kv_result_free(&r);
+}
+
+/** Makes a blocking call or opens an iterator. s describes that like a request that has ended. */
+static bool call_in_turn(kvt_twin *m, submitted *s)
+{
+    static const uint8_t calls[] = {KV_REQUEST_NEXT, KV_REQUEST_GET, KV_REQUEST_PUT,
+                                    KV_REQUEST_PUT};
     kv_op op = KV_OP_INIT;
 
     s->ticket = UINT64_MAX;
     s->ends = 1;
-    s->call = kvt_twin_one_in(m, 3) ? KV_REQUEST_NEXT : KV_REQUEST_PUT;
+    s->call = calls[kvt_twin_draw(m, sizeof calls)];
     if (s->call == KV_REQUEST_NEXT)
-        return open_in_turn(m, all, s, NULL, &s->iter);
-    if (!follow(m, all, s))
-        return false;
+        return open_in_turn(m, s, NULL, &s->iter);
+    if (s->call == KV_REQUEST_GET) {
+        get_in_turn(m, s);
+        return true;
+    }
     s->changes[s->change_count++] = s->at;
     s->err = make_change(m, s, &s->at, NULL, &op);
     s->full = kvt_twin_is_full(m, s->err);
@@ -393,8 +400,8 @@ static bool submit_all(kvt_twin *m, submitted *all, uint64_t n)
         *s = (submitted){
             .twin = m, .write = m->h.writes + 1 + i, .begin_ms = kvt_machine_now_ms(&m->m)};
         s->at = draw_change(m, all, s);
-        good = i > 0 && kvt_twin_draw(m, n) < 2 ? call_in_turn(m, all, s)
-                                                : submit_one(m, all, s, n > 16);
+        good =
+            i > 0 && kvt_twin_draw(m, n) < 3 ? call_in_turn(m, s) : submit_one(m, all, s, n > 16);
         if (good && kvt_twin_one_in(m, 16))
             good = cancel_one(m, &all[kvt_twin_draw(m, i + 1)]);
         if (good && kvt_twin_one_in(m, 2 * n))

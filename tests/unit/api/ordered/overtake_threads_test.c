@@ -2,7 +2,9 @@
  * Gets overtake on one thread while a worker runs the other requests. Each must still return the
  * value of the last put that was submitted before it. Pages and durable puts keep the runner with
  * the worker. The values of one key are large, so results reach their limit and memtables fill.
+ * Some calls block, and so compete with those threads for the runner.
  */
+#include <pthread.h>
 #include <sched.h>
 #include <stdatomic.h>
 
@@ -53,6 +55,17 @@ static void submit(kv *db, const kv_request *q, unsigned i, unsigned *expected)
         (void)kv_cancel(db, ticket);
 }
 
+static void call_blocking(kv *db, const kv_request *q, unsigned *expected)
+{
+    kv_result r = KV_RESULT_INIT;
+    int err = expected
+                  ? kv_get(db, q->key.data, q->key.len, NULL, &r)
+                  : kv_put(db, q->key.data, q->key.len, q->value.data, q->value.len, q->op, &r);
+
+    check(expected, 0, err, &r);
+    kv_result_free(&r);
+}
+
 static void run(uint8_t mode, uint32_t flags)
 {
     const kv_options o = {.size = sizeof o,
@@ -88,7 +101,10 @@ static void run(uint8_t mode, uint32_t flags)
             q.op = kvt_rng_below(&rng, 16) == 0 ? &durable : NULL;
         }
         expected[i] = values[key];
-        submit(db, &q, i, q.call == KV_REQUEST_GET ? &expected[i] : NULL);
+        if (!q.iter && kvt_rng_below(&rng, 16) == 0)
+            call_blocking(db, &q, q.call == KV_REQUEST_GET ? &expected[i] : NULL);
+        else
+            submit(db, &q, i, q.call == KV_REQUEST_GET ? &expected[i] : NULL);
         kv_iter_close(q.iter);
         await(db, i > IN_FLIGHT ? i - IN_FLIGHT : 0);
     }
@@ -103,4 +119,65 @@ Test(api_overtake_threads, gets_see_exactly_the_earlier_puts, TAGS(clock), .time
     run(KV_THREADED, 0);
     run(KV_THREADED, KV_CALLBACKS_IN_STEP);
     run(KV_STEPPED, 0);
+}
+
+/* --- several threads -------------------------------------------------------------------------- */
+
+#define THREADS 4u
+
+static atomic_bool may_return;
+
+static void hold_up(void *user, uint64_t ticket, int err, const kv_result *r)
+{
+    check(user, ticket, err, r);
+    while (!may_return)
+        sched_yield();
+}
+
+/** Submits a put of its own key, and then reads or deletes that key by a blocking call. */
+static void *follow_own_puts(void *db)
+{
+    static _Atomic unsigned last_key;
+    unsigned key = ++last_key;
+
+    for (unsigned i = 0; i < 100; i++) {
+        kv_request q = {.size = sizeof q, .call = KV_REQUEST_PUT, .key = {&key, sizeof key}};
+
+        q.value = (kv_slice){&i, sizeof i};
+        wrong += kv_submit(db, &q, check, NULL, NULL) != KV_OK;
+        if (i % 2) {
+            call_blocking(db, &q, &i);
+        } else {
+            wrong += kv_delete(db, &key, sizeof key, NULL, NULL) != KV_OK;
+            wrong += kv_get(db, &key, sizeof key, NULL, NULL) != KV_ENOTFOUND;
+        }
+    }
+    return NULL;
+}
+
+/* A callback may wait for a lock that the thread of a blocking call holds. */
+Test(api_overtake_threads, blocking_calls_wait_for_no_callback, TAGS(clock), .timeout = 60)
+{
+    const kv_request first = {.size = sizeof first, .call = KV_REQUEST_PUT, .key = {"first", 5}};
+    const kv_options o = {.size = sizeof o, .durability = KV_OS};
+    char dir[256];
+    kv *db;
+
+    kvt_tmpdir(dir, sizeof dir);
+    OK(kv_open(dir, &o, &db));
+    ended = 0;
+    OK(kv_submit(db, &first, hold_up, NULL, NULL));
+    await(db, 1);
+    for (unsigned round = 0; round < 2; round++) {
+        pthread_t threads[THREADS];
+
+        for (unsigned i = 0; i < THREADS; i++)
+            cr_assert_eq(pthread_create(&threads[i], NULL, follow_own_puts, db), 0);
+        for (unsigned i = 0; i < THREADS; i++)
+            cr_assert_eq(pthread_join(threads[i], NULL), 0);
+        may_return = true; /* in the second round, the store's thread runs requests, too */
+    }
+    OK(kv_close(db));
+    kvt_rmtree(dir);
+    cr_assert_eq(wrong, 0);
 }

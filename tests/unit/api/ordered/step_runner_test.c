@@ -241,14 +241,16 @@ Test(api_steps, a_write_without_space_waits_for_the_workers)
     end();
 }
 
-Test(api_steps, only_a_blocking_write_waits_for_a_write_without_space)
+Test(api_steps, only_calls_on_its_key_wait_for_a_write_without_space)
 {
-    unsigned last;
+    unsigned last, other = UINT32_MAX;
 
     begin(true, &kvt_small_sizes);
     last = fill(NULL) - 1;
-    cr_assert_eq(kv_get(t.db, &last, sizeof last, NULL, NULL), KV_ENOTFOUND);
+    cr_assert_eq(kv_get(t.db, &other, sizeof other, NULL, NULL), KV_ENOTFOUND);
+    cr_assert_eq(kv_next_deadline(t.db), -1, "the write still waits");
     t.env.clock.base.sleep_ns = pass_time;
+    OK(kv_get(t.db, &last, sizeof last, NULL, NULL));
     OK(kv_delete(t.db, &last, sizeof last, NULL, NULL));
     cr_assert(ended == last && readable(kv_pollfd(t.db)));
     (void)step_all();

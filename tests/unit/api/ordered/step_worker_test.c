@@ -4,6 +4,7 @@
  * outside the worker fails it, except for closing a file. For clusters, the simulator checks the
  * same at each step (sim/sim_machine.c).
  */
+#include "api/submitted.h"
 #include "sim/engine/model/page_cache.h"
 #include "support/awaited.h"
 #include "support/has_cluster.h"
@@ -483,7 +484,7 @@ static void await_put(void)
     cr_assert_eq(ended, 1);
 }
 
-Test(api_step_worker, blocking_reads_see_the_write_that_a_step_has_begun)
+Test(api_step_worker, blocking_reads_see_the_write_that_a_worker_has)
 {
     fill(KV_ORDERED, KV_AP, 2);
     for (unsigned call = 0; call < 3; call++) {
@@ -506,7 +507,7 @@ Test(api_step_worker, blocking_reads_see_the_write_that_a_step_has_begun)
     finish();
 }
 
-Test(api_step_worker, blocking_writes_replace_the_write_that_a_step_has_begun)
+Test(api_step_worker, blocking_writes_replace_the_write_that_a_worker_has)
 {
     fill(KV_ORDERED, KV_AP, 2);
     for (unsigned call = 0; call < 4; call++) {
@@ -535,6 +536,23 @@ Test(api_step_worker, blocking_writes_replace_the_write_that_a_step_has_begun)
         await_put();
         cr_assert_eq(stored_len(NULL), -1, "call %u", call);
     }
+    finish();
+}
+
+Test(api_step_worker, blocking_calls_overtake_the_reads_of_other_keys)
+{
+    kv_slice k;
+
+    fill(KV_ORDERED, KV_AP, 2);
+    cool_down();
+    OK(ask(KV_REQUEST_PUT, 5, 1, NULL));
+    submit_for(KV_REQUEST_GET, 1, 1);
+    k = key_of(5, 1);
+    OK(kv_delete(t.db, k.data, k.len, NULL, NULL));
+    cr_assert_eq(stored_len(NULL), -1);
+    cr_assert_not(kvi_api_has_callbacks(t.db->store));
+    allowed = disk_uses();
+    step_and_work(NULL);
     finish();
 }
 
