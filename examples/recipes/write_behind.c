@@ -2,8 +2,8 @@
  * A game's save function that returns at once. It submits a put for each player, and these share
  * their syncs. The game waits once, when it has to know that all of them are on the disk.
  *
- * An ordered store runs submitted requests in their order. So a submitted get finds the puts before
- * it, although they have not ended. kv_get() would not wait for them.
+ * Calls take effect in the order in which they were made. So a get finds the puts that were
+ * submitted before it, even if their callbacks have not run.
  */
 #include <poll.h>
 #include <stdio.h>

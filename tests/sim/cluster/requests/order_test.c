@@ -1,0 +1,172 @@
+/*
+ * What the order of a key's requests may cost in a cluster: the writes of a hot key share their
+ * rounds, other keys do not wait, and no wait outlasts a timeout or depends on a callback.
+ * sim/single_writer checks the answers.
+ */
+#include "sim/cluster/simulation.h"
+#include "support/check.h"
+#include "system/base/slice.h"
+
+#define NODES   3u
+#define CLIENT  NODES
+#define MANY    400u
+#define MEMORY  (16u << 20)
+#define RUNNING 1 /* in place of the code of a request that has not ended */
+
+static kv_sim *sim;
+static kv *stores[NODES + 1], *db;
+static int codes[MANY + 1];
+static unsigned pending;
+
+static void begin(uint8_t mode)
+{
+    static const char *const SEED_NODES[] = {"m0", "m1"};
+    const kv_policy policy = {.size = sizeof policy, .mode = mode};
+
+    sim = kvt_sim_new(1, NODES + 1, 6);
+    for (unsigned i = 0; i <= CLIENT; i++) {
+        kv_options o = KV_OPTIONS_INIT;
+
+        o.listen = "m";
+        o.memory = MEMORY;
+        o.start = i ? KV_JOIN : KV_CREATE;
+        o.policy = i ? NULL : &policy;
+        o.seeds = SEED_NODES;
+        o.seed_count = i ? 2 : 0;
+        o.flags = i == CLIENT ? KV_CLIENT : 0;
+        OK(kv_sim_open(sim, i, &o, &stores[i]));
+        kv_sim_run(sim, i + 1 >= NODES ? 5 * KVI_SECOND_NS : 0);
+    }
+    db = stores[CLIENT];
+    OK(kv_put(db, "warm", 4, "", 0, NULL, NULL));
+}
+
+static void end(void)
+{
+    for (unsigned i = 0; i <= CLIENT; i++)
+        (void)kv_sim_crash(sim, i, KV_SIM_PROCESS_END);
+    kv_sim_free(sim);
+}
+
+static void note_code(void *code, uint64_t ticket, int err, const kv_result *r)
+{
+    (void)ticket, (void)r;
+    *(int *)code = err;
+    pending--;
+}
+
+/** Submits request number i on the key "hot". A put has i as its value. Returns the ticket. */
+static uint64_t submit(uint8_t call, unsigned i, const kv_op *op)
+{
+    kv_request q = {.size = sizeof q, .call = call, .key = {"hot", 3}, .op = op};
+    uint64_t ticket;
+
+    q.delta = call == KV_REQUEST_ADD;
+    q.value = kvi_slice_of(&i, call == KV_REQUEST_PUT ? sizeof i : 0);
+    codes[i] = RUNNING;
+    pending++;
+    OK(kv_submit(db, &q, note_code, &codes[i], &ticket));
+    return ticket;
+}
+
+/** Returns the time until all requests have ended. */
+static uint64_t await_all(void)
+{
+    uint64_t ns = 0;
+
+    for (; pending > 0; ns += 50 * KVI_US_NS)
+        kv_sim_run(sim, 50 * KVI_US_NS);
+    return ns;
+}
+
+static unsigned hot_value(void)
+{
+    kv_result r = KV_RESULT_INIT;
+    unsigned value;
+
+    OK(kv_get(db, "hot", 3, NULL, &r));
+    memcpy(&value, r.values[0].data, sizeof value);
+    kv_result_free(&r);
+    return value;
+}
+
+static void check_shared_rounds(uint8_t mode, uint8_t call)
+{
+    uint64_t one_ns;
+
+    begin(mode);
+    (void)submit(call, 0, NULL);
+    one_ns = await_all();
+    for (unsigned i = 1; i <= MANY; i++)
+        (void)submit(call, i, NULL);
+    cr_assert_lt(await_all(), MANY / 10 * one_ns);
+    for (unsigned i = 1; i <= MANY; i++)
+        OK(codes[i]);
+    cr_assert(call != KV_REQUEST_PUT || hot_value() == MANY);
+    end();
+}
+
+Test(cluster_order, writes_of_a_hot_key_share_their_rounds)
+{
+    check_shared_rounds(KV_AP, KV_REQUEST_PUT);
+    check_shared_rounds(KV_STRONG, KV_REQUEST_PUT);
+    check_shared_rounds(KV_STRONG, KV_REQUEST_ADD);
+}
+
+Test(cluster_order, a_canceled_put_replaces_no_other)
+{
+    for (uint64_t after_ns = 0; after_ns < 20 * KVI_MS_NS;
+         after_ns += 50 * KVI_US_NS + after_ns / 4) {
+        uint64_t second, last;
+
+        begin(KV_AP);
+        (void)submit(KV_REQUEST_PUT, 0, NULL);
+        second = submit(KV_REQUEST_PUT, 1, NULL);
+        (void)submit(KV_REQUEST_PUT, 2, NULL);
+        last = submit(KV_REQUEST_PUT, 3, NULL);
+        kv_sim_run(sim, after_ns);
+        (void)kv_cancel(db, second);
+        (void)kv_cancel(db, last);
+        (void)await_all();
+        cr_assert(codes[1] == KV_OK || codes[1] == KV_ECANCELED);
+        cr_assert_eq(codes[2], codes[3] == KV_EUNCERTAIN ? KV_EUNCERTAIN : KV_OK);
+        if (codes[3] != KV_EUNCERTAIN)
+            cr_assert_eq(hot_value(), codes[3] == KV_OK ? 3 : 2);
+        end();
+    }
+}
+
+Test(cluster_order, a_stuck_write_holds_up_only_its_key_and_only_within_the_timeout)
+{
+    const kv_op all = {.size = sizeof all, .flags = KV_PRIMARIES_ONLY, .w = NODES};
+    const kv_op brief = {.size = sizeof brief, .timeout_ms = 100};
+
+    begin(KV_AP);
+    kv_sim_pause(sim, 2, 1);
+    (void)submit(KV_REQUEST_PUT, 0, &all);
+    OK(kv_get(db, "warm", 4, NULL, NULL));
+    cr_assert_eq(kv_get(db, "hot", 3, &brief, NULL), KV_EBUSY);
+    cr_assert_eq(codes[0], RUNNING);
+    (void)await_all();
+    kv_sim_pause(sim, 2, 0);
+    end();
+}
+
+/* No callback runs during a blocking call of a stepped store, so the results stay full. */
+Test(cluster_order, a_blocking_write_follows_a_get_that_waits_for_space)
+{
+    static char large[60000];
+    const kv_request get = {.size = sizeof get, .call = KV_REQUEST_GET, .key = {"large", 5}};
+
+    begin(KV_AP);
+    OK(kv_put(db, "large", 5, large, sizeof large, NULL, NULL));
+    OK(kv_put(db, "hot", 3, "", 0, NULL, NULL));
+    for (unsigned i = 1; i <= 100; i++, pending++)
+        OK(kv_submit(db, &get, note_code, &codes[i], NULL));
+    (void)submit(KV_REQUEST_GET, 0, NULL);
+    OK(kv_delete(db, "hot", 3, NULL, NULL));
+    (void)await_all();
+    for (unsigned i = 0; i <= 100; i++)
+        OK(codes[i]);
+    end();
+}
