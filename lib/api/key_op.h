@@ -46,13 +46,14 @@ void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 /* ordered_op.c: db's store is standalone, and the arguments have been checked. result may be NULL.
  * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
 
-/** memory_only: returns KVI_AGAIN instead of waiting for the disk. */
-int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result)
-    KVI_NODISCARD;
+/** memory_only: returns KVI_AGAIN instead of waiting for a read of the disk. sync_seq is as
+ *  `later` in kvi_api_answer_after_sync(). */
+int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result,
+                        uint64_t *sync_seq) KVI_NODISCARD;
 
 /** Runs a write. On KV_OK it is readable and result is filled. If sync_seq is NULL, a durable write
  *  is on disk by then, and a put or delete before any reader sees it. Otherwise the caller must
- *  sync up to *sync_seq before it acknowledges the write; 0: no sync needed. If later is NULL, the
+ *  sync up to *sync_seq before it reports any outcome; 0: no sync needed. If later is NULL, the
  *  call waits until there is space for the write. Otherwise it never sleeps, and returns
  *  KVI_PENDING as kvi_api_try_write() does. */
 int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_write *later,

@@ -17,6 +17,8 @@
  *    their call until its callback has returned. While it is reached, no request begins that may
  *    return a value: no get, page, event of a watch, or write with KV_RETURN_CURRENT. An ordered
  *    store still serves one watch at a time.
+ * 6. Standalone: a call that has written a durable version, or read one that is not on disk yet,
+ *    ends after the sync. Its result counts against that limit meanwhile.
  */
 #ifndef KVI_API_SUBMITTED_H
 #define KVI_API_SUBMITTED_H
@@ -95,6 +97,14 @@ int kvi_api_submitted_start(kvi_api_store *s, kvi_api_submitted *call, size_t by
 /** Passes a finished call on for delivery. bytes: of the values in its result, except for a page;
  *  charged: the budget has them already. The call may be freed afterwards. Any thread. */
 void kvi_api_submitted_end(kvi_api_submitted *call, size_t bytes, bool charged);
+/** Returns the bytes that the result of a call of an ordered store adds to the limit of results. */
+static inline size_t kvi_api_ordered_result_bytes(const kvi_api_submitted *call)
+{
+    const kv_result *r = &call->ordered.result;
+
+    return r->key.len + (r->count > 0 ? r->values[0].len : 0);
+}
+
 /** Ends a call of an ordered store with err. If err is not KV_OK, this thread's error detail is
  *  saved with it. */
 void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err);
@@ -183,12 +193,23 @@ void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket);
 /** Returns a reference to a snapshot that is taken after all requests that were submitted so far,
  *  and before any later write. Never waits. Any thread. KV_ENOMEM. */
 int kvi_api_step_runner_snapshot(kvi_api_store *s, kv_snap **out) KVI_NODISCARD;
-/** Ends the requests whose sync is complete, and starts the next sync if others need one. */
-void kvi_api_step_runner_end_synced(kvi_api_store *s);
-/** Returns the nanoseconds until kvi_api_step_runner_run() or kvi_api_step_runner_end_synced() has
+/** Returns the nanoseconds until kvi_api_step_runner_run() has
  *  work; 0: it has some now; -1: not before kvi_api_runner_wake(). */
 int64_t kvi_api_step_runner_deadline(kvi_api_store *s);
 /** For kv_close(): waits for the worker and for the last sync, and ends all requests. */
 void kvi_api_step_runner_close(kvi_api_store *s);
+
+/* step_sync.c: the requests of an ordered store that wait for a sync. */
+
+void kvi_api_step_sync_init(kvi_api_store *s);
+/** Ends a call with err and this thread's detail when ordered.sync_seq is on disk. Any thread. */
+void kvi_api_step_sync_await(kvi_api_submitted *call, int err);
+/** Ends the requests whose sync is complete, and starts the next sync if others need one. For the
+ *  owner of the runner. */
+void kvi_api_step_sync_run(kvi_api_store *s);
+/** Returns whether kvi_api_step_sync_run() has work. Requires calls.lock. */
+bool kvi_api_step_sync_is_due(const kvi_api_store *s);
+/** For kv_close(): waits for the last sync, and ends these requests. */
+void kvi_api_step_sync_close(kvi_api_store *s);
 
 #endif

@@ -70,14 +70,19 @@ typedef struct kvi_api_step_runner {
     uint64_t ticket;            /* the request that the attempt belongs to; 0: none */
     kvi_lsm_delay delay;        /* the last write's delay; no other write starts before its end */
     _Atomic uint64_t resume_ns; /* when to ask the engine about that delay again; 0: it is over */
-    kvi_list unsynced;          /* kvi_api_submitted.link: written, waiting for the next sync */
-    kvi_list syncing;           /* kvi_api_submitted.link: covered by the sync in progress */
     kvi_list *postponed;        /* during kvi_api_step_runner_run_up_to(); otherwise NULL */
     _Atomic uint64_t ran; /* all requests up to this ticket have run, except for their syncs */
-    uint64_t sync_seq;
-    kvi_os_job sync_job;
-    kvi_api_deferred_wait sync;
 } kvi_api_step_runner;
+
+/** The requests of an ordered store that wait for a sync (step_sync.c). */
+typedef struct kvi_api_step_syncs {
+    kvi_list calls;      /* kvi_api_submitted.link; under calls.lock */
+    atomic_bool wanted;  /* `calls` is not empty; set under calls.lock */
+    atomic_bool running; /* a sync up to `seq` has begun, and its calls have not ended */
+    uint64_t seq;
+    kvi_os_job job;
+    kvi_api_deferred_wait end;
+} kvi_api_step_syncs;
 
 /** The kinds of calls, by the submitted requests that they must not overtake (order.h). */
 enum kvi_api_access {
@@ -95,6 +100,7 @@ typedef struct kvi_api_runner {
     kvi_os_notifier work; /* the thread sleeps on it */
     _Atomic bool stop;    /* tells the thread, or the job, to end */
     kvi_api_step_runner steps;
+    kvi_api_step_syncs syncs;
     /* step_worker.c: */
     kvi_os_job job;
     kvi_api_deferred_wait job_end;

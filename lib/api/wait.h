@@ -57,6 +57,26 @@ void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
  *  failure is KV_EIO, because other codes would imply that nothing was written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
+/** Keeps an answer from reporting a durable write before its sync. seq: from kvi_lsm_unsynced(), or
+ *  0. If `later` is NULL, this waits for the sync, and returns err, or KV_EIO. Otherwise it raises
+ *  *later to seq, and returns err: the runner then waits (submitted.h, 6). */
+KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int err, uint64_t seq,
+                                                          uint64_t *later)
+{
+    if (KVI_LIKELY(seq == 0))
+        return err;
+    if (later)
+        *later = kvi_max_u64(*later, seq);
+    return later || kvi_api_sync(s, seq) == KV_OK ? err : KV_EIO;
+}
+
+/** Returns kvi_lsm_unsynced() for the one version that a read has found, if it has returned KV_OK or
+ *  KV_ENOTFOUND as err. */
+static inline uint64_t kvi_api_unsynced_version(kvi_api_store *s, int err, const kvi_lsm_value *v)
+{
+    return !err || err == KV_ENOTFOUND ? kvi_lsm_unsynced(s->lsm, v->seq, v->seq) : 0;
+}
+
 /** Like kvi_api_sync(), for a call that has written nothing itself, and so may return KV_ENOSPC. */
 int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 

@@ -18,6 +18,7 @@
 #include "api/result.h"
 #include "api/txn/txn_op.h"
 #include "api/txn_state.h"
+#include "api/wait.h"
 #include "engine/lsm/view.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -110,6 +111,17 @@ static void expire(const kvi_api_store *s, const moment *at, kvi_lsm_read *read)
     read->err = KV_ENOTFOUND;
 }
 
+/* Waits for the sync of the version that was read. Drops the value if that fails. */
+static void await_sync(kvi_api_store *s, kvi_lsm_read *read)
+{
+    uint64_t unsynced = kvi_api_unsynced_version(s, read->err, &read->value);
+    int err = kvi_api_answer_after_sync(s, read->err, unsynced, NULL);
+
+    if (err && !read->err)
+        kvi_lsm_value_release(&read->value);
+    read->err = err;
+}
+
 static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
 {
     kv_result *result = &m->results[i];
@@ -147,6 +159,7 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
     }
     kvi_lsm_get_many(s->lsm, count < m->count ? &at->view : NULL, &at->seq, reads, count);
     for (size_t i = 0; i < count; i++) {
+        await_sync(s, &reads[i]);
         expire(s, at, &reads[i]);
         if (txn)
             kvi_api_txn_end_read(txn, &reads[i]);

@@ -89,14 +89,20 @@ KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
     if (later)
         return kvi_api_ordered_write(&call->space, &call->ask, later, &call->ordered.result,
                                      &call->ordered.sync_seq);
-    return kvi_api_ordered_get(&call->space, &call->ask, false, &call->ordered.result);
+    return kvi_api_ordered_get(&call->space, &call->ask, false, &call->ordered.result,
+                               &call->ordered.sync_seq);
 }
 
-/** Counts and ends a call that has run, and is on no list. Objects count their own calls. */
+/** Counts and ends a call that has run, and is on no list: at once, or after the sync that it asks
+ *  for. Objects count their own calls. */
 static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
 {
     kvi_api_store *s = call->space.store;
 
+    if (call->ordered.sync_seq > 0) {
+        kvi_api_step_sync_await(call, err);
+        return;
+    }
     if (kvi_api_is_plain_get(call))
         kvi_api_count_get(kvi_api_own_shard(&s->counters), err);
     else if (!err && !kvi_api_object_of(call))
@@ -107,22 +113,12 @@ static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
 /** Runs and ends a plain get if memory has its answer. Otherwise returns false. */
 static inline bool kvi_api_execute_in_memory(kvi_api_submitted *call)
 {
-    int err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result);
+    int err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result,
+                                  &call->ordered.sync_seq);
 
     if (err != KVI_AGAIN)
         kvi_api_execute_end(call, err);
     return err != KVI_AGAIN;
-}
-
-/** Calls kvi_api_execute_end() for all calls of a list, whose sync has returned err. */
-static inline void kvi_api_execute_end_all(kvi_list *calls, int err)
-{
-    while (!kvi_list_empty(calls)) {
-        kvi_api_submitted *call = KVI_LIST_FIRST(calls, kvi_api_submitted, link);
-
-        kvi_list_remove(&call->link);
-        kvi_api_execute_end(call, err);
-    }
 }
 
 #endif

@@ -137,10 +137,11 @@ static int batch_run(kvi_api_submitted *call, kvi_api_deferred_write *later)
 
     if (kvi_api_batch_count(b) == 0)
         return KV_OK;
+    w->synced_later = kvi_api_durability(b->object.store, &call->op) == KV_DISK;
     err = make_ops(b, w);
     if (!err)
         err = kvi_api_try_write(b->object.store, later);
-    if (!err && kvi_api_durability(b->object.store, &call->op) == KV_DISK)
+    if (!err && w->synced_later)
         call->ordered.sync_seq = w->last_seq;
     return err;
 }

@@ -109,7 +109,7 @@ static void ordered_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns)
 static void ordered_after_jobs(kvi_api_store *s)
 {
     if (!s->offloads)
-        kvi_api_step_runner_end_synced(s);
+        kvi_api_step_sync_run(s);
 }
 
 static void ordered_follow(kvi_api_store *s, enum kvi_api_access access)

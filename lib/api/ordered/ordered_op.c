@@ -9,7 +9,9 @@
  * a touch also ends when that value expires, so that a write stall cannot bring it back.
  *
  * A durable update is readable before its sync, like a submitted write. Otherwise the next update
- * of the key would wait for that sync, and no two could share one.
+ * of the key would wait for that sync, and no two could share one. But only writes build on such a
+ * version at once. A call that has read one answers after the sync, and if it writes, its own write
+ * is durable, too.
  */
 #include "api/check.h"
 #include "api/expiry.h"
@@ -48,55 +50,52 @@ static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value
 
 static const kvi_api_version NO_VERSION = {0, 0};
 
-/** Reads the version that g asks for. If the key has no value, returns KV_OK and
- *  NO_VERSION. */
-static int find_version(const kv *db, const kvi_lsm_get *g, kvi_api_version *version)
+/* --- get ---------------------------------------------------------------------------------- */
+
+/** Returns KV_OK if the key has a value. */
+static int find_presence(const kv *db, const kvi_lsm_get *g, uint64_t *sync_seq)
 {
     kvi_lsm_value v;
     kvi_buf unwanted;
+    uint64_t unsynced;
     int err;
 
     kvi_buf_init(&unwanted, db->store->env.mem);
     err = find(db, g, &unwanted, &v);
-    if (!err) {
-        *version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
+    unsynced = kvi_api_unsynced_version(db->store, err, &v);
+    if (!err)
         kvi_lsm_value_release(&v);
-    } else if (err == KV_ENOTFOUND) {
-        *version = NO_VERSION;
-        err = KV_OK;
-    }
     kvi_buf_deinit(&unwanted);
-    return err;
+    return kvi_api_answer_after_sync(db->store, err, unsynced, sync_seq);
 }
-
-/* --- get ---------------------------------------------------------------------------------- */
 
 /** Reads the key into result. If result is NULL, only checks that the key has a value. The old
  *  value in result is released first, because two values of the maximum size would take a quarter
  *  of the memory budget. */
-static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result)
+static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result, uint64_t *sync_seq)
 {
     kvi_lsm_value v;
     kvi_api_version version = NO_VERSION;
+    uint64_t unsynced;
     int err;
 
-    if (!result) {
-        err = find_version(db, g, &version);
-        return err || version.seq != 0 ? err : KV_ENOTFOUND;
-    }
+    if (!result)
+        return find_presence(db, g, sync_seq);
     kvi_api_result_clear(result);
     err = find(db, g, &result->held->copy, &v);
     if (err && err != KV_ENOTFOUND)
         return err;
+    unsynced = kvi_api_unsynced_version(db->store, err, &v);
     if (!err) {
         version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, db->store, &v);
     }
     kvi_api_result_set_context(result, db, g->key, version);
-    return err;
+    return kvi_api_answer_after_sync(db->store, err, unsynced, sync_seq);
 }
 
-int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result)
+int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result,
+                        uint64_t *sync_seq)
 {
     const kv_snap *snap = ask->op ? ask->op->snapshot : NULL;
     uint64_t seq = snap ? snap->view.seq : KVI_LSM_SEQ_LATEST;
@@ -108,7 +107,8 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
         err = kvi_api_key_init(&key, db, ask->key);
     if (err)
         return err;
-    err = read_key(db, &(kvi_lsm_get){kvi_api_key_slice(&key), seq, now_ms, memory_only}, result);
+    err = read_key(db, &(kvi_lsm_get){kvi_api_key_slice(&key), seq, now_ms, memory_only}, result,
+                   sync_seq);
     kvi_api_key_deinit(&key, db);
     return err;
 }
@@ -132,11 +132,12 @@ typedef struct demand {
     uint8_t condition;
     bool has_context;
     kvi_api_version version; /* valid if has_context */
+    uint64_t unsynced;       /* out: kvi_lsm_unsynced() of the version that was read */
 } demand;
 
 static int demand_of(const kv *db, kvi_slice key, const kv_op *op, demand *out)
 {
-    *out = (demand){KV_ALWAYS, false, NO_VERSION};
+    *out = (demand){KV_ALWAYS, false, NO_VERSION, 0};
     if (!op)
         return KV_OK;
     out->condition = op->condition;
@@ -218,7 +219,7 @@ static void release_touched(update *u)
 /** Reads the key, and checks the demand. Sets the entry of the update u, unless that is NULL. After
  *  KV_ECONFLICT, `current` has what was read, unless it is NULL. Until then it keeps its contents,
  *  which may be the value to write. */
-static int examine(kv *db, kvi_slice key, const demand *d, update *u, kv_result *current)
+static int examine(kv *db, kvi_slice key, demand *d, update *u, kv_result *current)
 {
     kvi_api_version now = NO_VERSION;
     kvi_lsm_value v;
@@ -230,6 +231,7 @@ static int examine(kv *db, kvi_slice key, const demand *d, update *u, kv_result 
         release_touched(u);
     kvi_buf_init(&copy, current ? &current->held->mem : db->store->env.mem);
     err = find(db, &(kvi_lsm_get){key, KVI_LSM_SEQ_LATEST, NOTHING_EXPIRES, false}, &copy, &v);
+    d->unsynced = kvi_api_unsynced_version(db->store, err, &v);
     found = !err;
     if (found)
         now = kvi_api_version_of(v.seq, v.data, v.expires_ms);
@@ -252,7 +254,7 @@ static int examine(kv *db, kvi_slice key, const demand *d, update *u, kv_result 
 }
 
 KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferred_write *later,
-                                        const demand *d, update *u, kv_result *current)
+                                        demand *d, update *u, kv_result *current)
 {
     kvi_slice key = w->ops[0].key;
 
@@ -262,6 +264,7 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
 
         if (!err)
             err = examine(db, key, d, u, current);
+        w->synced_later |= d->unsynced > 0 && !w->synced;
         if (!err && u)
             w->precondition.expires_ms = u->touched.expires_ms;
         if (!err)
@@ -286,6 +289,7 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *
     w->ops = entry;
     w->count = 1;
     w->synced = !sync_seq && durability == KV_DISK;
+    w->synced_later = sync_seq && durability == KV_DISK;
     err = demand_of(db, entry->key, op, &d);
     if (err)
         return err;
@@ -294,12 +298,14 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *
                               op && (op->flags & KV_RETURN_CURRENT) ? result : NULL);
     else
         err = kvi_api_write_or_try(s, w, later);
-    if (err)
+    if (err != KVI_PENDING)
+        err = kvi_api_answer_after_sync(s, err,
+                                        err               ? d.unsynced
+                                        : w->synced_later ? w->last_seq
+                                                          : 0,
+                                        sync_seq);
+    if (err || !result)
         return err;
-    if (sync_seq)
-        *sync_seq = durability == KV_DISK ? w->last_seq : 0;
-    if (!result)
-        return KV_OK;
     /* Computed before result is cleared, which may hold the value. */
     if (entry->kind != KVI_KIND_DELETE)
         version = kvi_api_version_of(w->last_seq, entry->value, entry->expires_ms);
@@ -323,8 +329,7 @@ KVI_NOINLINE static int write_update(kv *db, const kvi_api_key_op *ask, kvi_lsm_
     kvi_buf_init(&u.copy, db->store->env.mem);
     err = write_entry(db, entry, &u, ask->op, later, result, sync_seq ? sync_seq : &u.sync_seq);
     release_touched(&u);
-    if (!err && u.sync_seq > 0)
-        err = kvi_api_sync(db->store, u.sync_seq);
+    err = kvi_api_answer_after_sync(db->store, err, u.sync_seq, NULL);
     if (!err && result)
         result->sum = u.sum.value;
     if (err == KV_ENOTFOUND)

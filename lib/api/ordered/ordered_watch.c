@@ -6,6 +6,7 @@
 
 #include "api/order.h"
 #include "api/step.h"
+#include "api/wait.h"
 
 /* --- waiting ------------------------------------------------------------------------------ */
 
@@ -111,6 +112,8 @@ static int ordered_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
     for (;;) {
         int err = read_until_idle(w->side, result);
 
+        if (!err)
+            (void)!kvi_api_answer_after_sync(w->space.store, KV_OK, ow->unsynced, NULL);
         if (err != KV_ENOTFOUND || wait_ns == 0)
             return err;
         wait_ns -= kvi_min_u64(wait_ns, wait_for_work(w->side, wait_ns));

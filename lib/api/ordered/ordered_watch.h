@@ -20,6 +20,8 @@
  * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
  *    even while a worker runs other requests. It moves a request that may need the disk to
  *    watches.cold, which only the worker serves.
+ * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless their
+ *    sync has failed.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H
@@ -41,6 +43,7 @@ typedef struct kvi_api_ordered_watch {
     kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
     kvi_buf next_listed;              /* the user key at which the listing goes on */
     int64_t round_ms;                 /* the wall clock when the last round began */
+    uint64_t unsynced;                /* kvi_lsm_unsynced() of the round's snapshot */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool may_lack;                    /* the round may have missed a removed, expired value */

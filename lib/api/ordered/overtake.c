@@ -134,7 +134,8 @@ void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns)
         kvi_os_mutex_unlock(&s->calls.lock);
         if (!call)
             return;
-        err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result);
+        err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result,
+                                  &call->ordered.sync_seq);
         kvi_os_mutex_lock(&s->calls.lock);
         if (err == KVI_AGAIN)
             call->state = KVI_API_SUBMITTED_WAITING;

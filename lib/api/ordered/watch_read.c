@@ -64,6 +64,7 @@ static int begin_round(kvi_api_ordered_watch *ow)
     now_ms = kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
     if (now_ms < ow->round_ms) /* gets may find values again that had expired */
         kvi_watch_rounds_mark_all(&ow->rounds);
+    ow->unsynced = kvi_lsm_unsynced(s->lsm, 0, ow->snapshot->view.seq);
     ow->round_ms = now_ms;
     ow->may_lack = false;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))

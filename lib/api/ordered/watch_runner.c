@@ -186,7 +186,11 @@ static void serve(kvi_api_store *s, kvi_api_submitted *call, bool memory_only)
             return;
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()");
     }
-    kvi_api_submitted_end_ordered(call, err);
+    call->ordered.sync_seq = err ? 0 : kvi_lsm_unsynced(s->lsm, 0, side_of(call)->unsynced);
+    if (call->ordered.sync_seq > 0)
+        kvi_api_step_sync_await(call, err);
+    else
+        kvi_api_submitted_end_ordered(call, err);
 }
 
 void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns)

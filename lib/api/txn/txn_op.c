@@ -10,6 +10,7 @@
 #include "api/result.h"
 #include "api/space_use.h"
 #include "api/txn_state.h"
+#include "api/wait.h"
 #include "system/base/error.h"
 #include "system/base/number.h"
 
@@ -49,11 +50,14 @@ static int read_own(const kvi_key_node *own, kvi_buf *copy, kvi_lsm_value *out)
 static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
 {
     const kvi_key_node *own;
+    int err;
 
     (void)kvi_lsm_read_set_seq(&t->reads); /* any first read takes the snapshot */
     if (has_written(t, key, &own))
         return read_own(own, copy, out);
-    return kvi_lsm_read_set_get(&t->reads, key, copy, out);
+    err = kvi_lsm_read_set_get(&t->reads, key, copy, out);
+    t->unsynced = kvi_api_unsynced_version(t->object.store, err, out);
+    return err;
 }
 
 static int get(kv_txn *t, kvi_slice key, kv_result *result)
@@ -215,7 +219,7 @@ static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_o
     return err;
 }
 
-int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
+int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64_t *sync_seq)
 {
     kv_txn *t = ask->op->txn;
     kvi_api_key key;
@@ -227,6 +231,7 @@ int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
         kvi_api_result_clear(result);
         return err;
     }
+    t->unsynced = 0;
     if (ask->call == KV_REQUEST_GET) {
         err = get(t, kvi_api_key_slice(&key), result);
         kvi_api_count_get(kvi_api_own_shard(&db->store->counters), err);
@@ -234,6 +239,9 @@ int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
         err = write_key(t, db, kvi_api_key_slice(&key), ask, result);
     }
     kvi_api_key_deinit(&key, db);
+    err = kvi_api_answer_after_sync(db->store, err, t->unsynced, sync_seq);
+    if (err == KV_EIO)
+        kvi_api_result_clear(result);
     return err;
 }
 

@@ -8,8 +8,9 @@
 #include "api/key_op.h"
 
 /** Runs a get, put, delete or addition in ask->op->txn. Fills or clears result, which may be
- *  NULL. */
-int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
+ *  NULL. sync_seq is as `later` in kvi_api_answer_after_sync(). */
+int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64_t *sync_seq)
+    KVI_NODISCARD;
 
 /** Deletes a range of db; NULL: all its keys. */
 int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range) KVI_NODISCARD;

@@ -161,6 +161,7 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
         .key = kvi_key_data_before(job->key + KVI_KEY_HEAD_MAX, m->key.len, m->space, m->token),
         .value = &job->value,
         .for_client = true,
+        .reported = true,
         .done = read_done};
     r->effects->ops->read(r->effects, &job->read);
     return KV_OK;

@@ -292,20 +292,16 @@ static void survey_scanned(kvi_store_scan *scan)
 {
     kvi_survey *s = KVI_CONTAINER_OF(scan, kvi_survey, scan);
     kvi_replica *r = s->replica;
-    kvi_store_snapshot latest;
 
     complete(s, scan->err);
     if (!s->answer.err)
         complete(s, check_cells(s));
-    if (s->answer.err || !has_flag(s, KVI_WIRE_SURVEY_REGISTERS) || !r->cluster->logged ||
-        kvi_map_count(&r->voting) == 0) {
+    if (s->answer.err || scan->unsynced == 0) {
         s->done(s);
         return;
     }
-    /* Sync before answering: the survey may have read a version whose vote is not durable yet. */
-    r->effects->ops->hold(r->effects, &latest);
-    s->sync.seq = latest.seq;
-    r->effects->ops->release(r->effects, &latest);
+    /* Sync before answering: the survey may have read a durable version that is not on disk yet. */
+    s->sync.seq = scan->unsynced;
     s->sync.done = survey_synced;
     r->effects->ops->sync(r->effects, &s->sync);
 }

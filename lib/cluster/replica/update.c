@@ -360,6 +360,7 @@ static int write_all(kvi_update *u)
     u->write.puts = u->puts;
     u->write.count = n;
     u->write.needed = u->needed || (!u->optional && (frees_space(u) || borrows_reserve(u)));
+    u->write.durable = u->durability >= KV_DISK;
     u->write.for_client = u->for_client;
     u->write.done = write_done;
     e->ops->write(e, &u->write);

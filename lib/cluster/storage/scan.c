@@ -109,6 +109,7 @@ static void scan_run(kvi_storage_job *job)
     c->err = c->one_pass ? kvi_lsm_iter_open_one_pass(job->storage->lsm, &bounds, seq, &it)
                          : kvi_lsm_iter_open(job->storage->lsm, &bounds, seq, &it);
     if (!c->err) {
+        c->unsynced = kvi_lsm_unsynced(job->storage->lsm, 0, seq);
         c->err = c->visit ? visit_all(c, it) : fill(c, it);
         kvi_lsm_iter_close(it);
     }

@@ -11,11 +11,20 @@
 
 static inline int read_key(kvi_lsm *lsm, kvi_store_read *r, bool memory_only)
 {
-    int err = kvi_storage_get(lsm, r->key, memory_only, r->value);
+    const kvi_lsm_get g = {r->key, KVI_LSM_SEQ_LATEST, INT64_MIN, memory_only};
+    int err = kvi_lsm_get_copy(lsm, &g, r->value, &r->seq);
 
     if (err == KV_ENOTFOUND)
         kvi_buf_clear(r->value);
     return err;
+}
+
+static inline void end_read(kvi_storage *s, kvi_store_read *r)
+{
+    bool waits = r->reported && (r->err == KV_OK || r->err == KV_ENOTFOUND) &&
+                 kvi_lsm_unsynced(s->lsm, r->seq, r->seq) > 0;
+
+    kvi_list_push_back(waits ? &s->unsynced_reads : &s->reads, &r->link);
 }
 
 typedef struct read_job {
@@ -50,7 +59,7 @@ static void read_back(kvi_storage_job *job)
 
     s->disk_reads--;
     s->read_at = kvi_os_mono_ns(s->env->clock);
-    kvi_list_push_back(&s->reads, &j->read->link);
+    end_read(s, j->read);
     kvi_mem_free(s->env->mem, j);
 }
 
@@ -95,7 +104,7 @@ void kvi_storage_read(kvi_storage *s, kvi_store_read *r)
     if (r->err == KVI_AGAIN)
         read_from_disk(s, r);
     else
-        kvi_list_push_back(&s->reads, &r->link);
+        end_read(s, r);
 }
 
 /* --- syncs -------------------------------------------------------------------------------- */
@@ -133,11 +142,18 @@ static void sync_submit(kvi_storage *s)
     s->env->exec->ops->submit(s->env->exec, &s->sync_job);
 }
 
+static bool has_sync_to_start(const kvi_storage *s)
+{
+    return !s->syncing && !(kvi_list_empty(&s->sync_queue) && kvi_list_empty(&s->unsynced_reads));
+}
+
 void kvi_storage_start_sync(kvi_storage *s)
 {
-    if (s->syncing || kvi_list_empty(&s->sync_queue))
+    if (!has_sync_to_start(s))
         return;
     s->sync_seq = 0;
+    KVI_LIST_EACH(l, &s->unsynced_reads)
+        s->sync_seq = kvi_max_u64(s->sync_seq, KVI_CONTAINER_OF(l, kvi_store_read, link)->seq);
     while (!kvi_list_empty(&s->sync_queue)) {
         kvi_store_sync *y = KVI_LIST_FIRST(&s->sync_queue, kvi_store_sync, link);
 
@@ -171,6 +187,15 @@ static void sync_decided(kvi_storage *s, int result)
         return;
     }
     s->syncing = false;
+    KVI_LIST_EACH_SAFE(l, &s->unsynced_reads) {
+        kvi_store_read *r = KVI_CONTAINER_OF(l, kvi_store_read, link);
+
+        if (r->seq > s->sync_seq)
+            continue;
+        r->err = result ? KV_EIO : r->err;
+        kvi_list_remove(l);
+        kvi_list_push_back(&s->reads, l);
+    }
     while (!kvi_list_empty(&s->sync_now)) {
         kvi_store_sync *y = KVI_LIST_FIRST(&s->sync_now, kvi_store_sync, link);
 
@@ -282,7 +307,7 @@ bool kvi_storage_complete(kvi_storage *s)
 bool kvi_storage_ready(kvi_storage *s)
 {
     if (!kvi_list_empty(&s->reads) || !kvi_list_empty(&s->writes) || !kvi_list_empty(&s->syncs) ||
-        !kvi_list_empty(&s->scans) || (!s->syncing && !kvi_list_empty(&s->sync_queue)) ||
+        !kvi_list_empty(&s->scans) || has_sync_to_start(s) ||
         (!s->writing && !kvi_list_empty(&s->write_queue)))
         return true;
     return s->any_back;
@@ -292,7 +317,7 @@ bool kvi_storage_idle(const kvi_storage *s)
 {
     return kvi_list_empty(&s->reads) && kvi_list_empty(&s->writes) && kvi_list_empty(&s->syncs) &&
            kvi_list_empty(&s->scans) && kvi_list_empty(&s->write_queue) && !s->writing &&
-           kvi_list_empty(&s->sync_queue) && !s->syncing && s->jobs == 0 && !s->ingest;
+           !has_sync_to_start(s) && !s->syncing && s->jobs == 0 && !s->ingest;
 }
 
 void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,
@@ -306,6 +331,7 @@ void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool 
     kvi_list_init(&s->write_queue);
     kvi_list_init(&s->sync_queue);
     kvi_list_init(&s->sync_now);
+    kvi_list_init(&s->unsynced_reads);
     kvi_list_init(&s->page_queue);
     kvi_list_init(&s->back);
     kvi_os_mutex_init(&s->lock, KVI_RANK_NODE, env->jitter);

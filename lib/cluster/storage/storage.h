@@ -57,11 +57,12 @@ typedef struct kvi_storage {
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
     kvi_lsm_delay delay;
-    uint64_t held_until_ns; /* when the throttled group may be written; 0: no group is delayed */
-    uint64_t held_ns;       /* total throttling delay */
-    uint64_t measure_at_ns; /* earliest time for the next measurement of free disk space */
-    kvi_list sync_queue;    /* the requests for the next sync */
-    kvi_list sync_now;      /* the requests that the running sync serves */
+    uint64_t held_until_ns;  /* when the throttled group may be written; 0: no group is delayed */
+    uint64_t held_ns;        /* total throttling delay */
+    uint64_t measure_at_ns;  /* earliest time for the next measurement of free disk space */
+    kvi_list sync_queue;     /* the requests for the next sync */
+    kvi_list sync_now;       /* the requests that the running sync serves */
+    kvi_list unsynced_reads; /* the reads that wait for a sync (kvi_store_read.reported) */
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
@@ -116,7 +117,7 @@ KVI_NODISCARD static inline int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, boo
     /* Objects carry their own expiry, so read at INT64_MIN, where the engine expires nothing. */
     kvi_lsm_get g = {key, KVI_LSM_SEQ_LATEST, INT64_MIN, memory_only};
 
-    return kvi_lsm_get_copy(lsm, &g, out);
+    return kvi_lsm_get_copy(lsm, &g, out, NULL);
 }
 
 /** Calls `done` of the completed requests, and of some that complete during the call. Returns true

@@ -422,7 +422,7 @@ int kvi_lsm_get_value(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_v
     return r;
 }
 
-static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
+static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out, uint64_t *seq)
 {
     kvi_lsm_reader reader;
     kvi_lsm_content content;
@@ -434,6 +434,8 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
     at.seq = reader_seq(l, g);
     r = find(l, &reader, &at, NULL, &h);
     if (r == KV_OK) {
+        if (seq)
+            *seq = kvi_tag_seq(h.tag);
         r = kvi_lsm_entry_open(h.tag, h.value, g->now_ms, &content);
         if (r == KV_OK)
             r = kvi_buf_set(out, content.value.data, content.value.len);
@@ -444,13 +446,13 @@ static int get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
     return r;
 }
 
-int kvi_lsm_get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out)
+int kvi_lsm_get_copy(kvi_lsm *l, const kvi_lsm_get *g, kvi_buf *out, uint64_t *seq)
 {
     int r;
     unsigned idle = 0;
 
     do
-        r = get_copy(l, g, out);
+        r = get_copy(l, g, out, seq);
     while (KVI_UNLIKELY(r == KV_EMFILE) && kvi_lsm_tables_may_retry(&l->tables, &idle));
     return r;
 }

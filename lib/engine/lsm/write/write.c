@@ -102,6 +102,8 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
         s->last_seq = w->last_seq;
         KVI_ASSERT(s->used <= s->capacity);
     }
+    if (KVI_UNLIKELY(w->synced_later) && l->log)
+        kvi_lsm_unsynced_note(l, w);
     kvi_lsm_precondition_note(l, w);
     kvi_lsm_deleted_runs_note(l, w);
     w->stalled = 0;

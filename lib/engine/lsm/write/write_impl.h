@@ -44,6 +44,10 @@ int kvi_lsm_sync_published(kvi_lsm *l) KVI_NODISCARD;
  *  holds no lock. */
 void kvi_lsm_segment_run(void *lsm);
 
+/** unsynced.c: Records that w, which has its sequences, will be synced after it is published.
+ *  Requires `write_lock`. */
+void kvi_lsm_unsynced_note(kvi_lsm *l, const kvi_lsm_write *w);
+
 /* --- preconditions (precondition.c) ----------------------------------------------------------- */
 
 /** Returns whether the precondition of w still holds. Requires `write_lock`. */

@@ -77,7 +77,7 @@ static bool has_value(kvi_lsm *l, const kvi_buf *key, const kvi_buf *value, kvi_
 {
     const kvi_lsm_get g = {kvi_buf_slice(key), KVI_LSM_SEQ_LATEST, 0, false};
 
-    return kvi_lsm_get_copy(l, &g, found) == KV_OK &&
+    return kvi_lsm_get_copy(l, &g, found, NULL) == KV_OK &&
            kvi_slice_eq(kvi_buf_slice(found), kvi_buf_slice(value));
 }
 

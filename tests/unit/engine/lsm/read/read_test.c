@@ -63,7 +63,7 @@ static void check_copy(const kvt_entry *want, const kvi_lsm_get *g)
 {
     int64_t expires_ms;
 
-    cr_assert_eq(kvi_lsm_get_copy(f.l, g, &copy), want ? KV_OK : KV_ENOTFOUND);
+    cr_assert_eq(kvi_lsm_get_copy(f.l, g, &copy, NULL), want ? KV_OK : KV_ENOTFOUND);
     if (want)
         cr_assert(kvi_slice_eq(kvi_buf_slice(&copy), kvt_lsm_content(want, &expires_ms)));
 }
