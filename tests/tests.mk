@@ -12,7 +12,7 @@ $(if $(CC.$(PROFILE)),,$(error there is no profile $(PROFILE)))
 
 # The tests of a build with CLUSTER=0.
 SMALL_TESTS = $(addprefix tests/,unit/system unit/engine unit/watch unit/api/no_cluster unit/api/ordered unit/api/txn \
-                sim/engine integration/engine integration/compatibility/corpus_test)
+                sim/engine sim/single_writer integration/engine integration/compatibility/corpus_test)
 
 ifndef T
 T        = $(if $(SMALL),$(SMALL_TESTS),tests/unit tests/sim tests/integration)

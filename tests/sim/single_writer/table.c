@@ -1,0 +1,88 @@
+/*
+ * See table.h.
+ */
+#include "sim/single_writer/table.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "system/base/check.h"
+
+#define MANUAL "man/kv.md"
+#define HEAD   "| call | standalone | siblings | last write wins | strong | client |\n"
+
+/* The first cell of each row. */
+static const char *const CALLS[KVT_ROWS] = {
+    "`kv_get`, `kv_get_many`, `kv_put`, `kv_delete`, contexts",
+    "conditions, `KV_RETURN_CURRENT`",
+    "`kv_add`, `kv_touch`",
+    "batch within a hash tag",
+    "batch across hash tags",
+    "batch with a range delete and other writes",
+    "range delete within a hash tag",
+    "range delete across hash tags",
+    "iterator within a hash tag",
+    "iterator across hash tags, forwards",
+    "iterator across hash tags, backwards",
+    "iterator across hash tags, with `from` or `to`",
+    "snapshots",
+    "transactions",
+    "`kv_dump`, `kv_load`, `kv_load_missing`",
+    "`kv_sync`, `kv_flush`, `kv_verify`, `kv_checkpoint`",
+    "`kv_compact`, `kv_range_size` without bounds",
+    "`kv_compact`, `kv_range_size` with bounds or a prefix",
+};
+
+/** Returns whether the cell after the bar at *at has this text, and then moves to the next bar. */
+static bool take_cell(const char **at, const char *text)
+{
+    size_t len = strlen(text);
+
+    if (strncmp(*at, "| ", 2) != 0 || strncmp(*at + 2, text, len) != 0 ||
+        strncmp(*at + 2 + len, " |", 2) != 0)
+        return false;
+    *at += len + 3;
+    return true;
+}
+
+static int take_code(const char **at)
+{
+    if (take_cell(at, "yes") || take_cell(at, "node") || take_cell(at, "unordered"))
+        return KV_OK;
+    if (take_cell(at, "no"))
+        return KV_ENOTSUP;
+    if (!take_cell(at, "invalid"))
+        kvi_check_failed("the table of " MANUAL " has an unknown cell", __FILE__, __LINE__);
+    return KV_EINVAL;
+}
+
+static int read_row(const kvt_stage *stage, const char *line, const char *call)
+{
+    int cells[KVT_CLIENT + 1];
+
+    if (!take_cell(&line, call))
+        kvi_check_failed("the table of " MANUAL " has an unknown row", __FILE__, __LINE__);
+    for (unsigned i = 0; i <= KVT_CLIENT; i++)
+        cells[i] = take_code(&line);
+    return stage->client && cells[KVT_CLIENT] ? cells[KVT_CLIENT] : cells[stage->kind];
+}
+
+void kvt_table_read(const kvt_stage *stage, int codes[KVT_ROWS])
+{
+    FILE *manual = fopen(MANUAL, "r");
+    char line[256] = "";
+    unsigned rows = 0;
+
+    KVI_ASSERT(manual);
+    while (strcmp(line, HEAD) != 0 && fgets(line, sizeof line, manual))
+        ;
+    while (fgets(line, sizeof line, manual) && line[0] == '|') {
+        if (line[1] == '-')
+            continue;
+        KVI_ASSERT(rows < KVT_ROWS);
+        codes[rows] = read_row(stage, line, CALLS[rows]);
+        rows++;
+    }
+    (void)fclose(manual);
+    KVI_ASSERT(rows == KVT_ROWS);
+}
