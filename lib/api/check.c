@@ -57,6 +57,15 @@ int kvi_api_check_writable(const kvi_api_store *s)
                                "the store was opened for reading only (KV_READ_ONLY or KV_FROZEN)");
 }
 
+int kvi_api_check_has_data(const kvi_api_store *s, const char *verb, const char *advice)
+{
+    return s->client ? kvi_error_set(KV_ENOTSUP,
+                                     "cannot %s at a client (KV_CLIENT): it has none of the "
+                                     "cluster's data; %s",
+                                     verb, advice)
+                     : KV_OK;
+}
+
 int kvi_api_no_space_error(kvi_slice name)
 {
     char text[KVI_KEY_TEXT_MAX];

@@ -61,6 +61,11 @@ int kvi_api_check_may_block(const kv *db) KVI_NODISCARD;
  *  arguments. */
 int kvi_api_check_writable(const kvi_api_store *s) KVI_NODISCARD;
 
+/** Checks a maintenance call, which works on the files of this store. KV_ENOTSUP: it is a client,
+ *  whose files have none of the cluster's data. The detail has the verb and the advice. */
+int kvi_api_check_has_data(const kvi_api_store *s, const char *verb, const char *advice)
+    KVI_NODISCARD;
+
 /** Returns KV_ENOENT: the keyspace called name does not exist, and the store is read-only, so it
  *  cannot be created. */
 int kvi_api_no_space_error(kvi_slice name);

@@ -48,7 +48,7 @@ typedef struct session {
     unsigned generation; /* of the process that has opened it: see session_is_inherited() */
     unsigned calls;
     bool cancels; /* close() could not wait, so compactions, dumps and loads end early */
-    bool on_disk;
+    bool on_disk, client;
     struct handle *handles; /* handles with an object of the library, except the store's own */
     int close_error;        /* the error of kv_close(), until it has been reported */
     char close_detail[DETAIL_MAX];

@@ -43,9 +43,9 @@ bool session_is_inherited(const session *s)
 /** Makes the acknowledged writes as durable as kv_close() would. Other calls may be running. */
 int session_save(const session *s)
 {
-    int err = s->on_disk ? kv_sync(s->db) : KV_OK;
+    int err = s->on_disk || s->client ? kv_sync(s->db) : KV_OK;
 
-    if (err != KV_ENOTSUP)
+    if (err != KV_ENOTSUP || s->client)
         return err == KV_EREADONLY ? KV_OK : err;
     err = KV_EBUSY;
     for (int i = 0; i < FLUSH_ATTEMPTS && err == KV_EBUSY; i++)
@@ -61,7 +61,7 @@ void sessions_save(void)
             continue;
         while (s->state == SESSION_CLOSING)
             sleep_briefly();
-        if (s->state != SESSION_CLOSED && session_save(s) != KV_OK)
+        if (s->state != SESSION_CLOSED && !s->client && session_save(s) != KV_OK)
             (void)fprintf(stderr, "libkv: cannot save %s at exit: %s\n", s->name,
                           kv_error_detail());
     }

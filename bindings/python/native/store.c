@@ -38,6 +38,7 @@ static PyObject *open_store(const char *path, const char *name, kv_options *opti
     }
     h->session = s;
     s->on_disk = path != NULL;
+    s->client = (options->flags & KV_CLIENT) != 0;
     options->user = s;
     thread = PyEval_SaveThread();
     err = kv_open(path, options, &s->db);

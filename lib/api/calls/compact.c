@@ -27,6 +27,9 @@ static int check(const kv *db, const kv_range *range, const kv_compact_report *r
         err = kvi_api_check_range(db->store, range);
     if (!err && range && range->snapshot)
         err = kvi_error_set(KV_EINVAL, "kv_range.snapshot is set, but a compaction has none");
+    if (!err)
+        err =
+            kvi_api_check_has_data(db->store, "compact", "call kv_node_compact() for each member");
     if (!err && db->store->placed && range &&
         (range->from.len || range->to.len || range->prefix.len))
         err = kvi_error_set(KV_ENOTSUP,

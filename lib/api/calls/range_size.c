@@ -21,6 +21,9 @@ static int check(const kv *db, const kv_range *range, const kv_size_estimate *es
     if (!err && range && range->snapshot)
         err = kvi_error_set(KV_EINVAL,
                             "kv_range.snapshot is set, but only the current data can be estimated");
+    if (!err)
+        err = kvi_api_check_has_data(db->store, "estimate a size",
+                                     "ask a node, or count the keys with an iterator");
     if (!err && db->store->placed && range &&
         (range->from.len || range->to.len || range->prefix.len))
         err = kvi_error_set(KV_ENOTSUP,

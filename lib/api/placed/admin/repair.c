@@ -62,9 +62,8 @@ static int check(const kv *db, const kv_op *op, const kv_repair_report *report)
                                    0);
     if (!err && !db->store->placed)
         err = kvi_error_set(KV_ENOTSUP, "the keys of a standalone store have no replicas");
-    if (!err && db->store->client)
-        err = kvi_error_set(KV_ENOTSUP, "cannot repair at a client (KV_CLIENT): it has no replicas "
-                                        "to compare; call kv_repair() at the nodes");
+    if (!err)
+        err = kvi_api_check_has_data(db->store, "repair", "call kv_node_repair() for each member");
     if (!err)
         err = kvi_api_check_writable(db->store);
     return err ? err : kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);

@@ -124,7 +124,7 @@ CLUSTER_TEST(a_client_refuses)
     o.seed_count = 1;
     OK(kv_sim_open(sim, 2, &o, &machines[2]));
     OK(kv_put(machines[2], "key", 3, "value", 5, NULL, NULL));
-    FAILS(kv_repair(machines[2], NULL, &report), KV_ENOTSUP, "at the nodes");
+    FAILS(kv_repair(machines[2], NULL, &report), KV_ENOTSUP, "kv_node_repair()");
 }
 
 static uint64_t unknown_trees(unsigned machine)
