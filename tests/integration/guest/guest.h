@@ -164,6 +164,7 @@ extern const guest_row guest_key_rows[], guest_request_rows[], guest_store_rows[
 #define ONLY_IF(condition, code, call) \
     EXPECT((condition) ? KV_OK : (code), (condition) ? KV_OK : (code), call)
 #define STANDALONE_ONLY(call) ONLY_IF(guest.role == GUEST_STANDALONE, KV_ENOTSUP, call)
+#define WITH_DATA_ONLY(call)  ONLY_IF(guest.role != GUEST_CLIENT, KV_ENOTSUP, call)
 #define CLUSTER_ONLY(call)    ONLY_IF(guest.role != GUEST_STANDALONE, KV_ENOTSUP, call)
 
 /* --- calls.c --- */

@@ -119,7 +119,7 @@ static void delete_range(guest_actor *a)
     }
     MUST(kv_delete_range(guest.db, &range, NULL, NULL));
     MUST(kv_delete_range(guest.strong, &range, NULL, NULL));
-    MUST(kv_range_size(guest.db, NULL, &estimate));
+    WITH_DATA_ONLY(kv_range_size(guest.db, NULL, &estimate));
     add(a);
 }
 

@@ -54,26 +54,26 @@ static void write_unsynced(guest_actor *a)
 static void sync_log(guest_actor *a)
 {
     write_unsynced(a);
-    MUST(kv_sync(guest.db));
+    WITH_DATA_ONLY(kv_sync(guest.db));
 }
 
 static void flush(guest_actor *a)
 {
     write_unsynced(a);
-    MUST(kv_flush(guest.db));
+    WITH_DATA_ONLY(kv_flush(guest.db));
 }
 
 static void compact(guest_actor *a)
 {
     write_unsynced(a);
-    MUST(kv_compact(guest.db, NULL, NULL, NULL, NULL));
+    WITH_DATA_ONLY(kv_compact(guest.db, NULL, NULL, NULL, NULL));
 }
 
 static void verify(guest_actor *a)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
 
-    MUST(kv_verify(guest.db, &report));
+    WITH_DATA_ONLY(kv_verify(guest.db, &report));
 }
 
 /* Presents each file of a directory as a symbolic link in a new one, as some packagings do. */
@@ -107,7 +107,7 @@ static void checkpoint(guest_actor *a)
     (void)mkdir(volume, 0700);
     (void)snprintf(a->path, sizeof a->path, "%s/lost+found", volume);
     (void)mkdir(a->path, 0700);
-    if (MUST(kv_checkpoint(guest.db, volume)) == KV_OK) {
+    if (WITH_DATA_ONLY(kv_checkpoint(guest.db, volume)) == KV_OK) {
         link_files(volume, guest_path(a, "links", 0));
         if (MUST(kv_open(a->path, &o, &copy)) == KV_OK && guest.role == GUEST_STANDALONE) {
             kv_slice key = guest_cold_key(a);
@@ -117,7 +117,7 @@ static void checkpoint(guest_actor *a)
         MUST(kv_close(copy));
         kvt_rmtree(a->path);
     }
-    MUST(kv_remove(volume));
+    ONLY_IF(guest.role != GUEST_CLIENT, KV_ENOENT, kv_remove(volume));
     kvt_rmtree(volume);
     free(volume);
 }

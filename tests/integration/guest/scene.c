@@ -92,7 +92,7 @@ void guest_fill(guest_actor *a)
             MUST(kv_batch_commit(batch, &op, NULL));
     }
     DO(kv_batch_free(batch));
-    MUST(kv_flush(guest.db));
+    WITH_DATA_ONLY(kv_flush(guest.db));
 }
 
 void guest_evict(void)
