@@ -100,7 +100,7 @@ static int for_each_key(sweep *s, int (*visit)(sweep *s, kv_slice key))
     int code = KVCTL_OK, err = kv_iter_open(s->db, &s->range, &iter);
 
     while (code == KVCTL_OK && err == KV_OK && (err = kv_iter_next(iter, &entry)) == KV_OK)
-        code = visit(s, entry.key);
+        code = entry.flags & KV_ENTRY_MORE_SIBLINGS ? KVCTL_OK : visit(s, entry.key);
     if (code == KVCTL_OK && err != KV_ENOTFOUND)
         code = kvctl_check(err, "list the keys");
     kv_iter_close(iter);

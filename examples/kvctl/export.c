@@ -73,31 +73,18 @@ static int close_output(struct export_run *e, int code)
     return code;
 }
 
-static int write_values(struct export_run *e, kv_slice key, const kv_value *values, uint32_t count)
+static int write_entry(struct export_run *e, const kv_entry *entry)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        struct record record = {key, {values[i].data, values[i].len}, values[i].expires_ms, 0};
+    const kv_value *value = &entry->value;
+    struct record record = {entry->key, {value->data, value->len}, value->expires_ms, 0};
 
-        if (!record_write(&e->writer, &record))
-            return fail_to_write(e);
+    if (!record_write(&e->writer, &record))
+        return fail_to_write(e);
+    if (!(entry->flags & KV_ENTRY_MORE_SIBLINGS)) {
+        e->keys++;
+        e->keys_with_siblings += (entry->flags & KV_ENTRY_SIBLINGS) != 0;
     }
-    e->keys += count > 0;
-    e->keys_with_siblings += count > 1;
     return KVCTL_OK;
-}
-
-static int write_siblings(struct export_run *e, kv_slice key)
-{
-    kv_result result = KV_RESULT_INIT;
-    int code, err = kv_get(e->db, key.data, key.len, NULL, &result);
-
-    /* Another client may have replaced or deleted the siblings since the iterator saw them. */
-    if (err == KV_OK || err == KV_ESIBLINGS || err == KV_ENOTFOUND)
-        code = write_values(e, key, result.values, result.count);
-    else
-        code = kvctl_check(err, "read the siblings of \"%s\"", record_excerpt(key).text);
-    kv_result_free(&result);
-    return code;
 }
 
 static int write_all(struct export_run *e, kv_iter *iter)
@@ -107,8 +94,7 @@ static int write_all(struct export_run *e, kv_iter *iter)
     kv_entry entry = KV_ENTRY_INIT;
 
     while (code == KVCTL_OK && (err = kv_iter_next(iter, &entry)) == KV_OK) {
-        code = entry.flags & KV_ENTRY_SIBLINGS ? write_siblings(e, entry.key)
-                                               : write_values(e, entry.key, &entry.value, 1);
+        code = write_entry(e, &entry);
         if (shows_progress)
             kvctl_progress("export", e->keys, 0, "keys");
     }

@@ -47,8 +47,12 @@ static int visit(const kvctl *ctl, scan *s, kv *db)
         err = s->reverse ? kv_iter_prev(iter, &entry) : kv_iter_next(iter, &entry);
         if (err != KV_OK)
             break;
-        s->count++;
-        s->with_siblings += (entry.flags & KV_ENTRY_SIBLINGS) != 0;
+        if (!(entry.flags & KV_ENTRY_MORE_SIBLINGS)) {
+            s->count++;
+            s->with_siblings += (entry.flags & KV_ENTRY_SIBLINGS) != 0;
+        } else if (s->counts || s->keys_only) {
+            continue;
+        }
         if (s->counts)
             kvctl_progress("scan", s->count, 0, "keys");
         else
@@ -73,7 +77,7 @@ static int run(kvctl *ctl)
     if (code == KVCTL_OK && s.counts)
         printf(ctl->json ? "{\"keys\":%" PRIu64 "}\n" : "%" PRIu64 "\n", s.count);
     else if (s.with_siblings > 0 && !s.keys_only)
-        kvctl_note("keys with siblings: %" PRIu64 "; scan shows one value, get shows all",
+        kvctl_note("keys with siblings: %" PRIu64 "; each sibling has a line of its own",
                    s.with_siblings);
     for (size_t i = 0; i < sizeof s.bounds / sizeof *s.bounds; i++)
         free(s.bounds[i]);

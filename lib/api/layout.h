@@ -36,13 +36,7 @@ typedef struct kvi_api_placed_iter_ops {
     int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
     /* Makes a submitted call fetch the next entries in its direction (page.h). */
     int (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
-    /* Fills result with all values of the entry that was returned last, and returns as a get of its
-     * key would. Asks no replica. */
-    int (*values)(const kvi_api_placed_iter *w, kvi_slice key, kv_result *result);
 } kvi_api_placed_iter_ops;
-
-/** Returns the iterator behind one of a cluster node. Defined in iter.c. */
-const kvi_api_placed_iter *kvi_api_placed_iter_of(const kv_iter *iter);
 
 /** The gets or the puts of many keys, which a node runs concurrently. Whenever one has ended, the
  *  next takes its place, so a slow key delays no other. The calling thread runs the callbacks. */

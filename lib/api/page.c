@@ -64,7 +64,7 @@ int kv_result_entry(const kv_result *result, uint32_t index, kv_entry *entry)
     int err = kvi_api_check_not_null(e, "entry");
 
     if (!err)
-        err = kvi_api_check_struct("kv_entry", e->size, sizeof *e, e->flags, KV_ENTRY_SIBLINGS);
+        err = kvi_api_check_struct("kv_entry", e->size, sizeof *e, e->flags, KVI_API_ENTRY_FLAGS);
     if (err)
         return err;
     if (!result || result->size != sizeof *result || !result->held || !result->held->is_page)

@@ -9,6 +9,9 @@
 
 #include "api/object.h"
 
+/** The flags that an entry may have from its last use. */
+#define KVI_API_ENTRY_FLAGS (KV_ENTRY_SIBLINGS | KV_ENTRY_MORE_SIBLINGS)
+
 /** Moves an iterator like kv_iter_next(). It may also return KVI_AGAIN. */
 typedef int kvi_api_move_fn(void *iter, kv_entry *entry);
 

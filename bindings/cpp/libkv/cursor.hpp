@@ -55,7 +55,7 @@ struct owned_entry;
 /** An entry of a cursor. Its bytes are valid until the cursor moves or is closed. */
 struct entry {
     std::string_view key, value;
-    bool has_siblings;      /* read() returns them all */
+    bool has_siblings;      /* each of them is an entry with this key */
     int64_t expires_ms = 0; /* milliseconds since 1970 UTC; 0: never */
 
     [[nodiscard]] inline owned_entry owned() const;

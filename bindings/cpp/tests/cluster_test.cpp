@@ -83,6 +83,7 @@ TEST(a_callable_merges_siblings_to_any_size)
     });
 
     assert(db.get("k") == padding + "k2");
+    assert(db.scan().next().value().value == padding + "k2");
 }
 
 TEST(a_merge_that_throws_leaves_the_siblings)

@@ -37,7 +37,9 @@ static bool move(PyObject *self, bool reverse, bool pair, kv_entry *e, PyObject 
     if (!call_enter(&c, self, KIND_ITER, NULL))
         return false;
     call_unlock(&c);
-    err = reverse ? kv_iter_prev(c.object, e) : kv_iter_next(c.object, e);
+    do /* a pair stands for all siblings of its key */
+        err = reverse ? kv_iter_prev(c.object, e) : kv_iter_next(c.object, e);
+    while (!err && pair && (e->flags & KV_ENTRY_MORE_SIBLINGS));
     call_relock(&c);
     out[0] = err ? NULL : bytes_of(e->key.data, e->key.len);
     out[1] = NULL;
@@ -71,8 +73,9 @@ PyObject *py_move(PyObject *self, PyObject *reverse)
 
     if (!move(self, reverse == Py_True, false, &e, parts))
         return none_if(!PyErr_Occurred());
-    return Py_BuildValue("NNLO", parts[0], parts[1], (long long)e.value.expires_ms,
-                         e.flags & KV_ENTRY_SIBLINGS ? Py_True : Py_False);
+    return Py_BuildValue("NNLOO", parts[0], parts[1], (long long)e.value.expires_ms,
+                         e.flags & KV_ENTRY_SIBLINGS ? Py_True : Py_False,
+                         e.flags & KV_ENTRY_MORE_SIBLINGS ? Py_True : Py_False);
 }
 
 /** key None: after the last entry. */

@@ -103,17 +103,21 @@ static void copy_page(ending *e, const kv_result *r)
     }
 }
 
-/** Returns (pairs, whether they are the last ones). The value of a key with siblings is None. */
+/** Returns (pairs, whether they are the last ones). A key with siblings has one pair, whose
+ *  value is None. */
 static PyObject *page_of(const ending *e)
 {
     const kv_entry *entry = e->copy;
     PyObject *pairs = PyList_New(0);
 
     for (uint32_t i = 0; pairs && i < e->result.count; i++, entry++) {
-        PyObject *pair = Py_BuildValue("y#y#", entry->key.data, (Py_ssize_t)entry->key.len,
-                                       entry->flags & KV_ENTRY_SIBLINGS ? NULL : entry->value.data,
-                                       (Py_ssize_t)entry->value.len);
+        PyObject *pair;
 
+        if (entry->flags & KV_ENTRY_MORE_SIBLINGS)
+            continue;
+        pair = Py_BuildValue("y#y#", entry->key.data, (Py_ssize_t)entry->key.len,
+                             entry->flags & KV_ENTRY_SIBLINGS ? NULL : entry->value.data,
+                             (Py_ssize_t)entry->value.len);
         if (!pair || PyList_Append(pairs, pair) < 0)
             Py_CLEAR(pairs);
         Py_XDECREF(pair);

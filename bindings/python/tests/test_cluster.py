@@ -18,6 +18,13 @@ class ClusterTest(Case):
         while cluster.progress().stage is not Stage.SETTLED:  # each call asks all members
             pass
 
+    def test_a_client_refuses_maintenance(self):
+        self.cluster({})
+        options = libkv.Options(client=True, seeds=self.addresses, cluster_key=b"k" * 32)
+        with libkv.Store(None, options) as client:
+            for call in client.sync, client.flush, client.compact, client.verify, client.size:
+                self.assertRaises(libkv.NotSupportedError, call)
+
     def test_a_hash_tag_is_reversed_and_deleted_as_a_range(self):
         one, two = self.cluster({}, {})
         for key in b"{t}a", b"{t}b", b"{t}c":
@@ -36,7 +43,9 @@ class ClusterTest(Case):
         pairs = [(b"{t}a", b"v"), (b"{t}b", b"1"), (b"{t}b", b"2"), (b"{t}c", b"v")]
         self.assertEqual(sorted(two.items(prefix=b"{t}")), pairs)
         self.assertEqual(list(two.keys(prefix=b"{t}")), [b"{t}a", b"{t}b", b"{t}c"])
-        self.assertEqual([e.has_siblings for e in two.cursor(prefix=b"{t}")], [False, True, False])
+        entries = list(two.cursor(prefix=b"{t}"))
+        self.assertEqual(sorted((e.key, e.value) for e in entries), pairs)
+        self.assertEqual([e.has_siblings for e in entries], [False, True, True, False])
         self.assertIn(b"{t}b", two)
         with self.assertRaises(libkv.SiblingsError) as caught:
             two[b"{t}b"] = b"3"

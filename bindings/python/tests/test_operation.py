@@ -125,6 +125,17 @@ class OperationTest(Case):
         self.assertEqual(store.load_missing(io.BytesIO(dump)).kept, 4)
         self.assertRaises(KeyError, store.load_missing, io.BytesIO(dump), lambda _, key: {}[key])
 
+    def test_a_cursor_merges_siblings_in_both_directions(self):
+        store = self.open(options=Options(placed=True, merge=lambda _, values: b"".join(values)))
+        store[b"{t}a"] = store[b"{t}c"] = b"v"
+        make_siblings(store, b"{t}b")
+        with store.cursor(prefix=b"{t}") as cursor:
+            forth, back = cursor.next, cursor.previous
+            entries = [move() for move in (forth, forth, back, forth, forth, back, forth)]
+        self.assertEqual(b"".join(e.key[3:] for e in entries), b"ababcbc")
+        self.assertEqual([e.value for e in entries], [store[e.key] for e in entries])
+        self.assertFalse(any(e.has_siblings for e in entries))
+
     def test_siblings_are_merged_for_every_read(self):
         def merge(key, values):
             return merging(key, values)

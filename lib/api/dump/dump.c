@@ -16,7 +16,6 @@ typedef struct dump {
     kv *db;
     kv_snap *snap; /* NULL in a cluster node */
     kvi_dump_stream out;
-    kv_result siblings;
     uint64_t spaces, entries;
     uint64_t pending; /* entries in the current chunk */
 } dump;
@@ -47,26 +46,17 @@ static int add_entry(dump *d, const kv_entry *e)
     return err;
 }
 
-/* Adds all values of the iterator's entry. The host may merge them, and some may have expired by
- * now. */
-static int add_siblings(dump *d, const kv_iter *it, kvi_slice key)
+/* The siblings of a key have a chunk of their own. */
+static int add_sibling(dump *d, const kv_entry *e)
 {
-    kv_result *r = &d->siblings;
-    int err = d->db->store->layout->iter->values(kvi_api_placed_iter_of(it), key, r);
+    kvi_dump_entry entry = {e->key, {e->value.data, e->value.len}, e->value.expires_ms};
+    int err = end_entries(d);
 
-    if (err == KV_ENOTFOUND)
-        return KV_OK;
-    if (err && err != KV_ESIBLINGS)
-        return err;
-    err = end_entries(d);
-    for (uint32_t i = 0; !err && i < r->count; i++) {
-        kvi_dump_entry entry = {
-            key, {r->values[i].data, r->values[i].len}, r->values[i].expires_ms};
-
-        err = kvi_dump_add_entry(&d->out, &entry);
-    }
     if (!err)
-        err = kvi_dump_end_chunk(&d->out, KVI_DUMP_SIBLINGS);
+        err = kvi_dump_add_entry(&d->out, &entry);
+    if (err || (e->flags & KV_ENTRY_MORE_SIBLINGS))
+        return err;
+    err = kvi_dump_end_chunk(&d->out, KVI_DUMP_SIBLINGS);
     d->entries += !err;
     return err;
 }
@@ -83,7 +73,7 @@ static int dump_entries(dump *d, kv *space)
     if (err)
         return err;
     while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
-        err = e.flags & KV_ENTRY_SIBLINGS ? add_siblings(d, it, e.key) : add_entry(d, &e);
+        err = e.flags & KV_ENTRY_SIBLINGS ? add_sibling(d, &e) : add_entry(d, &e);
     kv_iter_close(it);
     return err == KV_ENOTFOUND ? end_entries(d) : err;
 }
@@ -151,7 +141,7 @@ static int dump_all(dump *d)
 int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
 {
     kv_dump_report own, *report = KVI_CURRENT_STRUCT(given, &own);
-    dump d = {.siblings = KV_RESULT_INIT};
+    dump d = {.db = NULL};
     int err = kvi_api_check_dump_args(db, write != NULL, "write", report), cancel;
     kvi_api_store *s;
 
@@ -176,7 +166,6 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
         report->kept = report->differing = 0;
         kvi_struct_copy_out(given, report);
     }
-    kv_result_free(&d.siblings);
     kvi_dump_stream_deinit(&d.out);
     return err;
 }

@@ -74,6 +74,11 @@ static inline void kvi_api_answer_deinit(kvi_api_answer *a)
     kvi_buf_deinit(&a->merged);
 }
 
+/** Adds to a the values of an object in the answer to q that have not expired. They point into
+ *  `encoded`. */
+int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi_slice encoded,
+                           kvi_api_answer *a) KVI_NODISCARD;
+
 /** Replaces the siblings in a by one value, if the host can merge them. */
 void kvi_api_placed_merge(const kv *db, kvi_slice key, kvi_api_answer *a);
 

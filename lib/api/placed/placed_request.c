@@ -98,20 +98,15 @@ static inline int add_value(kvi_api_answer *a, const kvi_sibling *s)
     return err ? err : kvi_buf_append(&a->values, &v, sizeof v);
 }
 
-/** Collects the values that have not expired. They point into the object of q. */
-static int collect(const kvi_api_store *store, const kvi_request *q, kvi_api_answer *a)
+int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi_slice encoded,
+                           kvi_api_answer *a)
 {
-    kvi_slice encoded = kvi_buf_slice(&q->object);
     bool timed = false; /* the clock is read only if a value can expire */
     int64_t now_ms = 0;
     kvi_object_room room;
     kvi_object o;
     int err;
 
-    if (encoded.len == 0) {
-        a->count = q->entry_count; /* 0, except after kvi_api_placed_discard() */
-        return KV_OK;
-    }
     kvi_object_init_in(&o, store->env.mem, &room);
     err = kvi_object_decode(&o, encoded);
     for (uint32_t i = 0; !err && i < o.count; i++) {
@@ -126,6 +121,15 @@ static int collect(const kvi_api_store *store, const kvi_request *q, kvi_api_ans
     }
     kvi_object_deinit(&o);
     return err;
+}
+
+/** Collects the values of a request on one key. */
+static inline int collect(const kvi_api_store *store, const kvi_request *q, kvi_api_answer *a)
+{
+    if (q->object.len > 0)
+        return kvi_api_placed_collect(store, q, kvi_buf_slice(&q->object), a);
+    a->count = q->entry_count; /* 0, except after kvi_api_placed_discard() */
+    return KV_OK;
 }
 
 bool kvi_api_placed_discard(const kvi_api_store *s, kvi_request *q)

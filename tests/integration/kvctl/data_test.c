@@ -152,6 +152,8 @@ TEST(siblings_are_shown_dumped_and_replaced, TAGS(clock))
     kv_result_free(&before);
     EXITS(6, "left 2 values", "kvctl get $CLUSTER k");
     EXITS(0, "keys with siblings: 1", "kvctl scan $CLUSTER");
+    PRINTS("k\ta\nk\tb\n", "kvctl scan $CLUSTER --limit 1 2>log | sort");
+    PRINTS("k\n1\n", "kvctl scan $CLUSTER --keys-only && kvctl scan $CLUSTER --count");
     EXITS(6, "--placed", "kvctl dump $CLUSTER dump && kvctl load -d db dump");
     PRINTS("a\nb\n", "kvctl load -d db --placed dump >log && kvctl get -d db k | sort");
     PRINTS("c", "kvctl put $CLUSTER k c && kvctl get $CLUSTER k");

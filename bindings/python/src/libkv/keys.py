@@ -12,7 +12,7 @@ from ._core import Handle, to_bytes
 from ._types import ADD, DELETE, GET, PUT, TOUCH, Bounds, Buffer, Merge
 from .errors import ConflictError, NotSupportedError, SiblingsError
 from .options import Condition, Durability
-from .result import Entry, Result, merged
+from .result import Entry, Result, merged, merged_entry
 
 if TYPE_CHECKING:
     from _typeshed import SupportsKeysAndGetItem
@@ -34,10 +34,15 @@ class Cursor:
 
     It stands on the entry that it has returned last. A new one has no position: next() returns the
     first entry, and previous() the last. After an error of a cluster, the next call tries again.
+    Each sibling of a key is an entry, unless Options.merge makes them one.
     """
 
-    def __init__(self, handle: Handle) -> None:
+    def __init__(self, handle: Handle, merge: Merge | None = None) -> None:
         self._handle = handle
+        self._merge = merge
+        # The direction of the last move, and the merged siblings that a turn has to pass again.
+        self._reverse = False
+        self._passed = 0
 
     def __enter__(self) -> "Cursor":
         return self
@@ -49,11 +54,24 @@ class Cursor:
         return iter(self.next, None)
 
     def _move(self, reverse: bool) -> Entry | None:
+        if reverse != self._reverse:
+            for _ in range(self._passed):
+                self._handle.move(reverse)
+            self._reverse = reverse
         found = self._handle.move(reverse)
-        if found is None:
-            return None
-        key, value, expires_ms, has_siblings = found
-        return Entry(key, value, expires_ms / 1000 if expires_ms else None, has_siblings)
+        self._passed = 0
+        siblings = []
+        while found is not None:
+            key, value, expires_ms, has_siblings, more = found
+            entry = Entry(key, value, expires_ms / 1000 if expires_ms else None, has_siblings)
+            if not has_siblings or self._merge is None:
+                return entry
+            siblings.append(entry)
+            if not more:
+                self._passed = len(siblings) - 1
+                return merged_entry(self._merge, siblings[::-1] if reverse else siblings)
+            found = self._handle.move(reverse)
+        return None
 
     def next(self) -> Entry | None:
         """Moves to the next entry and returns it, or None after the last one."""
@@ -66,14 +84,17 @@ class Cursor:
     def seek(self, key: Buffer) -> None:
         """Moves to the gap before the first entry whose key is not less than this one."""
         self._handle.seek(to_bytes(key))
+        self._passed = 0
 
     def seek_last(self) -> None:
         """Moves to the gap after the last entry."""
         self._handle.seek(None)
+        self._passed = 0
 
     def renew(self) -> None:
         """Makes the cursor like a new one, so it sees the writes that were made meanwhile."""
         self._handle.renew()
+        self._passed = 0
 
     def close(self) -> None:
         """Releases the state that the cursor sees."""
@@ -256,7 +277,7 @@ class Reader:
 
     def cursor(self, *, prefix: Buffer = b"", start: Buffer = b"", stop: Buffer = b"") -> Cursor:
         """Returns a cursor over a range, which can seek and move in both directions."""
-        return Cursor(self._iterate(bounds_of(prefix, start, stop), False))
+        return Cursor(self._iterate(bounds_of(prefix, start, stop), False), self._merge)
 
 
 class Writer(Reader):

@@ -58,9 +58,17 @@ class Entry:
     """A key that a cursor has reached."""
 
     key: bytes
-    value: bytes  # if there are siblings: the first one, also with Options.merge
+    value: bytes
     expires: float | None  # as time.time()
-    has_siblings: bool
+    has_siblings: bool  # the value is one of several, each of which is an entry
+
+
+def merged_entry(merge: Merge, siblings: list[Entry]) -> Entry:
+    """Merges the entries of one key, as merged() does for a read."""
+    result = Result(tuple(entry.value for entry in siblings), b"")
+    object.__setattr__(result, "expires", tuple(entry.expires for entry in siblings))
+    one = merged(merge, siblings[0].key, result)
+    return Entry(siblings[0].key, one.values[0], one.expires[0], False)
 
 
 @dataclass(frozen=True)

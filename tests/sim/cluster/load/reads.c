@@ -66,7 +66,7 @@ static void take_entry(c1_load *l, unsigned space, const kv_entry *e)
         (void)c1_load_judge(l, C1_RULE_DATA, false, "a scan returns a key twice, or a foreign one");
         return;
     }
-    k->listed = true;
+    k->listed = !(e->flags & KV_ENTRY_MORE_SIBLINGS);
     c1_load_judge_value(k, &e->value);
 }
 

@@ -155,12 +155,13 @@ void c10_scan(c10_run *r, unsigned machine)
     range.prefix = (kv_slice){PREFIX, sizeof PREFIX - 1};
     for (unsigned space = 0; space < C10_SPACES && r->db[machine][space]; space++) {
         uint64_t began_ns = c10_now(r);
+        kv_entry entry = KV_ENTRY_INIT;
         kv_iter *iter = NULL;
         unsigned found = 0;
         int err = kv_iter_open(r->db[machine][space], &range, &iter);
 
-        while (!err && !(err = kv_iter_next(iter, NULL)))
-            found++;
+        while (!err && !(err = kv_iter_next(iter, &entry)))
+            found += !(entry.flags & KV_ENTRY_MORE_SIBLINGS);
         if (err == KV_ENOTFOUND)
             err = found == KEYS / 2 ? KV_OK : kv_fail(err, "the scan has a wrong number of keys");
         c10_count(r, r->current, C10_SCAN, machine, began_ns, err);

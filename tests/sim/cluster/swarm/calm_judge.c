@@ -225,8 +225,7 @@ static void check_losses(c1_calm_judge *j, uint32_t number)
 
         if (!has_written(put, read->key) || put->call != KV_REQUEST_PUT || put->end > read->begin)
             continue;
-        if ((read->count == 0 && last_delete < put->begin) ||
-            (!replaced && !read->partial && !shows(read, i)))
+        if ((read->count == 0 && last_delete < put->begin) || (!replaced && !shows(read, i)))
             c1_calm_fail(j, "read %u lacks the acknowledged value %u", number, i);
     }
 }

@@ -33,7 +33,6 @@ typedef struct c1_calm_op {
     unsigned machine; /* of a worker's request */
     uint8_t call;
     bool conditional, overwrites;
-    bool partial;  /* a read that shows only the first sibling */
     uint32_t read; /* the get whose context a write was given; 0: none */
     /* Set by the judge: */
     uint64_t begin, end, recorded;

@@ -173,8 +173,32 @@ void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space)
     kv_batch_free(batch);
 }
 
-/* Records an entry as the answer to the get of its key. first: the number of the get of key 0. */
-static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e)
+/* Copies of the values of the key that a scan has reached. */
+typedef struct scanned {
+    kv_value *values;
+    uint32_t count;
+} scanned;
+
+static void keep_value(scanned *s, kv_value value)
+{
+    void *copy = malloc(value.len + 1);
+
+    s->values = realloc(s->values, (s->count + 1) * sizeof *s->values);
+    KVI_ASSERT(copy && s->values);
+    value.data = memcpy(copy, value.data, value.len);
+    s->values[s->count++] = value;
+}
+
+static void drop_values(scanned *s)
+{
+    for (uint32_t i = 0; i < s->count; i++)
+        free((void *)(uintptr_t)s->values[i].data);
+    free(s->values);
+    *s = (scanned){NULL, 0};
+}
+
+/* Records the entries of a key as the answer to its get. first: the number of the get of key 0. */
+static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e, scanned *s)
 {
     const char *digits = (const char *)e->key.data + e->key.len - 2;
     unsigned key = (unsigned)(digits[0] - '0') * 10 + (unsigned)(digits[1] - '0');
@@ -184,10 +208,13 @@ static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e)
         c1_calm_fail(&c->judge, "a scan returns the key %u twice, or has made it up", key);
         return;
     }
-    result.values = &e->value;
-    result.count = 1;
-    c->judge.ops[first + key].partial = e->flags & KV_ENTRY_SIBLINGS;
-    c1_calm_end(&c->judge, first + key, KV_OK, &result);
+    keep_value(s, e->value);
+    if (e->flags & KV_ENTRY_MORE_SIBLINGS)
+        return;
+    result.values = s->values;
+    result.count = s->count;
+    c1_calm_end(&c->judge, first + key, s->count > 1 ? KV_ESIBLINGS : KV_OK, &result);
+    drop_values(s);
 }
 
 void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
@@ -196,6 +223,7 @@ void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
     kvt_awaited a = c1_awaited(c->sim, c->db[machine][space], first);
+    scanned values = {NULL, 0};
     kv_iter *it = NULL;
     request r;
     int err;
@@ -208,7 +236,8 @@ void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
         range.prefix = (kv_slice){TAG, strlen(TAG)};
     err = kv_iter_open(c->db[machine][space], &range, &it);
     while (!err && (err = c1_next_entry(&a, it, &e)) == KV_OK)
-        take_entry(c, first, &e);
+        take_entry(c, first, &e, &values);
+    drop_values(&values);
     if (err != KV_ENOTFOUND)
         c1_calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
                      kv_error_detail());

@@ -327,14 +327,25 @@ static bool read_key(c1_clients *c, unsigned key, kv_result *result)
     return false;
 }
 
-/* Compares a scan with the gets: for each key the scan must return the first value, and whether
- * there are more. */
-static void compare_walk(c1_clients *c, const bool *present, const uint64_t *first,
-                         const bool *many, const char *prefix, bool reverse)
+/* Returns the term of a key's value with this index in the digest of all its values. */
+static uint64_t digest_of(const kv_value *value, uint32_t index)
+{
+    return kvi_hash64(value->data, value->len, index);
+}
+
+static uint32_t flags_of(uint32_t returned, uint32_t count)
+{
+    return (count > 1 ? KV_ENTRY_SIBLINGS : 0) | (returned < count ? KV_ENTRY_MORE_SIBLINGS : 0);
+}
+
+/* Compares a scan with the gets: it must return all values of each key, in their order. */
+static void compare_walk(c1_clients *c, const uint32_t *counts, const uint64_t *digests,
+                         const char *prefix, bool reverse)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
-    bool seen[C1_KEYS] = {false};
+    uint32_t seen[C1_KEYS] = {0};
+    uint64_t sums[C1_KEYS] = {0};
     unsigned machine, last = reverse ? C1_KEYS : 0;
     kvt_awaited a;
     kv_iter *it;
@@ -351,43 +362,50 @@ static void compare_walk(c1_clients *c, const bool *present, const uint64_t *fir
 
         if (c1_is_guest_key(e.key))
             continue;
-        if (key == C1_KEYS || !present[key] || seen[key] ||
-            kvi_hash64(e.value.data, e.value.len, 0) != first[key] ||
-            many[key] != ((e.flags & KV_ENTRY_SIBLINGS) != 0))
+        if (key == C1_KEYS || seen[key] == counts[key] ||
+            e.flags != flags_of(seen[key] + 1, counts[key])) {
             c1_oracle_report(c->oracle, "the end: a walk and a get of key %u (%s) differ", key,
                              key < C1_KEYS ? c1_key_name(key) : "?");
+            continue;
+        }
         if (prefix[0] && (reverse ? key > last : key < last))
             c1_oracle_report(c->oracle, "the end: a walk within a part is not in order");
         last = key;
-        if (key < C1_KEYS)
-            seen[key] = true;
+        sums[key] += digest_of(&e.value, reverse ? counts[key] - 1 - seen[key] : seen[key]);
+        seen[key]++;
     }
     kv_iter_close(it);
-    for (unsigned key = 0; key < C1_KEYS; key++)
-        if (present[key] && !seen[key] && strncmp(c1_key_name(key), prefix, strlen(prefix)) == 0)
+    for (unsigned key = 0; key < C1_KEYS; key++) {
+        if (strncmp(c1_key_name(key), prefix, strlen(prefix)) != 0)
+            continue;
+        if (seen[key] < counts[key])
             c1_oracle_report(c->oracle, "the end: a walk does not show %s", c1_key_name(key));
+        else if (sums[key] != digests[key])
+            c1_oracle_report(c->oracle, "the end: a walk and a get of key %u (%s) differ", key,
+                             c1_key_name(key));
+    }
 }
 
 void c1_clients_read_all(c1_clients *c, bool check)
 {
-    uint64_t first[C1_KEYS] = {0};
-    bool present[C1_KEYS] = {false}, many[C1_KEYS] = {false};
+    uint64_t digests[C1_KEYS] = {0};
+    uint32_t counts[C1_KEYS] = {0};
     kv_result result = KV_RESULT_INIT;
 
     for (unsigned key = 0; key < C1_KEYS; key++) {
         if (!read_key(c, key, &result) || result.count == 0)
             continue;
-        present[key] = true;
-        many[key] = result.count > 1;
-        first[key] = kvi_hash64(result.values[0].data, result.values[0].len, 0);
+        counts[key] = result.count;
+        for (uint32_t i = 0; i < result.count; i++)
+            digests[key] += digest_of(&result.values[i], i);
     }
     kv_result_free(&result);
     if (!check)
         return;
-    compare_walk(c, present, first, many, C1_PART, false);
-    compare_walk(c, present, first, many, C1_PART, true);
+    compare_walk(c, counts, digests, C1_PART, false);
+    compare_walk(c, counts, digests, C1_PART, true);
     if (c->cluster->plan->blocking)
-        compare_walk(c, present, first, many, "", false);
+        compare_walk(c, counts, digests, "", false);
 }
 
 void c1_clients_init(c1_clients *c, c1_cluster *cluster, c1_oracle *oracle, uint64_t seed)

@@ -126,21 +126,37 @@ PART_TEST(from_and_to_need_a_part)
     kv_iter_close(it);
 }
 
-PART_TEST(a_key_with_siblings_is_shown_once_and_marked)
+/** Makes the moves, "n" for next and "p" for previous. Returns their values, each followed by "+"
+ *  if another sibling follows, by "*" if it is the last sibling, and otherwise by a space. */
+static const char *moved(kv_iter *it, const char *moves)
+{
+    static char text[256];
+    kv_entry e = KV_ENTRY_INIT;
+    size_t len = 0;
+
+    for (; *moves; moves++) {
+        OK(*moves == 'n' ? kv_iter_next(it, &e) : kv_iter_prev(it, &e));
+        len += (size_t)snprintf(text + len, sizeof text - len, "%.*s%c", (int)e.value.len,
+                                (const char *)e.value.data, " *?+"[e.flags]);
+    }
+    return text;
+}
+
+PART_TEST(each_sibling_is_an_entry_in_both_directions)
 {
     kv_range range = range_of("{u}", "", "");
-    kv_entry e = KV_ENTRY_INIT;
     kv_iter *it;
 
     concur("{u}bb", 0);
     OK(kv_iter_open(t.db, &range, &it));
-    cr_assert_str_eq(walked(it), "{u}a {u}b {u}bb*{u}c {u}d ");
+    cr_assert_str_eq(walked(it), "{u}a {u}b {u}bb*{u}bb*{u}c {u}d ");
+    cr_assert_str_eq(moved(it, "ppppp"), "4 3 two+one*2 ");
+    cr_assert_str_eq(moved(it, "nnpnnpn"), "one+two*one*two*3 two+3 ");
     seek(it, "{u}bb");
-    OK(kv_iter_next(it, &e));
-    cr_assert_eq(e.flags, KV_ENTRY_SIBLINGS);
-    cr_assert_eq(memcmp(e.value.data, "one", 3), 0);
-    OK(kv_iter_next(it, &e));
-    cr_assert(kvt_slice_is(e.key, "{u}c") && e.flags == 0);
+    cr_assert_str_eq(moved(it, "np"), "one+2 ");
+    seek(it, "{u}bb");
+    OK(kv_iter_next(it, NULL));
+    cr_assert_str_eq(moved(it, "nn"), "two*3 ");
     kv_iter_close(it);
 }
 

@@ -87,6 +87,25 @@ MERGE_TEST(a_merge_makes_one_of_siblings_for_the_get)
     cr_assert(merges == 2 && value_is(0, "merged"));
 }
 
+MERGE_TEST(an_iterator_has_the_merged_value_or_else_each_sibling)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+
+    OK(kv_iter_open(t.db, NULL, &it));
+    OK(kv_iter_next(it, &e));
+    cr_assert(e.flags == 0 && kvt_slice_is(kvi_slice_of(e.value.data, e.value.len), "onetwo"));
+    cr_assert_eq(kv_iter_next(it, &e), KV_ENOTFOUND);
+    merge_err = KV_EINVAL;
+    OK(kv_iter_renew(it, NULL));
+    OK(kv_iter_next(it, &e));
+    cr_assert(e.flags == (KV_ENTRY_SIBLINGS | KV_ENTRY_MORE_SIBLINGS) && e.value.len == 3);
+    OK(kv_iter_next(it, &e));
+    cr_assert(e.flags == KV_ENTRY_SIBLINGS && memcmp(e.value.data, "two", 3) == 0);
+    cr_assert_eq(kv_iter_next(it, &e), KV_ENOTFOUND);
+    kv_iter_close(it);
+}
+
 MERGE_TEST(many_gets_without_results_have_the_codes_of_single_ones)
 {
     static const kv_slice keys[] = {{"key", 3}, {"absent", 6}};
