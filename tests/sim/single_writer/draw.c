@@ -90,7 +90,8 @@ kvt_version kvt_draw_value(kvt_program *p, size_t slot, bool may_be_large, kv_op
         v.len = (uint32_t)bytes->len;
         return v;
     }
-    v.len = (uint32_t)kvt_draw(p, large ? KVT_VALUE_MAX : SMALL_LEN);
+    v.len = (uint32_t)(large ? KVT_VALUE_MAX - kvt_draw(p, KVT_VALUE_MAX * 3 / 4)
+                             : kvt_draw(p, SMALL_LEN));
     kvt_value_fill(p->value, v.maker, slot, v.len);
     *bytes = kvi_slice_of(p->value, v.len);
     return v;

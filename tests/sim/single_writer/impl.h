@@ -19,7 +19,7 @@
 #define KVT_PENDING_MAX 48u
 #define KVT_CURSORS     3u
 #define KVT_SNAPSHOTS   2u
-#define KVT_VALUE_MAX   40000u
+#define KVT_VALUE_MAX   60000u
 #define KVT_DAY_MS      INT64_C(86400000)
 #define KVT_TRACED      40u /* calls that a failure prints */
 #define KVT_LINE_MAX    160u

@@ -6,6 +6,7 @@
 #include "sim/single_writer/impl.h"
 
 #define HABIT_OPERATIONS 60u /* the habits change after about this many */
+#define HOARDED_PUTS     8u
 
 typedef struct operation {
     unsigned weight;
@@ -43,6 +44,26 @@ static void touch(kvt_program *p)
     kvt_program_key_call(p, KV_REQUEST_TOUCH, false);
 }
 
+/* Submits so many gets of large values that their results can fill the share of a small budget, and
+ * other requests after them. A stepped store runs no callback during the blocking put at the end. */
+static void hoard_results(kvt_program *p)
+{
+    unsigned blocking_share = p->blocking_share, large_share = p->large_share;
+
+    p->blocking_share = 0;
+    p->large_share = 100;
+    for (unsigned i = 0; i < HOARDED_PUTS; i++)
+        put(p);
+    for (size_t left = kvt_draw(p, KVT_PENDING_MAX); left > 0; left--)
+        get(p);
+    for (size_t left = kvt_draw(p, 6); left > 0; left--)
+        (kvt_one_in(p, 2) ? put : kvt_program_iterate)(p);
+    p->blocking_share = 100;
+    put(p);
+    p->blocking_share = blocking_share;
+    p->large_share = large_share;
+}
+
 /* Lets the requests get ahead, so that the next call finds them at any stage. */
 static void step(kvt_program *p)
 {
@@ -58,6 +79,7 @@ static void await_all(kvt_program *p)
 static const operation OPERATIONS[] = {
     {30, put, KVT_ROW_KEY}, /* never left out */
     {24, get, KVT_ROW_KEY},
+    {1, hoard_results, KVT_ROW_KEY},
     {3, get_many, KVT_ROW_KEY},
     {10, delete_key, KVT_ROW_KEY},
     {12, add, KVT_ROW_UPDATE},
@@ -77,7 +99,7 @@ static const operation OPERATIONS[] = {
  * races of the others. */
 static void draw_habits(kvt_program *p)
 {
-    static const unsigned BLOCKING[] = {0, 10, 30, 60}, LARGE[] = {0, 0, 5, 50};
+    static const unsigned BLOCKING[] = {0, 10, 30, 60}, LARGE[] = {0, 0, 5, 90};
 
     p->left_out = 0;
     for (size_t i = 1; i < KVT_COUNT(OPERATIONS); i++)
