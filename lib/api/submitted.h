@@ -186,6 +186,8 @@ static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
  *  least one if possible. Has the executor sync the written requests that must be durable.
  *  memory_only: stops at a request that needs a worker, and returns true then. */
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
+/** Returns whether all requests up to a ticket are known to have run. Any thread. */
+bool kvi_api_step_runner_is_past(kvi_api_store *s, uint64_t ticket);
 /** For a blocking call: runs the requests up to a ticket, and waits for stalled and throttled
  *  writes. No callback may be able to run meanwhile. So reads beyond the limit of results (5) stay
  *  in the queue, each with a snapshot of its turn. */

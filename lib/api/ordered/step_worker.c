@@ -154,7 +154,7 @@ void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
 
 void kvi_api_step_follow(kvi_api_store *s, uint64_t ticket)
 {
-    while (s->runner.steps.ran < ticket) {
+    while (!kvi_api_step_runner_is_past(s, ticket)) {
         if (!own_or_wait(s, ticket))
             continue;
         kvi_api_step_runner_run_up_to(s, ticket);
