@@ -9,7 +9,8 @@
 #include "system/base/hash.h"
 #include "system/base/key_queue.h"
 
-#define POLL_NS (25 * KVI_MS_NS) /* how often a blocking call checks whether results are full */
+#define POLL_NS       (25 * KVI_MS_NS) /* how often a blocking call checks whether results are full */
+#define PATIENCE_PART 8u
 
 typedef struct place {
     kvi_key_place key;
@@ -25,6 +26,8 @@ struct kvi_turn {
     kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
+    kvi_turn *blocker; /* the turn of which this one is a dependent, or NULL */
+    uint64_t entered_ns;
     uint32_t obstacles; /* places that are not granted, plus 1 as a dependent */
     uint32_t space;
     kvi_slice prefix; /* of a range */
@@ -137,9 +140,17 @@ static bool covers(const kvi_turn *range, const kvi_turn *t)
                                         (t->is_range && kvi_slice_has_prefix(range->prefix, key)));
 }
 
+/* Returns the age up to which a page holds up the write of t (order.h, 2). */
+static uint64_t patience_ns(const kvi_turn *t)
+{
+    return t->request->timeout_ns / PATIENCE_PART;
+}
+
 static bool must_follow(const kvi_turn *t, const kvi_turn *earlier)
 {
-    if ((!t->writes && !earlier->writes) || (earlier->is_range && !has_tag(earlier->prefix)))
+    if (!earlier->writes &&
+        (!t->writes || (earlier->is_range &&
+                        t->order->jobs->cluster->now_ns - earlier->entered_ns >= patience_ns(t))))
         return false;
     return t->is_range ? covers(t, earlier) : covers(earlier, t);
 }
@@ -157,10 +168,22 @@ static bool depend(kvi_turn *t, const kvi_turn *from)
 
         if (must_follow(t, earlier)) {
             kvi_list_push_back(&earlier->dependents, &t->wait_link);
+            t->blocker = earlier;
             return true;
         }
     }
     return false;
+}
+
+/* Makes t stop waiting for its blocker. */
+static void pass_blocker(kvi_turn *t)
+{
+    const kvi_turn *passed = t->blocker;
+
+    t->blocker = NULL;
+    kvi_list_remove(&t->wait_link);
+    if (!depend(t, passed))
+        remove_obstacle(t);
 }
 
 /* --- results that are full -------------------------------------------------------------------- */
@@ -220,13 +243,8 @@ static void leave(kvi_turn *t)
         (void)kvi_key_queue_leave(&o->keys, &p->key);
         grant_from(o, next);
     }
-    while (!kvi_list_empty(&t->dependents)) {
-        kvi_turn *later = KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link);
-
-        kvi_list_remove(&later->wait_link);
-        if (!depend(later, t))
-            remove_obstacle(later);
-    }
+    while (!kvi_list_empty(&t->dependents))
+        pass_blocker(KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link));
     kvi_list_remove(&t->wait_link);
     kvi_list_remove(&t->link);
     kvi_list_remove(&t->range_link);
@@ -361,16 +379,28 @@ void kvi_order_note_proposed(kvi_turn *t)
     grant_from(t->order, next_place(t->order, t->places));
 }
 
+/* Returns when a turn that waits is due again, unless its obstacles go earlier. */
+static uint64_t next_ns(const kvi_turn *t)
+{
+    uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + patience_ns(t);
+    uint64_t next = kvi_admission_limit_ns(t->job.jobs, t->request);
+
+    if (t->blocker && now_ns < patient_ns)
+        next = kvi_min_u64(next, patient_ns);
+    return is_blocking(t) ? kvi_min_u64(next, now_ns + POLL_NS) : next;
+}
+
 static void due(kvi_job *job)
 {
     kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job);
     kvi_order *o = t->order;
     kvi_request *r = t->request;
-    uint64_t limit_ns = kvi_admission_limit_ns(job->jobs, r);
     int err;
 
     if (t->is_replaced && !job->canceled)
         return;
+    if (t->blocker && !must_follow(t, t->blocker))
+        pass_blocker(t);
     err = kvi_admission_refusal(job, r);
     if (err) {
         end_wait(t);
@@ -378,8 +408,7 @@ static void due(kvi_job *job)
     } else if (t->obstacles == 0) {
         start(last_put(t));
     } else {
-        kvi_job_wake(job, is_blocking(t) ? kvi_min_u64(limit_ns, job->cluster->now_ns + POLL_NS)
-                                         : limit_ns);
+        kvi_job_wake(job, next_ns(t));
     }
     if (o->blocked > 0)
         hurry_one(o);
@@ -406,6 +435,7 @@ static kvi_turn *turn_new(kvi_order *o, kvi_request *r)
     kvi_list_init(&t->dependents);
     kvi_list_init(&t->replaced);
     kvi_list_init(&t->wait_link);
+    t->entered_ns = o->jobs->cluster->now_ns;
     t->space = r->space;
     t->prefix = r->scan.prefix;
     t->writes = r->call != KVI_REQUEST_GET && r->call != KVI_REQUEST_SCAN;
@@ -428,7 +458,7 @@ static void enter(kvi_turn *t)
     if (r->order != KVI_ORDER_SUBMITTED && r->order != KVI_ORDER_PAGE)
         return;
     kvi_list_push_back(&o->submitted, &t->link);
-    if (t->is_range && has_tag(t->prefix))
+    if (t->is_range)
         kvi_list_push_back(&o->ranges, &t->range_link);
     if (r->result_space)
         o->result_space = r->result_space;

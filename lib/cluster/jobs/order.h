@@ -6,8 +6,8 @@
  * 1. A request on keys has a place in the queue of each key (base/key_queue.h). Reads in a row run
  *    together. Every other request waits until those before it have ended.
  * 2. A range delete or a scan covers all keys with its prefix, and compares itself with each
- *    earlier request. No request waits for a scan without a hash tag, because one slow partition
- *    would then stop all writes of the keyspace.
+ *    earlier request. A write waits for a page for at most an eighth of its timeout. Otherwise one
+ *    partition without a quorum would stop all writes of a keyspace that is being scanned.
  * 3. A blocking call gives up its turn when it begins. So blocking calls of different threads run
  *    concurrently, and need no turn while nothing is submitted.
  * 4. The writes of a hot key do not cost a round each. The proposer of a strong key keeps their
@@ -29,9 +29,9 @@ typedef struct kvi_order {
     kvi_jobs *jobs;
     void (*begin)(kvi_jobs *jobs, kvi_request *request); /* starts a request in its turn */
     kvi_list submitted;                                  /* their turns, the oldest first */
-    kvi_list ranges;  /* those of them that cover a prefix, and that others wait for */
-    kvi_map keys;     /* the queues of the keys */
-    uint32_t blocked; /* number of blocking calls that wait */
+    kvi_list ranges;                                     /* those of them that cover a prefix */
+    kvi_map keys;                                        /* the queues of the keys */
+    uint32_t blocked;                                    /* number of blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
     const kvi_turn *hurried;               /* the request that runs although results are full */
 } kvi_order;

@@ -152,6 +152,26 @@ Test(cluster_order, a_stuck_write_holds_up_only_its_key_and_only_within_the_time
     end();
 }
 
+Test(cluster_order, a_stuck_page_delays_a_write_but_does_not_fail_it)
+{
+    const kv_op one = {.size = sizeof one, .w = 1};
+    kv_request page = {.size = sizeof page, .call = KV_REQUEST_NEXT};
+
+    begin(KV_AP);
+    db = stores[0];
+    kvt_cut_off(sim, 0, NODES + 1);
+    OK(kv_iter_open(db, NULL, &page.iter));
+    codes[0] = RUNNING;
+    pending++;
+    OK(kv_submit(db, &page, note_code, &codes[0], NULL));
+    kv_iter_close(page.iter);
+    (void)submit(KV_REQUEST_PUT, 1, &one);
+    (void)await_all();
+    cr_assert_eq(codes[0], KV_EUNAVAILABLE);
+    OK(codes[1]);
+    end();
+}
+
 /* No callback runs during a blocking call of a stepped store, so the results stay full. */
 Test(cluster_order, a_blocking_write_follows_a_get_that_waits_for_space)
 {
