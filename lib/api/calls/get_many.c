@@ -142,7 +142,7 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
 {
     kvi_api_store *s = m->db->store;
     kv_txn *txn = m->op ? m->op->txn : NULL;
-    int err = txn ? kvi_api_txn_begin_reads(txn, keys, count, &at->seq) : KV_OK;
+    int err = txn ? kvi_api_txn_begin_reads(txn, keys, count, &at->seq, &at->now_ms) : KV_OK;
     kvi_lsm_read *reads;
     kvi_buf unwanted;
 
@@ -174,11 +174,20 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
     return KV_OK;
 }
 
+/* A transaction gives its moment to each window. */
+static moment choose_moment(const many *m)
+{
+    const kv_snap *snap = m->op ? m->op->snapshot : NULL;
+
+    if (snap)
+        return (moment){NULL, snap->view.seq, snap->view.now_ms};
+    return (moment){NULL, KVI_LSM_SEQ_LATEST, kvi_os_wall_ms(m->db->store->env.clock)};
+}
+
 static int get_ordered(many *m)
 {
     const kvi_api_store *s = m->db->store;
-    moment at = {NULL, m->op && m->op->snapshot ? m->op->snapshot->view.seq : KVI_LSM_SEQ_LATEST,
-                 kvi_os_wall_ms(s->env.clock)};
+    moment at = choose_moment(m);
     int err = KV_OK;
 
     for (size_t i = 0; m->results && i < m->count; i++)

@@ -151,7 +151,7 @@ static int try_ordered(window *w, attempt *a)
     a->ops = (kvi_lsm_op *)(void *)ops;
     a->write = (kvi_lsm_write){.ops = a->ops};
     w->m->last_seq = kvi_lsm_read_set_seq(&a->reads);
-    now_ms = kvi_load_now_ms(w->store);
+    now_ms = kvi_lsm_read_set_snapshot(&a->reads)->now_ms;
     for (size_t i = 0; !err && i < w->count; i++)
         if (w->states[i] == KEY_MISSING)
             err = examine(w, a, i, now_ms);

@@ -41,8 +41,6 @@ static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value
         return KV_OK;
     kvi_lsm_value_release(out);
     kvi_lsm_expiry_check(s->lsm, now_ms);
-    if (g->seq != KVI_LSM_SEQ_LATEST)
-        return KV_ENOTFOUND;
     /* Another thread may have renewed the value between the read and the check of its expiry. */
     return kvi_lsm_get_value(s->lsm, &(kvi_lsm_get){g->key, g->seq, now_ms, g->memory_only}, copy,
                              out);
@@ -99,7 +97,7 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_
 {
     const kv_snap *snap = ask->op ? ask->op->snapshot : NULL;
     uint64_t seq = snap ? snap->view.seq : KVI_LSM_SEQ_LATEST;
-    int64_t now_ms = snap && snap->view.now_ms ? snap->view.now_ms : NOTHING_EXPIRES;
+    int64_t now_ms = snap ? snap->view.now_ms : NOTHING_EXPIRES;
     kvi_api_key key;
     int err = kvi_api_result_prepare(result, db->store);
 

@@ -46,7 +46,6 @@ typedef struct kvi_api_ordered_watch {
     uint64_t unsynced;                /* kvi_lsm_unsynced() of the round's snapshot */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
-    bool may_lack;                    /* the round may have missed a removed, expired value */
     bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;

@@ -225,19 +225,17 @@ static void mark_copied(kvi_watch_rounds *rounds, const kvi_buf *keys)
     }
 }
 
-int64_t kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
-                          kvi_lsm_snapshot *snapshot)
+void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
+                       kvi_lsm_snapshot *snapshot)
 {
     kvi_api_feed *feed = f->feed;
     bool changed, missed;
-    int64_t now_ms;
     kvi_buf keys;
 
     kvi_buf_init(&keys, s->env.mem);
     kvi_lsm_observers_lock(s->lsm);
     kvi_lsm_snapshot_take(s->lsm, snapshot);
     changed = kvi_api_feed_has_news(f);
-    now_ms = kvi_os_wall_ms(s->env.clock);
     missed = feed->lost > f->seen || copy_changes(f, &keys) != KV_OK;
     f->seen = kvi_lsm_last_seq(s->lsm);
     kvi_list_remove(&f->link);
@@ -252,5 +250,4 @@ int64_t kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_round
     else if (changed)
         kvi_watch_rounds_mark(rounds, feed->range.key);
     kvi_buf_deinit(&keys);
-    return now_ms;
 }

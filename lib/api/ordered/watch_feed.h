@@ -55,10 +55,9 @@ int kvi_api_feed_follow(kvi_api_store *s, kvi_api_follower *f, kvi_slice key, bo
 /** Stops following the feed. The follower must not be waiting for a write. */
 void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f);
 
-/** Marks the keys that changed since the last call, and takes a snapshot. Returns a time of the
- *  wall clock at which that was the latest state. */
-int64_t kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
-                          kvi_lsm_snapshot *snapshot);
+/** Marks the keys that changed since the last call, and takes a snapshot. */
+void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
+                       kvi_lsm_snapshot *snapshot);
 
 /** Returns whether there are changes to take. Takes no lock. */
 static inline bool kvi_api_feed_has_news(const kvi_api_follower *f)

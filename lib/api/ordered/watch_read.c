@@ -1,14 +1,9 @@
 /*
  * Drives the rounds of a watch in an ordered store; see ordered_watch.h for the contract.
- *
- * Flushes and compactions remove expired values although a snapshot could see them. So a round may
- * miss a value that was alive when it began. Then the copy is no state of the store, and the round
- * is put back instead of ending: the next one has a time by which that value had expired.
  */
 #include "api/ordered/ordered_watch.h"
 #include "api/range.h"
 #include "api/result.h"
-#include "engine/lsm/expiry.h"
 
 /* Limits of the work in one call. */
 #define WATCH_PAGE_KEYS  128u
@@ -60,13 +55,12 @@ static int begin_round(kvi_api_ordered_watch *ow)
     err = kvi_api_watch_snapshot_new(s, &ow->snapshot);
     if (err)
         return err;
-    kvi_lsm_expiry_rewind(s->lsm);
-    now_ms = kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
+    kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
+    now_ms = ow->snapshot->view.now_ms;
     if (now_ms < ow->round_ms) /* gets may find values again that had expired */
         kvi_watch_rounds_mark_all(&ow->rounds);
     ow->unsynced = kvi_lsm_unsynced(s->lsm, 0, ow->snapshot->view.seq);
     ow->round_ms = now_ms;
-    ow->may_lack = false;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))
         kvi_buf_clear(&ow->next_listed);
     return KV_OK;
@@ -88,13 +82,6 @@ static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
     return KV_ENOTFOUND;
 }
 
-/** Notes whether the engine has removed a value that was alive when the round began. Called after a
- *  read that may have found a key without a value. */
-static void note_removals(kvi_api_ordered_watch *ow)
-{
-    ow->may_lack |= kvi_lsm_expiry_removed_ms(store_of(ow)->lsm) > ow->round_ms;
-}
-
 /** Drops the snapshot as soon as the round has read all, and otherwise pauses it. */
 static void leave_snapshot(kvi_api_ordered_watch *ow)
 {
@@ -107,8 +94,6 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
-    if (ow->may_lack)
-        kvi_watch_rounds_put_back(&ow->rounds);
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
 
@@ -168,7 +153,6 @@ static int list_page(kvi_api_ordered_watch *ow)
         err = kvi_watch_rounds_listed(&ow->rounds, e.key, version_of_seq(e.seq));
     }
     kvi_lsm_iter_close(it);
-    note_removals(ow);
     if (err != KV_ENOTFOUND)
         return err ? err : KVI_AGAIN;
     kvi_watch_rounds_end_listing(&ow->rounds);
@@ -188,25 +172,6 @@ static int prepare_result(const kvi_api_store *s, kv_result *result)
     return err;
 }
 
-/** Checks a key that the snapshot lacks. KVI_STALE: it may have had a value all the time, of which
- *  the engine has removed an expired version. */
-static int check_absence(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only,
-                         kv_result *result)
-{
-    const kvi_lsm_get latest = {key, KVI_LSM_SEQ_LATEST, ow->round_ms, memory_only};
-    kvi_lsm_value v;
-    int err;
-
-    note_removals(ow);
-    if (!ow->may_lack)
-        return KV_OK;
-    err = kvi_lsm_get_value(store_of(ow)->lsm, &latest, &result->held->copy, &v);
-    if (err)
-        return err == KV_ENOTFOUND ? KV_OK : err;
-    kvi_lsm_value_release(&v);
-    return KVI_STALE;
-}
-
 /** Fills result with the key and with what a get of it finds in the snapshot. */
 static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, kv_result *result)
 {
@@ -224,7 +189,7 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, 
         version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, store_of(ow), &v);
     } else if (err == KV_ENOTFOUND) {
-        err = check_absence(ow, key, memory_only, result);
+        err = KV_OK;
     }
     if (err)
         return err;
@@ -244,10 +209,6 @@ static int read_next_key(kvi_api_ordered_watch *ow, bool memory_only, kv_result 
     err = get_into(ow, key, memory_only, result);
     if (err == KVI_AGAIN) /* the key is not in memory */
         return KVI_PENDING;
-    if (err == KVI_STALE) {
-        kvi_watch_rounds_put_back(&ow->rounds);
-        return KVI_AGAIN;
-    }
     *skipped = err == KV_ECORRUPT;
     if (*skipped)
         return kvi_watch_rounds_skip(&ow->rounds, key) ? err : KVI_AGAIN;

@@ -163,8 +163,7 @@ static int look_ahead(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading hea
     int err = KV_OK;
 
     if (it->heading == heading) {
-        if (has_passed(it, start) ||
-            (!it->ended && kvi_api_txn_is_past(it->txn, it->ahead.expires_ms)))
+        if (has_passed(it, start))
             err = step_walk(it, walk);
         if (err || !has_passed(it, start))
             return err;
@@ -326,15 +325,12 @@ static int find_entry(kvi_api_txn_iter *it, kvi_lsm_iter *walk, bool up, kvi_sli
     kvi_slice end = kvi_buf_slice(up ? &it->to : &it->from);
     int err;
 
-    if (t->passed.count > 0 && kvi_os_wall_ms(t->object.store->env.clock) < t->passed_ms)
-        kvi_api_txn_forget_passed(t);
     it->met_passed = false;
     err = up ? find_up(it, walk, at, out) : find_down(it, walk, at, out);
     if ((err && err != KV_ENOTFOUND) || (!it->met_passed && t->steps - steps < REMEMBER_AFTER))
         return err;
     if (!err)
         end = up ? key_in(&it->spare) : kvi_buf_slice(&it->spare);
-    t->passed_ms = kvi_os_wall_ms(t->object.store->env.clock);
     if (kvi_key_spans_add(&t->passed, up ? at : end, up ? end : at) != KV_OK)
         kvi_api_txn_forget_passed(t);
     return err;

@@ -22,9 +22,9 @@ void kvi_api_txn_follow(kv_txn *t)
         kvi_api_follow(t->object.store, KVI_API_READS);
 }
 
-/** Returns whether the transaction has written the key. *own: the put that gives it a value now, or
+/** Returns whether the transaction has written the key. *own: the put that gives it a value, or
  *  NULL. */
-static bool has_written(const kv_txn *t, kvi_slice key, const kvi_key_node **own)
+static bool has_written(kv_txn *t, kvi_slice key, const kvi_key_node **own)
 {
     const kvi_key_node *n = kvi_key_map_find(&t->values, key);
 
@@ -74,13 +74,16 @@ static int get(kv_txn *t, kvi_slice key, kv_result *result)
     return err;
 }
 
-int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq)
+int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq,
+                            int64_t *now_ms)
 {
     const kvi_key_node *own;
     int err = kvi_api_object_check_idle(&t->object);
 
-    if (!err)
+    if (!err) {
         *seq = kvi_lsm_read_set_seq(&t->reads);
+        *now_ms = kvi_lsm_read_set_snapshot(&t->reads)->now_ms;
+    }
     for (size_t i = 0; !err && i < count; i++)
         if (!has_written(t, keys[i], &own))
             err = kvi_lsm_read_set_add_key(&t->reads, keys[i]);

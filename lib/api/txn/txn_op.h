@@ -15,9 +15,10 @@ int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64
 /** Deletes a range of db; NULL: all its keys. */
 int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range) KVI_NODISCARD;
 
-/** Begins to read several physical keys: the caller reads them from the engine at *seq. */
-int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq)
-    KVI_NODISCARD;
+/** Begins to read several physical keys: the caller reads them from the engine at *seq and
+ *  *now_ms. */
+int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq,
+                            int64_t *now_ms) KVI_NODISCARD;
 /** Ends one of these reads, from which an expired value was dropped. Replaces its answer if the
  *  transaction has written the key. */
 void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);

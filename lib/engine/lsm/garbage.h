@@ -64,6 +64,8 @@ typedef struct kvi_lsm_garbage {
     bool asleep; /* the next write must set the timer; `write_lock` protects it, and the timer */
     /* The end of a snapshot below this sequence must set the timer; 0: one has ended. */
     _Atomic uint64_t pinned_below;
+    /* So must the end of a snapshot from before this time, because it keeps expired data. */
+    _Atomic int64_t pinned_before_ms;
     _Atomic uint64_t reported_seq; /* writes up to here have left reported garbage (8); 0: none */
     enum kvi_lsm_garbage_phase phase;
     uint64_t seen_seq, seen_bytes, seen_flushes; /* the store when it was last checked */
@@ -106,7 +108,14 @@ void kvi_lsm_timer_set(kvi_lsm *l, uint64_t delay_ns, bool asleep);
 /** Sets the timer, because something has changed. Any thread. Requires `write_lock`. */
 void kvi_lsm_garbage_wake(kvi_lsm *l);
 
-/** Called after a snapshot or an iterator has left this sequence. Any thread that holds no lock. */
-void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq);
+/** Makes the end of a snapshot from before expired_ms set the timer. For the compaction task. */
+static inline void kvi_lsm_garbage_watch_expiry(kvi_lsm_garbage *g, int64_t expired_ms)
+{
+    if (expired_ms > atomic_load(&g->pinned_before_ms))
+        atomic_store(&g->pinned_before_ms, expired_ms);
+}
+
+/** Called after a snapshot, or that of an iterator, has ended. Any thread that holds no lock. */
+void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, const kvi_lsm_snapshot *s);
 
 #endif

@@ -1,8 +1,8 @@
 /*
- * Snapshots: sequence numbers on a list that compactions read. A snapshot is taken under the lock
- * at the published sequence, and appended to the list. So the list ascends, and a snapshot that a
- * compaction did not see is at or above the published sequence that the compaction used. Snapshots
- * are dropped in any order.
+ * Snapshots: sequence numbers and times on a list that compactions read. A snapshot is taken under
+ * the lock at the published sequence and the present time, and appended to the list. So the list
+ * ascends in both, and a snapshot that a compaction did not see is at or above the sequence and the
+ * time that the compaction used. Snapshots are dropped in any order.
  */
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
@@ -10,8 +10,9 @@
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
+    /* The time is read first, so that the snapshot has every renewal up to that time. */
+    out->now_ms = kvi_os_wall_ms(l->env.clock);
     out->seq = atomic_load(&l->published);
-    out->now_ms = 0;
     KVI_ASSERT(kvi_list_empty(&l->snapshots) ||
                KVI_CONTAINER_OF(l->snapshots.prev, kvi_lsm_snapshot, link)->seq <= out->seq);
     kvi_list_push_back(&l->snapshots, &out->link);
@@ -24,20 +25,12 @@ void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out)
     kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 
-void kvi_lsm_snapshot_take_with_time(kvi_lsm *l, kvi_lsm_snapshot *out)
-{
-    kvi_os_mutex_lock(&l->snapshot_lock);
-    kvi_lsm_snapshot_add(l, out);
-    out->now_ms = kvi_os_wall_ms(l->env.clock);
-    kvi_os_mutex_unlock(&l->snapshot_lock);
-}
-
 static void end_snapshot(kvi_lsm *l, kvi_lsm_snapshot *s)
 {
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_remove(&s->link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
-    kvi_lsm_garbage_snapshot_ended(l, s->seq);
+    kvi_lsm_garbage_snapshot_ended(l, s);
 }
 
 void kvi_lsm_snapshot_drop_brief(kvi_lsm *l, kvi_lsm_snapshot *s)

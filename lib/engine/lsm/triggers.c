@@ -11,10 +11,12 @@ void kvi_lsm_garbage_wake(kvi_lsm *l)
     kvi_lsm_task_request_after(&l->compact_task, KVI_LSM_IDLE_NS);
 }
 
-void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, uint64_t seq)
+void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, const kvi_lsm_snapshot *s)
 {
-    if (seq >= atomic_load(&l->garbage.pinned_below) ||
-        atomic_exchange(&l->garbage.pinned_below, 0) == 0)
+    bool pinned = s->seq < atomic_load(&l->garbage.pinned_below) ||
+                  s->now_ms < atomic_load(&l->garbage.pinned_before_ms);
+
+    if (!pinned || atomic_exchange(&l->garbage.pinned_below, 0) == 0)
         return;
     kvi_os_mutex_lock(&l->write_lock);
     kvi_lsm_garbage_wake(l);

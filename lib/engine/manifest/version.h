@@ -71,6 +71,7 @@ struct kvi_version_file {
     uint64_t checked;
     uint8_t splits; /* splits of its data since a merge or the open (policy/table_size.h, 7) */
     bool has_compression; /* known to use this session's compression; for the compaction task */
+    bool stale_at_once;   /* it was stale when it was written; for the compaction task */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */

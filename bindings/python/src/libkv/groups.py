@@ -82,7 +82,10 @@ class Batch:
 
 
 class Snapshot(Reader):
-    """The store as it was at one moment. It costs disk space until it is closed or collected."""
+    """The store as it was at one moment, in which no value expires.
+
+    It costs disk space until it is closed or collected.
+    """
 
     _view: Handle
 

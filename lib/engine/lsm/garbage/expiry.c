@@ -74,7 +74,7 @@ static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
     return false;
 }
 
-static int remove_dead(const kvi_version *v, int64_t now_ms, kvi_version_edit *edit)
+static int find_dead(const kvi_version *v, const kvi_lsm_retention *readers, kvi_version_edit *edit)
 {
     int err = KV_OK;
 
@@ -83,65 +83,63 @@ static int remove_dead(const kvi_version *v, int64_t now_ms, kvi_version_edit *e
             const kvi_version_file *f = v->level[level].files[i];
             int64_t dead_ms = atomic_load(&f->dead_ms);
 
-            if (dead_ms > 0 && dead_ms <= now_ms && is_usable(f) && !is_over_others(v, level, i))
+            if (dead_ms > 0 && dead_ms <= kvi_lsm_retention_time(readers, f->seq_min) &&
+                is_usable(f) && !is_over_others(v, level, i))
                 err = kvi_version_edit_remove(edit, level, f->number);
         }
     return err;
 }
 
-/* Returns when the next table becomes stale or dead. */
-static int64_t next_after(const kvi_version *v, int64_t now_ms)
+/* Finds the last time up to now_ms at which a table has become stale or dead, and the next one. */
+static void find_times(const kvi_version *v, int64_t now_ms, int64_t *last_ms, int64_t *next_ms)
 {
-    int64_t next = KVI_SST_EXPIRY_NEVER;
-
+    *last_ms = 0;
+    *next_ms = KVI_SST_EXPIRY_NEVER;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            int64_t stale = atomic_load(&v->level[level].files[i]->stale_ms);
-            int64_t dead = atomic_load(&v->level[level].files[i]->dead_ms);
+        for (uint32_t i = 0; i < 2 * v->level[level].count; i++) {
+            const kvi_version_file *f = v->level[level].files[i / 2];
+            int64_t ms = atomic_load(i % 2 ? &f->dead_ms : &f->stale_ms);
 
-            if (stale > now_ms && stale < next)
-                next = stale;
-            if (dead > now_ms && dead < next)
-                next = dead;
+            if (ms > now_ms && ms < *next_ms)
+                *next_ms = ms;
+            if (ms <= now_ms && ms > *last_ms)
+                *last_ms = ms;
         }
-    return next;
 }
 
-int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
+static int remove_dead(kvi_lsm *l, const kvi_version *v)
 {
-    kvi_version *v = kvi_lsm_version_current(l);
-    int64_t now_ms = kvi_lsm_retention_now_ms(l);
+    kvi_lsm_retention readers;
     kvi_version_edit edit;
-    int err;
+    int err = kvi_lsm_retention_init(&readers, l, NULL, NULL);
 
-    if (!l->expiry_known)
-        learn_some(l, v);
     kvi_version_edit_init(&edit, l->mem);
-    err = remove_dead(v, now_ms, &edit);
+    if (!err)
+        err = find_dead(v, &readers, &edit);
     if (!err && edit.remove_count > 0) {
-        kvi_lsm_expiry_note_removed(&l->expiry_removed_ms, now_ms);
         err = kvi_lsm_install(l, &edit, false);
         if (!err)
             /* Other tables may have nothing beneath them now. */
             kvi_lsm_task_request(&l->compact_task);
     }
     kvi_version_edit_deinit(&edit);
-    atomic_store(&l->expiry_next_ms, next_after(v, now_ms));
-    kvi_version_unref(v);
+    kvi_lsm_retention_deinit(&readers);
     return err;
 }
 
-int64_t kvi_lsm_expiry_removed_ms(kvi_lsm *l)
+int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
 {
-    return atomic_load(&l->expiry_removed_ms);
-}
+    kvi_version *v = kvi_lsm_version_current(l);
+    int64_t last_ms, next_ms;
+    int err;
 
-void kvi_lsm_expiry_rewind(kvi_lsm *l)
-{
-    /* Load the removal time first: then it is after now_ms only if the clock has gone back. */
-    int64_t removed_ms = atomic_load(&l->expiry_removed_ms);
-    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
-
-    if (removed_ms > now_ms)
-        (void)atomic_compare_exchange_strong(&l->expiry_removed_ms, &removed_ms, now_ms);
+    if (!l->expiry_known)
+        learn_some(l, v);
+    find_times(v, kvi_os_wall_ms(l->env.clock), &last_ms, &next_ms);
+    /* This comes first, because a snapshot may end right after it was seen. */
+    kvi_lsm_garbage_watch_expiry(&l->garbage, last_ms);
+    err = last_ms > 0 ? remove_dead(l, v) : KV_OK;
+    atomic_store(&l->expiry_next_ms, next_ms);
+    kvi_version_unref(v);
+    return err;
 }

@@ -36,7 +36,8 @@ static int judge_in_table(kvi_cursor *c, const kvi_lsm_retention *readers, sampl
     e->reader_seq = kvi_lsm_retention_first_reader(readers, e->seq);
     e->bytes = c->key.len + c->value.len;
     if (!err)
-        err = kvi_lsm_entry_open(c->tag, c->value, readers->now_ms, &content);
+        err =
+            kvi_lsm_entry_open(c->tag, c->value, kvi_lsm_retention_time(readers, e->seq), &content);
     if (err && err != KV_ENOTFOUND)
         return err;
     e->expires_ms = content.expires_ms;
@@ -146,6 +147,10 @@ static int take_sample(kvi_lsm *l, kvi_version_file *f, double share,
     *e = (sample){.key = e->key, .end = 1};
     if (!atomic_load(&f->incomplete))
         err = read_sample(l, f, share, readers, e);
+    if (e->expires_ms != 0 && e->expires_ms <= readers->now_ms) { /* a snapshot keeps it alive */
+        kvi_lsm_garbage_watch_expiry(&l->garbage, e->expires_ms);
+        e->expires_ms = 0;
+    }
     if (!err && e->bytes > 0 && !e->garbage)
         err = judge_by_newer(l, f, e);
     return kvi_sst_is_damage(err) ? KV_OK : err;

@@ -79,10 +79,10 @@ static int save_value(kvi_lsm_iter *it, kvi_slice value)
 void kvi_lsm_iter_set_time(kvi_lsm_iter *it, int64_t now_ms)
 {
     it->now_ms = now_ms;
-    it->now_known = it->now_fixed = true;
+    it->now_known = true;
 }
 
-/* Reads the clock once per move. */
+/* Returns the time of the iterator. One that was not given any reads it now. */
 static int64_t now_ms(kvi_lsm_iter *it)
 {
     if (!it->now_known)
@@ -335,7 +335,6 @@ KVI_NOINLINE static int next_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
 
     if (err)
         return err;
-    it->now_known = it->now_fixed;
     err = move_up(it, &found);
     if (err == KV_ENOTFOUND)
         return err;
@@ -484,7 +483,6 @@ static int prev_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
 
     if (err)
         return err;
-    it->now_known = it->now_fixed;
     err = move_down(it);
     if (err)
         return err == KV_ENOTFOUND ? err : fail(it, err);

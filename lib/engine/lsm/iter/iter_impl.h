@@ -83,9 +83,8 @@ struct kvi_lsm_iter {
     size_t charged; /* bytes charged for value, which the budget counts as lent */
     int64_t expires_ms;
     uint64_t entry_seq;
-    int64_t now_ms; /* time of the current move, if now_known */
+    int64_t now_ms; /* the time by which it judges expiry, if now_known */
     bool now_known;
-    bool now_fixed; /* kvi_lsm_iter_set_time() has set now_ms for all moves */
     kvi_lsm_iter_stretch stretch;
     kvi_lsm_span span;
 };

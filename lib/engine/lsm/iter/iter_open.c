@@ -39,16 +39,26 @@ static void unlist(kvi_lsm *l, kvi_lsm_snapshot *s)
 }
 
 /* Removes `to` from the list. If `from` is on it, `to` then replaces `from`, at the same
- * sequence. Requires `snapshot_lock`. */
+ * sequence and time. Requires `snapshot_lock`. */
 static void relist(kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
 {
     if (!kvi_list_empty(&to->link))
         kvi_list_remove(&to->link);
     if (!kvi_list_empty(&from->link)) {
         to->seq = from->seq;
+        to->now_ms = from->now_ms;
         kvi_list_push_back(&from->link, &to->link); /* inserts it before from */
         kvi_list_remove(&from->link);
     }
+}
+
+/* Gives the iterator the time of its own snapshot, if it was opened or renewed at the latest state.
+ */
+static void take_time(kvi_lsm_iter *it, uint64_t seq)
+{
+    it->now_known = seq == KVI_LSM_SEQ_LATEST;
+    if (it->now_known)
+        it->now_ms = it->own.now_ms;
 }
 
 /* --- opening and closing ------------------------------------------------------------------ */
@@ -86,6 +96,7 @@ static int open_iter(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, enum kvi
     it->place = ITER_UNPOSITIONED;
     it->seq = seq;
     it->view = pin_view(l, &it->seq, &it->own);
+    take_time(it, seq);
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_list_push_back(&l->iters, &it->link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
@@ -235,14 +246,16 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
 
 int kvi_lsm_iter_renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
 {
-    uint64_t before = it->seq;
+    const kvi_lsm_snapshot before = {.seq = it->seq, .now_ms = it->now_ms};
     int err;
 
     kvi_lsm_iter_enter(it);
     kvi_lsm_iter_claim(it);
     err = renew(it, b, seq);
-    if (it->seq != before)
-        kvi_lsm_garbage_snapshot_ended(it->l, before);
+    if (!err)
+        take_time(it, seq);
+    if (it->seq != before.seq || it->now_ms != before.now_ms)
+        kvi_lsm_garbage_snapshot_ended(it->l, &before);
     if (!err)
         kvi_lsm_iter_end_loan(it);
     kvi_lsm_iter_leave(it);
@@ -263,7 +276,7 @@ static void leave_lists(kvi_lsm_iter *it)
         kvi_list_remove(&it->own.link);
     kvi_os_mutex_unlock(&l->snapshot_lock);
     if (listed)
-        kvi_lsm_garbage_snapshot_ended(l, it->own.seq);
+        kvi_lsm_garbage_snapshot_ended(l, &it->own);
     /* Compaction can now drop deleted data that was only visible to this iterator. */
     if (held && !l->read_only && atomic_load(&l->ranged))
         kvi_lsm_task_request(&l->compact_task);

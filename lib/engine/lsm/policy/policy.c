@@ -75,11 +75,14 @@ static double life_ms(const search *s, const kvi_version_file *f)
     return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
 }
 
+/* A snapshot that sees only a part of the table may keep few of its values. If it has kept most of
+ * them in a rewrite, the next one waits for its end. */
 static bool is_half_expired(const search *s, const kvi_version_file *f)
 {
     int64_t stale_ms = atomic_load(&f->stale_ms);
+    uint64_t seq = f->stale_at_once ? f->seq_min : f->seq_max;
 
-    return stale_ms != 0 && stale_ms <= s->p->readers->now_ms;
+    return stale_ms != 0 && stale_ms <= kvi_lsm_retention_time(s->p->readers, seq);
 }
 
 /** Sets the weight of merging the run with the newer ones. A table that expires costs no merge.

@@ -4,25 +4,9 @@
 #include "engine/lsm/policy/retention.h"
 
 #include "engine/lsm/engine.h"
-#include "engine/lsm/expiry.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
-
-int64_t kvi_lsm_retention_now_ms(kvi_lsm *l)
-{
-    int64_t ms = kvi_os_wall_ms(l->env.clock); /* a snapshot that comes later has a later time */
-
-    kvi_os_mutex_lock(&l->snapshot_lock);
-    KVI_LIST_EACH(n, &l->snapshots) {
-        int64_t kept_ms = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link)->now_ms;
-
-        if (kept_ms != 0 && kept_ms < ms)
-            ms = kept_ms;
-    }
-    kvi_os_mutex_unlock(&l->snapshot_lock);
-    return ms;
-}
 
 int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_fn *beneath,
                            void *user)
@@ -32,8 +16,8 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
 
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
-    s->now_ms = kvi_lsm_retention_now_ms(l);
-    s->removed_ms = &l->expiry_removed_ms;
+    kvi_buf_init(&s->times, l->mem);
+    s->now_ms = kvi_os_wall_ms(l->env.clock); /* a snapshot that comes later has a later time */
     s->beneath = beneath;
     s->user = user;
     s->any = false;
@@ -43,9 +27,11 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
 
     kvi_os_mutex_lock(&l->snapshot_lock);
     KVI_LIST_EACH(n, &l->snapshots) {
-        uint64_t seq = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link)->seq;
+        const kvi_lsm_snapshot *snap = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link);
 
-        r = kvi_buf_append(&s->snapshots, &seq, sizeof seq);
+        r = kvi_buf_append(&s->snapshots, &snap->seq, sizeof snap->seq);
+        if (r == KV_OK)
+            r = kvi_buf_append(&s->times, &snap->now_ms, sizeof snap->now_ms);
         if (r < 0)
             break;
     }
@@ -57,6 +43,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
 void kvi_lsm_retention_deinit(kvi_lsm_retention *s)
 {
     kvi_buf_deinit(&s->snapshots);
+    kvi_buf_deinit(&s->times);
     kvi_buf_deinit(&s->key);
 }
 
@@ -68,8 +55,8 @@ static uint64_t snapshot_at(const kvi_lsm_retention *s, size_t i)
     return seq;
 }
 
-/** Returns the oldest snapshot at or above seq, or the newest of all if seq is above that. */
-static uint64_t first_seeing(const kvi_lsm_retention *s, uint64_t seq)
+/** Returns the index of the oldest snapshot at or above seq, or else that of the newest. */
+static size_t find_first(const kvi_lsm_retention *s, uint64_t seq)
 {
     size_t low = 0, high = s->snapshots.len / sizeof seq - 1;
 
@@ -81,7 +68,22 @@ static uint64_t first_seeing(const kvi_lsm_retention *s, uint64_t seq)
         else
             low = mid + 1;
     }
-    return snapshot_at(s, low);
+    return low;
+}
+
+static uint64_t first_seeing(const kvi_lsm_retention *s, uint64_t seq)
+{
+    return snapshot_at(s, find_first(s, seq));
+}
+
+int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq)
+{
+    int64_t ms = s->now_ms;
+    size_t at = s->times.len > 0 ? find_first(s, seq) * sizeof ms : 0;
+
+    if (at < s->times.len)
+        memcpy(&ms, s->times.data + at, sizeof ms);
+    return ms;
 }
 
 bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, uint64_t newer)
@@ -119,7 +121,7 @@ static bool deletes(const kvi_lsm_retention *s, uint64_t tag, kvi_slice value)
     if (kvi_tag_kind(tag) == KVI_KIND_DELETE)
         return true;
     return kvi_tag_kind(tag) == KVI_KIND_PUT_EXPIRING && value.len >= KVI_EXPIRES_LEN &&
-           (int64_t)kvi_get_u64(value.data) <= s->now_ms;
+           (int64_t)kvi_get_u64(value.data) <= kvi_lsm_retention_time(s, kvi_tag_seq(tag));
 }
 
 int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, kvi_slice *value,
@@ -143,8 +145,6 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
     *keep = !hidden;
     if (hidden || !deletes(s, *tag, *value))
         return KV_OK;
-    if (kvi_tag_kind(*tag) == KVI_KIND_PUT_EXPIRING)
-        kvi_lsm_expiry_note_removed(s->removed_ms, (int64_t)kvi_get_u64(value->data));
     /* A reader older than the delete sees the entry that it deletes. */
     if (seq <= snapshot_at(s, 0) && !s->beneath(s->user, key)) {
         *keep = false;

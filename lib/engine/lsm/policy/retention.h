@@ -5,9 +5,10 @@
  * Entries are passed in ascending order of their keys, newest first for each key. An entry is kept
  * if it is visible at some live snapshot s: seq <= s, and both the next newer entry of the key and
  * every range tombstone that covers it have a sequence above s. The latest published sequence
- * counts as a snapshot. An entry above that sequence is always kept. An expired value becomes a
- * delete. A delete is dropped if its sequence is at or below that of every snapshot, and no table
- * outside the input can have an older entry of the key.
+ * counts as a snapshot. An entry above that sequence is always kept. A value becomes a delete if
+ * it has expired for every snapshot at or above its sequence. A delete is dropped if its sequence is
+ * at or below that of every snapshot, and no table outside the input can have an older entry of the
+ * key.
  */
 #ifndef KVI_LSM_RETENTION_H
 #define KVI_LSM_RETENTION_H
@@ -21,8 +22,8 @@ typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 
 typedef struct kvi_lsm_retention {
     kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
+    kvi_buf times;     /* int64_t each: those of the snapshots, except the last */
     int64_t now_ms;
-    _Atomic int64_t *removed_ms; /* points to the engine's expiry_removed_ms (expiry.h) */
     kvi_lsm_has_older_fn *beneath;
     void *user;
     kvi_buf key;    /* key of the last entry */
@@ -56,8 +57,8 @@ uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_
 int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, kvi_slice *value,
                             bool *keep) KVI_NODISCARD;
 
-/** Returns the time by which a value must have expired to be removed: the present, or the earliest
- *  kvi_lsm_snapshot.now_ms. Any thread. */
-int64_t kvi_lsm_retention_now_ms(kvi_lsm *l);
+/** Returns the time by which a value with a sequence of at least seq must have expired to be
+ *  removed: that of the oldest snapshot at or above seq, or else the present. */
+int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq);
 
 #endif

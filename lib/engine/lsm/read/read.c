@@ -366,7 +366,7 @@ static int lend(const kvi_lsm *l, const hit *h, kvi_slice data, kvi_buf *copy, k
 }
 
 /* Creates the result from the entry. Releases the reference of h, or passes it on. */
-static int answer(const kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy, kvi_lsm_value *out)
+static int answer(kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy, kvi_lsm_value *out)
 {
     kvi_lsm_content content;
     kvi_lsm_value result = {.seq = kvi_tag_seq(h->tag)};
@@ -375,6 +375,8 @@ static int answer(const kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy,
     if (r == KV_OK) {
         result.expires_ms = content.expires_ms;
         r = lend(l, h, content.value, copy, &result);
+    } else if (r == KV_ENOTFOUND && kvi_tag_kind(h->tag) == KVI_KIND_PUT_EXPIRING) {
+        kvi_lsm_expiry_check(l, now_ms);
     }
     if (r != KV_OK && h->owned)
         kvi_sst_block_unref(h->block);

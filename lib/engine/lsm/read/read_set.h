@@ -46,8 +46,13 @@ void kvi_lsm_read_set_deinit(kvi_lsm_read_set *r);
 /** Empties the set, and drops its snapshot. Called before the pool is cleared. */
 void kvi_lsm_read_set_clear(kvi_lsm_read_set *r);
 
-/** Returns the sequence of the snapshot. The first call takes it. */
-uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r);
+/** Returns the snapshot. The first call takes it. */
+const kvi_lsm_snapshot *kvi_lsm_read_set_snapshot(kvi_lsm_read_set *r);
+
+static inline uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r)
+{
+    return kvi_lsm_read_set_snapshot(r)->seq;
+}
 
 /** Add a key, or the keys with from <= key < to, that are read from the snapshot. from < to.
  *  Fail like kvi_key_pool_take(). */
@@ -56,7 +61,7 @@ int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_
 /** Adds the expiry of a value that was read; 0: it has none. */
 void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 
-/** Reads a key from the snapshot like kvi_lsm_get_value(), by the env's wall clock, and adds it.
+/** Reads a key from the snapshot like kvi_lsm_get_value(), at the snapshot's time, and adds it.
  *  copy NULL: a small value is valid until the next call on the set. */
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;

@@ -58,9 +58,9 @@ bool kvt_twin_has_called(const kvt_twin *m, const char *name)
 /* --- values ------------------------------------------------------------------------------- */
 
 const kvt_version *kvt_twin_seen(const kvt_twin *m, unsigned space, kvt_life life, size_t key,
-                                 uint64_t state)
+                                 uint64_t state, int64_t now_ms)
 {
-    const kvt_version *v = kvt_history_get(&m->h, space, key, state, kvt_machine_now_ms(&m->m));
+    const kvt_version *v = kvt_history_get(&m->h, space, key, state, now_ms);
 
     if (life.dropped > 0 && state >= life.dropped)
         return NULL;
@@ -71,7 +71,8 @@ const kvt_version *kvt_twin_lookup(const kvt_twin *m, unsigned space, size_t key
                                    const kvt_snap_held *snap)
 {
     return kvt_twin_seen(m, space, (kvt_life){m->born[space], 0}, key,
-                         snap ? snap->state : m->h.writes);
+                         snap ? snap->state : m->h.writes,
+                         snap ? snap->now_ms : kvt_machine_now_ms(&m->m));
 }
 
 bool kvt_twin_check_value(kvt_twin *m, const char *call, const kv_value *value,

@@ -27,9 +27,9 @@ bool kvt_twin_fail(kvt_twin *m, const char *format, ...) KVI_PRINTF(2, 3);
 bool kvt_twin_expect(kvt_twin *m, const char *call, int result, int expected);
 void kvt_twin_note_call(kvt_twin *m, const char *name);
 
-/** Returns the version that a reader of this life and state sees now, or NULL. */
+/** Returns the version that a reader of this life, state and time sees, or NULL. */
 const kvt_version *kvt_twin_seen(const kvt_twin *m, unsigned space, kvt_life life, size_t key,
-                                 uint64_t state);
+                                 uint64_t state, int64_t now_ms);
 /** Returns the version that a current handle sees, or NULL. snap NULL: in the latest state. */
 const kvt_version *kvt_twin_lookup(const kvt_twin *m, unsigned space, size_t key,
                                    const kvt_snap_held *snap);

@@ -4,7 +4,7 @@
  *
  * 1. After every write its key is read. Now and then the whole store is read.
  * 2. Snapshots, iterators, lent values and contexts are kept over any number of writes, flushes and
- *    compactions, and compared with the state at which they were taken.
+ *    compactions, and compared with the state and the time at which they were taken.
  * 3. Time passes only in some operations, often to the last millisecond of a value and then to the
  *    next one.
  * 4. Lengths, counts, budgets and times lie on both sides of the numbers in the engine's sources
@@ -55,6 +55,7 @@ typedef struct kvt_walk {
     unsigned space;
     kvt_life life;
     uint64_t state;
+    int64_t now_ms;
     bool on_snap;                                 /* reads a snapshot of `state` */
     size_t low, high;                             /* keys within its bounds: low <= k < high */
     enum { KVT_FRESH, KVT_AT, KVT_BEFORE } where; /* fresh: unpositioned; at or before key `key` */
@@ -75,6 +76,7 @@ typedef struct kvt_context {
 typedef struct kvt_snap_held {
     kv_snap *snap; /* NULL: none */
     uint64_t state;
+    int64_t now_ms;
 } kvt_snap_held;
 
 typedef struct kvt_lent {

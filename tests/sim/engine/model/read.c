@@ -127,8 +127,9 @@ bool kvt_twin_scan(kvt_twin *m, uint64_t n)
     (void)n;
     if (s && s->state < m->born[space]) /* the history has an earlier keyspace there */
         s = NULL;
-    wrong = kvt_history_compare(&m->h, space, s ? s->state : m->h.writes, kvt_machine_now_ms(&m->m),
-                                m->spaces[space], s ? s->snap : NULL, how, why, sizeof why);
+    wrong = kvt_history_compare(&m->h, space, s ? s->state : m->h.writes,
+                                s ? s->now_ms : kvt_machine_now_ms(&m->m), m->spaces[space],
+                                s ? s->snap : NULL, how, why, sizeof why);
     m->scans++;
     m->work += m->h.key_count / 16;
     return !wrong || kvt_twin_fail(m, "a scan: %s", wrong);
@@ -145,6 +146,7 @@ bool kvt_twin_snapshot(kvt_twin *m, uint64_t n)
         return true;
     }
     s->state = m->h.writes;
+    s->now_ms = kvt_machine_now_ms(&m->m);
     return EXPECT(m, KV_OK, kv_snapshot, m->m.db, &s->snap);
 }
 

@@ -23,6 +23,7 @@ typedef struct kvt_txn {
     uint64_t number; /* of its uses */
     bool has_state;
     uint64_t state;
+    int64_t now_ms; /* when it took its state */
     unsigned space; /* most of its keys lie in this keyspace, from `home` on */
     size_t home;
     kvt_touch *touches;   /* by slot */

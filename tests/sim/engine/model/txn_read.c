@@ -9,16 +9,18 @@
 
 /* --- the model ---------------------------------------------------------------------------- */
 
-static const kvt_version *stored(const kvt_twin *m, size_t slot, uint64_t state)
+static const kvt_version *stored(const kvt_twin *m, size_t slot, uint64_t state, int64_t now_ms)
 {
     return kvt_history_get(&m->h, (unsigned)(slot / m->h.key_count), slot % m->h.key_count, state,
-                           kvt_machine_now_ms(&m->m));
+                           now_ms);
 }
 
 static void fix_state(const kvt_twin *m, kvt_txn *t)
 {
-    if (!t->has_state)
-        t->state = m->h.writes;
+    if (t->has_state)
+        return;
+    t->state = m->h.writes;
+    t->now_ms = kvt_machine_now_ms(&m->m);
     t->has_state = true;
 }
 
@@ -29,10 +31,8 @@ const kvt_version *kvt_txn_read(kvt_twin *m, kvt_txn *t, size_t slot)
 
     fix_state(m, t);
     if (touch->written_in == t->number)
-        return v->deleted || (v->expires_ms != 0 && v->expires_ms <= kvt_machine_now_ms(&m->m))
-                   ? NULL
-                   : v;
-    v = stored(m, slot, t->state);
+        return v->deleted || (v->expires_ms != 0 && v->expires_ms <= t->now_ms) ? NULL : v;
+    v = stored(m, slot, t->state, t->now_ms);
     if (touch->read_in != t->number) {
         touch->read_in = t->number;
         touch->seen = v ? v->write : 0;
@@ -44,7 +44,7 @@ const kvt_version *kvt_txn_read(kvt_twin *m, kvt_txn *t, size_t slot)
 bool kvt_txn_conflicts(const kvt_twin *m, const kvt_txn *t)
 {
     for (size_t i = 0; i < t->read_count; i++) {
-        const kvt_version *v = stored(m, t->read[i], m->h.writes);
+        const kvt_version *v = stored(m, t->read[i], m->h.writes, kvt_machine_now_ms(&m->m));
 
         if ((v ? v->write : 0) != t->touches[t->read[i]].seen)
             return true;

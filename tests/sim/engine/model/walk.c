@@ -42,9 +42,12 @@ static bool start(kvt_twin *m, kvt_walk *w, kv_range *range, const kvt_snap_held
         kvt_twin_keys_of(m, range ? range : &all, &then.low, &then.high);
         then.on_snap = range && snap;
         then.state = then.on_snap ? snap->state : 0;
+        then.now_ms = then.on_snap ? snap->now_ms : 0;
     }
-    if (!then.on_snap)
+    if (!then.on_snap) {
         then.state = m->h.writes;
+        then.now_ms = kvt_machine_now_ms(&m->m);
+    }
     if (!w->it)
         then.life = (kvt_life){m->born[w->space], 0};
     then.where = KVT_FRESH;
@@ -107,7 +110,7 @@ static const kvt_version *advance(kvt_twin *m, kvt_walk *w, bool back)
     while (!v && (back ? at > w->low : at < w->high)) {
         if (back)
             at--;
-        v = kvt_twin_seen(m, w->space, w->life, at, w->state);
+        v = kvt_twin_seen(m, w->space, w->life, at, w->state, w->now_ms);
         if (!back && !v)
             at++;
     }

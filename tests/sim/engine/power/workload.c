@@ -87,8 +87,8 @@ static bool release(kvt_workload *w, kvt_held *held, bool look)
     char why[384];
 
     if (held->snap && look)
-        wrong = kvt_history_compare(&w->h, 0, held->state, kvt_machine_now_ms(&w->m), w->m.db,
-                                    held->snap, KVT_SCAN_GETS, why, sizeof why);
+        wrong = kvt_history_compare(&w->h, 0, held->state, held->now_ms, w->m.db, held->snap,
+                                    KVT_SCAN_GETS, why, sizeof why);
     kv_iter_close(held->iter);
     kv_snapshot_free(held->snap);
     *held = (kvt_held){0};
@@ -103,6 +103,7 @@ static bool do_hold(kvt_workload *w)
     if (held->snap || held->iter)
         return release(w, held, true);
     held->state = w->h.writes;
+    held->now_ms = kvt_machine_now_ms(&w->m);
     if (draw(w, 2) == 0)
         return expect(w, "snapshot", kv_snapshot(w->m.db, &held->snap), KV_OK);
     if (!expect(w, "iterator", kv_iter_open(w->m.db, NULL, &held->iter), KV_OK))

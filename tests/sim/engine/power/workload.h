@@ -24,6 +24,7 @@ typedef struct kvt_held {
     kv_snap *snap;
     kv_iter *iter;
     uint64_t state;
+    int64_t now_ms; /* when the snapshot was taken */
 } kvt_held;
 
 typedef struct kvt_workload {

@@ -56,7 +56,7 @@ STORE_TEST(snapshot_keeps_the_old_values_of_all_keyspaces)
     OK(kv_close(space));
 }
 
-STORE_TEST(values_expire_in_it_too)
+STORE_TEST(no_value_expires_in_it)
 {
     kv_op op = KV_OP_INIT;
     kv_snap *snap;
@@ -66,7 +66,9 @@ STORE_TEST(values_expire_in_it_too)
     OK(kv_snapshot(t.db, &snap));
     cr_assert(had(t.db, snap, "k", "v"));
     kvt_pass_ms(&t, 10);
-    cr_assert(had(t.db, snap, "k", NULL));
+    OK(kv_compact(t.db, NULL, NULL, NULL, NULL));
+    cr_assert(had(t.db, snap, "k", "v"));
+    cr_assert(had(t.db, NULL, "k", NULL));
     kv_snapshot_free(snap);
 }
 
