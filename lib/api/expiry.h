@@ -17,16 +17,13 @@ static inline uint64_t kvi_api_ttl(const kv *db, const kv_op *op)
     return ttl_ms == KV_TTL_NONE ? 0 : ttl_ms;
 }
 
-/** Makes a put expire ttl_ms after now_ms, a wall clock time. */
-static inline void kvi_api_set_expiry(kvi_lsm_op *put, uint64_t ttl_ms, int64_t now_ms)
+/** Makes a put expire ttl_ms after now_ms, which is a result of kvi_lsm_now_ms(). */
+static inline void kvi_api_set_expiry(const kvi_api_store *s, kvi_lsm_op *put, uint64_t ttl_ms,
+                                      int64_t now_ms)
 {
-    const int64_t latest = INT64_MAX - (int64_t)KV_TTL_MAX;
-
     KVI_ASSERT(ttl_ms > 0 && ttl_ms <= KV_TTL_MAX);
     put->kind = KVI_KIND_PUT_EXPIRING;
-    put->expires_ms = (now_ms < latest ? now_ms : latest) + (int64_t)ttl_ms;
-    if (put->expires_ms <= 0)
-        put->expires_ms = 1; /* 0 would mean never; a time before 1970 expires at once */
+    put->expires_ms = kvi_lsm_expiry_after(s->lsm, now_ms, ttl_ms);
 }
 
 /** Returns the error of a touch that finds no value. */

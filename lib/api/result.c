@@ -74,7 +74,8 @@ void kvi_api_result_set_value(kv_result *result, kvi_api_store *s, const kvi_lsm
         if (!held->submitted)
             kvi_api_borrow(s, KVI_API_LIVE_PINNED_VALUES);
     }
-    held->shown = (kv_value){value->data.data, value->data.len, value->expires_ms, 0};
+    held->shown = (kv_value){value->data.data, value->data.len,
+                             kvi_lsm_expiry_date(s->lsm, value->expires_ms), 0};
     result->values = &held->shown;
     result->count = 1;
 }

@@ -70,11 +70,12 @@ static void init_engine(kvt_lsm *f)
     kvi_lsm_tables_init(&l->tables, &l->env, &l->sst, l->dir, l->epoch);
     kvi_os_mutex_init(&l->snapshot_lock, KVI_RANK_SNAPSHOT, NULL);
     kvi_os_mutex_init(&l->write_lock, KVI_RANK_WRITE, NULL);
+    kvi_store_time_init(&l->time, l->env.clock);
     kvi_list_init(&l->snapshots);
     kvi_list_init(&l->iters);
     atomic_store(&l->next_file, 1);
     l->clean_task.task_group = &l->task_group; /* readers may request these tasks */
-    l->flush_task.task_group = &l->task_group;
+    l->flush_task.task_group = l->compact_task.task_group = &l->task_group;
     atomic_store(&l->task_group.stopping, true); /* no task may run */
     f->l = l;
     kvt_lsm_clear(f);
@@ -97,6 +98,12 @@ void kvt_lsm_init(kvt_lsm *f, size_t memory)
     init_engine(f);
 }
 
+void kvt_lsm_set_time(kvt_lsm *f, int64_t now_ms)
+{
+    f->clock.wall_ms = now_ms;
+    kvi_store_time_resume(&f->l->time, &(kvi_time_note){0});
+}
+
 void kvt_lsm_deinit(kvt_lsm *f)
 {
     kvi_lsm *l = f->l;
@@ -107,6 +114,7 @@ void kvt_lsm_deinit(kvt_lsm *f)
         continue;
     kvi_lsm_tables_deinit(&l->tables);
     kvi_lsm_deleted_runs_free(l);
+    kvi_store_time_deinit(&l->time);
     kvi_os_mutex_deinit(&l->write_lock);
     kvi_os_mutex_deinit(&l->snapshot_lock);
     kvi_mem_free_aligned(l->mem, l);

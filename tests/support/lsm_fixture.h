@@ -71,6 +71,9 @@ typedef struct kvt_churn {
 } kvt_churn;
 void kvt_lsm_churn(kvt_lsm *f, const kvt_churn *c);
 
+/** Sets the store's time, even back. now_ms is at least 1. */
+void kvt_lsm_set_time(kvt_lsm *f, int64_t now_ms);
+
 /** Makes everything up to seq readable. */
 void kvt_lsm_publish(kvt_lsm *f, uint64_t seq);
 

@@ -106,8 +106,8 @@ static void expire(const kvi_api_store *s, const moment *at, kvi_lsm_read *read)
 {
     if (read->err || KVI_LIKELY(read->value.expires_ms == 0) || read->value.expires_ms > at->now_ms)
         return;
+    kvi_lsm_expiry_found(s->lsm, read->value.expires_ms, at->now_ms);
     kvi_lsm_value_release(&read->value);
-    kvi_lsm_expiry_check(s->lsm, at->now_ms);
     read->err = KV_ENOTFOUND;
 }
 
@@ -181,7 +181,7 @@ static moment choose_moment(const many *m)
 
     if (snap)
         return (moment){NULL, snap->view.seq, snap->view.now_ms};
-    return (moment){NULL, KVI_LSM_SEQ_LATEST, kvi_os_wall_ms(m->db->store->env.clock)};
+    return (moment){NULL, KVI_LSM_SEQ_LATEST, kvi_lsm_now_ms(m->db->store->lsm)};
 }
 
 static int get_ordered(many *m)

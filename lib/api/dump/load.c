@@ -160,7 +160,7 @@ static int make_ops(load *l)
     for (size_t i = 0; !err && i < count_of(l); i++) {
         const kvi_dump_entry *e = entry_at(l, i);
         size_t len = space->prefix_len + e->key.len;
-        kvi_lsm_op op = kvi_load_lsm_op(e, kvi_slice_of(l->keys.data + at, len));
+        kvi_lsm_op op = kvi_load_lsm_op(space->store, e, kvi_slice_of(l->keys.data + at, len));
 
         at += len;
         err = kvi_buf_append(&l->ops, &op, sizeof op);

@@ -129,7 +129,7 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
     g.key.data = key;
     err = kvi_lsm_get_value(w->store->lsm, &g, &a->value, &found);
     if (err == KV_ENOTFOUND) {
-        a->ops[a->write.count++] = kvi_load_lsm_op(e, g.key);
+        a->ops[a->write.count++] = kvi_load_lsm_op(w->store, e, g.key);
         return kvi_lsm_read_set_add_key(&a->reads, g.key);
     }
     if (!err) {

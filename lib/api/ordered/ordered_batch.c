@@ -80,7 +80,7 @@ static int add_range(kv_batch *b, const kv_range *range)
 static int make_ops(kv_batch *b, kvi_lsm_write *w)
 {
     const kvi_api_batch_entry *entries = kvi_api_batch_entries(b);
-    int64_t now_ms = kvi_os_wall_ms(b->object.store->env.clock);
+    int64_t now_ms = 0; /* the time is read only if a value expires */
     kvi_lsm_op *ops;
     int err = kvi_api_batch_reserve_ops(b, kvi_api_batch_count(b) * sizeof *ops);
 
@@ -93,8 +93,10 @@ static int make_ops(kv_batch *b, kvi_lsm_write *w)
         const uint8_t *key = b->bytes.data + e->key_at;
 
         ops[i] = (kvi_lsm_op){e->kind, {key, e->key_len}, {key + e->key_len, e->value_len}, 0};
+        if (e->ttl_ms > 0 && now_ms == 0)
+            now_ms = kvi_lsm_now_ms(b->object.store->lsm);
         if (e->ttl_ms > 0)
-            kvi_api_set_expiry(&ops[i], e->ttl_ms, now_ms);
+            kvi_api_set_expiry(b->object.store, &ops[i], e->ttl_ms, now_ms);
     }
     return KV_OK;
 }

@@ -36,11 +36,10 @@ static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value
 
     if (err || KVI_LIKELY(out->expires_ms == 0) || g->now_ms != NOTHING_EXPIRES)
         return err;
-    now_ms = kvi_os_wall_ms(s->env.clock);
+    now_ms = kvi_lsm_now_ms(s->lsm);
     if (out->expires_ms > now_ms)
         return KV_OK;
     kvi_lsm_value_release(out);
-    kvi_lsm_expiry_check(s->lsm, now_ms);
     /* Another thread may have renewed the value between the read and the check of its expiry. */
     return kvi_lsm_get_value(s->lsm, &(kvi_lsm_get){g->key, g->seq, now_ms, g->memory_only}, copy,
                              out);
@@ -182,7 +181,7 @@ static int compute(const kv *db, update *a, const kvi_lsm_value *found)
     entry->expires_ms = found ? found->expires_ms : 0;
     entry->kind = entry->expires_ms ? KVI_KIND_PUT_EXPIRING : KVI_KIND_PUT;
     if (!found && a->ttl_ms > 0)
-        kvi_api_set_expiry(entry, a->ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+        kvi_api_set_expiry(db->store, entry, a->ttl_ms, kvi_lsm_now_ms(db->store->lsm));
     return KV_OK;
 }
 
@@ -202,7 +201,7 @@ static int renew(const kv *db, update *u, kvi_lsm_value *found, kvi_buf *copy)
     kvi_buf_init(copy, db->store->env.mem);
     *entry = (kvi_lsm_op){KVI_KIND_PUT, entry->key, u->touched.data, 0};
     if (u->ttl_ms > 0)
-        kvi_api_set_expiry(entry, u->ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+        kvi_api_set_expiry(db->store, entry, u->ttl_ms, kvi_lsm_now_ms(db->store->lsm));
     return KV_OK;
 }
 
@@ -353,7 +352,7 @@ int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_wr
 
         entry.kind = KVI_KIND_PUT;
         if (ttl_ms > 0)
-            kvi_api_set_expiry(&entry, ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+            kvi_api_set_expiry(db->store, &entry, ttl_ms, kvi_lsm_now_ms(db->store->lsm));
     }
     if (ask->call == KV_REQUEST_PUT || ask->call == KV_REQUEST_DELETE)
         err = write_entry(db, &entry, NULL, ask->op, later, result, sync_seq);

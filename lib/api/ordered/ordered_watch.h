@@ -10,8 +10,7 @@
  * 1. A watch works only while it has a reader, on that reader's thread. It holds no value and no
  *    iterator in between.
  * 2. A round reads one snapshot, and judges expiry by the time at which it took that. So a slow
- *    host is not told that a value has expired which was renewed in time. If the wall clock
- *    is behind the time of the last round, the next one lists.
+ *    host is not told that a value has expired which was renewed in time.
  * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
  *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
  *    watches.retrying instead.
@@ -32,7 +31,7 @@
 
 /* Pause before the next round, after two rounds have failed. */
 #define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
-/* Longest sleep until an expiry, because the wall clock may jump. */
+/* Longest sleep until an expiry, because timers stop while the machine is suspended. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
 
 typedef struct kvi_api_ordered_watch {

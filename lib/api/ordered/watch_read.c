@@ -29,11 +29,7 @@ static uint64_t version_of_seq(uint64_t seq)
 
 uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms)
 {
-    int64_t now_ms = kvi_os_wall_ms(s->env.clock);
-
-    if (expires_ms <= now_ms)
-        return 0;
-    return kvi_min_u64((uint64_t)expires_ms - (uint64_t)now_ms, KVI_API_WATCH_SLEEP_MAX_MS) *
+    return kvi_min_u64(kvi_lsm_until_ms(s->lsm, expires_ms), KVI_API_WATCH_SLEEP_MAX_MS) *
            KVI_MS_NS;
 }
 
@@ -42,25 +38,20 @@ uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms)
 static int begin_round(kvi_api_ordered_watch *ow)
 {
     kvi_api_store *s = store_of(ow);
-    int64_t now_ms;
     int err;
 
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
         return KV_ENOTFOUND;
     kvi_watch_rounds_retry(&ow->rounds);
-    now_ms = kvi_os_wall_ms(s->env.clock);
-    if (now_ms >= ow->round_ms && !kvi_api_feed_has_news(&ow->follower) &&
-        !kvi_watch_rounds_is_due(&ow->rounds, now_ms))
+    if (!kvi_api_feed_has_news(&ow->follower) &&
+        !kvi_watch_rounds_is_due(&ow->rounds, kvi_lsm_now_ms(s->lsm)))
         return KV_ENOTFOUND;
     err = kvi_api_watch_snapshot_new(s, &ow->snapshot);
     if (err)
         return err;
     kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
-    now_ms = ow->snapshot->view.now_ms;
-    if (now_ms < ow->round_ms) /* gets may find values again that had expired */
-        kvi_watch_rounds_mark_all(&ow->rounds);
     ow->unsynced = kvi_lsm_unsynced(s->lsm, 0, ow->snapshot->view.seq);
-    ow->round_ms = now_ms;
+    ow->round_ms = ow->snapshot->view.now_ms;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))
         kvi_buf_clear(&ow->next_listed);
     return KV_OK;
@@ -218,7 +209,7 @@ static int read_next_key(kvi_api_ordered_watch *ow, bool memory_only, kv_result 
         err = kvi_watch_rounds_note(&ow->rounds, key, 0, 0, &result->event);
     else
         err = kvi_watch_rounds_note(&ow->rounds, key, version_of_seq(result->held->value.seq),
-                                    result->values[0].expires_ms, &result->event);
+                                    result->held->value.expires_ms, &result->event);
     return err || result->event ? err : KVI_AGAIN;
 }
 

@@ -148,7 +148,7 @@ static int64_t new_expiry(const kv *db, const kv_op *op)
     kvi_lsm_op put = {.expires_ms = 0};
 
     if (ttl_ms > 0)
-        kvi_api_set_expiry(&put, ttl_ms, kvi_os_wall_ms(db->store->env.clock));
+        kvi_api_set_expiry(db->store, &put, ttl_ms, kvi_lsm_now_ms(db->store->lsm));
     return put.expires_ms;
 }
 

@@ -43,9 +43,12 @@
  * and later records of a manifest: there it is the first 8 bytes of the previous record's tag, so
  * no edit can be left out. The records of a log have sequence numbers for that.
  *
+ * A long note begins with box(secret, position, contents). In the position, offset is that of the
+ * note, kind is that of the journal, and the rest is 0. With a wrong tag, the note is not valid.
+ *
  * A record with a right checksum and a wrong tag is damage, also after the watermark. Watermarks,
- * notes and marks are not authenticated. By changing them one can cut off the end of a journal, or
- * revive a record that a crash has cut off.
+ * other notes and marks are not authenticated. By changing them one can cut off the end of a
+ * journal, or revive a record that a crash has cut off.
  *
  * TABLES (sstable/table_format.h). The bytes of a table are cut into parts of 4064 bytes. The last
  * part has 1 to 4064. Each is stored as a page, so that all but the last page have 4096 bytes:

@@ -189,6 +189,25 @@ int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_no
     return put(j, at, note, sizeof note);
 }
 
+int kvi_journal_put_long_note(const kvi_journal *j, const uint8_t *contents)
+{
+    uint8_t slots[2 * KVI_JOURNAL_LONG_NOTE_SLOT] = {0};
+
+    for (uint32_t i = 0; i < sizeof slots; i += KVI_JOURNAL_LONG_NOTE_SLOT) {
+        const kvi_crypt_position at = {j->file_no, KVI_JOURNAL_LONG_NOTE + i, j->cipher.kind, 0, 0};
+        int err = KV_OK;
+
+        memcpy(slots + i, contents, KVI_JOURNAL_LONG_NOTE_LEN);
+        if (j->cipher.crypt)
+            err = kvi_crypt_encrypt(j->cipher.crypt, &at, slots + i, KVI_JOURNAL_LONG_NOTE_LEN);
+        if (err)
+            return err;
+        kvi_put_u64(slots + i + KVI_JOURNAL_LONG_NOTE_AT_CHECKSUM,
+                    kvi_journal_long_note_sum(j->slot_seed, at.offset, slots + i));
+    }
+    return put(j, KVI_JOURNAL_LONG_NOTE, slots, sizeof slots);
+}
+
 int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to)
 {
     const kvi_journal_note note = {{to->at, to->seq, to->seed}};

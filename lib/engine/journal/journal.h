@@ -138,6 +138,9 @@ int kvi_journal_close(kvi_journal *j);
 int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n)
     KVI_NODISCARD;
 
+/** Writes the long note, whose contents have KVI_JOURNAL_LONG_NOTE_LEN bytes. Does not sync. */
+int kvi_journal_put_long_note(const kvi_journal *j, const uint8_t *contents) KVI_NODISCARD;
+
 /** Records in a finished log that everything before a position is in tables, so that the next
  *  session need not read it. Does not sync, and nothing depends on it. */
 int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to) KVI_NODISCARD;
@@ -196,6 +199,10 @@ int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, 
 
 /** Reads the note at offset at. *there: it is valid and counts; otherwise *out is zeros. */
 int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
+    KVI_NODISCARD;
+
+/** Reads the KVI_JOURNAL_LONG_NOTE_LEN bytes of the long note. *there: it is valid. */
+int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool *there)
     KVI_NODISCARD;
 
 /** Skips the records up to seq, if the journal has a shortcut that allows it. Called before the

@@ -40,6 +40,11 @@ static inline uint64_t kvi_journal_note_sum(uint64_t seed, uint64_t at, const ui
     return kvi_hash64(note, KVI_JOURNAL_NOTE_AT_CHECKSUM, kvi_mix64(seed + at));
 }
 
+static inline uint64_t kvi_journal_long_note_sum(uint64_t seed, uint64_t at, const uint8_t *note)
+{
+    return kvi_hash64(note, KVI_JOURNAL_LONG_NOTE_AT_CHECKSUM, kvi_mix64(seed + at));
+}
+
 /** Returns the checksum of the record at offset at of the file. */
 static inline uint64_t kvi_journal_record_sum(uint64_t seed, uint64_t at, const uint8_t *payload,
                                               uint32_t payload_len, uint32_t count)

@@ -9,6 +9,8 @@
  *           = generation u64 (from 1), synced offset u64, checksum u64 (of the 16 bytes before)
  *   notes (at 3072, 3104, 3136 and 3168, 32 bytes)
  *           = three numbers u64, checksum u64 (of the 24 bytes before)
+ *   long note (of a manifest, at 3456 and at 3584, 128 bytes)
+ *           = contents [88], zeros [32], checksum u64 (of the 120 bytes before)
  *   record  = payload length u32 (never 0), count u32, checksum u64, payload,
  *             zeros up to a multiple of 8
  *   mark    = salt u64 (bit 31 set: no record is that long), checksum u64 (of the salt)
@@ -51,6 +53,9 @@
  * manifest, the *stamp*, has the id of its file and the time of its last change before the stamp
  * (os/fs.h). Releases before 0.6.0 neither write nor read these notes.
  *
+ * The long note has the store's time (manifest/time_note.h). It is written to both places, which
+ * lie in different sectors. The first valid one counts. Releases before 0.6.0 ignore it.
+ *
  * Payload of a log record (count = number of ops): sequence of the first op u64, ops…
  *   op = kind u8 (sstable/tag.h), key length varint, value length varint, key, value
  * The value of an expiring put begins with the 8 bytes of its expiry, which the length includes.
@@ -63,24 +68,27 @@
 
 #include "system/base/base.h"
 
-#define KVI_JOURNAL_MAGIC         UINT32_C(0x6c6a766b) /* "kvjl" */
-#define KVI_JOURNAL_FORMAT        1u
-#define KVI_JOURNAL_HEADER_LEN    4096u
-#define KVI_JOURNAL_HEADER_USED   56u
-#define KVI_JOURNAL_SLOT_A        1024u
-#define KVI_JOURNAL_SLOT_B        2048u
-#define KVI_JOURNAL_SLOT_LEN      24u
-#define KVI_JOURNAL_NOTE          3072u
-#define KVI_JOURNAL_LAST_NOTE     3104u
-#define KVI_JOURNAL_LINK_NOTE     3136u
-#define KVI_JOURNAL_FILE_NOTE     3168u
-#define KVI_JOURNAL_NOTE_LEN      32u
-#define KVI_JOURNAL_RECORD_HEADER 16u
-#define KVI_JOURNAL_ALIGN         8u
-#define KVI_JOURNAL_MARK_LEN      16u
-#define KVI_JOURNAL_END_LEN       8u
-#define KVI_JOURNAL_MARK_BIT      (UINT64_C(1) << 31) /* set in each salt */
-#define KVI_JOURNAL_PAYLOAD_MAX   (UINT32_C(1) << 30)
+#define KVI_JOURNAL_MAGIC          UINT32_C(0x6c6a766b) /* "kvjl" */
+#define KVI_JOURNAL_FORMAT         1u
+#define KVI_JOURNAL_HEADER_LEN     4096u
+#define KVI_JOURNAL_HEADER_USED    56u
+#define KVI_JOURNAL_SLOT_A         1024u
+#define KVI_JOURNAL_SLOT_B         2048u
+#define KVI_JOURNAL_SLOT_LEN       24u
+#define KVI_JOURNAL_NOTE           3072u
+#define KVI_JOURNAL_LAST_NOTE      3104u
+#define KVI_JOURNAL_LINK_NOTE      3136u
+#define KVI_JOURNAL_FILE_NOTE      3168u
+#define KVI_JOURNAL_NOTE_LEN       32u
+#define KVI_JOURNAL_LONG_NOTE      3456u
+#define KVI_JOURNAL_LONG_NOTE_LEN  88u
+#define KVI_JOURNAL_LONG_NOTE_SLOT 128u
+#define KVI_JOURNAL_RECORD_HEADER  16u
+#define KVI_JOURNAL_ALIGN          8u
+#define KVI_JOURNAL_MARK_LEN       16u
+#define KVI_JOURNAL_END_LEN        8u
+#define KVI_JOURNAL_MARK_BIT       (UINT64_C(1) << 31) /* set in each salt */
+#define KVI_JOURNAL_PAYLOAD_MAX    (UINT32_C(1) << 30)
 
 enum kvi_journal_kind { KVI_JOURNAL_LOG = 1, KVI_JOURNAL_MANIFEST = 2 };
 
@@ -103,7 +111,7 @@ enum {
     KVI_JOURNAL_SLOT_AT_OFFSET = 8,
     KVI_JOURNAL_SLOT_AT_CHECKSUM = 16
 };
-enum { KVI_JOURNAL_NOTE_AT_CHECKSUM = 24 };
+enum { KVI_JOURNAL_NOTE_AT_CHECKSUM = 24, KVI_JOURNAL_LONG_NOTE_AT_CHECKSUM = 120 };
 enum {
     KVI_JOURNAL_RECORD_AT_LEN = 0,
     KVI_JOURNAL_RECORD_AT_COUNT = 4,

@@ -223,6 +223,33 @@ int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note
     return KV_OK;
 }
 
+int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool *there)
+{
+    *there = false;
+    for (uint32_t i = 0; r->begun && !*there && i < 2; i++) {
+        const kvi_crypt_position at = {r->file_no,
+                                       KVI_JOURNAL_LONG_NOTE + i * KVI_JOURNAL_LONG_NOTE_SLOT,
+                                       r->cipher.kind, 0, 0};
+        uint8_t slot[KVI_JOURNAL_LONG_NOTE_SLOT];
+        const uint8_t *stored;
+        int err = fetch(r, at.offset, sizeof slot, &stored);
+
+        if (err)
+            return err;
+        memcpy(slot, stored, sizeof slot);
+        if (kvi_get_u64(slot + KVI_JOURNAL_LONG_NOTE_AT_CHECKSUM) !=
+            kvi_journal_long_note_sum(r->slot_seed, at.offset, slot))
+            continue;
+        if (r->cipher.crypt)
+            err = kvi_crypt_decrypt(r->cipher.crypt, &at, slot, KVI_JOURNAL_LONG_NOTE_LEN);
+        if (err && err != KV_ECORRUPT)
+            return err;
+        *there = !err;
+        memcpy(contents, slot, KVI_JOURNAL_LONG_NOTE_LEN);
+    }
+    return KV_OK;
+}
+
 /* Sets begun, and reads the watermarks and the link of the journal, and the size of a log. */
 static int begin_records(kvi_journal_reader *r)
 {

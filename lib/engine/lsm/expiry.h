@@ -5,11 +5,11 @@
  * 1. A dead table with nothing older beneath it hides nothing, and is removed without being read.
  * 2. A stale table is worth a rewrite without its expired entries (policy.h).
  * 3. Tables are checked after each flush and compaction, and by a timer when the next one becomes
- *    stale or dead (timer.c). The timer does not follow a jump of the wall clock. So writes,
+ *    stale or dead (timer.c). The timer stops while the machine is suspended. So writes,
  *    reads that find an expired entry, and the statistics trigger the check too
  *    (kvi_lsm_expiry_check()).
- * 4. A table is dead or stale only if it is so by the time of every snapshot that can see one of
- *    its entries. The end of an older snapshot sets the timer.
+ * 4. A table is dead only if it is so by the time of every snapshot that can see one of its
+ *    entries. The end of a snapshot that keeps expired values sets the timer.
  */
 #ifndef KVI_LSM_EXPIRY_H
 #define KVI_LSM_EXPIRY_H

@@ -11,7 +11,7 @@ void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
     /* The time is read first, so that the snapshot has every renewal up to that time. */
-    out->now_ms = kvi_os_wall_ms(l->env.clock);
+    out->now_ms = kvi_lsm_now_ms(l);
     out->seq = atomic_load(&l->published);
     KVI_ASSERT(kvi_list_empty(&l->snapshots) ||
                KVI_CONTAINER_OF(l->snapshots.prev, kvi_lsm_snapshot, link)->seq <= out->seq);

@@ -1,6 +1,7 @@
 /*
  * Events in the threads of writers and readers that give the compaction task work: a write to an
- * idle store, the end of a snapshot, and the expiry of a table. See garbage.h and expiry.h.
+ * idle store, the end of a snapshot, the expiry of a table, and uses of the store's time that must
+ * be recorded. See garbage.h, expiry.h and store_time.h.
  */
 #include "engine/lsm/engine.h"
 
@@ -34,4 +35,53 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
         return;
     atomic_store(&l->expiry_next_ms, 0); /* request it only once */
     kvi_lsm_task_request(&l->compact_task);
+}
+
+/* --- the store's time ------------------------------------------------------------------------- */
+
+static void request_note(kvi_lsm *l)
+{
+    if (!l->read_only && !l->ephemeral)
+        kvi_lsm_task_request(&l->compact_task);
+}
+
+void kvi_lsm_expiry_found(kvi_lsm *l, int64_t expires_ms, int64_t now_ms)
+{
+    if (kvi_store_time_found_expired(&l->time, expires_ms))
+        request_note(l);
+    kvi_lsm_expiry_check(l, now_ms);
+}
+
+int64_t kvi_lsm_now_ms(kvi_lsm *l)
+{
+    int64_t now_ms = kvi_store_time_now(&l->time);
+
+    if (KVI_UNLIKELY(kvi_store_time_was_set(&l->time)))
+        request_note(l);
+    return now_ms;
+}
+
+int64_t kvi_lsm_expiry_after(kvi_lsm *l, int64_t now_ms, uint64_t ttl_ms)
+{
+    bool wakes;
+    int64_t expires_ms = kvi_store_time_expiry(&l->time, now_ms, ttl_ms, &wakes);
+
+    if (wakes)
+        request_note(l);
+    return expires_ms;
+}
+
+uint64_t kvi_lsm_until_ms(kvi_lsm *l, int64_t at_ms)
+{
+    return kvi_store_time_until(&l->time, at_ms);
+}
+
+int64_t kvi_lsm_date_ms(kvi_lsm *l, int64_t ms)
+{
+    return kvi_store_time_date(&l->time, ms);
+}
+
+int64_t kvi_lsm_wall_ms(kvi_lsm *l)
+{
+    return kvi_store_time_wall(&l->time);
 }

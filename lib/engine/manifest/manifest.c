@@ -117,6 +117,8 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     }
     err = put_link(&j, 0, first_log_of(state), state->next_file);
     if (!err)
+        err = kvi_time_note_write(&j, &state->time);
+    if (!err)
         err = write_record(&j, record, count, KVI_JOURNAL_HEADER_LEN);
     if (!err)
         err = kvi_journal_watermark(&j, KVI_JOURNAL_HEADER_LEN + record->len);
@@ -340,6 +342,16 @@ int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file)
     m->reserved = next_file;
     m->broken = kvi_journal_sync(&m->journal);
     return m->broken;
+}
+
+int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time)
+{
+    int err = m->broken ? refuse(m) : kvi_time_note_write(&m->journal, time);
+
+    if (err)
+        return err;
+    stamp(m);
+    return kvi_journal_sync(&m->journal);
 }
 
 /* --- between sessions --------------------------------------------------------------------- */

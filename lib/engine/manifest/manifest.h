@@ -40,6 +40,7 @@
 #include "engine/manifest/current.h"
 #include "engine/manifest/dir_listing.h"
 #include "engine/manifest/manifest_format.h"
+#include "engine/manifest/time_note.h"
 #include "engine/manifest/version.h"
 
 /* Default size in bytes at which a manifest is rolled. */
@@ -80,6 +81,7 @@ typedef struct kvi_manifest_state {
     uint64_t manifest_no;       /* loaded: the number of the manifest */
     bool has_link;              /* loaded: 11 holds; it does not in releases before 0.6.0 */
     kvi_manifest_stamp stamp;   /* loaded */
+    kvi_time_note time;
 } kvi_manifest_state;
 
 typedef struct kvi_manifest {
@@ -161,6 +163,10 @@ int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCAR
 /** Raises the next file number with one sync, before a table with unsynced writes gets its name
  *  (11). An opened manifest need not be resumed. Fails like kvi_manifest_append(). */
 int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
+
+/** Replaces the time note, with one sync. An opened manifest need not be resumed, and a finished
+ *  one stays so. A failure does not break it, because no edit depends on this sync. */
+int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time) KVI_NODISCARD;
 
 /** Records that nothing more will be written, for the next session (7). closed: as in
  *  kvi_manifest_state. */

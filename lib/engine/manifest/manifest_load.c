@@ -101,6 +101,8 @@ static int load_notes(loader *l, kvi_journal_reader *reader)
     l->state.manifest_no = reader->file_no;
     l->state.stamp = (kvi_manifest_stamp){note.numbers[0], note.numbers[1]};
     if (!err)
+        err = kvi_time_note_read(reader, &l->state.time);
+    if (!err)
         err = kvi_journal_reader_note(reader, KVI_JOURNAL_NOTE, &note, &there);
     l->state.has_log = l->state.min_log > 0 && (reader->link.numbers[0] == l->state.min_log ||
                                                 reader->link.numbers[1] == l->state.min_log);

@@ -339,7 +339,7 @@ static const char *check_entry(const compared *c, size_t key, const kv_entry *e)
     if (!kvt_value_is(kvi_slice_of(e->value.data, e->value.len), v,
                       kvt_history_slot(c->h, c->space, key)))
         return blame(c, key, "the walk gave another value", KV_OK);
-    if (e->value.expires_ms != v->expires_ms)
+    if (e->value.expires_ms != kvt_history_expiry(c->h, v))
         return blame(c, key, "the walk gave another expiry", KV_OK);
     return NULL;
 }

@@ -49,7 +49,14 @@ typedef struct kvt_history {
     uint64_t writes;        /* number of the newest write */
     uint64_t *last_seq;     /* [n]: sequence number of the store in state n */
     size_t last_seq_cap;
+    int64_t skew_ms; /* how far the dates that the store reports are ahead of the true time */
 } kvt_history;
+
+/** Returns the expiry that the store reports for a version. */
+static inline int64_t kvt_history_expiry(const kvt_history *h, const kvt_version *v)
+{
+    return v->expires_ms ? v->expires_ms + h->skew_ms : 0;
+}
 
 /* Number of operations with which the store writes its own records. */
 #define KVT_SEQ_CREATED    2u /* when a store is created */

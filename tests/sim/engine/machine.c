@@ -54,6 +54,7 @@ void kvt_machine_init_on(kvt_machine *m, const kvt_plan *plan, uint64_t seed, kv
         kvi_sim_env_set_slice(&m->env, SLICE);
     kvi_sim_clock_advance(&m->env.clock, now_ns);
     m->plan = plan;
+    m->skew_ms = 0;
     m->db = NULL;
 }
 

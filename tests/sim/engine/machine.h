@@ -35,6 +35,7 @@ typedef struct kvt_machine {
     kvi_sim_env env;
     const kvt_plan *plan; /* borrowed */
     kv *db;               /* NULL: not open */
+    int64_t skew_ms;      /* how far the wall clock was set ahead of the true time */
 } kvt_machine;
 
 const kvi_mem *kvt_machine_mem(void);
@@ -60,9 +61,10 @@ int kvt_machine_close(kvt_machine *m);
  *  has lent must be released before. */
 void kvt_machine_kill(kvt_machine *m);
 
+/** Returns the true time. */
 static inline int64_t kvt_machine_now_ms(const kvt_machine *m)
 {
-    return kvi_os_wall_ms(m->env.os.clock);
+    return kvi_os_wall_ms(m->env.os.clock) - m->skew_ms;
 }
 
 /** Returns the store's newest sequence number. */

@@ -12,6 +12,7 @@
 #include "engine/lsm/background/compact.h"
 #include "engine/lsm/background/ingest.h"
 #include "engine/lsm/expiry.h"
+#include "engine/lsm/files/time_record.h"
 #include "engine/lsm/policy/table_size.h"
 
 #define PARTS KVI_LSM_THROTTLE_TABLE_PARTS
@@ -137,6 +138,10 @@ void kvi_lsm_compact_run(void *lsm)
     kvi_lsm *l = lsm;
     bool fresh = !l->compaction;
 
+    if (kvi_lsm_time_record_if_due(l)) {
+        kvi_lsm_task_request(&l->compact_task);
+        return;
+    }
     if (kvi_lsm_rate_limit_postpone(l, 0, &l->compact_task))
         return;
     if (kvi_lsm_rate_limit_wait(l, 0) || (fresh && kvi_lsm_sliced(l) && kvi_lsm_clean_some(l)) ||

@@ -88,6 +88,7 @@ static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *
         *no = kvi_lsm_new_file_no(l, kvi_file_name_manifest);
     state.min_log = kvi_lsm_segments_min_log(l, state.flushed_seq, &state.has_log);
     state.next_file = kvi_max_u64(atomic_load(&l->next_file), *no + 1);
+    state.time = kvi_store_time_note(&l->time);
     r = kvi_manifest_roll(&l->manifest, &state, *no);
     if (r < 0) {
         if (l->manifest.dir_sync_failed)

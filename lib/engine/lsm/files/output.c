@@ -89,7 +89,7 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
         kvi_new_file_abandon(l->dir, number);
         return r;
     }
-    kvi_sst_builder_set_time(o->builder, kvi_os_wall_ms(l->env.clock));
+    kvi_sst_builder_set_time(o->builder, kvi_lsm_now_ms(l));
     o->lsm = l;
     o->number = number;
     o->work = level == 0 ? KVI_LSM_BUILDING_FLUSH : KVI_LSM_BUILDING_COMPACTION;
@@ -256,6 +256,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     if (o->compression != KV_COMPRESS_NONE)
         f->plain_size = built.raw_bytes + built.entries * (KVI_SST_SLOT_LEN + KVI_SST_ENTRY_MIN);
     f->read_cost_before = atomic_load(&l->read_cost);
+    f->stale_at_once = built.expiry.stale_ms <= kvi_lsm_now_ms(l);
     atomic_store(&f->stale_ms, built.expiry.stale_ms);
     atomic_store(&f->dead_ms, built.expiry.dead_ms);
     count(o, kvi_max_u64(o->counted, built.file_size));

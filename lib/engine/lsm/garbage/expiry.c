@@ -20,7 +20,7 @@ static bool is_usable(const kvi_version_file *f)
 static int learn(kvi_lsm *l, kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
-    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
+    int64_t now_ms = kvi_lsm_now_ms(l);
     kvi_sst_expiry e = {0, 0};
     kvi_os_file *file;
     int err = kvi_lsm_tables_open_file(&l->tables, f, &file);
@@ -135,7 +135,7 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
 
     if (!l->expiry_known)
         learn_some(l, v);
-    find_times(v, kvi_os_wall_ms(l->env.clock), &last_ms, &next_ms);
+    find_times(v, kvi_lsm_now_ms(l), &last_ms, &next_ms);
     /* This comes first, because a snapshot may end right after it was seen. */
     kvi_lsm_garbage_watch_expiry(&l->garbage, last_ms);
     err = last_ms > 0 ? remove_dead(l, v) : KV_OK;

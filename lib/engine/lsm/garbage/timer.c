@@ -1,24 +1,22 @@
 /*
  * The timer of the compaction task (task.h), for work that becomes due with time alone. It is set
  * only while a sampling is due (garbage.h), values will expire (expiry.h), the log has segments to
- * free (log_shrink.h), or tables await their conversion (conversion.h). So a store that has none of
- * this work never wakes up. triggers.c sets the timer after a write or the end of a snapshot.
+ * free (log_shrink.h), tables await their conversion (conversion.h), or the store's time must be
+ * recorded (store_time.h). So a store that has none of this work never wakes up. triggers.c sets
+ * the timer after a write or the end of a snapshot.
  */
 #include "engine/lsm/engine.h"
+#include "engine/lsm/files/time_record.h"
 
-/* The wall clock may jump, and the monotonic one stops while the machine is suspended. */
+/* Timers stop while the machine is suspended, but the store's time does not. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
 
-/** Returns the time until a wall clock time; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
-static uint64_t delay_until(const kvi_lsm *l, int64_t wall_ms)
+/** Returns the delay until a time of the store; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
+static uint64_t delay_until(kvi_lsm *l, int64_t at_ms)
 {
-    int64_t now_ms = kvi_os_wall_ms(l->env.clock);
-
-    if (wall_ms == 0 || wall_ms == KVI_SST_EXPIRY_NEVER)
+    if (at_ms == 0 || at_ms == KVI_SST_EXPIRY_NEVER)
         return KVI_OS_STEP_NONE;
-    if (wall_ms <= now_ms)
-        return 0;
-    return kvi_min_u64((uint64_t)wall_ms - (uint64_t)now_ms, SLEEP_MAX_NS / KVI_MS_NS) * KVI_MS_NS;
+    return kvi_min_u64(kvi_lsm_until_ms(l, at_ms), SLEEP_MAX_NS / KVI_MS_NS) * KVI_MS_NS;
 }
 
 void kvi_lsm_timer_set(kvi_lsm *l, uint64_t delay_ns, bool asleep)
@@ -28,6 +26,7 @@ void kvi_lsm_timer_set(kvi_lsm *l, uint64_t delay_ns, bool asleep)
                                      delay_until(l, atomic_load(&l->expiry_next_ms)));
 
     delay_ns = kvi_min_u64(delay_ns, kvi_max_u64(expiry_ns, KVI_LSM_IDLE_NS));
+    delay_ns = kvi_min_u64(delay_ns, kvi_lsm_time_record_delay(l));
     delay_ns = kvi_min_u64(delay_ns, kvi_lsm_conversion_delay(l));
     delay_ns =
         kvi_min_u64(delay_ns, kvi_lsm_log_rest(l, kvi_os_mono_ns(l->env.clock) - g->written_ns));

@@ -410,6 +410,7 @@ static int write_manifest(checkpoint *c, bool *begun)
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
     c->state.has_log = c->l->read_only && c->l->has_log;
     c->state.next_file = number + 1;
+    c->state.time = kvi_store_time_note(&c->l->time);
     kvi_manifest_init(&m, c->l->mem, c->to);
     err = kvi_manifest_roll(&m, &c->state, number);
     atomic_fetch_sub(&c->l->renewal.holds, 1);

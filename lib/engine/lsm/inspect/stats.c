@@ -98,7 +98,7 @@ static void fill_reads(kvi_lsm *l, kv_statistics *out)
 void kvi_lsm_stats(kvi_lsm *l, kv_statistics *out)
 {
     KVI_ASSERT(out);
-    kvi_lsm_expiry_check(l, kvi_os_wall_ms(l->env.clock));
+    kvi_lsm_expiry_check(l, kvi_lsm_now_ms(l));
     fill_reads(l, out);
     out->log_bytes = now_of(&l->stats.log_bytes);
     out->log_syncs = now_of(&l->stats.log_syncs);

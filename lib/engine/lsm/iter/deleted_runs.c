@@ -31,7 +31,7 @@ typedef struct run {
     run_key limit;
     uint64_t watched;
     uint64_t seq;
-    int64_t expired_ms; /* the run holds from this wall clock time on */
+    int64_t expired_ms; /* the run holds from this time on */
     struct run *next;   /* begins at or above `limit` */
     uint32_t priority, key_max;
 } run;
@@ -41,8 +41,7 @@ struct kvi_lsm_deleted_runs {
     run *root, *first;
     run *hand; /* the search for a run to evict begins here; NULL: at the first */
     size_t bytes, bytes_max;
-    uint32_t splits;    /* number of splits that puts may still make */
-    int64_t expired_ms; /* no run has a later time */
+    uint32_t splits; /* number of splits that puts may still make */
     kvi_rng rng;
 };
 typedef struct kvi_lsm_deleted_runs runs;
@@ -301,12 +300,11 @@ static void add_after(runs *t, run *before, kvi_slice from)
 }
 
 /** Lets r reach to a key, up to which nothing is visible at this sequence and time. */
-static void reach(runs *t, run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
+static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
 {
     set_key(r, &r->to, to);
     r->seq = kvi_max_u64(r->seq, seq);
     r->expired_ms = expired_ms > r->expired_ms ? expired_ms : r->expired_ms;
-    t->expired_ms = expired_ms > t->expired_ms ? expired_ms : t->expired_ms;
 }
 
 /** Extends r, after whose end the reader sees no key below to. */
@@ -320,7 +318,7 @@ static void extend(runs *t, run *r, kvi_slice to, const kvi_lsm_run_reader *read
     if (r->limit.len > 0 && !is_below(to, &r->limit))
         to = slice_of(&r->limit);
     if (!is_below(to, &r->to))
-        reach(t, r, to, reader->seq, reader->expired_ms);
+        reach(r, to, reader->seq, reader->expired_ms);
     watch(t, r);
 }
 
@@ -331,32 +329,16 @@ static bool join(runs *t, run *r)
 
     if (is_below(slice_of(&r->to), &above->from) || !widen(t, r, above->to.len))
         return false;
-    reach(t, r, slice_of(&above->to), above->seq, above->expired_ms);
+    reach(r, slice_of(&above->to), above->seq, above->expired_ms);
     forget_after(t, r);
     watch(t, r);
     return true;
-}
-
-/** Forgets runs whose time is after now_ms: the clock was set back. They would block new runs. */
-static void forget_early(runs *t, int64_t now_ms)
-{
-    if (t->expired_ms <= now_ms)
-        return;
-    t->expired_ms = now_ms;
-    for (run *before = NULL, *r = t->first; r; r = *link_after(t, before)) {
-        if (r->expired_ms > 0 && r->expired_ms > now_ms)
-            forget_after(t, before);
-        else
-            before = r;
-    }
 }
 
 static void report(runs *t, const kvi_lsm_run_reader *reader, kvi_lsm_bounds keys, bool create)
 {
     run *r;
 
-    if (create)
-        forget_early(t, reader->now_ms);
     r = last_up_to(t, keys.from);
     if (!r || kvi_slice_cmp(keys.from, slice_of(&r->to)) > 0) {
         if (create)

@@ -86,7 +86,7 @@ void kvi_lsm_iter_set_time(kvi_lsm_iter *it, int64_t now_ms)
 static int64_t now_ms(kvi_lsm_iter *it)
 {
     if (!it->now_known)
-        it->now_ms = kvi_os_wall_ms(it->l->env.clock);
+        it->now_ms = kvi_lsm_now_ms(it->l);
     it->now_known = true;
     return it->now_ms;
 }
@@ -108,7 +108,7 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
     expires_ms = (int64_t)kvi_get_u64(it->c->value.data);
     if (expires_ms > it->stretch.reader.expired_ms)
         it->stretch.reader.expired_ms = expires_ms;
-    kvi_lsm_expiry_check(it->l, it->now_ms);
+    kvi_lsm_expiry_found(it->l, expires_ms, it->now_ms);
     return err;
 }
 

@@ -17,7 +17,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
     kvi_buf_init(&s->times, l->mem);
-    s->now_ms = kvi_os_wall_ms(l->env.clock); /* a snapshot that comes later has a later time */
+    s->now_ms = kvi_lsm_now_ms(l); /* a snapshot that comes later has a later time */
     s->beneath = beneath;
     s->user = user;
     s->any = false;

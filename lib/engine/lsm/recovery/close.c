@@ -8,6 +8,7 @@
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
+#include "engine/lsm/files/time_record.h"
 #include "engine/lsm/iter/deleted_runs.h"
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/write/write_impl.h"
@@ -20,6 +21,7 @@ static void deinit_state(kvi_lsm *l)
     kvi_os_mutex_deinit(&l->log_sync_lock);
     kvi_os_mutex_deinit(&l->write_lock);
     kvi_os_mutex_deinit(&l->snapshot_lock);
+    kvi_store_time_deinit(&l->time);
     kvi_lsm_damage_deinit(&l->damage);
     kvi_lsm_garbage_deinit(l);
 }
@@ -207,7 +209,7 @@ static void grow_logs(const kvi_lsm *l)
 
 int kvi_lsm_close(kvi_lsm *l)
 {
-    bool compacting;
+    bool compacting, touched;
     int r;
 
     KVI_ASSERT(kvi_list_empty(&l->order) && kvi_list_empty(&l->snapshots));
@@ -224,8 +226,10 @@ int kvi_lsm_close(kvi_lsm *l)
             closed.last_seq = atomic_load(&l->published);
         if (l->log && newest)
             closed.newest_log = newest->journal.file_no;
-        if (!kvi_manifest_is_finished(&l->manifest, &closed))
+        touched = !kvi_manifest_is_finished(&l->manifest, &closed);
+        if (touched)
             grow_logs(l);
+        kvi_lsm_time_record_last(l, touched);
         kvi_manifest_finish(&l->manifest, &closed);
         delete_leftovers(l);
         kvi_lsm_disk_space_stop(l);

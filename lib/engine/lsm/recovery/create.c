@@ -115,6 +115,7 @@ int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
     if (r < 0)
         return r;
     state.store = l->store;
+    state.time = kvi_store_time_note(&l->time);
     r = kvi_manifest_roll(&l->manifest, &state, manifest_no);
     if (r == KV_OK) { /* it is opened next, like any other store */
         kvi_manifest_finish(&l->manifest, &(kvi_manifest_closed){0});

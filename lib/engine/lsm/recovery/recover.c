@@ -119,6 +119,7 @@ static int roll(kvi_lsm *l, const kvi_lsm_replay *replay)
     int r;
 
     state.next_file = atomic_load(&l->next_file);
+    state.time = kvi_store_time_note(&l->time);
     state.has_log = !kvi_list_empty(&replay->segments);
     state.min_log = state.has_log
                         ? KVI_LIST_FIRST(&replay->segments, kvi_lsm_segment, link)->journal.file_no
@@ -485,6 +486,7 @@ static int load_state(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *st
     if (r < 0)
         return r;
     kvi_lsm_set_identity(l, &state->store);
+    kvi_store_time_resume(&l->time, &state->time);
     if (l->salvage.wanted && !l->salvage.mixed)
         r = kvi_lsm_salvage_use_newer(l, files, state);
     if (r == KV_OK && l->salvage.wanted && !l->salvage.mixed)

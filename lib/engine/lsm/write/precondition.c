@@ -73,7 +73,7 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
     return KV_OK;
 }
 
-bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w)
+bool kvi_lsm_precondition_holds(kvi_lsm *l, const kvi_lsm_write *w)
 {
     struct kvi_lsm_preconditions *g = atomic_load(&l->preconditions);
 
@@ -82,8 +82,7 @@ bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w)
     if (w->precondition.slot == KVI_LSM_PRECONDITION_READS)
         return kvi_lsm_read_set_holds(w->precondition.reads);
     KVI_ASSERT(g && w->precondition.slot < PRECONDITION_SLOTS);
-    if (w->precondition.expires_ms != 0 &&
-        w->precondition.expires_ms <= kvi_os_wall_ms(l->env.clock))
+    if (w->precondition.expires_ms != 0 && w->precondition.expires_ms <= kvi_lsm_now_ms(l))
         return false;
     return atomic_load(&g->last[w->precondition.slot]) == w->precondition.seen;
 }

@@ -85,7 +85,7 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
     l->next_seq += w->count;
     w->last_seq = l->next_seq - 1;
     if (KVI_UNLIKELY((w->last_seq ^ (w->last_seq - w->count)) >= EXPIRY_WRITES))
-        kvi_lsm_expiry_check(l, kvi_os_wall_ms(l->env.clock));
+        kvi_lsm_expiry_check(l, kvi_lsm_now_ms(l));
     if (KVI_UNLIKELY(l->garbage.asleep))
         kvi_lsm_garbage_wake(l);
     l->disk_space.freeing |= size->deletes > 0 || w->needed;

@@ -51,7 +51,7 @@ void kvi_lsm_unsynced_note(kvi_lsm *l, const kvi_lsm_write *w);
 /* --- preconditions (precondition.c) ----------------------------------------------------------- */
 
 /** Returns whether the precondition of w still holds. Requires `write_lock`. */
-bool kvi_lsm_precondition_holds(const kvi_lsm *l, const kvi_lsm_write *w);
+bool kvi_lsm_precondition_holds(kvi_lsm *l, const kvi_lsm_write *w);
 /** Records that the ops of w are reserved. Requires `write_lock`. */
 void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w);
 /** Forgets sequences above last, which were released. Requires `write_lock`. */

@@ -81,7 +81,7 @@ bool kvt_twin_check_value(kvt_twin *m, const char *call, const kv_value *value,
     bool same = kvt_value_is(kvi_slice_of(value->data, value->len), v, slot);
 
     m->work += v->len / 4096;
-    if (same && value->expires_ms == v->expires_ms)
+    if (same && value->expires_ms == kvt_history_expiry(&m->h, v))
         return true;
     return kvt_twin_fail(m, "%s gave another %s than that of write %llu to key %zu", call,
                          same ? "expiry" : "value", (unsigned long long)v->write,

@@ -101,6 +101,8 @@ void kvt_twin_release_readers(kvt_twin *m);
 void kvt_twin_release_results(kvt_twin *m);
 /** Releases everything, and closes the store or kills its process. */
 bool kvt_twin_close(kvt_twin *m, bool kill);
+/** Opens the closed store with a budget of n bytes; 0: any. A read-only session may come first. */
+bool kvt_twin_reopen(kvt_twin *m, uint64_t n, bool killed);
 /** Restarts with a budget of n bytes; 0: any. */
 bool kvt_twin_restart(kvt_twin *m, uint64_t n);
 /** Drops a keyspace and creates it again, n times. */
@@ -150,6 +152,11 @@ bool kvt_twin_batch_ranges(kvt_twin *m, uint64_t n);  /* of n ranges, with puts 
 /** Sometimes makes a few writes to a counter. */
 bool kvt_twin_count(kvt_twin *m);
 
+/* --- clock.c --------------------------------------------------------------------------- */
+
+/** Sometimes sets the wall clock, within a session or between two. */
+bool kvt_twin_set_clock(kvt_twin *m);
+
 /* --- frozen.c -------------------------------------------------------------------------- */
 
 /** Lets readers open frozen views from now on, and judges those that are due. */
@@ -180,6 +187,8 @@ bool kvt_twin_submit(kvt_twin *m, uint64_t n); /* n requests at once */
 bool kvt_twin_transact(kvt_twin *m);
 /** Frees the transactions, and closes their iterators. */
 void kvt_twin_release_txns(kvt_twin *m);
+/** Stops checking the entries that their iterators have lent. */
+void kvt_twin_forget_txn_entries(kvt_twin *m);
 /** Frees the model of the transactions, at the end of a run. */
 void kvt_twin_free_txns(kvt_twin *m);
 /** Returns the oldest state that a transaction reads, or the latest one. */

@@ -205,7 +205,7 @@ bool kvt_twin_run(kvt_twin *m, uint64_t work)
     while (good && m->work < work)
         good = step(m) && (!m->counts || kvt_twin_count(m)) &&
                (!m->transacts || kvt_twin_transact(m)) && (!m->watches || kvt_twin_watch(m)) &&
-               (!m->freezes || kvt_twin_freeze(m)) &&
+               (!m->freezes || kvt_twin_freeze(m)) && (!m->sets_clock || kvt_twin_set_clock(m)) &&
                (!m->submits || kvt_twin_submit(m, 1 + kvt_twin_draw(m, 16)));
     return end(m, kvt_twin_close_views(m) && good);
 }

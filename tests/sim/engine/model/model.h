@@ -6,7 +6,7 @@
  * 2. Snapshots, iterators, lent values and contexts are kept over any number of writes, flushes and
  *    compactions, and compared with the state and the time at which they were taken.
  * 3. Time passes only in some operations, often to the last millisecond of a value and then to the
- *    next one.
+ *    next one. The array knows only the true time, however the wall clock is set (model/clock.c).
  * 4. Lengths, counts, budgets and times lie on both sides of the numbers in the engine's sources
  *    (model/sources.h). The twin does not know the meaning of a number, so it tries it as each.
  * 5. Each run and each session leaves out some operations. Otherwise a frequent one would hide the
@@ -95,6 +95,16 @@ typedef struct kvt_habits {
     size_t walks;          /* number of iterators, at most KVT_WALKS */
 } kvt_habits;
 
+/** How the wall clock was set, in milliseconds ahead of the true time. */
+typedef struct kvt_clock_settings {
+    uint64_t count;
+    int64_t lowest_ms; /* of all settings except those to 1970 */
+    int64_t before_ms; /* the setting before the last one */
+    /* 0, or the session that began with a clock that had gone back: kvt_twin.reopened + 1. */
+    uint64_t behind_in;
+    bool in_1970;
+} kvt_clock_settings;
+
 /** Writes that run in the middle of another call, as if from another thread. */
 typedef struct kvt_interruption {
     kvi_os_jitter hook;
@@ -144,6 +154,8 @@ typedef struct kvt_twin {
     bool freezes; /* a setting: frozen views are opened during the random operations */
     struct kvt_readers *readers; /* NULL: none */
     uint64_t views, spoiled;     /* statistics: judged views, repeated attempts to open one */
+    bool sets_clock;             /* a setting: the wall clock is set among the random operations */
+    kvt_clock_settings clock;
     kvt_interruption interruption;
     int disk_error;                     /* the error that the current call may get, or KV_OK */
     const char *called[KVT_CALL_SLOTS]; /* names of the calls made, hashed by their address */

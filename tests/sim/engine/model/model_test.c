@@ -34,6 +34,8 @@ static const char *const out_of_reach[] = {
     /* Not sizes; puts use them as their time to live. */
     "KV_TTL_MAX",
     "KV_TTL_NONE",
+    /* A date; s6/clocks sets the clock to both sides of it. */
+    "SET_FROM",
     /* Bits and initial values. */
     "KVI_JOURNAL_MARK_BIT",
     "GHOST_CLOCK_START",
@@ -234,6 +236,23 @@ Test(s6, small_rooms)
         m.fitted_memory = seed % 2 ? KVI_API_MEMORY_MIN_ALONE : KVI_API_MEMORY_DEFAULT;
         m.transacts = seed % 4 == 0; /* the twin's longest keys exceed those of the least budget */
         run(&m, WORK / 2);
+    }
+}
+
+Test(s6, clocks)
+{
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
+
+    (void)sources();
+    for (uint64_t seed = first; seed < first + seeds; seed++) {
+        static kvt_twin m;
+
+        kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KVT_TWIN_SWEEP), seed);
+        m.sets_clock = true;
+        m.transacts = seed % 3 == 0;
+        m.watches = seed % 3 == 1;
+        run(&m, WORK / 2);
+        cr_assert_gt(m.clock.count, 0);
     }
 }
 

@@ -185,7 +185,12 @@ bool kvt_twin_restart(kvt_twin *m, uint64_t n)
     if (kill && (m->fitted_memory == 0 || m->plan.options.disk > 0) && !fill_log(m))
         return false;
     kvt_secrecy_change(2);
-    if (!kvt_twin_close(m, kill) || (kvt_twin_one_in(m, kill ? 2 : 8) && !read_only_session(m)))
+    return kvt_twin_close(m, kill) && kvt_twin_reopen(m, n, kill);
+}
+
+bool kvt_twin_reopen(kvt_twin *m, uint64_t n, bool killed)
+{
+    if (kvt_twin_one_in(m, killed ? 2 : 8) && !read_only_session(m))
         return false;
     m->reopened++;
     kvt_twin_draw_session(m, (size_t)n); /* a store must be readable under any plan */

@@ -74,6 +74,12 @@ void kvt_twin_free_txns(kvt_twin *m)
     free(m->txns);
 }
 
+void kvt_twin_forget_txn_entries(kvt_twin *m)
+{
+    for (size_t i = 0; m->txns && i < sizeof m->txns->of / sizeof *m->txns->of; i++)
+        m->txns->of[i].walk.lends = false;
+}
+
 uint64_t kvt_twin_oldest_txn(const kvt_twin *m)
 {
     uint64_t oldest = m->h.writes;

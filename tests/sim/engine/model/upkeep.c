@@ -368,6 +368,8 @@ bool kvt_twin_dump(kvt_twin *m, uint64_t n)
     stream s = {.m = m};
     bool good;
 
+    if (m->clock.in_1970) /* a new store would not know the date */
+        return true;
     o.memory = kvi_max_size(KVI_API_MEMORY_MIN, 8 * m->longest);
     o.durability = kvt_twin_one_in(m, 2) ? KV_OS : KV_MEMORY;
     o.store_key = m->plan.options.store_key;

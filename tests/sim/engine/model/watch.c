@@ -174,13 +174,17 @@ static bool check_value(kvt_twin *m, watcher *w, size_t key, const kv_result *r)
 {
     const kvt_version *v = version_named(m, w, key, r->context);
     kvt_version *have = &w->copy[key - w->low];
+    kv_value value;
 
     if (!v || v->deleted || r->count != 1)
         return kvt_twin_fail(m, "a watch gave key %zu a version that no put has written", key);
     if (!w->forgets && v->write <= have->write)
         return kvt_twin_fail(m, "a watch repeats key %zu, or goes back", key);
     *have = *v;
-    return kvt_twin_check_value(m, "a watch", r->values, v, kvt_history_slot(&m->h, w->space, key));
+    value = r->values[0];
+    if (m->clock.count > 0 && value.expires_ms != 0) /* the event may be older than the setting */
+        value.expires_ms = kvt_history_expiry(&m->h, v);
+    return kvt_twin_check_value(m, "a watch", &value, v, kvt_history_slot(&m->h, w->space, key));
 }
 
 /** Returns whether the key was without a value at some moment after this write. */

@@ -276,7 +276,14 @@ static void by_iterator(kv *db, kv_slice key)
     kv_iter_close(it);
 }
 
-/* There are no writes, and no calls for statistics. The wall clock jumps, so no timer is due. */
+/* The wall clock is never set here, so it also measures a suspension. */
+static uint64_t since_boot_ns(kvi_os_clock *c)
+{
+    return (uint64_t)(kvi_os_wall_ms(c) - KVI_SIM_EPOCH_MS) * KVI_MS_NS;
+}
+
+/* There are no writes, and no calls for statistics. The machine is suspended, so no timer is due.
+ */
 static void only_read(read_fn *read)
 {
     static steady s;
@@ -295,6 +302,7 @@ static void only_read(read_fn *read)
     cr_assert_eq(kv_flush(s.m.db), KV_OK);
     (void)kvi_sim_exec_run_all(&s.m.env.exec, SIZE_MAX);
     full = kvi_sim_fs_used(s.m.env.fs);
+    s.m.env.clock.base.boot_ns = since_boot_ns;
     kvi_sim_clock_jump(&s.m.env.clock, (int64_t)(2 * LIVE * MINUTE_NS / KVI_MS_NS));
     (void)kvi_sim_exec_run_all(&s.m.env.exec, SIZE_MAX);
     cr_assert_eq(kvi_sim_fs_used(s.m.env.fs), full, "the space was freed before the read");

@@ -323,11 +323,12 @@ STORE_TEST(the_longest_life_is_taken_by_any_clock)
         op.ttl_ms = 1;
         OK(kv_put(t.db, "k", 1, "v", 1, &op, NULL));
     }
-    t.env.clock.wall_offset_ms = 0;
+    t.env.clock.wall_offset_ms = KVI_SIM_EPOCH_MS;
+    kvt_pass_ms(&t, 1000);
     op.ttl_ms = KV_TTL_MAX;
     OK(kv_put(t.db, "k", 1, "v", 1, &op, NULL));
     OK(kv_get(t.db, "k", 1, NULL, &r));
-    cr_assert_eq(r.values[0].expires_ms, (int64_t)KV_TTL_MAX);
+    cr_assert_eq(r.values[0].expires_ms, KVI_SIM_EPOCH_MS + 1000 + (int64_t)KV_TTL_MAX);
     kv_result_free(&r);
 }
 

@@ -106,9 +106,11 @@ Test(api_watch_runner, the_deadline_is_the_next_expiry, .init = begin, .fini = e
     HEARD("");
     kvt_pass_ms(&t, 1);
     HEARD("-a . ");
-    cr_assert_eq(kv_next_deadline(t.db), 10 * KVI_SECOND_NS, "the wall clock may jump");
-    kvi_sim_clock_jump(&t.env.clock, 3600000);
+    cr_assert_eq(kv_next_deadline(t.db), 10 * KVI_SECOND_NS, "the machine may be suspended");
+    kvt_pass_ms(&t, 3600000);
     HEARD("-b . ");
+    kvt_pass_ms(&t, 1000); /* the store records that the value has expired */
+    HEARD("");
     cr_assert_eq(kv_next_deadline(t.db), -1);
 }
 

@@ -178,17 +178,19 @@ Test(api_watch, a_wait_in_the_simulator_takes_virtual_time, .init = begin, .fini
     kv_sim_free(sim);
 }
 
-Test(api_watch, an_expired_value_returns_when_the_clock_goes_back, .init = begin, .fini = end)
+Test(api_watch, setting_the_clock_makes_no_event, .init = begin, .fini = end)
 {
-    kvt_put_for(t.db, "k", "1", 100);
     for (unsigned prefix = 0; prefix < 2; prefix++) {
+        kvt_put_for(t.db, "k", "1", 100);
         kv_watch_close(w);
         w = kvt_watch(t.db, "k", prefix ? KV_WATCH_PREFIX : 0);
         EVENTS(w, "k=1 . ");
-        kvi_sim_clock_jump(&t.env.clock, 100);
+        kvi_sim_clock_jump(&t.env.clock, 1000);
+        EVENTS(w, "");
+        kvt_pass_ms(&t, 100);
         EVENTS(w, "-k . ");
-        kvi_sim_clock_jump(&t.env.clock, -100);
-        EVENTS(w, "k=1 . ");
+        kvi_sim_clock_jump(&t.env.clock, -2000);
+        EVENTS(w, "");
     }
 }
 
@@ -215,34 +217,34 @@ Test(api_watch, a_renewed_value_is_not_gone_for_a_slow_host, .init = begin, .fin
     EVENTS(w, "b=2 . a=3 b=3 . ");
 }
 
-Test(api_watch, a_renewed_value_is_not_gone_after_its_old_version_was_removed, .init = begin,
+Test(api_watch, a_renewed_value_is_not_gone_after_its_old_version_was_flushed, .init = begin,
      .fini = end)
 {
     renew_during_a_round();
     OK(kv_flush(t.db));
-    EVENTS(w, "a=3 b=3 . ");
+    EVENTS(w, "b=2 . a=3 b=3 . ");
 }
 
-Test(api_watch, a_listing_has_all_values_that_expire_together_or_none, .init = begin, .fini = end)
+Test(api_watch, a_listing_has_all_values_that_expire_together, .init = begin, .fini = end)
 {
-    for (unsigned removed = 0; removed < 2; removed++) {
+    for (unsigned flushed = 0; flushed < 2; flushed++) {
         kvt_put_for(t.db, "a", "1", 100);
         kvt_put_numbered(t.db, 0, 200, "v");
         kvt_put_for(t.db, "z", "1", 100);
         w = kvt_watch(t.db, "", KV_WATCH_PREFIX);
         NEXT_EVENTS(w, 1, "a=1 ");
         kvt_pass_ms(&t, 100);
-        if (removed)
+        if (flushed)
             OK(kv_flush(t.db));
         (void)kvt_events_take(w, 200);
-        EVENTS(w, removed ? "-a . " : "z=1 . -a -z . ");
+        EVENTS(w, "z=1 . -a -z . ");
         kv_watch_close(w);
     }
     w = NULL;
 }
 
-/* In the second turn, the engine has removed a value at a later time of the clock already. */
-Test(api_watch, a_listing_that_misses_a_removed_value_goes_on, .init = begin, .fini = end)
+/* In the second turn, the clock was set back. */
+Test(api_watch, a_listing_keeps_a_value_that_expires_before_its_turn, .init = begin, .fini = end)
 {
     kvt_put_numbered(t.db, 0, 200, "v");
     for (unsigned turn = 0; turn < 2; turn++) {
@@ -255,7 +257,7 @@ Test(api_watch, a_listing_that_misses_a_removed_value_goes_on, .init = begin, .f
         kvt_pass_ms(&t, 100);
         OK(kv_flush(t.db));
         (void)kvt_events_take(w, 199);
-        EVENTS(w, "z=1 z=2 . ");
+        EVENTS(w, "lease=1 z=1 . z=2 -lease . ");
         kvi_sim_clock_jump(&t.env.clock, -60000);
     }
 }

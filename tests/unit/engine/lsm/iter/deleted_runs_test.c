@@ -150,24 +150,24 @@ RUNS_TEST(an_older_iterator_sees_keys_that_were_deleted_later)
     cr_assert_eq(first_of(earlier), 200);
 }
 
-RUNS_TEST(expired_keys_are_skipped_until_the_clock_is_set_back)
+RUNS_TEST(expired_keys_are_skipped_except_by_an_earlier_reader)
 {
     int64_t now = kvi_os_wall_ms(e.l->env.clock);
+    kvi_lsm_iter *earlier;
     char key[16];
 
     for (unsigned i = 0; i < 300; i++)
         OK(engine_write_op(&e, &(kvi_lsm_op){KVI_KIND_PUT_EXPIRING, engine_key(key, i), text("x"),
-                                             i == 200 ? now : now - 5000}));
+                                             i == 200 ? now + 1 : now - 5000}));
+    OK(kvi_lsm_iter_open(e.l, &(kvi_lsm_bounds){{NULL, 0}, {NULL, 0}}, KVI_LSM_SEQ_LATEST,
+                         &earlier));
+    kvi_sim_clock_advance(&e.env.clock, KVI_MS_NS);
     for (unsigned round = 0; round < 2; round++) {
         cr_assert_eq(first_from(0), NONE);
         cr_assert_eq(last_below(KEYS), NONE);
     }
     cr_assert_lt(steps, 30);
-    kvi_sim_clock_jump(&e.env.clock, -1);
-    cr_assert_eq(first_from(0), 200);
-    cr_assert_eq(last_below(KEYS), 200);
-    cr_assert_eq(first_from(0), 200);
-    cr_assert_lt(steps, 30, "the old run keeps new ones out");
+    cr_assert_eq(first_of(earlier), 200);
 }
 
 /* Returns the most steps of a search in the last half of the turns. Each turn deletes the item that

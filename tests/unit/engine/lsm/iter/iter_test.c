@@ -225,7 +225,7 @@ static void check_renewed(kvi_lsm_iter *it, kvt_rng *rng, const kvi_lsm_bounds *
     uint64_t seq = random_seq(rng);
     expected x;
 
-    f.clock.wall_ms = (int64_t)kvt_rng_below(rng, 120);
+    kvt_lsm_set_time(&f, 1 + (int64_t)kvt_rng_below(rng, 120));
     cr_assert_eq(kvi_lsm_iter_renew(it, given, seq), KV_OK);
     expect(&x, b, seq, f.clock.wall_ms);
     random_walk(it, &x, rng, moves);
@@ -247,7 +247,7 @@ static void check_bounds(kvt_rng *rng, size_t moves)
         b.to = random_key(rng, to, sizeof to);
     if (kvt_rng_below(rng, 2))
         b2.from = random_key(rng, from2, sizeof from2);
-    f.clock.wall_ms = (int64_t)kvt_rng_below(rng, 120);
+    kvt_lsm_set_time(&f, 1 + (int64_t)kvt_rng_below(rng, 120));
     it = open_iter(&b, seq);
     expect(&x, &b, seq, f.clock.wall_ms);
     if (kvt_rng_below(rng, 2))
@@ -376,7 +376,7 @@ Test(lsm_iter, allocates_nothing_once_warm, .init = setup, .fini = teardown)
     kvi_lsm_iter_close(it);
 }
 
-Test(lsm_iter, reads_the_clock_once_a_move_and_only_for_expiry, .init = setup, .fini = teardown)
+Test(lsm_iter, keeps_its_time_until_it_is_renewed, .init = setup, .fini = teardown)
 {
     static const uint8_t value[KVI_EXPIRES_LEN + 1] = {100, 0, 0, 0, 0, 0, 0, 0, 'v'};
     kvt_entry e[40];
@@ -394,15 +394,14 @@ Test(lsm_iter, reads_the_clock_once_a_move_and_only_for_expiry, .init = setup, .
     }
     kvt_lsm_set_view(&f, kvt_lsm_memtable(&f, &(kvt_model){e, 40, NULL}, 0), NULL, 0,
                      kvt_lsm_version(&f, NULL, 0));
+    kvt_lsm_set_time(&f, 99);
     cr_assert_eq(kvi_lsm_iter_renew(it, NULL, KVI_LSM_SEQ_LATEST), KV_OK);
-    f.clock.wall_ms = 99;
-    cr_assert_eq(kvi_lsm_iter_next(it, NULL), KV_OK);
-    cr_assert_eq(f.clock.asked, 1);
-    f.clock.wall_ms = 100;
-    cr_assert_eq(kvi_lsm_iter_next(it, NULL), KV_ENOTFOUND, "the others have expired meanwhile");
-    cr_assert_eq(f.clock.asked, 2);
-    cr_assert_eq(kvi_lsm_iter_prev(it, NULL), KV_ENOTFOUND);
-    cr_assert_eq(f.clock.asked, 3);
+    kvt_lsm_set_time(&f, 100);
+    f.clock.asked = 0;
+    cr_assert_eq(kvt_lsm_count_up(it), 40);
+    cr_assert_eq(f.clock.asked, 0);
+    cr_assert_eq(kvi_lsm_iter_renew(it, NULL, KVI_LSM_SEQ_LATEST), KV_OK);
+    cr_assert_eq(kvt_lsm_count_up(it), 0);
     kvi_lsm_iter_close(it);
 }
 

@@ -40,7 +40,7 @@ static size_t reader_count;
 static void setup(void)
 {
     kvt_lsm_init(&f, (size_t)4 << 20);
-    f.clock.wall_ms = NOW;
+    kvt_lsm_set_time(&f, NOW);
     reader_count = 0;
 }
 
@@ -183,6 +183,22 @@ Test(lsm_retention, readers_see_no_difference_and_no_invisible_entry_stays, .ini
             random_history(&rng, &keys[k], seqs[count - 1]);
         sift_and_check(KEYS);
     }
+}
+
+Test(lsm_retention, a_snapshot_keeps_only_the_expired_values_that_it_sees, .init = setup,
+     .fini = teardown)
+{
+    const entry seen = {50, KVI_KIND_PUT_EXPIRING, NOW + 1},
+                newer = {51, KVI_KIND_PUT_EXPIRING, NOW + 1};
+    kvi_lsm_retention s;
+
+    memset(keys, 0, sizeof keys);
+    set_readers((const uint64_t[]){50, 60}, 2);
+    kvt_lsm_set_time(&f, NOW + 1);
+    OK(kvi_lsm_retention_init(&s, f.l, beneath, NULL));
+    cr_assert_eq(sift_one(&s, 0, &seen).kind, KVI_KIND_PUT_EXPIRING);
+    cr_assert_eq(sift_one(&s, 1, &newer).kind, KVI_KIND_DELETE);
+    kvi_lsm_retention_deinit(&s);
 }
 
 Test(lsm_retention, expired_becomes_a_delete_and_goes_once_every_reader_sees_it, .init = setup,

@@ -1,0 +1,401 @@
+/*
+ * A store's time; see the header for the contract.
+ */
+#include "engine/lsm/store_time.h"
+
+#include "system/base/check.h"
+
+#define SET_FROM (18262 * KVI_DAY_MS) /* 2020-01-01 */
+#define WALL_LIMIT \
+    (INT64_MAX / 32) /* a later clock counts as this one; notes can hold a few of it */
+/* The clock was set if it differs from the time since boot by more than this. */
+#define JUMP_MS     INT64_C(50)
+#define READINGS    4u /* attempts to read both clocks without being preempted */
+/* An offset replaces the previous one if they differ by less. So drift displaces no setting. */
+#define SETTING_MS  KVI_MINUTE_MS
+/* Clocks drift, so a downtime may seem negative. It is as likely as a positive one that is this
+ * many times as long. */
+#define NEGATIVE_BY 64
+
+/* The least pauses between notes: after an event that a crash must not undo, while expiries are
+ * written, and while values are alive in an idle store. */
+#define URGENT_PAUSE_MS KVI_SECOND_MS
+#define PAUSE_MS        KVI_MINUTE_MS
+#define IDLE_PAUSE_MS   (10 * KVI_MINUTE_MS)
+/* The last one grows to this part of the idle time. That is the part of its time to live by which
+ * a crash and the loss of the clock can prolong a value. */
+#define IDLE_PART       8
+
+static int64_t earlier(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+static bool is_within(int64_t a, int64_t b, int64_t apart_ms)
+{
+    return a - b <= apart_ms && b - a <= apart_ms;
+}
+
+static int64_t wall_ms(const kvi_store_time *t)
+{
+    return later(earlier(kvi_os_wall_ms(t->clock), WALL_LIMIT), -WALL_LIMIT);
+}
+
+static int64_t uptime_ms(const kvi_store_time *t)
+{
+    return (int64_t)(kvi_os_boot_ns(t->clock) / KVI_MS_NS);
+}
+
+/** Reads both clocks at the same moment. Returns the wall clock. */
+static int64_t read_clocks(const kvi_store_time *t, int64_t *uptime)
+{
+    int64_t wall, before;
+    unsigned readings = 0;
+
+    do {
+        before = uptime_ms(t);
+        wall = wall_ms(t);
+        *uptime = uptime_ms(t);
+    } while (*uptime - before > 1 && ++readings < READINGS);
+    return wall;
+}
+
+/* --- the skip --------------------------------------------------------------------------------- */
+
+static int64_t with_skip(kvi_store_time *t, int64_t ms)
+{
+    return ms > atomic_load(&t->skip_at_ms) ? ms + atomic_load(&t->skip_ms) : ms;
+}
+
+/** Returns when the time with the skip reaches ms. */
+static int64_t without_skip(kvi_store_time *t, int64_t ms)
+{
+    int64_t at_ms = atomic_load(&t->skip_at_ms);
+
+    return ms > at_ms ? later(ms - atomic_load(&t->skip_ms), at_ms + 1) : ms;
+}
+
+/** Makes a skip that has happened a part of the offsets, so that another one can follow. */
+static void absorb_skip(kvi_time_note *n)
+{
+    if (n->time_ms <= n->skip_at_ms)
+        return;
+    n->time_ms += n->skip_ms;
+    for (uint32_t i = 0; i < n->count; i++)
+        n->offsets_ms[i] += n->skip_ms;
+    n->skip_at_ms = n->skip_ms = 0;
+}
+
+/* --- the offsets ------------------------------------------------------------------------------ */
+
+static bool is_unset(const kvi_time_note *n, uint32_t i)
+{
+    return n->time_ms - n->offsets_ms[i] < SET_FROM;
+}
+
+/** Forgets the newest offsets. */
+static void pop(kvi_time_note *n, uint32_t count)
+{
+    n->count -= count;
+    memmove(n->offsets_ms, n->offsets_ms + count, n->count * sizeof *n->offsets_ms);
+}
+
+/** Adds the offset of a new setting. Only the newest offset can be that of an unset clock. */
+static void push(kvi_time_note *n, int64_t offset_ms)
+{
+    if (n->count > 0 && (is_unset(n, 0) || is_within(offset_ms, n->offsets_ms[0], SETTING_MS)))
+        pop(n, 1);
+    n->count = (uint32_t)kvi_min_u64(n->count + 1, KVI_TIME_NOTE_OFFSETS);
+    memmove(n->offsets_ms + 1, n->offsets_ms, (n->count - 1) * sizeof *n->offsets_ms);
+    n->offsets_ms[0] = offset_ms;
+}
+
+/** Returns the most likely setting of the clock from `first` on (3), or n->count if there is none.
+ *  An unset clock and a set one never have the same setting. */
+static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wall)
+{
+    uint32_t best = n->count;
+    int64_t least = INT64_MAX;
+
+    for (uint32_t i = first; i < n->count; i++) {
+        int64_t downtime_ms = wall + n->offsets_ms[i] - n->time_ms;
+        int64_t cost = downtime_ms < 0 ? -downtime_ms : downtime_ms / NEGATIVE_BY;
+
+        if (is_unset(n, i) == (wall < SET_FROM) && cost < least) {
+            best = i;
+            least = cost;
+        }
+    }
+    return best;
+}
+
+/** Follows a clock that was set while the time was n->time_ms. */
+static void follow_setting(kvi_time_note *n, int64_t wall)
+{
+    uint32_t known = find_setting(n, 0, wall);
+
+    if (known < n->count && is_within(wall + n->offsets_ms[known], n->time_ms, JUMP_MS / 2))
+        pop(n, known);
+    else
+        push(n, n->time_ms - wall);
+}
+
+/** Follows a clock that was set after an unknown downtime (4). A store that has never known the
+ *  date skips to it. */
+static void catch_up(kvi_time_note *n, int64_t wall)
+{
+    uint32_t known = find_setting(n, 1, wall);
+    int64_t downtime_ms = wall + (known < n->count ? n->offsets_ms[known] : 0) - n->time_ms;
+
+    if (downtime_ms > JUMP_MS && n->skip_ms == 0 && (known < n->count || is_unset(n, 0))) {
+        n->skip_at_ms = later(n->guarded_ms, n->time_ms) - 1;
+        n->skip_ms = downtime_ms;
+        pop(n, (uint32_t)kvi_min_u64(known + 1, n->count));
+    }
+    follow_setting(n, wall);
+    n->guarded_ms = 0;
+}
+
+/** Advances n->time_ms by the downtime. Returns false if that is unknown. */
+static bool measure_downtime(kvi_time_note *n, int64_t wall)
+{
+    uint32_t known = find_setting(n, 0, wall);
+
+    if (is_unset(n, 0) && wall >= SET_FROM) {
+        catch_up(n, wall);
+        return true;
+    }
+    if (known == n->count || wall + n->offsets_ms[known] < n->time_ms) {
+        push(n, n->time_ms - wall);
+        return false;
+    }
+    pop(n, known);
+    n->time_ms = wall + n->offsets_ms[0];
+    return wall >= SET_FROM;
+}
+
+/** Lets other threads use the offsets and the skip of t->note. */
+static void publish(kvi_store_time *t)
+{
+    const kvi_time_note *n = &t->note;
+
+    atomic_store(&t->skip_ms, n->skip_ms);
+    atomic_store(&t->skip_at_ms, n->skip_ms > 0 ? n->skip_at_ms : KVI_STORE_TIME_NEVER);
+    atomic_store(&t->date_offset_ms, n->offsets_ms[n->count > 1 && is_unset(n, 0)]);
+    atomic_store(&t->offset_ms, n->offsets_ms[0]);
+}
+
+/* --- sessions --------------------------------------------------------------------------------- */
+
+void kvi_store_time_init(kvi_store_time *t, kvi_os_clock *clock)
+{
+    *t = (kvi_store_time){.clock = clock};
+    kvi_os_mutex_init(&t->lock, KVI_RANK_LEAF, NULL);
+    kvi_store_time_resume(t, &(kvi_time_note){0});
+}
+
+void kvi_store_time_deinit(kvi_store_time *t)
+{
+    kvi_os_mutex_deinit(&t->lock);
+}
+
+void kvi_store_time_resume(kvi_store_time *t, const kvi_time_note *note)
+{
+    kvi_time_note *n = &t->note;
+    int64_t uptime, wall = read_clocks(t, &uptime);
+
+    *n = *note;
+    if (n->count == 0) {
+        *n = (kvi_time_note){.time_ms = later(wall, 1)};
+        push(n, n->time_ms - wall);
+    }
+    absorb_skip(n);
+    atomic_store(&t->noted_ms, note->count > 0 ? n->time_ms : 0);
+    t->unknown = !measure_downtime(n, wall);
+    t->new_offset = note->count > 0 && n->offsets_ms[0] != note->offsets_ms[0] &&
+                    n->offsets_ms[0] != note->offsets_ms[0] + note->skip_ms;
+    if (!t->unknown)
+        n->guarded_ms = 0;
+    absorb_skip(n);
+    t->boot_ms = n->time_ms - uptime;
+    t->quiet_ms = n->time_ms;
+    atomic_store(&t->last_ms, n->time_ms);
+    publish(t);
+}
+
+/* --- reading the time ------------------------------------------------------------------------- */
+
+/** Finds the new offset if the clock was set. Returns the time without the skip. */
+KVI_COLD static int64_t notice_setting(kvi_store_time *t)
+{
+    kvi_time_note *n = &t->note;
+    int64_t uptime, wall, ms;
+
+    kvi_os_mutex_lock(&t->lock);
+    wall = read_clocks(t, &uptime);
+    n->time_ms = t->boot_ms + uptime;
+    if (!is_within(wall + n->offsets_ms[0], n->time_ms, JUMP_MS)) {
+        if (t->unknown && wall >= SET_FROM)
+            catch_up(n, wall);
+        else
+            follow_setting(n, wall);
+        t->unknown = t->unknown && wall < SET_FROM;
+        t->new_offset = t->set_in_session = true;
+        atomic_store(&t->was_set, true);
+        publish(t);
+    }
+    ms = wall + n->offsets_ms[0];
+    kvi_os_mutex_unlock(&t->lock);
+    return ms;
+}
+
+/* The wall clock gives the time while it agrees with the time since boot. So an expiry is exact to
+ * its millisecond, although the two clocks do not tick together. */
+static int64_t read_time(kvi_store_time *t)
+{
+    int64_t ms = wall_ms(t) + atomic_load(&t->offset_ms), last_ms = atomic_load(&t->last_ms);
+
+    if (KVI_UNLIKELY(!is_within(ms, t->boot_ms + uptime_ms(t), JUMP_MS)))
+        ms = notice_setting(t);
+    while (ms > last_ms && !atomic_compare_exchange_weak(&t->last_ms, &last_ms, ms))
+        continue;
+    return later(ms, last_ms);
+}
+
+int64_t kvi_store_time_now(kvi_store_time *t)
+{
+    return with_skip(t, read_time(t));
+}
+
+uint64_t kvi_store_time_until(kvi_store_time *t, int64_t at_ms)
+{
+    int64_t now_ms = read_time(t);
+
+    return (uint64_t)(later(without_skip(t, at_ms), now_ms) - now_ms);
+}
+
+int64_t kvi_store_time_wall(kvi_store_time *t)
+{
+    int64_t wall = kvi_os_wall_ms(t->clock);
+
+    return KVI_LIKELY(wall >= SET_FROM) ? wall : kvi_store_time_date(t, kvi_store_time_now(t));
+}
+
+/* --- expiries --------------------------------------------------------------------------------- */
+
+int64_t kvi_store_time_expiry(kvi_store_time *t, int64_t now_ms, uint64_t ttl_ms, bool *wakes)
+{
+    kvi_time_note *n = &t->note;
+    int64_t expires_ms;
+
+    kvi_os_mutex_lock(&t->lock);
+    t->quiet_ms = without_skip(t, now_ms);
+    expires_ms = with_skip(t, t->quiet_ms + (int64_t)kvi_min_u64(ttl_ms, WALL_LIMIT));
+    n->last_expiry_ms = later(n->last_expiry_ms, expires_ms);
+    if (t->unknown)
+        n->guarded_ms = later(n->guarded_ms, expires_ms);
+    *wakes = !t->wrote_expiry;
+    t->wrote_expiry = true;
+    kvi_os_mutex_unlock(&t->lock);
+    return expires_ms;
+}
+
+void kvi_store_time_recover_expiry(kvi_store_time *t, int64_t expires_ms)
+{
+    kvi_os_mutex_lock(&t->lock);
+    t->note.last_expiry_ms =
+        later(t->note.last_expiry_ms, earlier(expires_ms, KVI_TIME_NOTE_LIMIT));
+    kvi_os_mutex_unlock(&t->lock);
+}
+
+bool kvi_store_time_found_expired(kvi_store_time *t, int64_t expires_ms)
+{
+    return expires_ms > atomic_load(&t->noted_ms) && !atomic_load(&t->found_expired) &&
+           !atomic_exchange(&t->found_expired, true);
+}
+
+int64_t kvi_store_time_date(kvi_store_time *t, int64_t expires_ms)
+{
+    if (!atomic_load(&t->dated))
+        atomic_store(&t->dated, true);
+    return later(
+        without_skip(t, earlier(expires_ms, INT64_MAX / 2)) - atomic_load(&t->date_offset_ms), 1);
+}
+
+/* --- notes ------------------------------------------------------------------------------------ */
+
+int64_t kvi_store_time_note_due(kvi_store_time *t)
+{
+    int64_t noted_ms = atomic_load(&t->noted_ms), due_ms = KVI_STORE_TIME_NEVER;
+    bool alive;
+
+    (void)read_time(t); /* notices a setting of the clock */
+    kvi_os_mutex_lock(&t->lock);
+    alive = noted_ms < t->note.last_expiry_ms;
+    if (atomic_load(&t->found_expired) || (t->new_offset && t->wrote_expiry) ||
+        (t->set_in_session && alive)) {
+        due_ms = noted_ms + URGENT_PAUSE_MS;
+    } else if (t->wrote_expiry) {
+        due_ms = noted_ms + PAUSE_MS;
+    } else if (alive) {
+        int64_t quiet_ms = with_skip(t, t->quiet_ms), from_ms = later(noted_ms, quiet_ms);
+        int64_t pause_ms = later(IDLE_PAUSE_MS, (from_ms - quiet_ms) / IDLE_PART);
+
+        due_ms = later(earlier(from_ms + pause_ms, t->note.last_expiry_ms), from_ms + PAUSE_MS);
+    }
+    kvi_os_mutex_unlock(&t->lock);
+    return due_ms;
+}
+
+bool kvi_store_time_needs_last_note(kvi_store_time *t, bool touched)
+{
+    bool needs;
+
+    (void)read_time(t);
+    kvi_os_mutex_lock(&t->lock);
+    needs = touched || t->set_in_session || (t->new_offset && atomic_load(&t->dated));
+    needs = (needs && atomic_load(&t->noted_ms) < t->note.last_expiry_ms) || t->wrote_expiry ||
+            atomic_load(&t->found_expired);
+    kvi_os_mutex_unlock(&t->lock);
+    return needs;
+}
+
+static kvi_time_note make_note(kvi_store_time *t, bool takes)
+{
+    kvi_time_note note;
+
+    (void)read_time(t);
+    kvi_os_mutex_lock(&t->lock);
+    if (takes) /* before the time is loaded, so that the note covers every read up to here */
+        atomic_store(&t->found_expired, false);
+    note = t->note;
+    note.time_ms = atomic_load(&t->last_ms);
+    if (takes) {
+        t->new_offset = t->set_in_session = t->wrote_expiry = false;
+        atomic_store(&t->noted_ms, with_skip(t, note.time_ms));
+    }
+    kvi_os_mutex_unlock(&t->lock);
+    return note;
+}
+
+kvi_time_note kvi_store_time_note(kvi_store_time *t)
+{
+    return make_note(t, false);
+}
+
+kvi_time_note kvi_store_time_take_note(kvi_store_time *t)
+{
+    return make_note(t, true);
+}
+
+void kvi_store_time_note_failed(kvi_store_time *t)
+{
+    kvi_os_mutex_lock(&t->lock);
+    t->wrote_expiry = true; /* which makes the next note due after a pause, and at the close */
+    kvi_os_mutex_unlock(&t->lock);
+}

@@ -1,0 +1,37 @@
+/*
+ * The time note of a manifest: what a later session needs to continue the store's time
+ * (lsm/store_time.h). It is the long note of the journal (journal/journal_format.h). All numbers
+ * are i64, little-endian, in milliseconds.
+ *
+ *   time note = time, last expiry, guarded expiry, skip at, skip, number of offsets (1 to 5),
+ *               5 offsets, of which the unused ones are 0
+ *
+ * Releases before 0.6.0 neither write nor read it. Without it, a store's time is the wall clock.
+ * Any thread.
+ */
+#ifndef KVI_MANIFEST_TIME_NOTE_H
+#define KVI_MANIFEST_TIME_NOTE_H
+
+#include "engine/journal/journal.h"
+
+#define KVI_TIME_NOTE_OFFSETS 5u
+/* No number of a note is further from 0, so that sums of a few cannot overflow. */
+#define KVI_TIME_NOTE_LIMIT   (INT64_MAX / 8)
+
+typedef struct kvi_time_note {
+    int64_t time_ms;        /* the store's time without the skip */
+    int64_t last_expiry_ms; /* the latest expiry that was written */
+    int64_t guarded_ms;     /* the latest one that was written while the downtime was unknown */
+    int64_t skip_at_ms, skip_ms; /* from skip_at_ms on, the store's time is skip_ms later */
+    uint32_t count;              /* of the offsets; 0: there is no note */
+    /* time_ms minus the wall clock, for the last settings of that clock. The newest is first. */
+    int64_t offsets_ms[KVI_TIME_NOTE_OFFSETS];
+} kvi_time_note;
+
+/** Writes the note, unless its count is 0. Does not sync. */
+int kvi_time_note_write(const kvi_journal *j, const kvi_time_note *n) KVI_NODISCARD;
+
+/** Reads the note. If there is no valid one, *out is zeros. */
+int kvi_time_note_read(kvi_journal_reader *r, kvi_time_note *out) KVI_NODISCARD;
+
+#endif
