@@ -79,7 +79,9 @@ void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *as
 
 int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q)
 {
-    return q->judged ? INT64_MIN : kvi_node_stats_cluster_ms(&s->figures, s->env.clock);
+    if (q->judged)
+        return INT64_MIN;
+    return q->read_ms ? q->read_ms : kvi_node_stats_cluster_ms(&s->figures, s->env.clock);
 }
 
 /* --- the values in the answer ----------------------------------------------------------------- */
