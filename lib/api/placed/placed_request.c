@@ -86,6 +86,14 @@ int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q)
 
 /* --- the values in the answer ----------------------------------------------------------------- */
 
+/** Has the store record its time, so that a value stays expired if the machine loses the date. */
+static void keep_expired(kvi_lsm *l, int64_t ago_ms)
+{
+    int64_t now_ms = kvi_lsm_now_ms(l);
+
+    kvi_lsm_expiry_found(l, now_ms - ago_ms, now_ms);
+}
+
 static inline int add_value(kvi_api_answer *a, const kvi_sibling *s)
 {
     const kv_value v = {s->value.data, s->value.len, s->expires_ms, 0};
@@ -120,6 +128,8 @@ int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi
         }
         if (kvi_sibling_live(s, now_ms))
             err = add_value(a, s);
+        else if (s->expires_ms != 0)
+            keep_expired(store->lsm, now_ms - s->expires_ms);
     }
     kvi_object_deinit(&o);
     return err;

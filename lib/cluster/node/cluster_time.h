@@ -30,6 +30,10 @@
  *    heard, whichever is shorter. Expiry is also certain if a value's time to live fits in that
  *    period. If the value was written before the period, it has outlived its time to live. If it
  *    was written later, its expiry was computed from the clock that now judges it.
+ * 8. Nodes exchange expiries as dates, so a node cannot keep an offset from the wall clock as a
+ *    standalone store does. But if its machine has lost the date, its own clock continues from the
+ *    store's time (lsm/store_time.h). That is only a lower bound, so it advances to any later time
+ *    that a member reports. Statistics and the log still judge the machine's clock.
  *
  * All functions run on the node's owner thread.
  */

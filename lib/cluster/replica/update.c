@@ -228,6 +228,13 @@ static void swap_bytes(kvi_update_item *item)
     kvi_buf_swap(&item->bytes, &item->found);
 }
 
+static void note_expiries(kvi_cluster *c, const kvi_object *o)
+{
+    for (uint32_t i = 0; i < o->count; i++)
+        if (o->siblings[i].expires_ms > c->stored_expiry_ms)
+            c->stored_expiry_ms = o->siblings[i].expires_ms;
+}
+
 /* After this call `item->bytes` holds the new encoded object and, for changed items, `item->found`
  * the old one. */
 static int encode(kvi_update *u)
@@ -241,6 +248,7 @@ static int encode(kvi_update *u)
             continue;
         }
         KVI_ASSERT(!item->drop && !kvi_object_empty(&item->object));
+        note_expiries(u->owner->cluster, &item->object);
         if (item->received.len > 0) {
             kvi_buf_borrow(&item->bytes, item->received);
             continue;

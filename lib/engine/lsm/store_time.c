@@ -5,9 +5,9 @@
 
 #include "system/base/check.h"
 
-#define SET_FROM (18262 * KVI_DAY_MS) /* 2020-01-01 */
-#define WALL_LIMIT \
-    (INT64_MAX / 32) /* a later clock counts as this one; notes can hold a few of it */
+#define SET_FROM    (18262 * KVI_DAY_MS) /* 2020-01-01 */
+/* A later clock counts as this one, so that the numbers of a note stay within their limit. */
+#define WALL_LIMIT  (INT64_MAX / 32)
 /* The clock was set if it differs from the time since boot by more than this. */
 #define JUMP_MS     INT64_C(50)
 #define READINGS    4u /* attempts to read both clocks without being preempted */
@@ -284,6 +284,23 @@ int64_t kvi_store_time_wall(kvi_store_time *t)
     int64_t wall = kvi_os_wall_ms(t->clock);
 
     return KVI_LIKELY(wall >= SET_FROM) ? wall : kvi_store_time_date(t, kvi_store_time_now(t));
+}
+
+bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms)
+{
+    kvi_time_note *n = &t->note;
+    int64_t now_ms = read_time(t), offset_ms = now_ms - earlier(date_ms, WALL_LIMIT);
+    bool raises;
+
+    kvi_os_mutex_lock(&t->lock);
+    raises = date_ms >= SET_FROM && is_unset(n, 0) && offset_ms < atomic_load(&t->date_offset_ms);
+    if (raises) {
+        n->count += n->count == 1;
+        n->offsets_ms[1] = offset_ms;
+        publish(t);
+    }
+    kvi_os_mutex_unlock(&t->lock);
+    return raises;
 }
 
 /* --- expiries --------------------------------------------------------------------------------- */

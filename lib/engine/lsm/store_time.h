@@ -66,6 +66,9 @@ static inline bool kvi_store_time_was_set(kvi_store_time *t)
 
 /** Returns the wall clock. If that is unset, returns the date by an earlier setting. */
 int64_t kvi_store_time_wall(kvi_store_time *t);
+/** If the wall clock is unset, makes kvi_store_time_wall() continue from at least date_ms.
+ *  Returns whether that has changed it. */
+bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms);
 /** Returns the milliseconds until the time reaches at_ms, or 0 if it has. */
 uint64_t kvi_store_time_until(kvi_store_time *t, int64_t at_ms);
 

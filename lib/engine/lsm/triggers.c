@@ -41,7 +41,7 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
 
 static void request_note(kvi_lsm *l)
 {
-    if (!l->read_only && !l->ephemeral)
+    if (atomic_load(&l->records_time))
         kvi_lsm_task_request(&l->compact_task);
 }
 
@@ -84,4 +84,9 @@ int64_t kvi_lsm_date_ms(kvi_lsm *l, int64_t ms)
 int64_t kvi_lsm_wall_ms(kvi_lsm *l)
 {
     return kvi_store_time_wall(&l->time);
+}
+
+bool kvi_lsm_learn_date(kvi_lsm *l, int64_t date_ms)
+{
+    return kvi_store_time_learn_date(&l->time, date_ms);
 }

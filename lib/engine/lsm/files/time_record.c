@@ -9,7 +9,7 @@
 
 static bool can_record(kvi_lsm *l)
 {
-    return !l->read_only && !l->ephemeral && !kvi_lsm_is_broken(l);
+    return atomic_load(&l->records_time) && !kvi_lsm_is_broken(l);
 }
 
 static void record(kvi_lsm *l)

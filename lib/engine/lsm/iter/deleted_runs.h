@@ -3,9 +3,8 @@
  * iterators skip them with one seek, in either direction. Otherwise the reader of a queue or stack
  * would pass all tombstones before the first item, each time, until a compaction removes them.
  *
- * 1. No key of a run is visible at the run's sequence or at a later one, for a reader with the
- *    run's time or a later one. A put into a run shortens it when the put is reserved, which is before any reader
- *    can see it.
+ * 1. No key of a run is visible at the run's sequence or at a later one, from the run's time on. A
+ *    put into a run shortens it when the put is reserved, which is before any reader can see it.
  * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has
  *    come. For that, a run notes the lowest key that was put after its last extension.
  * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.

@@ -6,9 +6,9 @@
  * if it is visible at some live snapshot s: seq <= s, and both the next newer entry of the key and
  * every range tombstone that covers it have a sequence above s. The latest published sequence
  * counts as a snapshot. An entry above that sequence is always kept. A value becomes a delete if
- * it has expired for every snapshot at or above its sequence. A delete is dropped if its sequence is
- * at or below that of every snapshot, and no table outside the input can have an older entry of the
- * key.
+ * it has expired for every snapshot at or above its sequence. A delete is dropped if its sequence
+ * is at or below that of every snapshot, and no table outside the input can have an older entry of
+ * the key.
  */
 #ifndef KVI_LSM_RETENTION_H
 #define KVI_LSM_RETENTION_H

@@ -4,6 +4,8 @@
  * 1. A value lives for its time-to-live by the time that most clocks show, whichever node is asked.
  * 2. The later of two writes to a key wins, whichever nodes took them.
  * 3. If the time cannot be known, no value ends early, and later writes still win.
+ * 4. If machines lose the date, the cluster continues from the latest time that one of them knows.
+ * 5. A slow iterator misses no key that had a value all the time.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -12,6 +14,7 @@
 
 #include "kv_sim.h"
 #include "sim/cluster/simulation.h"
+#include "sim/sim_cluster.h"
 #include "system/base/base.h"
 #include "unit/api/fixture.h"
 
@@ -361,6 +364,81 @@ Test(clocks, a_disputed_time_prolongs_a_lock_by_at_most_a_minute)
         cr_assert_eq(put_strong(0, 0, 1000), KV_OK, "%s", kv_error_detail());
         end();
     }
+}
+
+/* --- slow iterators --------------------------------------------------------------------------- */
+
+Test(clocks, a_slow_iterator_finds_renewed_values)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    unsigned found = 0;
+    kv_iter *it;
+
+    begin(3);
+    put_all(0, "lease", 30 * 1000);
+    cr_assert_eq(kv_iter_open(db[0], NULL, &it), KV_OK);
+    for (; kv_iter_next(it, &e) == KV_OK; found++) {
+        kv_sim_run(sim, 10 * SECOND);
+        put_all(0, "lease", 30 * 1000);
+    }
+    cr_assert_eq(found, KEYS);
+    kv_iter_close(it);
+    end();
+}
+
+/* --- lost dates ------------------------------------------------------------------------------- */
+
+static int64_t wall_ms(unsigned i)
+{
+    return kvi_os_wall_ms(sim->machines[i].env.os.clock);
+}
+
+/* The nodes lose power one after the other, while values expire that nothing reads. The first
+ * `lost` of them boot in 1970. */
+static void lose_dates(unsigned nodes, unsigned lost)
+{
+    int64_t jump_ms;
+
+    begin(nodes);
+    kv_sim_run(sim, 3600 * SECOND);
+    put_all(0, "expires", 5 * MINUTE_MS);
+    for (unsigned i = nodes; i-- > 0;) {
+        kv_sim_run(sim, (i == 0 ? 310 : 20) * SECOND);
+        cr_assert_eq(kv_sim_crash(sim, i, KV_SIM_POWER_LOSS), KV_OK);
+    }
+    jump_ms = -wall_ms(0);
+    for (unsigned i = 0; i < nodes; i++) {
+        kv_sim_clock_jump(sim, i, i < lost ? jump_ms : 0);
+        open_one(i);
+    }
+    kv_sim_run(sim, 10 * SECOND);
+    check_all(NULL, "after the boot");
+    check_life();
+    cr_assert_geq(kvt_stats(db[0]).clock_behind_ms, (uint64_t)(-jump_ms - MINUTE_MS));
+
+    put_all(0, "lives", HOUR_MS);
+    for (unsigned i = 0; i < lost; i++)
+        kv_sim_clock_jump(sim, i, -jump_ms);
+    kv_sim_run(sim, 10 * SECOND);
+    check_all("lives", "after the clocks were set");
+    check_off(0, 0);
+    check_stamps();
+    end();
+}
+
+Test(clocks, the_only_node_boots_in_1970)
+{
+    lose_dates(1, 1);
+}
+
+Test(clocks, most_nodes_boot_in_1970)
+{
+    lose_dates(3, 2);
+}
+
+Test(clocks, all_nodes_boot_in_1970)
+{
+    lose_dates(3, 3);
 }
 
 /* The node cannot check its clock. It stops waiting when it finds that the other one is dead. */
