@@ -9,8 +9,8 @@
  * 3. All places expire unless they are renewed. So a process that dies gives up its place.
  * 4. A paused holder may not know that its lock has expired. So it passes a fencing token to the
  *    resource, which refuses a token if it has seen a greater one (see lock.c).
- * 5. A failed put leaves no context in its result. KV_REQUIRE_CONTEXT makes the holder's later
- *    writes fail then. Without it, they would replace the lock of the next leader.
+ * 5. The context of a failed put permits no write. So after a failed renewal, the holder's later
+ *    writes fail, and cannot replace the lock of the next leader.
  *
  * Exit status: 0 if the candidates lead in the order of their arrival, otherwise 1.
  */
@@ -88,7 +88,6 @@ static int renew(struct candidate *c)
 {
     kv_op if_mine = KV_OP_INIT;
 
-    if_mine.flags = KV_REQUIRE_CONTEXT;
     if_mine.context = c->lock.context;
     if_mine.ttl_ms = LEAD_MS;
     return put_name(c, place_of(0), &if_mine, &c->lock);
@@ -100,7 +99,6 @@ static int resign(struct candidate *c)
     const struct place lock = place_of(0);
     kv_op if_mine = KV_OP_INIT;
 
-    if_mine.flags = KV_REQUIRE_CONTEXT;
     if_mine.context = c->lock.context;
     return kv_delete(c->space, lock.key, strlen(lock.key), &if_mine, NULL);
 }

@@ -23,8 +23,8 @@ static const char TOKEN[] = "printer/token"; /* the last token; never deleted */
 
 /* --- the lock --------------------------------------------------------------------------------- */
 
-/** Releases the lock. KV_ECONFLICT: it had expired. KV_EINVAL: it was not taken, so the result has
- *  no context. A delete without one would remove the lock of another holder. */
+/** Releases the lock. KV_ECONFLICT: it had expired. KV_EINVAL: it was not taken, so the result is
+ *  that of a failed put, or is still empty. */
 static int release(kv *locks, const kv_result *lock)
 {
     kv_op if_mine = KV_OP_INIT;
@@ -58,7 +58,6 @@ static int take(kv *locks, uint64_t *token, kv_result *lock)
     if (err == KV_OK || err == KV_ENOTFOUND)
         err = kv_put(locks, LOCK, strlen(LOCK), "", 0, &if_free, lock);
     if (err == KV_OK) {
-        if_same.flags = KV_REQUIRE_CONTEXT;
         if_same.context = last.context;
         if_same.ttl_ms = KV_TTL_NONE;
         err = kv_put(locks, TOKEN, strlen(TOKEN), &next, sizeof next, &if_same, NULL);

@@ -3,6 +3,7 @@
  */
 #include "api/check.h"
 
+#include "api/context.h"
 #include "api/layout.h"
 #include "api/txn_state.h"
 #include "cluster/vclock/context.h"
@@ -300,9 +301,12 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     if (!op->context.data && op->context.len > 0)
         return kvi_error_set(KV_EINVAL, "kv_op.context is NULL, but its length is %zu",
                              op->context.len);
+    if (kvi_slice_eq(op->context, kvi_api_failed_context()))
+        return kvi_error_set(KV_EINVAL, "cannot write with kv_op.context: it is that of a failed "
+                                        "call, and names no version; get the key again");
     if ((op->flags & KV_REQUIRE_CONTEXT) && op->context.len == 0)
         return kvi_error_set(KV_EINVAL, "cannot write with KV_REQUIRE_CONTEXT: kv_op.context is "
-                                        "empty, as after a failed call or in a transaction");
+                                        "empty, as in a new result or in a transaction");
     return s->placed ? check_for_placed(op) : check_for_ordered(op);
 }
 

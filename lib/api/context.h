@@ -8,6 +8,9 @@
  *    expired or never written, because the traces of deletes and expiries are eventually removed.
  * 2. A context is bound to the store, the keyspace and the key by a hash seeded with the store's
  *    secret. An invented or damaged context, or that of another key, is refused with KV_EINVAL.
+ * 3. In a store of either layout, a call that fails without a version leaves the *failed context*
+ *    in its result, which every write refuses. An empty one would let the next write replace any
+ *    version, such as the lock of another holder.
  *
  * Any thread.
  */
@@ -18,6 +21,12 @@
 #include "system/base/hash.h"
 
 #define KVI_API_CONTEXT_LEN 29u
+
+/** Returns the failed context, which has static storage. It is shorter than any other one. */
+static inline kvi_slice kvi_api_failed_context(void)
+{
+    return kvi_slice_of("failed", 6);
+}
 
 typedef struct kvi_api_version {
     uint64_t seq, digest;

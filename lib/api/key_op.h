@@ -39,6 +39,15 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
     return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
 }
 
+/** Returns true if a call that ends with err has read its key in a transaction. That is no failure,
+ *  so its result has no context, like any other read there. op may be invalid after other codes. */
+static inline bool kvi_api_has_read_in_txn(const kvi_api_key_op *ask, int err)
+{
+    return ((err == KV_ENOTFOUND && ask->call == KV_REQUEST_GET) ||
+            kvi_api_keeps_result(ask, err)) &&
+           ask->op && ask->op->txn;
+}
+
 /** Counts an acknowledged write, in a store of either layout. An addition or a touch counts as a
  *  put. */
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);

@@ -60,6 +60,15 @@ int kvi_api_result_prepare(kv_result *result, const kvi_api_store *s) KVI_NODISC
 /** Releases the contents and resets the fields, but keeps the buffers. result may be NULL. */
 void kvi_api_result_clear(kv_result *result);
 
+/** Completes the result, which may be NULL, of a call that ends with err, and returns err. After a
+ *  failure that has found no version, the result gets the failed context (context.h, 3). */
+static inline int kvi_api_result_end(kv_result *result, int err)
+{
+    if (err && result && result->context.len == 0)
+        result->context = kvi_api_failed_context();
+    return err;
+}
+
 /** Stores a value in a cleared result, and takes over its pin. */
 void kvi_api_result_set_value(kv_result *result, kvi_api_store *s, const kvi_lsm_value *value);
 

@@ -142,6 +142,8 @@ void kvi_api_runner_wake(kvi_api_store *s);
 /** Runs, on this thread, the callbacks of the requests that have ended by now. Runs at least one if
  *  there is any, and starts none after end_ns, a monotonic time, or KVI_API_NO_DEADLINE. */
 void kvi_api_run_callbacks(kvi_api_store *s, uint64_t end_ns);
+/** Runs the callback of a call. After a failure it sees the failed context (context.h, 3). */
+void kvi_api_call_done(const kvi_api_submitted *call, int err, const kv_result *result);
 /** Records the latency of a call on one key, and runs its callback. */
 void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result);
 

@@ -142,6 +142,6 @@ void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *
     kvi_budget_end_lend(&s->budget, call->cost);
     if (closed)
         err = kvi_error_set(KV_ECANCELED, "canceled by kv_watch_close()");
-    call->done(call->user, call->ticket, err, err ? &nothing : result);
+    kvi_api_call_done(call, err, err ? &nothing : result);
     kvi_api_watch_unref(w);
 }

@@ -45,6 +45,17 @@ class KeysTest(Case):
                 write(b"k", *args, context=b"", require_context=True)
             write(b"k", *args, context=context, require_context=True)
 
+    def test_the_context_of_a_failed_call_permits_no_write(self):
+        store = self.store
+        store.put(b"k", b"1")
+        with self.assertRaises(libkv.ConflictError) as failed:
+            store.put(b"k", b"2", condition=libkv.Condition.IF_ABSENT)
+        for write in store.put, store.add, store.delete, store.touch:
+            args = [b"2"] if write == store.put else []
+            with self.assertRaisesRegex(libkv.InvalidError, "of a failed call"):
+                write(b"k", *args, context=failed.exception.result.context)
+        self.assertEqual(store[b"k"], b"1")
+
     def test_a_subclass_changes_all_reads_by_read(self):
         class Prefixed(libkv.Store):
             def read(self, key):

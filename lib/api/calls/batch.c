@@ -98,7 +98,7 @@ static int commit(kv_batch *b, const kv_op *op, kv_result *result)
     int err = ops_of(b)->commit(b, op, result);
 
     kvi_api_batch_end_commit(b, begin, err);
-    return err;
+    return kvi_api_result_end(result, err);
 }
 
 static int commit_current(kv_batch *batch, const kv_op *op, kv_result *result)
@@ -116,7 +116,7 @@ static int commit_current(kv_batch *batch, const kv_op *op, kv_result *result)
         err = kvi_api_check_op(&batch->space, op, KVI_API_OP_OF_BATCH);
     kvi_api_result_clear(result);
     if (err)
-        return err;
+        return kvi_api_result_end(result, err);
     if (kvi_api_batch_count(batch) > 0)
         return commit(batch, op, result);
     if (result)

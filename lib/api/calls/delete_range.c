@@ -54,7 +54,7 @@ static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_res
         result->primaries = receipt.primaries;
         result->fallbacks = receipt.fallbacks;
     }
-    return err;
+    return kvi_api_result_end(result, err);
 }
 
 int kv_delete_range(kv *db, const kv_range *range, const kv_op *op, kv_result *result)

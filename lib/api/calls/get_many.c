@@ -57,7 +57,10 @@ static void end_one(many *m, size_t i, int err)
     if (!s->placed)
         kvi_api_count_get(kvi_api_own_shard(&s->counters), err);
     kvi_api_latency_end(s, KVI_API_TIME_GET, KVI_API_UNTIMED, err);
-    if (KVI_LIKELY(is_answer(err)) || (m->failed && m->failed_at < i))
+    if (KVI_LIKELY(is_answer(err)))
+        return;
+    (void)kvi_api_result_end(m->results ? &m->results[i] : NULL, err);
+    if (m->failed && m->failed_at < i)
         return;
     m->failed = err;
     m->failed_at = i;
@@ -304,8 +307,10 @@ static int check(const many *m)
 static int refuse(const many *m, kv_result *results, int *codes, int err)
 {
     for (size_t i = 0; i < m->count; i++) {
-        if (results)
+        if (results) {
             kvi_api_result_clear(&results[i]);
+            (void)kvi_api_result_end(&results[i], err);
+        }
         if (codes)
             codes[i] = err;
     }

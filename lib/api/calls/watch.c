@@ -110,7 +110,7 @@ static int next_current(kv_watch *w, uint32_t wait_ms, kv_result *result, bool t
         err = read_event(w, wait_ms * KVI_MS_NS, result);
     if (err)
         kvi_api_result_clear(result);
-    return err;
+    return kvi_api_result_end(result, err);
 }
 
 int kv_watch_next(kv_watch *watch, uint32_t wait_ms, kv_result *result)

@@ -77,6 +77,8 @@ static void keep(run *r, const c7_op *op, const metal_answer *a)
     kept *k = &r->contexts[op->key][kvt_rng_below(&r->rng, CONTEXTS_KEPT)];
     bool has_read = op->call == KV_REQUEST_GET || a->err == KV_ESIBLINGS;
 
+    if (a->err && a->err != KV_ENOTFOUND && a->err != KV_ESIBLINGS)
+        return; /* the context of a failure permits no write */
     if (a->u.op.context_len == 0 || r->h->classes[op->key] != C7_CONTEXTS)
         return;
     k->len = a->u.op.context_len;

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "api/calls/open.h"
+#include "api/context.h"
 #include "sim/sim_env.h"
 #include "support/check.h"
 #include "support/small_sizes.h"
@@ -98,6 +99,12 @@ static inline bool kvt_has(kv *db, const char *key, const char *value)
         has = err == KV_ENOTFOUND && r.count == 0 && r.values == NULL;
     kv_result_free(&r);
     return has;
+}
+
+/** Returns whether context is that of a failed call. */
+static inline bool kvt_has_failed(kv_slice context)
+{
+    return kvi_slice_eq(context, kvi_api_failed_context());
 }
 
 static inline bool kvt_slice_is(kv_slice s, const char *text)

@@ -320,8 +320,8 @@ class Writer(Reader):
 
         ttl math.inf: no expiry, even if the keyspace has one. overwrite: replaces siblings, too.
         return_current: the `result` of a ConflictError has the present value and context.
-        require_context: an empty context, such as that of a failed call, is an error. Otherwise it
-        is the same as none. Set it to renew or release a lock.
+        require_context: an empty context is an error. Otherwise it is the same as none. The context
+        of a failed call is always an error.
         """
         return self._handle.request(  # type: ignore[no-any-return]
             PUT, key, value, self._view, timeout, primaries_only, w, durability, overwrite,

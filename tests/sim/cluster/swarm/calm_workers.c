@@ -69,7 +69,8 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     c1_calm_worker *w = user;
     c1_calm *c = w->run;
     uint8_t call = c->judge.ops[w->number].call;
-    bool read = call == KV_REQUEST_GET && result && result->context.len > 0;
+    bool read = call == KV_REQUEST_GET && result &&
+                (err == KV_OK || err == KV_ENOTFOUND || err == KV_ESIBLINGS);
 
     (void)ticket;
     c1_calm_end(&c->judge, w->number, err, result);

@@ -3,10 +3,12 @@
  */
 #include "sim/cluster/swarm/clients.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "sim/cluster/swarm/submitted.h"
 #include "system/base/check.h"
+#include "system/base/error.h"
 
 #define TIMEOUT_MIN_MS 500u
 #define TIMEOUT_MAX_MS 5000u
@@ -18,6 +20,7 @@
 typedef struct pending {
     c1_clients *clients;
     c1_op *op;
+    kv *db;
 } pending;
 
 /* --- requests --------------------------------------------------------------------------------- */
@@ -30,15 +33,44 @@ static void keep(c1_clients *c, unsigned key, kvi_slice context)
     KVI_ASSERT(err == KV_OK);
 }
 
+static void never_done(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)user, (void)ticket, (void)err, (void)result;
+    KVI_ASSERT(false);
+}
+
+/* Checks that the context of a failed request permits no write. Keeps the error detail. */
+static void check_refused(const pending *p, kvi_slice context)
+{
+    static const uint8_t calls[] = {KV_REQUEST_PUT, KV_REQUEST_DELETE, KV_REQUEST_ADD,
+                                    KV_REQUEST_TOUCH};
+    const kv_op o = {.size = sizeof o, .context = context};
+    const kv_request q = {.size = sizeof q,
+                          .call = calls[p->op->id % sizeof calls],
+                          .key = c1_key_slice(p->op->key),
+                          .op = &o};
+    char detail[KVI_ERROR_DETAIL_MAX];
+    int err;
+
+    (void)snprintf(detail, sizeof detail, "%s", kv_error_detail());
+    err = kv_submit(p->db, &q, never_done, NULL, NULL);
+    KVI_ASSERT(err == KV_EINVAL);
+    kvi_error_note("%s", detail);
+}
+
 static void done(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     pending *p = user;
+    bool gets = p->op->call == KV_REQUEST_GET;
+    bool answered = err == KV_OK || err == KV_ESIBLINGS || (gets && err == KV_ENOTFOUND);
+    kvi_slice context = answered ? result->context : kvi_slice_of(NULL, 0);
 
     (void)ticket;
-    if (result->context.len > 0) /* gets and writes return a context */
-        keep(p->clients, p->op->key, result->context);
-    if (p->op->call == KV_REQUEST_GET &&
-        kvi_buf_set(&p->clients->read[p->op->key], result->context.data, result->context.len))
+    if (!answered)
+        check_refused(p, result->context);
+    if (context.len > 0) /* gets and writes return a context */
+        keep(p->clients, p->op->key, context);
+    if (gets && kvi_buf_set(&p->clients->read[p->op->key], context.data, context.len))
         KVI_ASSERT(false);
     c1_oracle_end(p->clients->oracle, p->op, err, result);
     free(p);
@@ -56,7 +88,7 @@ static c1_op *submit(c1_clients *c, uint8_t call, unsigned key, unsigned machine
         return NULL;
     p = malloc(sizeof *p);
     KVI_ASSERT(p);
-    *p = (pending){c, op};
+    *p = (pending){c, op, c->cluster->machines[machine].db};
     q.call = call;
     q.key = c1_key_slice(key);
     if (call == KV_REQUEST_PUT)

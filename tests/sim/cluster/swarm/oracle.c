@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/context.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/replica/key.h"
@@ -59,7 +60,7 @@ void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_v
     kvi_slice name = c1_key_slice(key);
     kvi_buf physical;
 
-    if (context.len == 0 || !ring)
+    if (context.len == 0 || kvi_slice_eq(context, kvi_api_failed_context()) || !ring)
         return;
     kvi_buf_init(&physical, &o->cluster->mem);
     if (kvi_key_data(&physical, KVI_RING_SPACE_DEFAULT, kvi_ring_token(ring, name), name) ||

@@ -1,6 +1,7 @@
 /*
  * The counters of a twin: additions, and the puts, deletes and touches that come between them. Any
- * of these may have a condition, a context and the flags for these, and may be submitted.
+ * of these may have a condition, a context and the flags for these, and may be submitted. After a
+ * failure, the next write often has the context of that result, which must permit nothing.
  */
 #include <stdio.h>
 #include <string.h>
@@ -10,6 +11,12 @@
 #define WRITES_MAX 6u /* to one key in a row */
 #define TTL_MAX_MS 3000u
 
+/** The context that the last write has left in its result, if it has failed. */
+typedef struct failure {
+    bool happened;
+    kvt_context context;
+} failure;
+
 /** One write, and what the array expects of it. */
 typedef struct tally {
     kvt_twin *twin;
@@ -18,6 +25,8 @@ typedef struct tally {
     kv_request request;
     kv_op op;
     kvt_context context; /* a copy, because an answer may replace the original */
+    bool repeats;        /* the context is that of a failure */
+    failure *last;
     char text[KVT_NUMBER_TEXT];
     bool found;
     kvt_version before; /* if found */
@@ -74,6 +83,11 @@ static void draw_request(kvt_twin *m, tally *t)
             break;
         }
     }
+    t->repeats = t->last->happened && t->number % 3 != 0;
+    if (t->repeats) {
+        t->context = t->last->context;
+        t->op.context = (kv_slice){t->context.bytes, t->context.len};
+    }
     if (t->number % (t->context.len > 0 ? 2 : 16) == 0)
         t->op.flags |= KV_REQUIRE_CONTEXT;
 }
@@ -93,7 +107,7 @@ static void foresee(tally *t)
         (t->op.condition == KV_IF_PRESENT && !t->found) ||
         (t->context.len > 0 && t->context.write != (t->found ? t->before.write : 0)))
         t->expected = KV_ECONFLICT;
-    if ((t->op.flags & KV_REQUIRE_CONTEXT) && t->context.len == 0)
+    if (t->repeats || ((t->op.flags & KV_REQUIRE_CONTEXT) && t->context.len == 0))
         t->expected = KV_EINVAL;
     if (!t->expected && t->request.call == KV_REQUEST_TOUCH && !t->found)
         t->expected = KV_ENOTFOUND;
@@ -108,6 +122,17 @@ static void foresee(tally *t)
     t->expires_ms = t->found ? t->before.expires_ms : t->expires_ms;
 }
 
+static void note_failure(tally *t, int err, const kv_result *r)
+{
+    kvt_context *c = &t->last->context;
+
+    t->last->happened = err && !(err == KV_ECONFLICT && (t->op.flags & KV_RETURN_CURRENT));
+    c->len = r->context.len;
+    KVI_ASSERT(c->len <= sizeof c->bytes);
+    if (c->len > 0)
+        memcpy(c->bytes, r->context.data, c->len);
+}
+
 /** Compares the answer, and makes a successful write one of the array. */
 static bool take(tally *t, int err, const kv_result *r)
 {
@@ -115,6 +140,7 @@ static bool take(tally *t, int err, const kv_result *r)
     bool deletes = t->request.call == KV_REQUEST_DELETE;
     int64_t sum = !err && t->request.call == KV_REQUEST_ADD ? t->number : 0;
 
+    note_failure(t, err, r);
     if (t->expected == KV_OK && kvt_twin_is_full(m, err))
         return true;
     if (!kvt_twin_expect(m, "a write to a counter", err, t->expected))
@@ -127,8 +153,8 @@ static bool take(tally *t, int err, const kv_result *r)
         return kvt_twin_check_answer(m, "KV_RETURN_CURRENT", r->count ? KV_OK : KV_ENOTFOUND, r,
                                      t->found ? &t->before : NULL, t->slot);
     }
-    if (r->count > 0 || (err && r->context.len > 0))
-        return kvt_twin_fail(m, "the result of a write has a value or a context without a reason");
+    if (r->count > 0)
+        return kvt_twin_fail(m, "the result of a write has a value without a reason");
     m->out_of_range += err == KV_ERANGE;
     if (err)
         return true;
@@ -184,7 +210,7 @@ static bool submit(kvt_twin *m, tally *t)
     return good && t->good;
 }
 
-static bool write_counter(kvt_twin *m, unsigned space, size_t key)
+static bool write_counter(kvt_twin *m, unsigned space, size_t key, failure *last)
 {
     const kvt_version *v = kvt_twin_lookup(m, space, key, NULL);
     tally t = {.twin = m,
@@ -193,6 +219,7 @@ static bool write_counter(kvt_twin *m, unsigned space, size_t key)
                .slot = kvt_history_slot(&m->h, space, key),
                .request = KV_REQUEST_INIT,
                .op = KV_OP_INIT,
+               .last = last,
                .found = v != NULL};
     bool submits;
 
@@ -210,11 +237,12 @@ bool kvt_twin_count(kvt_twin *m)
 {
     unsigned space = kvt_twin_draw_space(m);
     size_t key = kvt_twin_draw_key(m);
+    failure last = {.happened = false};
     bool good = true;
 
     if (kvt_twin_draw(m, 4) > 0)
         return true;
     for (uint64_t left = 1 + kvt_twin_draw(m, WRITES_MAX); good && left > 0; left--)
-        good = write_counter(m, space, key);
+        good = write_counter(m, space, key, &last);
     return good;
 }

@@ -146,7 +146,8 @@ ADD_TEST(erange_writes_nothing)
         op.flags = i % 2 ? KV_RETURN_CURRENT : 0;
         cr_assert_eq(add(1), KV_ERANGE, "\"%s\"", values[i]);
         cr_assert(strstr(got.detail, "not an int64_t"), "%s", got.detail);
-        cr_assert(got.sum == 0 && got.count == 0 && got.context_len == 0);
+        cr_assert(got.sum == 0 && got.count == 0 &&
+                  kvt_has_failed(kvi_slice_of(got.context, got.context_len)));
         cr_assert(kvt_has(space, "k", values[i]));
     }
     kvt_delete(space, "k");
@@ -218,7 +219,8 @@ ADD_TEST(a_touch_brings_no_key_back)
             kvt_pass_ms(&t, 1001);
         cr_assert_eq(touch(KV_TTL_NONE), KV_ENOTFOUND);
         cr_assert(strstr(got.detail, "has no value"), "%s", got.detail);
-        cr_assert(got.count == 0 && got.context_len == 0 && kvt_has(space, "k", NULL));
+        cr_assert(got.count == 0 && kvt_has_failed(kvi_slice_of(got.context, got.context_len)) &&
+                  kvt_has(space, "k", NULL));
     }
 }
 
@@ -249,7 +251,7 @@ ADD_TEST(conditions_and_contexts_work_as_in_a_put)
     expect_sum(1, 2);
     kvt_put(space, "k", "text");
     cr_assert_eq(add(1), KV_ECONFLICT, "the context is judged before the number");
-    cr_assert(got.count == 0 && got.context_len == 0);
+    cr_assert(got.count == 0 && kvt_has_failed(kvi_slice_of(got.context, got.context_len)));
 }
 
 ADD_TEST(a_conflict_returns_the_current_version)
@@ -319,6 +321,8 @@ ADD_TEST(a_lost_context_writes_nothing_if_it_is_required)
         op.context = r.context;
         cr_assert_eq(write_key(call, value, 0), KV_ECONFLICT);
         op.context = kvi_slice_of(got.context, got.context_len);
+        FAILS(write_key(call, value, 0), KV_EINVAL, "that of a failed call");
+        op.context = kvi_slice_of(NULL, 0);
         FAILS(write_key(call, value, 0), KV_EINVAL, "kv_op.context is empty");
         cr_assert(kvt_has(space, "k", "2"));
         OK(kv_get(space, "k", 1, NULL, &r));

@@ -42,7 +42,7 @@ STORE_TEST(if_absent)
     op.condition = KV_IF_ABSENT;
     OK(put("k", "one"));
     FAILS(put("k", "two"), KV_ECONFLICT, "KV_IF_ABSENT: the key has a value");
-    cr_assert(r.count == 0 && r.context.len == 0);
+    cr_assert(r.count == 0 && kvt_has_failed(r.context));
     OK(kv_flush(t.db));
     FAILS(put("k", "two"), KV_ECONFLICT, "KV_IF_ABSENT");
     FAILS(del("k"), KV_ECONFLICT, "KV_IF_ABSENT");

@@ -21,10 +21,10 @@ static void end(void)
     kvt_store_end(&t);
 }
 
+/** Returns whether x is the result of a failed call. */
 static bool result_is_empty(const kv_result *x)
 {
-    return x->count == 0 && !x->values && !x->context.data && x->context.len == 0 &&
-           x->durability == 0;
+    return x->count == 0 && !x->values && kvt_has_failed(x->context) && x->durability == 0;
 }
 
 /** Puts a value into the result, to check that a call clears it. */
@@ -76,7 +76,7 @@ STORE_TEST(result_has_all_fields_set)
     cr_assert_eq(r.durability, KV_DISK);
     cr_assert_gt(r.context.len, 0);
     kv_result_free(&r);
-    cr_assert(result_is_empty(&r) && !r.held);
+    cr_assert(r.count == 0 && !r.values && r.context.len == 0 && !r.held);
     kv_result_free(&r);
     kv_result_free(NULL);
 }
