@@ -94,7 +94,8 @@ public:
     /** Returns a handle of the same transaction that reads and writes another keyspace. */
     [[nodiscard]] inline transaction in(const keyspace &space) const;
 
-    /** Throws KV_ECONFLICT if something that the transaction has read has changed. */
+    /** Throws KV_ECONFLICT if something that the transaction has read has changed. After any
+     *  failure, another commit throws KV_EINVAL until the transaction has read or written again. */
     void commit(const kv_op &op = default_op) { try_commit(op).throw_if_failed(); }
     [[nodiscard]] result try_commit(const kv_op &op = default_op)
     {

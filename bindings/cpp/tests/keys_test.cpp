@@ -52,6 +52,19 @@ TEST(request_options_own_their_context_and_snapshot)
     assert(CODE_OF(db.submit_get("k", nullptr, then)) == KV_EINVAL);
 }
 
+TEST(the_context_of_a_failed_call_permits_no_write)
+{
+    libkv::store db(nullptr);
+
+    db.put("k", "1");
+    const request_options late =
+        request_options().context(db.try_put("k", "2", request_options().if_absent()).context);
+
+    assert(CODE_OF(db.put("k", "2", late)) == KV_EINVAL);
+    assert(CODE_OF(db.erase("k", late)) == KV_EINVAL);
+    assert(db.get("k") == "1");
+}
+
 TEST(an_empty_context_is_refused)
 {
     libkv::store db = store_of("a");
@@ -272,6 +285,7 @@ TEST(a_transaction_conflicts_and_rolls_back)
     txn.put("b", txn.get("a").value());
     db.put("a", "changed");
     assert(CODE_OF(txn.commit()) == KV_ECONFLICT);
+    assert(CODE_OF(txn.commit()) == KV_EINVAL);
     txn.put("c", "");
     other_space.rollback();
     txn.put("d", "");

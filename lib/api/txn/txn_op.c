@@ -265,8 +265,10 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
 {
     int err;
 
-    if (kvi_slice_eq(b->from, b->to))
+    if (kvi_slice_eq(b->from, b->to)) {
+        t->failed = false; /* the transaction is in use again, although it records nothing */
         return KV_OK;
+    }
     if (t->ranges == KV_BATCH_RANGES_MAX)
         return kvi_error_set(KV_ETOOBIG,
                              "the transaction deletes %u ranges already, which is the limit",

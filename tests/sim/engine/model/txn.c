@@ -29,7 +29,7 @@ typedef struct kvt_txns {
 static void begin_use(kvt_twin *m, kvt_txn *t)
 {
     t->number++;
-    t->has_state = false;
+    t->has_state = t->failed = t->deletes_ranges = false;
     t->read_count = t->wrote_count = 0;
     t->space = kvt_twin_draw_space(m);
     t->home = kvt_twin_one_in(m, 2) ? m->habits.hot : kvt_twin_draw_key(m);
@@ -189,6 +189,7 @@ static bool delete_range(kvt_twin *m, kvt_txn *t)
     kvt_twin_keys_of(m, &range, &low, &high);
     for (size_t key = low; key < high; key++)
         note_write(t, kvt_history_slot(&m->h, t->space, key), &no_value);
+    t->deletes_ranges = true;
     m->work += 4;
     return EXPECT(m, KV_OK, kv_delete_range, m->spaces[t->space], &range, &op, NULL);
 }
@@ -271,6 +272,9 @@ static bool judge(kvt_twin *m, const kvt_txn *t, bool before, int err)
     const kvt_txns *all = m->txns;
     bool last = all->disturbed ? all->conflicts : before;
 
+    if (t->failed && !t->has_state && t->wrote_count == 0 && !t->deletes_ranges)
+        return kvt_twin_expect(m, "the commit of a transaction that is still empty", err,
+                               KV_EINVAL);
     if (err == KV_ECONFLICT && !before && !last && !kvt_txn_conflicts(m, t))
         return kvt_twin_fail(m, "a needless conflict: %s", kv_error_detail());
     if (err == KV_OK && last && (before || t->wrote_count > 0))
@@ -279,6 +283,25 @@ static bool judge(kvt_twin *m, const kvt_txn *t, bool before, int err)
     m->conflicts += err == KV_ECONFLICT;
     return err == KV_ECONFLICT || kvt_twin_is_full(m, err) ||
            kvt_twin_expect(m, "kv_txn_commit", err, KV_OK);
+}
+
+static int run_commit(kvt_twin *m, const kvt_txn *t, bool submits, const kv_op *op)
+{
+    return submits ? kvt_await_commit(&m->awaited, t->txn, op->durability)
+                   : CALL(m, kv_txn_commit)(t->txn, op, NULL);
+}
+
+/** Commits again after a failure, as a program may do with a batch. That must not succeed, because
+ *  the writes are gone. */
+static bool repeat_commit(kvt_twin *m, const kvt_txn *t, const kv_op *op)
+{
+    bool good = true;
+
+    for (uint64_t left = kvt_twin_draw(m, 3); good && left > 0; left--)
+        good = kvt_twin_expect(m, "a repeated commit",
+                               run_commit(m, t, kvt_twin_draw_submitted(m, m->m.db, true), op),
+                               KV_EINVAL);
+    return good;
 }
 
 static bool commit(kvt_twin *m, kvt_txn *t)
@@ -298,18 +321,20 @@ static bool commit(kvt_twin *m, kvt_txn *t)
     if (!submits && t->read_count > 0 && kvt_twin_one_in(m, 2))
         all->countdown = 1 + (unsigned)kvt_twin_draw(m, t->wrote_count > 0 ? COMMIT_HOOK : 2);
     m->interruption.hook.yield = at_lock_of_commit;
-    err = submits ? kvt_await_commit(&m->awaited, t->txn, op.durability)
-                  : CALL(m, kv_txn_commit)(t->txn, &op, NULL);
+    err = run_commit(m, t, submits, &op);
     m->interruption.hook.yield = kvt_twin_at_lock;
     all->countdown = 0;
     good = all->good && judge(m, t, before, err);
     if (err == KV_OK)
         apply(m, t);
+    else
+        good = good && repeat_commit(m, t, &op);
     for (size_t i = 0; good && i < t->wrote_count; i += 1 + t->wrote_count / 8)
         good = kvt_twin_check_get(m, (unsigned)(t->wrote[i] / m->h.key_count),
                                   t->wrote[i] % m->h.key_count);
     m->work += 2 + t->read_count / 16;
     begin_use(m, t);
+    t->failed = err != KV_OK;
     return good && kvt_txn_end_loan(m, t);
 }
 

@@ -21,6 +21,8 @@ typedef struct kvt_touch {
 typedef struct kvt_txn {
     kv_txn *txn;     /* NULL: none */
     uint64_t number; /* of its uses */
+    bool failed;     /* the commit of its last use has failed */
+    bool deletes_ranges;
     bool has_state;
     uint64_t state;
     int64_t now_ms; /* when it took its state */

@@ -200,7 +200,7 @@ Test(api_submit_object, canceled_request_changes_only_a_transaction)
         cr_assert(a.result.count == 2 && a.result.flags == KV_RESULT_LAST);
         OK(kvt_await(&a, &batch));
         if (in_txn.txn)
-            OK(kvt_await(&a, &commit));
+            FAILS(kvt_await(&a, &commit), KV_EINVAL, "its last commit has failed");
         cr_assert(kvt_has(t.db, "batch", "b") && kvt_has(t.db, "txn", NULL));
         end();
     }

@@ -111,6 +111,10 @@ TXN_TEST(write_skew_conflicts_and_the_loser_is_empty)
     OK(put(&b, "x", "off"));
     OK(commit(&a));
     FAILS(commit(&b), KV_ECONFLICT, "was written");
+    FAILS(commit(&b), KV_EINVAL, "its last commit has failed");
+    FAILS(commit(&b), KV_EINVAL, "its last commit has failed");
+    OK(get(&b, "y"));
+    OK(commit(&b));
     OK(commit(&b));
     cr_assert(kvt_has(t.db, "x", "on") && kvt_has(t.db, "y", "off"));
 }
@@ -351,7 +355,7 @@ TXN_TEST(commit_without_memory_writes_nothing_and_leaves_the_transaction_empty)
         kvi_sim_alloc_reset(&t.env.alloc, at, false);
         err = commit(&a);
         kvi_sim_alloc_reset(&t.env.alloc, KVI_SIM_ALLOC_NEVER, false);
-        OK(commit(&a));
+        cr_assert_eq(commit(&a), err ? KV_EINVAL : KV_OK);
     }
     cr_assert(err == KV_OK && at > 2, "%s", kv_error_detail());
     OK(get(NULL, "k"));
