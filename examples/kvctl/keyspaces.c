@@ -119,8 +119,8 @@ const kvctl_command kvctl_keyspaces_command = {
     .shared = KVCTL_TARGET,
     .options = OPTIONS,
     .help = "Lists the named keyspaces with their policies, creates one, or drops one with all\n"
-            "its keys. In a cluster, a keyspace that is created without any option of a policy\n"
-            "gets that of the default keyspace, and kvctl policy changes it later.\n",
+            "its keys. In a cluster, a keyspace that is created without --replicas gets as many\n"
+            "as the default keyspace. kvctl policy changes a policy later.\n",
     .examples = "kvctl keyspaces -d data\n"
                 "kvctl keyspaces -d data create sessions --ttl 12h\n"
                 "kvctl keyspaces -d data drop sessions --yes\n",

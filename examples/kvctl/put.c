@@ -51,7 +51,7 @@ static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
 }
 
 /** Creates nothing for a put that would then be refused. A new keyspace has no value, and in a
- *  cluster it takes conditions only if the default keyspace happens to be strong. */
+ *  cluster it is not strong, so it takes no conditions. */
 static kvctl_access access_for(const kv_op *op)
 {
     return op->condition == KV_IF_PRESENT || op->context.len > 0 ? KVCTL_WRITE

@@ -1,6 +1,6 @@
 /*
- * One server that grows to three. The layout must be KV_PLACED from the first day. The store begins
- * with one replica, and gets three before the other servers join, so that the data moves only once.
+ * One server that grows to three. The layout must be KV_PLACED from the first day. The policy asks
+ * for three replicas by default, so each server that joins gets a copy of the data.
  */
 #include <stdio.h>
 
@@ -17,23 +17,6 @@ static void run_alone(void)
     MUST(kv_close(db));
 }
 
-static void ask_for_three_replicas(kv *db)
-{
-    kv_policy policy = KV_POLICY_INIT;
-    kv_ring_change change = KV_RING_CHANGE_INIT;
-    kv_plan plan = KV_PLAN_INIT;
-
-    MUST(kv_space_policy(db, &policy));
-    policy.n = 3;
-    change.what = KV_RING_POLICY;
-    change.space = ""; /* the default keyspace; each named one needs a change of its own */
-    change.policy = &policy;
-    plan.changes = &change;
-    plan.change_count = 1;
-    MUST(kv_ring_plan(db, &plan, NULL));
-    MUST(kv_ring_commit(db, &plan, NULL));
-}
-
 int main(void)
 {
     const char *seed = recipe_address(), *others[] = {recipe_address(), recipe_address()};
@@ -47,7 +30,6 @@ int main(void)
     o.seed_count = 2;
     MUST(kv_open("first", &o, &first)); /* the same directory, now with an address */
     recipe_await_members(first, 1);
-    ask_for_three_replicas(first);
     o = recipe_node(others[0], &seed);
     MUST(kv_open("second", &o, &second));
     o = recipe_node(others[1], &seed);

@@ -92,16 +92,9 @@ static void leave_space(load *l)
 /* Returns the policy for a keyspace that the load creates. */
 static kv_policy new_policy(const load *l, const kv_policy *dumped)
 {
-    kv_policy p = *dumped;
+    const kv_policy standalone = {.size = sizeof standalone, .ttl_ms = dumped->ttl_ms};
 
-    if (!l->db->store->placed) {
-        p = (kv_policy)KV_POLICY_INIT;
-        p.ttl_ms = dumped->ttl_ms;
-    } else if (dumped->n == 0) { /* the dump is of a standalone store */
-        p = l->own;
-        p.ttl_ms = dumped->ttl_ms;
-    }
-    return p;
+    return l->db->store->placed && dumped->n > 0 ? *dumped : standalone;
 }
 
 static int open_space(load *l, const kv_policy *dumped, const char *name)

@@ -147,10 +147,9 @@ void kvi_api_placed_close(kvi_api_store *s);
 
 /* --- policies (placed_policy.c) --------------------------------------------------------------- */
 
-/** Fills in the defaults. policy has been checked; NULL: all defaults. KV_EINVAL: r or w is
- *  greater than n. */
-int kvi_api_policy_resolve(const kvi_api_store *s, const kv_policy *policy, kvi_ring_policy *out)
-    KVI_NODISCARD;
+/** Fills in the defaults, except that of n (ring/policy.h, 6). policy has been checked; NULL: all
+ *  defaults. */
+kvi_ring_policy kvi_api_policy_convert(const kv_policy *policy);
 
 /** Logs a warning for each guarantee that the policy does not give. name: of the space ("": the
  *  default one). nodes: number of nodes that store data. */

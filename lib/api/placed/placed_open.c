@@ -100,8 +100,10 @@ static int check_policy(const kvi_api_store *s, const kvi_api_settings *set,
     const kvi_ring_space *space;
 
     if (!ring) { /* the node will create a cluster, or join one and accept its policy */
+        const kvi_ring_policy if_new = kvi_ring_policy_with_n(*wanted, KVI_RING_N_DEFAULT);
+
         if (set->create || !set->transport)
-            kvi_api_policy_warn(&s->env, "", wanted, 1);
+            kvi_api_policy_warn(&s->env, "", &if_new, 1);
         return KV_OK;
     }
     space = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT);
@@ -127,11 +129,13 @@ static void node_close(kvi_api_store *s)
 int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
 {
     kvi_node_config c = config_of(s, set);
-    int err;
+    const kvi_ring_policy wanted = kvi_api_policy_convert(set->policy);
+    const kvi_ring_policy if_new = kvi_ring_policy_with_n(wanted, KVI_RING_N_DEFAULT);
+    int err = kvi_ring_check_quorums(&if_new);
 
-    err = kvi_api_policy_resolve(s, set->policy, &c.policy);
     if (err)
         return err;
+    c.policy = wanted;
     c.has_policy = set->policy != NULL;
     c.ring_bits = ring_bits;
     kvi_list_init(&s->paused_pages);
@@ -143,7 +147,7 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
         kvi_buf_deinit(&c.directory.old_document);
     if (err)
         return err;
-    err = check_policy(s, set, &c.policy);
+    err = check_policy(s, set, &wanted);
     if (!err && !s->stepped)
         err = kvi_node_start(s->node);
     if (err)

@@ -7,6 +7,7 @@
 #include "api/check.h"
 #include "api/placed/placed.h"
 #include "api/space_use.h"
+#include "cluster/ring/policy.h"
 #include "system/base/error.h"
 #include "system/base/sort.h"
 
@@ -45,16 +46,13 @@ static void ask_begin(kvi_post *post, kvi_node *n)
 /** Initializes the handle of the keyspace called name. If the cluster has none, creates it. */
 static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_policy *policy)
 {
-    kvi_ring_policy resolved;
+    const kvi_ring_policy wanted = kvi_api_policy_convert(policy);
+    int err = wanted.n ? kvi_ring_check_quorums(&wanted) : KV_OK;
     asked a = {0};
-    int err;
 
-    if (policy) {
-        err = kvi_api_policy_resolve(s, policy, &resolved);
-        if (err)
-            return err;
-        a.ask.policy = &resolved;
-    }
+    if (err)
+        return err;
+    a.ask.policy = policy ? &wanted : NULL;
     kvi_list_init(&a.ask.link);
     a.ask.name = name;
     a.ask.timeout_ns = kvi_api_timeout_ns(s, NULL);
@@ -66,7 +64,7 @@ static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_
     if (a.ask.err)
         return kvi_error_set(a.ask.err, "%s", a.ask.detail);
     if (policy)
-        kvi_api_policy_log_ignored(&s->env, name, &resolved, &a.ask.found);
+        kvi_api_policy_log_ignored(&s->env, name, &wanted, &a.ask.found);
     if (*name) /* listings ask for the default keyspace, too, but do not open it */
         kvi_api_policy_warn(&s->env, name, &a.ask.found, a.nodes);
     *handle = (kv){.store = s, .space = a.ask.id};

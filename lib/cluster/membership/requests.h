@@ -22,8 +22,8 @@ typedef struct kvi_space_request {
     kvi_list link;
     bool drop;
     const char *name; /* borrowed */
-    /** The required policy, borrowed. NULL accepts any, and gives a new keyspace the policy of the
-     *  default keyspace. */
+    /** The required policy, borrowed; its n may be 0 (ring/policy.h, 6). NULL accepts any, and
+     *  gives a new keyspace all defaults. */
     const kvi_ring_policy *policy;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out: the result of the request */

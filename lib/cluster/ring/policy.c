@@ -23,6 +23,17 @@ bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                : kvi_ring_same_policy(&space->policy, wanted);
 }
 
+/* During a plan that changes n, the greater one is safe whether the plan completes or not. */
+kvi_ring_policy kvi_ring_new_space_policy(const kvi_ring *ring, const kvi_ring_policy *wanted)
+{
+    static const kvi_ring_policy all_defaults = {.r = KV_QUORUM, .w = KV_QUORUM};
+    const kvi_ring *last = ring->target ? ring->target : ring;
+    uint8_t now = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy.n;
+    uint8_t planned = kvi_ring_space_of(last, KVI_RING_SPACE_DEFAULT)->policy.n;
+
+    return kvi_ring_policy_with_n(wanted ? *wanted : all_defaults, now > planned ? now : planned);
+}
+
 static bool is_changing(const kvi_ring *ring, const kvi_ring *target, uint32_t index)
 {
     return !kvi_ring_same_quorums(&ring->spaces[index].policy, &target->spaces[index].policy);

@@ -13,6 +13,9 @@
  *    policy change needs a plan.
  * 5. Once its policy has changed, a keyspace is marked `changed` for good. Programs that still pass
  *    its old policy or quorums are then accepted.
+ * 6. In a policy that a program passes, an n of 0 stands for the n of the keyspace. A new keyspace
+ *    then gets that of the default keyspace, and a new default keyspace KVI_RING_N_DEFAULT. No
+ *    other field depends on another keyspace.
  *
  * These functions are pure, and run on any thread.
  */
@@ -20,6 +23,21 @@
 #define KVI_RING_POLICY_H
 
 #include "cluster/ring/ring.h"
+
+#define KVI_RING_N_DEFAULT 3u
+
+/** Returns the policy `wanted`, with this n unless it names its own (6). */
+static inline kvi_ring_policy kvi_ring_policy_with_n(kvi_ring_policy wanted, uint8_t n)
+{
+    wanted.n = wanted.n ? wanted.n : n;
+    return wanted;
+}
+
+/** Returns the policy that a new named keyspace gets. wanted NULL: all defaults. */
+kvi_ring_policy kvi_ring_new_space_policy(const kvi_ring *ring, const kvi_ring_policy *wanted);
+
+/** Returns KV_EINVAL if r or w is greater than n, which is not 0. */
+int kvi_ring_check_quorums(const kvi_ring_policy *policy) KVI_NODISCARD;
 
 static inline bool kvi_ring_same_quorums(const kvi_ring_policy *a, const kvi_ring_policy *b)
 {
@@ -62,8 +80,8 @@ typedef struct kvi_ring_differences {
 kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
                                                  const kvi_ring_policy *requested);
 
-/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). The detail has the fields that cause the
- *  conflict, and says how to change them. */
+/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). wanted may have an n of 0. The detail has
+ *  the fields that cause the conflict, and says how to change them. */
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted) KVI_NODISCARD;
 

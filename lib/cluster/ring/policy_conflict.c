@@ -1,5 +1,6 @@
 /*
- * Says how a requested policy differs from that of a keyspace; see policy.h for the contract.
+ * Says why a requested policy is refused, such as how it differs from that of its keyspace; see
+ * policy.h for the contract.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -96,9 +97,26 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted)
 {
-    if (kvi_ring_accepts_policy(ring, space, wanted))
+    const kvi_ring_policy whole = kvi_ring_policy_with_n(*wanted, space->policy.n);
+
+    if (kvi_ring_accepts_policy(ring, space, &whole))
         return KV_OK;
     if (kvi_ring_policy_is_changed(ring, space->id))
-        return kvi_ring_kind_error(KV_ECONFLICT, space, wanted);
-    return kvi_ring_policy_error(KV_ECONFLICT, space, wanted);
+        return kvi_ring_kind_error(KV_ECONFLICT, space, &whole);
+    return kvi_ring_policy_error(KV_ECONFLICT, space, &whole);
+}
+
+static int check_count(const char *field, uint8_t count, uint8_t n)
+{
+    if (count == KV_QUORUM || count == KV_ALL || count <= n)
+        return KV_OK;
+    return kvi_error_set(KV_EINVAL, "%s is %u, more than kv_policy.n, which is %u", field, count,
+                         n);
+}
+
+int kvi_ring_check_quorums(const kvi_ring_policy *policy)
+{
+    int err = check_count("kv_policy.r", policy->r, policy->n);
+
+    return err ? err : check_count("kv_policy.w", policy->w, policy->n);
 }

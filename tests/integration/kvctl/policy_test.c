@@ -19,11 +19,13 @@
 /** Makes a placed store in n1, with one replica and the keyspaces s0, s1 and so on. */
 static void make_placed(unsigned spaces)
 {
+    const kv_policy one = {.size = sizeof one, .n = 1};
     kv_options o = KV_OPTIONS_INIT;
     char name[16];
     kv *db, *space;
 
     o.layout = KV_PLACED;
+    o.policy = &one;
     OK(kv_open(kvt_shell_path("n1"), &o, &db));
     for (unsigned i = 0; i < spaces; i++) {
         (void)snprintf(name, sizeof name, "s%u", i);

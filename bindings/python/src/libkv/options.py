@@ -57,7 +57,10 @@ class Condition(enum.IntEnum):
 
 @dataclass(frozen=True, kw_only=True)
 class Policy:
-    """The policy of a keyspace, as kv_policy. All fields except ttl are for clusters."""
+    """The policy of a keyspace, as kv_policy. All fields except ttl are for clusters.
+
+    n 0: the recorded one. A new keyspace then has as many replicas as the default keyspace.
+    """
 
     ttl: float | None = None
     n: int = 0

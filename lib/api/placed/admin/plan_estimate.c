@@ -10,6 +10,7 @@
 #include "api/placed/admin/checkup.h"
 #include "api/policy.h"
 #include "cluster/ring/loss.h"
+#include "cluster/ring/policy.h"
 #include "system/base/struct_size.h"
 
 /* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
@@ -17,10 +18,25 @@
  * 1 Gbit/s carries it. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
-int kvi_api_plan_step(const kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out)
+/* A search for the n of a keyspace. */
+typedef struct lookup {
+    const char *name;
+    uint8_t n;
+} lookup;
+
+static int take_n(void *user, const kvi_api_space_info *info)
+{
+    lookup *l = user;
+
+    l->n = strcmp(info->name, l->name) == 0 ? info->policy.n : l->n;
+    return KV_OK;
+}
+
+int kvi_api_plan_step(kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out)
 {
     kv_policy own;
     const kv_policy *policy = KVI_CURRENT_STRUCT(c->policy, &own);
+    lookup has = {c->space, KV_REPLICAS_MAX}; /* the plan fails later if the keyspace is missing */
     int err;
 
     *out = (kvi_ring_step){.what = c->what,
@@ -32,11 +48,15 @@ int kvi_api_plan_step(const kvi_api_store *s, const kv_ring_change *c, kvi_ring_
         return KV_OK;
     out->space = kvi_slice_of(c->space, strlen(c->space));
     err = kvi_api_check_policy(policy, true);
-    return err ? err : kvi_api_policy_resolve(s, policy, &out->policy);
+    if (!err && policy->n == 0)
+        err = kvi_api_placed_space_list(s, KVI_LSM_SEQ_LATEST, take_n, &has);
+    if (err)
+        return err;
+    out->policy = kvi_ring_policy_with_n(kvi_api_policy_convert(policy), has.n);
+    return kvi_ring_check_quorums(&out->policy);
 }
 
-int kvi_api_plan_apply(const kvi_api_store *s, const kvi_ring *ring, const kv_plan *plan,
-                       kvi_ring **out)
+int kvi_api_plan_apply(kvi_api_store *s, const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
 {
     kvi_ring_step steps[KVI_RING_STEPS_MAX];
     uint32_t count = 0;

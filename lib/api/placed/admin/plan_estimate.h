@@ -10,13 +10,13 @@
 #include "system/base/mem.h"
 #include "system/base/slice.h"
 
-/** Converts a checked change to a step of a plan. KV_EINVAL: its policy is invalid. */
-int kvi_api_plan_step(const kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out)
-    KVI_NODISCARD;
+/** Converts a checked change to a step of a plan. A policy with an n of 0 keeps that of its
+ *  keyspace, for which the call asks the node. KV_EINVAL: the policy is invalid. */
+int kvi_api_plan_step(kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out) KVI_NODISCARD;
 
 /** Applies the changes of a checked plan, except KV_RING_LOSE, like kvi_ring_apply(). */
-int kvi_api_plan_apply(const kvi_api_store *s, const kvi_ring *ring, const kv_plan *plan,
-                       kvi_ring **out) KVI_NODISCARD;
+int kvi_api_plan_apply(kvi_api_store *s, const kvi_ring *ring, const kv_plan *plan, kvi_ring **out)
+    KVI_NODISCARD;
 
 /** Fills in plan, which has been checked, except its id. stored: bytes on all members together.
  *  rate: kv_options.transfer_rate, which is assumed for all members. A failure sets no moves.

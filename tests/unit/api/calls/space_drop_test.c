@@ -65,7 +65,7 @@ Test(api_space_drop, keyspaces_are_listed_by_name_with_their_policies)
         cr_assert(strcmp(list[0].name, "a") == 0 && strcmp(list[1].name, "b") == 0 &&
                   !*list[2].name);
         cr_assert(list[0].ttl_ms == 0 && list[1].ttl_ms == 5);
-        cr_assert_eq(list[1].n, layout == KV_PLACED);
+        cr_assert_eq(list[1].n, layout == KV_PLACED ? 3 : 0);
         list[1].size = 0;
         cr_assert_eq(kv_spaces(t.db, list, &count), KV_EINVAL);
         cr_assert_eq(kv_spaces(t.db, NULL, NULL), KV_EINVAL);

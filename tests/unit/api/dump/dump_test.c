@@ -537,7 +537,7 @@ Test(api_dump, header_has_the_policy_or_is_refused, .fini = end)
     OK(kv_dump(from, take, NULL, NULL));
     while (kv_dump_policy(bytes.data, needed, &policy) == KV_ECORRUPT)
         cr_assert(policy.n == 0 && ++needed <= KV_DUMP_HEAD);
-    cr_assert(policy.n == 1 && policy.ttl_ms == 100000 && policy.mode == KV_AP);
+    cr_assert(policy.n == 3 && policy.ttl_ms == 100000 && policy.mode == KV_AP);
     for (size_t i = 0; i < needed; i++) {
         int err;
 

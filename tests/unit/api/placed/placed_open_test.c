@@ -27,8 +27,8 @@ PLACED_TEST(a_space_is_an_entry_of_the_ring)
     OK(kv_close(again));
     policy.ttl_ms = 999;
     FAILS(kv_space(t.db, "named", &policy, &again), KV_ECONFLICT, "named");
-    policy.r = 2;
-    FAILS(kv_space(t.db, "other", &policy, &again), KV_EINVAL, "kv_policy.r is 2");
+    policy.r = 4;
+    FAILS(kv_space(t.db, "other", &policy, &again), KV_EINVAL, "kv_policy.r is 4");
     OK(kv_close(space));
     OK(reopen());
     policy = (kv_policy)KV_POLICY_INIT;
@@ -54,7 +54,8 @@ PLACED_TEST(read_only_node_tells_another_policy_from_a_missing_keyspace)
 
 PLACED_TEST(longest_conflict_of_policies_keeps_all_fields_and_the_advice)
 {
-    const kv_policy strong = {.size = sizeof strong, .ttl_ms = KV_TTL_MAX - 1, .mode = KV_STRONG};
+    const kv_policy strong = {
+        .size = sizeof strong, .ttl_ms = KV_TTL_MAX - 1, .n = 1, .mode = KV_STRONG};
     char name[256] = "";
     kv *space;
 
@@ -95,6 +96,8 @@ Test(api_placed_open, weak_policy_logs_a_warning, .init = begin_machine, .fini =
 {
     kv *space;
 
+    options.policy = &policy;
+    policy.n = 1;
     OK(reopen());
     cr_assert_eq(warnings, 0);
     policy.n = 3;

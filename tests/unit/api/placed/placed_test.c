@@ -82,8 +82,8 @@ PLACED_TEST(invalid_arguments_are_refused_by_name)
     op = (kv_op)KV_OP_INIT;
     op.w = 9;
     FAILS(put("key", "value"), KV_EINVAL, "kv_op.w is 9");
-    op.w = 2;
-    FAILS(put("key", "value"), KV_EINVAL, "2");
+    op.w = 4;
+    FAILS(put("key", "value"), KV_EINVAL, "4");
     op = (kv_op)KV_OP_INIT;
     op.r = 1;
     FAILS(put("key", "value"), KV_EINVAL, "kv_op.r has no meaning");

@@ -89,8 +89,8 @@ RING_TEST(invalid_changes_of_a_policy_are_refused_by_name)
     FAILS(change_policy("none", &wanted), KV_ENOENT, "no keyspace");
     change.node = 1;
     FAILS(kv_ring_plan(t.db, &plan, NULL), KV_EINVAL, "node must be 0");
-    wanted.r = 2;
-    FAILS(change_policy("", &wanted), KV_EINVAL, "kv_policy.r is 2");
+    wanted.r = 4;
+    FAILS(change_policy("", &wanted), KV_EINVAL, "kv_policy.r is 4");
     wanted.size = 0;
     FAILS(change_policy("", &wanted), KV_EINVAL, "kv_policy.size");
     FAILS(kv_space_policy(t.db, &wanted), KV_EINVAL, "kv_policy.size");
