@@ -5,8 +5,11 @@
 #include "api/submitted.h"
 #include "api/wait.h"
 #include "cluster/identity/new_session.h"
+#include "cluster/jobs/value_limits.h"
 #include "cluster/ring/policy.h"
 #include "system/base/error.h"
+
+_Static_assert(KVI_VALUE_TAKEN_BY_ALL == KVI_API_MEMORY_MIN / 8, "the smallest limit of a node");
 
 static int write_records(void *store, kvi_lsm_write *w)
 {

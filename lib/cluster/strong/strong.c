@@ -2,6 +2,7 @@
  * The job of a request to a strong keyspace: its states and its attempts; see strong.h for the
  * contract.
  */
+#include "cluster/jobs/value_limits.h"
 #include "cluster/strong/bundle.h"
 #include "cluster/vclock/hlc.h"
 #include "system/base/error.h"
@@ -33,6 +34,21 @@ static int check_clock(kvi_strong *s)
                          (long long)(c->apart_ms / 1000));
 }
 
+/* Refuses a put that a voter cannot take, unless it was proposed already. KVI_PENDING: this node
+ * has yet to learn the limit of a voter. */
+static int check_size(kvi_strong *s)
+{
+    int err;
+
+    if (!s->request || KVI_LIKELY(!kvi_value_may_exceed(s->request)) || s->first)
+        return KV_OK;
+    err = kvi_value_check(s->job.cluster, s->request, s->voters.nodes, s->voters.count,
+                          s->deadline_ns);
+    if (err == KVI_PENDING)
+        s->resume_ns = kvi_strong_now(s) + KVI_VALUE_POLL_NS;
+    return err;
+}
+
 /* Returns true if the voters may omit an expired value. The refresh of a moving key needs the
  * value, because it may copy the register. */
 static bool omits_expired(const kvi_strong *s)
@@ -51,6 +67,8 @@ static void attempt(kvi_strong *s)
         err = kvi_strong_check_time(s);
     if (!err)
         err = check_clock(s);
+    if (!err)
+        err = check_size(s);
     if (err == KVI_PENDING || (!err && kvi_strong_awaits_jammed(s)))
         return;
     if (err) {

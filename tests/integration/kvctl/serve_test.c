@@ -78,7 +78,7 @@ TEST(value_that_the_node_cannot_receive_is_refused_at_once, TAGS(clock))
     kvt_nodes_keygen();
     kvt_node_start(1, "--create --replicas 1 --memory 8M");
     PRINTS("", K AWAIT "await 'k status'");
-    EXITS(3, "longer than the node accepts",
+    EXITS(3, "nothing was written; raise --memory of that node",
           K "head -c 6000000 /dev/zero | k put big --timeout 20s");
     PRINTS("v", K "k put k v && k get k");
 }

@@ -1,0 +1,33 @@
+/*
+ * Refuses a write that one of its replicas cannot take, before any replica has it. Each node limits
+ * values by its own memory budget, and the budgets may differ. A larger value would reach only some
+ * replicas: its write would be uncertain, and no repair could ever complete it.
+ *
+ * 1. Every node takes KVI_VALUE_TAKEN_BY_ALL bytes, so a smaller write needs no check.
+ * 2. A larger write waits briefly while the node learns the limits of its replicas
+ *    (kvi_cluster.value_max_of). Then it goes on without those that have not answered, because a
+ *    write must not depend on every replica.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_JOBS_VALUE_LIMITS_H
+#define KVI_JOBS_VALUE_LIMITS_H
+
+#include "cluster/jobs/request.h"
+#include "cluster/port/cluster.h"
+
+#define KVI_VALUE_TAKEN_BY_ALL ((size_t)512 << 10) /* the limit of the smallest budget */
+#define KVI_VALUE_POLL_NS      KVI_MS_NS           /* pause between checks for a limit */
+
+static inline bool kvi_value_may_exceed(const kvi_request *r)
+{
+    return r->value.len + r->items.bytes.len > KVI_VALUE_TAKEN_BY_ALL;
+}
+
+/** Checks a write against the limits of the `count` replicas in `nodes`. KV_ETOOBIG. KVI_PENDING:
+ *  call again after KVI_VALUE_POLL_NS; that is returned only in the first quarter of the timeout,
+ *  which ends at deadline_ns. */
+int kvi_value_check(const kvi_cluster *cluster, const kvi_request *r, const uint64_t *nodes,
+                    unsigned count, uint64_t deadline_ns) KVI_NODISCARD;
+
+#endif
