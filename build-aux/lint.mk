@@ -13,7 +13,7 @@ NODE_INCLUDE   = $(shell node -p 'path.resolve(process.execPath, "../../include/
 FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -isystem $(NODE_INCLUDE) -fPIC $(WARN_STRICT)
 
 # Each of these steps is the script .ci/lint-STEP.
-SCRIPTED = layers systems map protocol bindings events paths
+SCRIPTED = layers systems map protocol bindings events limits paths
 STEPS    = $(SCRIPTED) format size tests planted header amalgamation man shell python javascript warnings tidy
 
 .PHONY: lint $(STEPS:%=lint-%) lint-objects lint-small lint-tidy-cpp lint-analyzer lint-workflow format

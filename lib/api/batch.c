@@ -128,7 +128,9 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
     if (bytes > b->object.store->batch_max || b->bytes.len > b->object.store->batch_max - bytes ||
         kvi_api_batch_count(b) == UINT32_MAX)
         return kvi_error_set(KV_ETOOBIG,
-                             "the batch has %zu bytes, and %zu more would exceed the limit of %zu",
+                             "the batch has %zu bytes, and %zu more would exceed the limit of %zu; "
+                             "commit it in parts, or raise kv_options.memory: a batch may take "
+                             "1/8 of it, up to 512 MiB",
                              b->bytes.len, bytes, b->object.store->batch_max);
     err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
     if (!err)

@@ -119,32 +119,33 @@ int kvi_api_check_key(kvi_slice key)
     if (KVI_UNLIKELY(key.len == 0))
         return kvi_error_set(KV_EINVAL, "key is empty");
     if (KVI_UNLIKELY(key.len > KVI_API_KEY_MAX))
-        return kvi_error_set(KV_ETOOBIG, "the key has %zu bytes, more than the limit of %u",
+        return kvi_error_set(KV_ETOOBIG, "the key has %zu bytes, more than the fixed limit of %u",
                              key.len, KVI_API_KEY_MAX);
     return KV_OK;
 }
 
-/** Returns what limits the values of the store. Only the simulator sets a smaller limit than the
- *  budget does. */
-static const char *value_limit_of(const kvi_api_store *s)
+/** Only the simulator sets a smaller limit for values than the budget does. */
+KVI_COLD static int value_error(const kvi_api_store *s, size_t len)
 {
-    if (s->value_max == KVI_API_VALUE_MAX)
-        return "64 MiB in any store";
-    if (s->value_max < s->budget.limit / 8)
-        return "64 KiB in a store of kv_sim_open(), whatever its memory budget";
-    return "1/8 of kv_options.memory";
+    if (len > KVI_API_VALUE_MAX)
+        return kvi_error_set(KV_ETOOBIG, "the value has %zu bytes, more than the fixed limit of %u",
+                             len, KVI_API_VALUE_MAX);
+    if (s->value_max < kvi_min_size(s->budget.limit / 8, KVI_API_VALUE_MAX))
+        return kvi_error_set(KV_ETOOBIG,
+                             "the value has %zu bytes, more than this store's limit of %zu, which "
+                             "is fixed in a store of kv_sim_open(), whatever its memory budget",
+                             len, s->value_max);
+    return kvi_error_set(KV_ETOOBIG,
+                         "the value has %zu bytes, more than this store's limit of %zu; raise "
+                         "kv_options.memory, of which a value may take 1/8",
+                         len, s->value_max);
 }
 
 int kvi_api_check_value(const kvi_api_store *s, kvi_slice value)
 {
     if (KVI_UNLIKELY(!value.data && value.len > 0))
         return kvi_error_set(KV_EINVAL, "value is NULL, but its length is %zu", value.len);
-    if (KVI_UNLIKELY(value.len > s->value_max))
-        return kvi_error_set(KV_ETOOBIG,
-                             "the value has %zu bytes, more than this store's limit of %zu (at "
-                             "most %s)",
-                             value.len, s->value_max, value_limit_of(s));
-    return KV_OK;
+    return KVI_UNLIKELY(value.len > s->value_max) ? value_error(s, value.len) : KV_OK;
 }
 
 int kvi_api_check_bound(kvi_slice bound, const char *name)
@@ -152,7 +153,7 @@ int kvi_api_check_bound(kvi_slice bound, const char *name)
     if (!bound.data && bound.len > 0)
         return kvi_error_set(KV_EINVAL, "%s is NULL, but its length is %zu", name, bound.len);
     if (bound.len > KVI_API_KEY_MAX)
-        return kvi_error_set(KV_ETOOBIG, "%s has %zu bytes, more than the limit of %u", name,
+        return kvi_error_set(KV_ETOOBIG, "%s has %zu bytes, more than the fixed limit of %u", name,
                              bound.len, KVI_API_KEY_MAX);
     return KV_OK;
 }

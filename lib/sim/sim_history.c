@@ -136,7 +136,7 @@ static int grow(kv_history *h)
     if (h->count < h->cap)
         return KV_OK;
     if (h->count >= KVI_HISTORY_OPS_MAX)
-        return kvi_error_set(KV_ETOOBIG, "the history has 2^30 operations");
+        return kvi_error_set(KV_ETOOBIG, "the history has 2^30 operations, the fixed limit");
     ops = kvi_mem_resize(&h->mem, h->ops, cap * sizeof *ops);
     if (!ops)
         return kvi_error_set(KV_ENOMEM, "no memory for %u operations", cap);

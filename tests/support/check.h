@@ -10,6 +10,8 @@
 
 #include <string.h>
 
+#include "support/size_error.h"
+
 /** Requires that the call returns KV_OK. */
 #define OK(call) cr_assert_eq((call), KV_OK, "%s: %s", #call, kv_error_detail())
 
@@ -19,8 +21,8 @@
         int fails_with_ = (call);                                                         \
         cr_assert_eq(fails_with_, (code), "%s: %s (%s)", #call, kv_strerror(fails_with_), \
                      kv_error_detail());                                                  \
-        cr_assert(strstr(kv_error_detail(), (text)), "%s: the detail is \"%s\"", #call,   \
-                  kv_error_detail());                                                     \
+        cr_assert(strstr(kv_error_detail(), (text)) && kvt_explains_limit(fails_with_),   \
+                  "%s: the detail is \"%s\"", #call, kv_error_detail());                  \
     } while (0)
 
 #endif

@@ -373,7 +373,7 @@ int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *op, kv_
     kvi_os_cancel_point();
     /* A negative number that was converted is refused here too, before any array is accessed. */
     if (count > KV_GET_MANY_MAX)
-        return kvi_error_set(KV_ETOOBIG, "%zu keys are more than the limit of %u", count,
+        return kvi_error_set(KV_ETOOBIG, "%zu keys are more than the fixed limit of %u", count,
                              KV_GET_MANY_MAX);
     op = KVI_CURRENT_STRUCT(op, &own);
     if (results && count > 0 && kvi_api_result_current(results, &own_result) == &own_result &&

@@ -89,7 +89,7 @@ int kvi_dump_add(kvi_dump_stream *s, const void *data, size_t len)
     int err;
 
     if (len > UINT32_MAX - s->chunk.len)
-        return kvi_error_set(KV_ETOOBIG, "the siblings of a key have more than 4 GiB");
+        return kvi_error_set(KV_ETOOBIG, "the siblings of a key exceed the fixed limit of 4 GiB");
     err = reserve(s, len);
     return err ? err : kvi_buf_append(&s->chunk, data, len);
 }

@@ -230,11 +230,11 @@ static int check_limit(kvi_api_store *s, uint32_t id)
     if (id - KVI_KEYSPACE_NAMED < SPACES_MAX)
         return KV_OK;
     if (id == KVI_KEYSPACE_COPIES)
-        return kvi_error_set(KV_ETOOBIG, "the store has used up the ids of keyspaces");
+        return kvi_error_set(KV_ETOOBIG, "the store has used up its fixed number of keyspace ids");
     err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, count_named, &named);
     if (!err && named >= SPACES_MAX)
-        err = kvi_error_set(KV_ETOOBIG, "the store has %u keyspaces already, which is the limit",
-                            SPACES_MAX);
+        err = kvi_error_set(
+            KV_ETOOBIG, "the store has %u keyspaces already, which is the fixed limit", SPACES_MAX);
     return err;
 }
 

@@ -261,7 +261,8 @@ int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *r
 
     if (ow->ended == KV_ETOOBIG)
         return kvi_error_set(KV_ETOOBIG, "the watch has ended, because its keys took too much "
-                                         "memory: close it");
+                                         "memory: close it, and raise kv_watch_options.memory or "
+                                         "kv_options.memory");
     if (kvi_api_feed_is_dropped(&ow->follower))
         return end_watch(ow, kvi_error_set(KV_ENOENT, "the keyspace of the watch was dropped"));
     resume_snapshot(ow);

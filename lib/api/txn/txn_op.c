@@ -271,7 +271,7 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
     }
     if (t->ranges == KV_BATCH_RANGES_MAX)
         return kvi_error_set(KV_ETOOBIG,
-                             "the transaction deletes %u ranges already, which is the limit",
+                             "the transaction deletes %u ranges already, which is the fixed limit",
                              KV_BATCH_RANGES_MAX);
     err = keep_use(t, db);
     if (!err)

@@ -15,6 +15,7 @@
 
 #include "cluster/jobs/request.h"
 #include "cluster/port/cluster.h"
+#include "system/base/error.h"
 
 #define KVI_VALUE_TAKEN_BY_ALL ((size_t)512 << 10) /* the limit of the smallest budget */
 #define KVI_VALUE_POLL_NS      KVI_MS_NS           /* pause between checks for a limit */
@@ -22,6 +23,14 @@
 static inline bool kvi_value_may_exceed(const kvi_request *r)
 {
     return r->value.len + r->items.bytes.len > KVI_VALUE_TAKEN_BY_ALL;
+}
+
+/** Describes the error with which a replica has answered a read. It has no detail. */
+static inline const char *kvi_value_read_error_text(int err)
+{
+    return err == KV_ETOOBIG ? "the values of a key are too large to be sent to this store; raise "
+                               "kv_options.memory here and at the replicas, or delete the key"
+                             : kvi_error_name(err);
 }
 
 /** Checks a write against the limits of the `count` replicas in `nodes`. KV_ETOOBIG. KVI_PENDING:

@@ -143,7 +143,7 @@ int kvi_ring_split(const kvi_ring *ring, kvi_ring **out)
 
     if (!kvi_ring_can_split(ring))
         return kvi_error_set(KV_ETOOBIG,
-                             "the ring has %" PRIu32 " partitions, which cannot be split any more",
+                             "the ring has %" PRIu32 " partitions, which is the fixed limit",
                              ring->partitions);
     head.bits++;
     head.splits++;
@@ -228,7 +228,7 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
     if (kvi_ring_is_full(ring))
         return kvi_error_set(KV_ETOOBIG,
                              "the ring has %" PRIu32
-                             " partitions, which are enough for at most %" PRIu32 " members",
+                             " partitions, for which the fixed limit is %" PRIu32 " members",
                              ring->partitions, kvi_ring_capacity(ring->head.bits));
     err = member->weight > 0 ? kvi_ring_check_idle(ring) : KV_OK;
     if (!err)

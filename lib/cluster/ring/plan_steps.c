@@ -48,7 +48,8 @@ int kvi_ring_apply(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t co
     kvi_ring *last = NULL;
 
     if (count > KVI_RING_STEPS_MAX)
-        return kvi_error_set(KV_ETOOBIG, "a plan can have at most %u changes", KVI_RING_STEPS_MAX);
+        return kvi_error_set(KV_ETOOBIG, "a plan has a fixed limit of %u changes",
+                             KVI_RING_STEPS_MAX);
     for (uint32_t i = 0; i < count; i++)
         if (steps[i].what == KVI_RING_STEP_POLICY)
             return kvi_ring_apply_policies(ring, steps, count, out);

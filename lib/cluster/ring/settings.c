@@ -101,10 +101,10 @@ static int check_space(const kvi_ring *ring, const char *name, const kvi_ring_po
                              KVI_RING_NAME_MAX);
     if (ring->space_count >= KVI_RING_SPACES_MAX)
         return kvi_error_set(KV_ETOOBIG,
-                             "the ring has %" PRIu32 " keyspaces already, which is the limit",
+                             "the ring has %" PRIu32 " keyspaces already, which is the fixed limit",
                              ring->space_count);
     if (ring->head.next_space_id == UINT32_MAX)
-        return kvi_error_set(KV_ETOOBIG, "the ring has used up the ids of keyspaces");
+        return kvi_error_set(KV_ETOOBIG, "the ring has used up its fixed number of keyspace ids");
     return kvi_ring_check_policy(policy);
 }
 

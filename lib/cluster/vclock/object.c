@@ -21,10 +21,11 @@ int kvi_object_grow(kvi_object *o, size_t count)
     kvi_sibling *siblings;
 
     if (count > KVI_OBJECT_SIBLINGS_MAX)
-        return kvi_error_set(KV_ETOOBIG,
-                             "the key has %zu siblings, more than the limit of %u: write it with a "
-                             "context that covers them",
-                             count, KVI_OBJECT_SIBLINGS_MAX);
+        return kvi_error_set(
+            KV_ETOOBIG,
+            "the key has %zu siblings, more than the fixed limit of %u: write it with a "
+            "context that covers them",
+            count, KVI_OBJECT_SIBLINGS_MAX);
     siblings = o->siblings && !o->in_room
                    ? kvi_mem_resize(o->mem, o->siblings, count * sizeof *siblings)
                    : kvi_mem_alloc(o->mem, count * sizeof *siblings);

@@ -20,10 +20,11 @@ KVI_NOINLINE static int enlarge(kvi_vv *c, size_t count)
     kvi_dot *entries;
 
     if (count > KVI_VV_ACTORS_MAX)
-        return kvi_error_set(KV_ETOOBIG,
-                             "the version vector of a key has %zu actors, more than the limit of "
-                             "%u: too many sessions of nodes have written the key",
-                             count, KVI_VV_ACTORS_MAX);
+        return kvi_error_set(
+            KV_ETOOBIG,
+            "the version vector of a key has %zu actors, more than the fixed limit of "
+            "%u: too many sessions of nodes have written the key",
+            count, KVI_VV_ACTORS_MAX);
     cap = kvi_min_size(cap, KVI_VV_ACTORS_MAX); /* so kvi_vv_reserve() need not check the limit */
     entries = kvi_mem_resize(c->mem, c->in_room ? NULL : c->entries, cap * sizeof *entries);
     if (!entries)

@@ -143,7 +143,8 @@ int kvi_wire_add(kvi_buf *b, const kvi_wire_message *message)
     if (err != KVI_AGAIN)
         return err;
     return kvi_error_set(KV_ETOOBIG,
-                         "an envelope of %u messages and %zu bytes has no space for %zu more",
+                         "an envelope of %u messages and %zu bytes has no space for %zu more; "
+                         "its limit is fixed",
                          kvi_wire_count(b), b->len, kvi_wire_message_len(message));
 }
 

@@ -274,7 +274,8 @@ static int begin(kvi_wire_reassembler *g, const kvi_wire_fragment *f, kvi_wire_r
     if (bytes_len > g->limits.bytes)
         return kvi_error_set(
             KV_ETOOBIG,
-            "another node sends an envelope of %u bytes in fragments, more than the limit of %zu",
+            "another node sends an envelope of %u bytes in fragments, more than the limit of %zu; "
+            "raise kv_options.memory",
             f->total_len, g->limits.bytes);
     if (g->slots_used == g->limits.envelopes || bytes_len > g->limits.bytes - g->held)
         return kvi_error_set(KV_EBUSY,

@@ -28,7 +28,7 @@ static int begin_field(encoder *w, enum kvi_manifest_field id, size_t max_len, u
 
     if (w->out->len - w->start + 1 + max_len > KVI_JOURNAL_PAYLOAD_MAX - KVI_CRYPT_TRAILER_LEN)
         return kvi_error_set(KV_ETOOBIG,
-                             "a manifest record would exceed the limit of %" PRIu32 " bytes",
+                             "a manifest record would exceed the fixed limit of %" PRIu32 " bytes",
                              KVI_JOURNAL_PAYLOAD_MAX);
     err = kvi_buf_reserve(w->out, 1 + max_len);
     if (err)

@@ -76,7 +76,7 @@ int kvi_range_tombstone_edit_add(kvi_range_tombstone_edit *e, kvi_range_tombston
     int err = KV_OK;
 
     if (kvi_range_tombstone_edit_added(e) == KVI_RANGE_TOMBSTONES_MAX)
-        err = kvi_error_set(KV_ETOOBIG, "the limit of %" PRIu32 " deleted ranges is exceeded",
+        err = kvi_error_set(KV_ETOOBIG, "the fixed limit of %" PRIu32 " deleted ranges is exceeded",
                             KVI_RANGE_TOMBSTONES_MAX);
     if (!err)
         err = kvi_buf_append(&e->added, &t, sizeof(kvi_range_tombstone *));

@@ -68,7 +68,9 @@ static int make_space(kvi_sst_block_builder *b, kvi_slice key, kvi_slice value)
                 KVI_SST_SLOT_LEN >
             KVI_SST_BLOCK_MAX)
         return kvi_error_set(
-            KV_ETOOBIG, "a block of %zu bytes has no space for a key of %zu and a value of %zu",
+            KV_ETOOBIG,
+            "a block of %zu bytes has no space for a key of %zu and a value of %zu; "
+            "its limit is fixed",
             kvi_sst_block_builder_len(b), key.len, value.len);
     if (head_len(b->count + 1) > b->gap)
         err = widen_gap(b);

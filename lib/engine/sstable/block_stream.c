@@ -32,8 +32,9 @@ int kvi_sst_block_stream(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offs
     int err = KV_OK;
 
     if (value.len > KVI_SST_BLOCK_MAX - head.len)
-        return kvi_error_set(KV_ETOOBIG, "a block of %zu bytes has no space for a value of %zu",
-                             head.len, value.len);
+        return kvi_error_set(
+            KV_ETOOBIG, "a block of %zu bytes has no space for a value of %zu; its limit is fixed",
+            head.len, value.len);
     s.hasher = kvi_hasher_new(ctx->mem, kvi_sst_block_seed(kvi_sst_store_seed(ctx, file_no),
                                                            file_no, offset, KVI_SST_DATA));
     if (!s.hasher)

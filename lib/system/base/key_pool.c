@@ -122,7 +122,9 @@ static int take_bytes(kvi_key_pool *p, size_t bytes, size_t most, uint8_t **out)
 static int too_big(size_t has, size_t more, size_t limit)
 {
     return kvi_error_set(
-        KV_ETOOBIG, "the transaction has %zu bytes, and %zu more would exceed the limit of %zu",
+        KV_ETOOBIG,
+        "the transaction has %zu bytes, and %zu more would exceed the limit of %zu; "
+        "raise kv_options.memory: a transaction may take 1/8 of it, up to 512 MiB",
         has, more, limit);
 }
 

@@ -4,6 +4,7 @@
  */
 #include "cluster/coordinator/pages/scan.h"
 
+#include "cluster/jobs/value_limits.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
@@ -364,7 +365,7 @@ static void run_round(kvi_scanner *s)
     else if (s->failure)
         finish(s,
                kvi_error_set(s->failure, "the replicas could not read a page of an iteration: %s",
-                             kvi_error_name(s->failure)));
+                             kvi_value_read_error_text(s->failure)));
     else /* wait until a replica returns or the timeout passes */
         kvi_job_wake(&s->job, s->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
 }

@@ -383,7 +383,8 @@ static int advance(kvi_cluster_watch *w)
     int err;
 
     if (w->ended == KV_ETOOBIG)
-        return kvi_error_set(KV_ETOOBIG, "the watch has ended: its keys exceed its memory");
+        return kvi_error_set(KV_ETOOBIG, "the watch has ended: its keys exceed its memory; "
+                                         "raise kv_watch_options.memory or kv_options.memory");
     if (w->ended)
         return kvi_error_set(w->ended, "the watch has ended: its keyspace is gone");
     err = w->ended = kvi_topic_follow_ring(w->follower.topic);

@@ -240,13 +240,14 @@ static int check_size(const kvi_decision *d, const kvi_update *u)
             data += item->object.siblings[k].value.len;
     }
     if (need > KVI_WIRE_ENVELOPE_MAX - ENVELOPE_EXTRA)
-        return kvi_error_set(KV_ETOOBIG, "the write and the siblings of its keys are larger than a "
-                                         "message between nodes can be");
+        return kvi_error_set(KV_ETOOBIG, "the write and the siblings of its keys exceed the fixed "
+                                         "limit of a message between nodes");
     need -= kvi_min_size(need - data, METADATA_FREE);
     if (need > d->job->cluster->batch_max)
         return kvi_error_set(
             KV_ETOOBIG,
-            "the write and the siblings of its keys have %zu bytes, more than the limit of %zu",
+            "the write and the siblings of its keys have %zu bytes, more than the limit of %zu; "
+            "replace the siblings, or raise kv_options.memory of the nodes",
             need, d->job->cluster->batch_max);
     return KV_OK;
 }

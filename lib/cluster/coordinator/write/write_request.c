@@ -49,7 +49,7 @@ static int check(const kvi_wire_forward *ask)
                                   : ask->key.len == 0)
         return kvi_error_set(KV_EINVAL, "a write has no key, or a batch has a context");
     if (ask->op == KVI_WIRE_BATCH && ask->items.count > KVI_UPDATE_KEYS_MAX)
-        return kvi_error_set(KV_ETOOBIG, "a batch has %u writes, more than the limit of %u",
+        return kvi_error_set(KV_ETOOBIG, "a batch has %u writes, more than the fixed limit of %u",
                              ask->items.count, KVI_UPDATE_KEYS_MAX);
     return KV_OK;
 }

@@ -38,8 +38,10 @@ static int measure(const kvi_lsm *l, const kvi_lsm_write *w, kvi_lsm_write_size 
 
         KVI_ASSERT(op->key.len > 0 && op->key.len <= KVI_LSM_KEY_MAX);
         if (value_len > max || (sum += op->key.len + value_len) > max)
-            return kvi_error_set(
-                KV_ETOOBIG, "a write has at least %zu bytes, more than the limit of %zu", sum, max);
+            return kvi_error_set(KV_ETOOBIG,
+                                 "a write has at least %zu bytes, more than the limit of %zu; "
+                                 "raise kv_options.memory, or write less at once",
+                                 sum, max);
         if (op->kind == KVI_KIND_PUT_EXPIRING) {
             value_len += KVI_EXPIRES_LEN;
         } else if (op->kind != KVI_KIND_PUT) {
@@ -52,7 +54,8 @@ static int measure(const kvi_lsm *l, const kvi_lsm_write *w, kvi_lsm_write_size 
     }
     if (memtable > KVI_MEMTABLE_MAX || payload > KVI_JOURNAL_PAYLOAD_MAX)
         return kvi_error_set(KV_ETOOBIG,
-                             "a write of %u operations is too large for a memtable or a log record",
+                             "a write of %u operations exceeds the fixed limit of a memtable or "
+                             "a log record",
                              w->count);
     out->memtable = (size_t)memtable;
     out->payload = (size_t)payload;

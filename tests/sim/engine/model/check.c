@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "sim/engine/model/impl.h"
+#include "support/size_error.h"
 
 #define RISK_ONE_IN 20u
 #define RISK_CALLS  6u
@@ -29,7 +30,8 @@ bool kvt_twin_fail(kvt_twin *m, const char *format, ...)
 bool kvt_twin_expect(kvt_twin *m, const char *call, int result, int expected)
 {
     if (result == expected)
-        return true;
+        return kvt_explains_limit(result) ||
+               kvt_twin_fail(m, "%s names no option: %s", call, kv_error_detail());
     return kvt_twin_fail(m, "%s answered %d (%s), not %d", call, result,
                          result < KV_ENOTFOUND ? CALL(m, kv_error_detail)()
                                                : CALL(m, kv_strerror)(result),

@@ -177,7 +177,7 @@ Test(api_get_many, wrong_arguments_are_named, .init = begin, .fini = end)
     FAILS(kv_get_many(t.db, keys, 1, NULL, NULL, NULL), KV_EINVAL,
           "results and codes are both NULL");
     FAILS(kv_get_many(t.db, keys, (size_t)-1, NULL, results, codes), KV_ETOOBIG,
-          "more than the limit");
+          "more than the fixed limit");
     op.ttl_ms = 1;
     FAILS(kv_get_many(t.db, keys, 1, &op, results, codes), KV_EINVAL, "ttl_ms");
     results[0].size = 1;

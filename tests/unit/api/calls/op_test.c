@@ -133,8 +133,10 @@ STORE_TEST(a_bad_key_is_refused)
     all_refuse(NULL, 0, KV_EINVAL, "key is NULL");
     all_refuse(NULL, 5, KV_EINVAL, "key is NULL");
     all_refuse("", 0, KV_EINVAL, "key is empty");
-    all_refuse(bytes, 65536, KV_ETOOBIG, "the key has 65536 bytes, more than the limit of 65535");
-    all_refuse(bytes, 70000, KV_ETOOBIG, "the key has 70000 bytes, more than the limit of 65535");
+    all_refuse(bytes, 65536, KV_ETOOBIG,
+               "the key has 65536 bytes, more than the fixed limit of 65535");
+    all_refuse(bytes, 70000, KV_ETOOBIG,
+               "the key has 70000 bytes, more than the fixed limit of 65535");
     all_refuse(bytes, SIZE_MAX, KV_ETOOBIG, "the key has");
 }
 
