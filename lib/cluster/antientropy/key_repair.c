@@ -320,9 +320,10 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* If other replicas were unavailable or had a full disk, the error counts as the peer's. */
+    /* If other replicas were unavailable, had a full disk or could not send their version, the
+     * error counts as the peer's. */
     end(m, (kvi_exchange_problem){
-               err, err == KV_EUNAVAILABLE ||
+               err, err == KV_EUNAVAILABLE || err == KV_ETOOBIG ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 

@@ -2,7 +2,8 @@
  * Handles messages that are too long to be sent, or longer than their receiver accepts
  * (peers/peers.h). A refusal is logged if the message is the shortest that the receiver's session
  * has refused so far. A request that waits for the message fails at once, instead of resending it
- * until the timeout. Only an OFFER is left to time out.
+ * until the timeout. Only an OFFER and a REGISTER are left to time out, because their writes were
+ * checked before (jobs/value_limits.h).
  *
  * Runs on the owner thread.
  */
@@ -53,6 +54,8 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
         m.u.survey_answer = (kvi_wire_survey_answer){.id = u->label.id, .err = KV_ETOOBIG};
     } else if (m.kind == KVI_WIRE_PROXY_ANSWER) {
         m.u.proxy_answer = (kvi_wire_forward_answer){.seq = u->label.id, .err = KV_ETOOBIG};
+    } else if (m.kind == KVI_WIRE_REGISTER_ANSWER) {
+        m.u.reg_answer = (kvi_wire_register_answer){.id = u->label.id, .err = KV_ETOOBIG};
     } else {
         m.u.scan_answer.id = u->label.id;
         m.u.scan_answer.err = KV_ETOOBIG;
@@ -76,7 +79,8 @@ void kvi_node_report_oversized(kvi_node *n)
         else if (u.label.kind == KVI_WIRE_FORWARD || u.label.kind == KVI_WIRE_FORWARD_WITNESSED)
             refuse_forward(n, &u);
         else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
-                 u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER)
+                 u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER ||
+                 u.label.kind == KVI_WIRE_REGISTER_ANSWER)
             answer(n, &u);
     }
 }

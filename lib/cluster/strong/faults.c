@@ -1,6 +1,6 @@
 /*
- * What a proposer does if voters are dead, restored from a backup, or out of disk space: it asks
- * again, or fails with the reason; see strong.h, 6, 8, 13 and 15.
+ * What a proposer does if voters are dead, restored from a backup, out of disk space, or cannot
+ * send their version: it asks again, or fails with the reason; see strong.h, 6, 8, 13 and 15.
  */
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
@@ -114,6 +114,18 @@ static void take_full_disk(kvi_strong *s, unsigned i)
                       kvi_count_bits(s->no_space), s->voters.count));
 }
 
+/* Handles KV_ETOOBIG from voter i, whose version is too long to be sent to this node. Asking again
+ * would not help, so the job ends unless the other voters are a quorum. */
+static void take_too_long(kvi_strong *s, unsigned i)
+{
+    s->too_long |= UINT32_C(1) << i;
+    s->voter[i].resend.due_ns = kvi_strong_now(s) + KVI_STRONG_RESEND_MAX_NS;
+    if (!kvi_electorate_is_quorum(&s->voters, kvi_electorate_all(&s->voters) & ~s->too_long))
+        kvi_strong_finish(s, kvi_error_set(KV_ETOOBIG,
+                                           "cannot read the key: its value is too large to be sent "
+                                           "to this store; raise kv_options.memory"));
+}
+
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err)
 {
     uint32_t bit = UINT32_C(1) << i;
@@ -127,4 +139,6 @@ void kvi_strong_take_error(kvi_strong *s, unsigned i, int err)
     s->ask_all_ns = 0;
     if (err == KV_ENOSPC)
         take_full_disk(s, i);
+    else if (err == KV_ETOOBIG)
+        take_too_long(s, i);
 }

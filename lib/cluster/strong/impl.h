@@ -101,6 +101,7 @@ typedef struct kvi_strong {
     uint64_t removed;
     uint32_t unreadable; /* bit mask of the voters whose stored register is corrupt */
     uint32_t no_space;   /* voters of the current round whose disk is full */
+    uint32_t too_long;   /* voters of the current round whose version this node cannot receive */
     uint32_t erring;    /* voters that have answered this round with an error other than KV_EBUSY */
     bool insists;       /* the job has asked voters with a full disk to use their reserve */
     bool left_behind;   /* a voter has refused the refresh's ACCEPT in this attempt */

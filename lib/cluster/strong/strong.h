@@ -41,7 +41,8 @@
  *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the timeout
  *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
  *    its timeout if too many voters have a full disk.
- *    KV_ETOOBIG: it was never proposed, because a voter cannot take it (jobs/value_limits.h).
+ *    KV_ETOOBIG: it was never proposed, because a voter cannot take it (jobs/value_limits.h), or
+ *    because this node cannot receive the version that the key has.
  * 7. If the ring changes, a request goes on with the new voters (kvi_strong_find_voters()).
  * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
  *    others are no quorum, the request starts again and needs the answers of all voters.

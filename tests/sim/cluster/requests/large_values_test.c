@@ -1,7 +1,8 @@
 /*
  * Large values among nodes and clients with different memory budgets. Each node is a replica of
  * each key. A put has a definite answer: it succeeds, or a limit refuses it, and the detail names
- * the option that raises this limit. Afterwards each node that runs reads the right value.
+ * the option that raises this limit. Afterwards each node reads the right value.
+ * A client with a small budget may be refused a value that it cannot receive, in the same way.
  */
 #include <criterion/criterion.h>
 #include <stdlib.h>
@@ -61,15 +62,23 @@ static size_t limit_at(const world *w, unsigned at)
     return least / 8;
 }
 
+/** Returns whether err says that the value of the key is too large for the client. */
+static bool exceeds_client(const world *w, unsigned at, int err)
+{
+    return at == CLIENT && w->len > w->memory[CLIENT] / 8 && err == KV_ETOOBIG &&
+           strstr(kv_error_detail(), "kv_options.memory");
+}
+
 static void check_readers(const world *w)
 {
     kv_result r = KV_RESULT_INIT;
 
-    for (unsigned i = 0; i < NODES; i++) {
+    for (unsigned i = 0; i <= CLIENT; i++) {
         int err = kv_get(w->db[i], "{key}", 5, NULL, &r);
 
-        cr_assert(err == KV_OK && r.values[0].len == w->len, "SEED=%llu: node %u: %s (%s)", w->seed,
-                  i, kv_strerror(err), kv_error_detail());
+        cr_assert(exceeds_client(w, i, err) || (err == KV_OK && r.values[0].len == w->len),
+                  "SEED=%llu: machine %u: %s (%s)", w->seed, i, kv_strerror(err),
+                  kv_error_detail());
     }
     kv_result_free(&r);
 }
@@ -96,9 +105,9 @@ static void put(world *w, unsigned at, size_t len)
                   ? put_in_batch(w, at, len)
                   : kv_put(w->db[at], "{key}", 5, w->value, len, NULL, NULL);
 
-    cr_assert_eq(err, len <= limit_at(w, at) ? KV_OK : KV_ETOOBIG,
-                 "SEED=%llu: %zu bytes at machine %u, which may put %zu: %s (%s)", w->seed, len, at,
-                 limit_at(w, at), kv_strerror(err), kv_error_detail());
+    cr_assert(exceeds_client(w, at, err) || err == (len <= limit_at(w, at) ? KV_OK : KV_ETOOBIG),
+              "SEED=%llu: %zu bytes at machine %u, which may put %zu: %s (%s)", w->seed, len, at,
+              limit_at(w, at), kv_strerror(err), kv_error_detail());
     cr_assert(!err || strstr(kv_error_detail(), "kv_options.memory"), "%s", kv_error_detail());
     w->len = err ? w->len : len;
     kv_sim_run(w->sim, KVI_SECOND_NS);
@@ -110,6 +119,7 @@ static void put_beside_stopped_node(world *w)
 {
     unsigned stopped = below(w, NODES);
 
+    put(w, 0, 1);
     OK(kv_close(w->db[CLIENT]));
     open_machine(w, CLIENT);
     kv_sim_pause(w->sim, stopped, 1);
