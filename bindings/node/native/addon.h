@@ -9,6 +9,7 @@
  * 2. Callbacks of requests run only in kv_step() or kv_close(), and never call JavaScript.
  * 3. A call of Node-API fails while its environment is being terminated. It then leaves a NULL
  *    napi_value, which later calls refuse. So most results need no check.
+ * 4. All timers are libuv's, because the tests of a program may replace those of JavaScript.
  */
 #ifndef KV_NODE_ADDON_H
 #define KV_NODE_ADDON_H
@@ -61,9 +62,10 @@ typedef struct store {
     napi_async_cleanup_hook_handle hook;
     napi_async_work work; /* NULL unless the thread pool opens or closes the store */
     napi_deferred promise;
+    uv_timer_t timer;     /* for the next step, or the next attempt to complete the open */
+    uv_idle_t idle;       /* active while a step is due at once */
     uint64_t deadline_ns; /* of the wait for the cluster, by uv_hrtime() */
-    bool attaches;        /* addon_attach() has been called */
-    bool polls;           /* poll is initialized, and libuv has not released it */
+    unsigned handles;     /* those of poll, timer and idle that libuv has not released */
     bool ending;          /* the environment or the process ends */
     int err;              /* result of the last work in the thread pool */
     char detail[1024];
@@ -100,6 +102,9 @@ napi_value addon_throw_for_key(napi_env env, int err, size_t key_len);
 /* options.c. out must not move afterwards. */
 void addon_read_options(napi_env env, napi_value from, open_options *out);
 
+/* store.c. Calls onReady at kv_next_deadline(). That does not keep the event loop alive. */
+void addon_schedule_step(store *s);
+
 /* requests.c. Blocks until no request is pending, and discards the outcomes. */
 void addon_finish_requests(store *s);
 
@@ -108,7 +113,6 @@ void addon_free_objects(store *s);
 
 /* The functions that the module exports. */
 napi_value addon_open(napi_env env, napi_callback_info info);
-napi_value addon_attach(napi_env env, napi_callback_info info);
 napi_value addon_close(napi_env env, napi_callback_info info);
 napi_value addon_submit(napi_env env, napi_callback_info info);
 napi_value addon_step(napi_env env, napi_callback_info info);

@@ -151,7 +151,7 @@ void addon_finish_requests(store *s)
 /* step(store) */
 napi_value addon_step(napi_env env, napi_callback_info info)
 {
-    napi_value handle = NULL, due = NULL;
+    napi_value handle = NULL;
     outcomes o = {.env = env};
 
     addon_arguments(env, info, 1, &handle);
@@ -165,8 +165,7 @@ napi_value addon_step(napi_env env, napi_callback_info info)
         uv_unref((uv_handle_t *)&o.store->poll);
     if (err != KV_OK)
         return addon_throw(env, err);
-    napi_create_double(env, (double)kv_next_deadline(o.store->db) / NS_PER_MS, &due);
-    napi_set_element(env, o.array, o.length, due);
+    addon_schedule_step(o.store);
     return o.array;
 }
 

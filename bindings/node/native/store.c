@@ -3,12 +3,14 @@
  *
  * A store is closed by the first of these: addon_close(), the end of its environment, or exit().
  * The last two end its requests, and block their thread until libkv's threads have ended.
- * The struct is freed when the store is closed, no work runs, and libuv has released the poll.
+ * The struct is freed when the store is closed, no work runs, and libuv has released its handles.
  */
 #include "addon.h"
 
 #include <stdio.h>
 #include <stdlib.h>
+
+#define ATTACH_INTERVAL_MS 20
 
 static _Thread_local store *stores;
 
@@ -43,20 +45,8 @@ static int choose_keyspace(store *s)
     return KV_OK;
 }
 
-static int open_locked(store *s)
-{
-    const open_options *o = &s->options;
-    uint64_t timeout_ms = o->store.timeout_ms ? o->store.timeout_ms : KV_TIMEOUT_DEFAULT_MS;
-    int err = kv_open(o->path, &o->store, &s->db);
-
-    if (err == KV_OK && kv_pollfd(s->db) < 0)
-        err = kv_fail(KV_EMFILE, "no descriptor is left for the event loop");
-    s->deadline_ns = uv_hrtime() + timeout_ms * NS_PER_MS;
-    return err != KV_OK || o->awaits_cluster ? err : choose_keyspace(s);
-}
-
 /* Completes the open if the store knows its cluster. Nothing can interrupt a blocking call, and a
-   long one would delay exit() and occupy a thread of the pool. So JavaScript polls with this. */
+   long one would delay exit() and occupy a thread of the pool. So a timer repeats this. */
 static int attach_locked(store *s)
 {
     kv_op briefly = KV_OP_INIT;
@@ -67,6 +57,20 @@ static int attach_locked(store *s)
     if (err == KV_EUNAVAILABLE && uv_hrtime() < s->deadline_ns)
         return KV_OK;
     return err != KV_OK ? err : choose_keyspace(s);
+}
+
+static int open_locked(store *s)
+{
+    const open_options *o = &s->options;
+    uint64_t timeout_ms = o->store.timeout_ms ? o->store.timeout_ms : KV_TIMEOUT_DEFAULT_MS;
+    int err = kv_open(o->path, &o->store, &s->db);
+
+    if (err == KV_OK && kv_pollfd(s->db) < 0)
+        err = kv_fail(KV_EMFILE, "no descriptor is left for the event loop");
+    s->deadline_ns = uv_hrtime() + timeout_ms * NS_PER_MS;
+    if (err != KV_OK)
+        return err;
+    return o->awaits_cluster ? attach_locked(s) : choose_keyspace(s);
 }
 
 static void open_in_pool(napi_env env, void *data)
@@ -102,7 +106,7 @@ static void close_for_good(store *s)
 
 static void free_if_unused(store *s)
 {
-    if (s->work || s->polls || s->db)
+    if (s->work || s->handles > 0 || s->db)
         return;
     if ((*s->link = s->next))
         s->next->link = s->link;
@@ -113,19 +117,31 @@ static void free_if_unused(store *s)
     free(s);
 }
 
-static void on_poll_closed(uv_handle_t *poll)
+static void on_handle_closed(uv_handle_t *handle)
 {
-    store *s = poll->data;
+    store *s = handle->data;
 
-    s->polls = false;
+    s->handles--;
     free_if_unused(s);
 }
 
-/* This must precede kv_close(), which closes the descriptor. */
-static void stop_polling(store *s)
+static void adopt_handle(store *s, uv_handle_t *handle)
 {
-    if (s->polls && !uv_is_closing((uv_handle_t *)&s->poll))
-        uv_close((uv_handle_t *)&s->poll, on_poll_closed);
+    handle->data = s;
+    s->handles++;
+    uv_unref(handle);
+}
+
+/* This must precede the kv_close() of a store that is polled, which closes the descriptor. */
+static void close_handles(store *s)
+{
+    uv_handle_t *all[] = {(uv_handle_t *)&s->poll, (uv_handle_t *)&s->timer,
+                          (uv_handle_t *)&s->idle};
+
+    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
+        if (all[i]->data && !uv_is_closing(all[i]))
+            uv_close(all[i], on_handle_closed);
+    }
 }
 
 static void on_environment_end(napi_async_cleanup_hook_handle hook, void *data)
@@ -133,7 +149,7 @@ static void on_environment_end(napi_async_cleanup_hook_handle hook, void *data)
     store *s = data;
 
     (void)hook;
-    stop_polling(s);
+    close_handles(s);
     close_for_good(s);
     free_if_unused(s);
 }
@@ -151,14 +167,11 @@ static void register_exit_handler(void)
     atexit(on_process_exit);
 }
 
-static void on_readable(uv_poll_t *poll, int status, int events)
+static void call_on_ready(store *s)
 {
-    store *s = poll->data;
     napi_handle_scope scope = NULL;
     napi_value host = NULL, exception = NULL;
 
-    (void)status;
-    (void)events;
     napi_open_handle_scope(s->env, &scope);
     napi_get_reference_value(s->env, s->host, &host);
     if (napi_make_callback(s->env, s->context, host, addon_field(s->env, host, "onReady"), 0, NULL,
@@ -166,6 +179,37 @@ static void on_readable(uv_poll_t *poll, int status, int events)
         napi_get_and_clear_last_exception(s->env, &exception) == napi_ok)
         napi_fatal_exception(s->env, exception);
     napi_close_handle_scope(s->env, scope);
+}
+
+static void on_readable(uv_poll_t *poll, int status, int events)
+{
+    (void)status;
+    (void)events;
+    call_on_ready(poll->data);
+}
+
+static void on_step_due(uv_timer_t *timer)
+{
+    call_on_ready(timer->data);
+}
+
+static void on_idle(uv_idle_t *idle)
+{
+    uv_idle_stop(idle);
+    call_on_ready(idle->data);
+}
+
+void addon_schedule_step(store *s)
+{
+    int64_t due_ns = kv_next_deadline(s->db);
+
+    /* Before libuv 1.45, a timer that keeps restarting itself without a delay starves all I/O. */
+    if (due_ns == 0)
+        uv_idle_start(&s->idle, on_idle);
+    else if (due_ns > 0)
+        uv_timer_start(&s->timer, on_step_due, ((uint64_t)due_ns + NS_PER_MS - 1) / NS_PER_MS, 0);
+    else
+        uv_timer_stop(&s->timer);
 }
 
 static void start_polling(store *s)
@@ -178,13 +222,24 @@ static void start_polling(store *s)
         close_for_good(s);
         return;
     }
-    s->polls = true;
-    s->poll.data = s;
+    adopt_handle(s, (uv_handle_t *)&s->poll);
     uv_poll_start(&s->poll, UV_READABLE, on_readable);
-    uv_unref((uv_handle_t *)&s->poll);
 }
 
-/* Settles the promise of addon_open(), addon_attach() or addon_close(). */
+static void queue_work(store *s, napi_async_execute_callback run);
+
+static void on_attach_due(uv_timer_t *timer)
+{
+    store *s = timer->data;
+    napi_handle_scope scope = NULL;
+
+    uv_unref((uv_handle_t *)timer);
+    napi_open_handle_scope(s->env, &scope);
+    queue_work(s, open_in_pool);
+    napi_close_handle_scope(s->env, scope);
+}
+
+/* Settles the promise of addon_open() or addon_close(), unless the open waits for its cluster. */
 static void on_work_done(napi_env env, napi_status status, void *data)
 {
     store *s = data;
@@ -193,14 +248,19 @@ static void on_work_done(napi_env env, napi_status status, void *data)
     (void)status;
     napi_delete_async_work(env, s->work);
     s->work = NULL;
-    if (s->space)
+    if (s->db && !s->space) {
+        uv_ref((uv_handle_t *)&s->timer);
+        uv_timer_start(&s->timer, on_attach_due, ATTACH_INTERVAL_MS, 0);
+        return;
+    }
+    if (s->db)
         start_polling(s);
-    if (s->db && s->attaches)
-        napi_get_boolean(env, s->space != NULL, &handle);
-    else if (s->db)
+    if (s->db) {
         napi_create_external(env, s, NULL, NULL, &handle);
-    else
+    } else {
         napi_get_undefined(env, &handle);
+        close_handles(s);
+    }
     if (s->err == KV_OK)
         napi_resolve_deferred(env, s->promise, handle);
     else
@@ -216,14 +276,19 @@ static napi_value resource_name(napi_env env)
     return name;
 }
 
+static void queue_work(store *s, napi_async_execute_callback run)
+{
+    if (napi_create_async_work(s->env, NULL, resource_name(s->env), run, on_work_done, s,
+                               &s->work) == napi_ok)
+        napi_queue_async_work(s->env, s->work);
+}
+
 static napi_value start_work(store *s, napi_async_execute_callback run)
 {
     napi_value promise = NULL;
 
-    if (napi_create_promise(s->env, &s->promise, &promise) == napi_ok &&
-        napi_create_async_work(s->env, NULL, resource_name(s->env), run, on_work_done, s,
-                               &s->work) == napi_ok)
-        napi_queue_async_work(s->env, s->work);
+    if (napi_create_promise(s->env, &s->promise, &promise) == napi_ok)
+        queue_work(s, run);
     return promise;
 }
 
@@ -233,6 +298,7 @@ napi_value addon_open(napi_env env, napi_callback_info info)
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     store *s = calloc(1, sizeof *s);
     napi_value host = NULL;
+    uv_loop_t *loop = NULL;
 
     if (!s)
         return addon_throw(env, kv_fail(KV_ENOMEM, "no memory for a store"));
@@ -245,21 +311,14 @@ napi_value addon_open(napi_env env, napi_callback_info info)
     if ((s->next = stores))
         s->next->link = &s->next;
     stores = s;
+    napi_get_uv_event_loop(env, &loop);
+    uv_timer_init(loop, &s->timer);
+    adopt_handle(s, (uv_handle_t *)&s->timer);
+    uv_idle_init(loop, &s->idle);
+    adopt_handle(s, (uv_handle_t *)&s->idle);
     napi_create_reference(env, host, 1, &s->host);
     napi_async_init(env, host, resource_name(env), &s->context);
     napi_add_async_cleanup_hook(env, on_environment_end, s, &s->hook);
-    return start_work(s, open_in_pool);
-}
-
-/* attach(store) */
-napi_value addon_attach(napi_env env, napi_callback_info info)
-{
-    napi_value handle = NULL;
-
-    addon_arguments(env, info, 1, &handle);
-    store *s = addon_pointer(env, handle);
-
-    s->attaches = true;
     return start_work(s, open_in_pool);
 }
 
@@ -271,6 +330,6 @@ napi_value addon_close(napi_env env, napi_callback_info info)
     addon_arguments(env, info, 1, &handle);
     store *s = addon_pointer(env, handle);
 
-    stop_polling(s);
+    close_handles(s);
     return start_work(s, close_in_pool);
 }

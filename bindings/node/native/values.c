@@ -193,7 +193,6 @@ NAPI_MODULE_INIT()
 {
     static const napi_property_descriptor functions[] = {
         {.utf8name = "open", .method = addon_open},
-        {.utf8name = "attach", .method = addon_attach},
         {.utf8name = "close", .method = addon_close},
         {.utf8name = "submit", .method = addon_submit},
         {.utf8name = "step", .method = addon_step},

@@ -5,7 +5,6 @@
 // request overtakes one that waits, be it for that reason or under backpressure.
 "use strict";
 
-const timers = require("node:timers");
 const { inRange } = require("./keys");
 const { Call, addon, errorWith } = require("./native");
 
@@ -16,9 +15,7 @@ const { Call, addon, errorWith } = require("./native");
 // More requests would only wait in the cluster's queues, where their timeouts run.
 const CLUSTER_PENDING_MAX = 256;
 const WAITING_OVERHEAD = 256; // about the bytes of a request and its promises
-const ATTACH_INTERVAL_MS = 20;
 const WRITING = -1;
-const TIMER_MAX_MS = 2 ** 31 - 1;
 
 /** @param {Data} key */
 const identify = (key) => Buffer.from(key).toString("latin1");
@@ -111,8 +108,6 @@ class Store {
     /** @type {number[]} */ #freeIds = [];
     /** @type {Map<string, number>} the pending gets of a key, or WRITING */ #held = new Map();
     #writes = 0;
-    #stepDue = Infinity;
-    /** @type {NodeJS.Timeout | undefined} */ #timer;
     /** @type {(() => void) | undefined} */ #onIdle;
     #maxQueueBytes = 0;
 
@@ -129,17 +124,10 @@ class Store {
         return this.#handle;
     }
 
-    /**
-     * @param {{ awaitsCluster: boolean }} options for the native module
-     * @param {number} maxQueueBytes
-     */
+    /** @param {object} options for the native module @param {number} maxQueueBytes */
     async open(options, maxQueueBytes) {
         this.#maxQueueBytes = maxQueueBytes;
-        const handle = await addon.open({ ...options, onReady: () => this.#step() });
-        while (options.awaitsCluster && !await addon.attach(handle)) {
-            await new Promise((resolve) => timers.setTimeout(resolve, ATTACH_INTERVAL_MS));
-        }
-        this.#handle = handle;
+        this.#handle = await addon.open({ ...options, onReady: () => this.#step() });
         this.#step();
     }
 
@@ -151,8 +139,6 @@ class Store {
         });
         const handle = this.#handle;
         this.#handle = this.#onIdle = undefined;
-        this.#stepDue = Infinity;
-        timers.clearTimeout(this.#timer);
         await (handle && addon.close(handle));
     }
 
@@ -300,7 +286,6 @@ class Store {
             return;
         }
         const outcomes = addon.step(this.#handle);
-        this.#stepAfter(/** @type {number} */ (outcomes.pop()));
         for (let i = 0; i < outcomes.length; i += 2) {
             const label = /** @type {number} */ (outcomes[i]);
             const id = label < 0 ? ~label : label;
@@ -311,25 +296,6 @@ class Store {
             (label < 0 ? request.reject : request.resolve)(outcomes[i + 1]);
         }
         this.#advance();
-    }
-
-    /** @param {number} ms negative: never */
-    #stepAfter(ms) {
-        const due = ms > 0 ? Number(process.hrtime.bigint()) / 1e6 + ms : ms;
-        if (ms < 0 || due >= this.#stepDue) {
-            return;
-        }
-        const step = () => {
-            this.#stepDue = Infinity;
-            this.#step();
-        };
-        this.#stepDue = due;
-        timers.clearTimeout(this.#timer);
-        if (ms === 0) {
-            timers.setImmediate(step);
-        } else {
-            this.#timer = timers.setTimeout(step, Math.min(Math.ceil(ms), TIMER_MAX_MS)).unref();
-        }
     }
 }
 

@@ -50,19 +50,11 @@ export interface Operation extends CallOptions {
 export interface Addon {
     /** host has the options, and onReady(), which is called when step() has work. */
     open(host: object): Promise<Handle>;
-    /**
-     * With awaitsCluster, call this after open() until it returns true, and only then use the
-     * store. After an error, such as the timeout, the store is closed.
-     */
-    attach(store: Handle): Promise<boolean>;
     close(store: Handle): Promise<void>;
     /** Returns false under backpressure. argument is a value, or the most entries of a page. */
     submit(store: Handle, id: number, call: number, form: number, subject: Data | Handle,
         argument: Data | number | undefined, op: WriteSettings | Handle | undefined): boolean;
-    /**
-     * Returns the id and the result of each completed request, or ~id and the error. The last
-     * element is the time until the next step in milliseconds, negative if none is due.
-     */
+    /** Returns the id and the result of each completed request, or ~id and the error. */
     step(store: Handle): unknown[];
     /** Blocks until step() has work, but at most for a millisecond. */
     wait(store: Handle): void;

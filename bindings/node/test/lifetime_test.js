@@ -7,14 +7,16 @@ const { freeAddresses, newLocation, run } = require("./support");
 
 const PROGRAMS = ["closesWithRequests", "forgetsEverything", "exitsWithRequests",
     "exitsWithSnapshotReads", "throwsWithRequests", "exitsWhileOpening", "exitsWhileClosing",
-    "endsWorkers", "terminatesWorkers", "exitsBesideWorker"];
+    "endsWorkers", "terminatesWorkers", "exitsBesideWorker", "usesMockTimers"];
 
 for (const inCluster of [false, true]) {
     for (const program of PROGRAMS) {
         test(`${program}, with a ${inCluster ? "node" : "standalone store"}`, async (t) => {
             const store = [newLocation(), ...await freeAddresses(inCluster ? 1 : 0)];
+            // Node.js warns that its mock timers are experimental.
+            const flags = ["--expose-gc", ...program === "usesMockTimers" ? ["--no-warnings"] : []];
             const start = (name) => run(process.execPath,
-                ["--expose-gc", path.join(__dirname, "programs.js"), name, ...store]);
+                [...flags, path.join(__dirname, "programs.js"), name, ...store]);
             const silent = { status: 0, stdout: "", stderr: "" };
             const ended = await start(program);
             if (program === "throwsWithRequests") {

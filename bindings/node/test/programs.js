@@ -145,6 +145,25 @@ const programs = {
         const cluster = { seeds: [listen], key, timeout: 3600000 };
         await new KvLevel(null, { keyspace: "named", cluster }).open();
     },
+    // A slow compression throttles the writes, and a client with a keyspace waits for its cluster.
+    // The mock comes before the module is loaded, so a copy of a timer function would not help.
+    async usesMockTimers() {
+        const { mock } = require("node:test");
+        // Node.js has mock timers from version 18.19 on.
+        mock.timers ? mock.timers.enable() : Object.assign(require("node:timers"),
+            { setTimeout() {}, setImmediate() {} });
+        const { KvLevel } = require("..");
+        const client = listen && new KvLevel(null,
+            { keyspace: "named", cluster: { seeds: [listen], key, timeout: 30000 } });
+        const db = open(listen ? {} : { memory: 2 ** 20, compression: 19 });
+        for (let round = 0; round < (listen ? 1 : 100); round++) {
+            await (client ?? db).batch(Array.from({ length: 20 }, (_, i) =>
+                ({ type: "put", key: `${i}/${round}`, value: randomBytes(1000).toString("hex") })));
+        }
+        await db.put("acknowledged", "yes");
+        await client?.close();
+        await db.close();
+    },
     async checks() {
         const db = open();
         assert.deepEqual(await db.getMany(["acknowledged", "never"]), ["yes", undefined]);
