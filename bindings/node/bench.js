@@ -18,9 +18,9 @@ const IN_FLIGHT = 64;
 const GROUP = 100; // keys of a batch or of getMany()
 const SEEK = 10; // entries of a short scan
 
-// Both have 64 MiB of memory, and their default compression.
+// Both have 64 MiB of memory, and their default compression. Neither syncs its writes.
 const ENGINES = {
-    libkv: (location) => new (require(".").KvLevel)(location),
+    libkv: (location) => new (require(".").KvLevel)(location, { sync: false }),
     classic: (location) => new (require("classic-level").ClassicLevel)(location,
         { cacheSize: 48 * MIB, writeBufferSize: 8 * MIB }),
 };

@@ -47,7 +47,7 @@ export interface OpenOptions extends AbstractOpenOptions {
     memory?: number | undefined;
     /** A quota of disk space in bytes. */
     disk?: number | undefined;
-    /** The default of writes: false in a standalone store, true in a node. Not for a client. */
+    /** The default of writes, which is true unless this says otherwise. Not for a client. */
     sync?: boolean | undefined;
     /** Not for a node or a client. */
     readOnly?: boolean | undefined;

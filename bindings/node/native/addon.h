@@ -102,6 +102,9 @@ napi_value addon_throw_for_key(napi_env env, int err, size_t key_len);
 /* options.c. out must not move afterwards. */
 void addon_read_options(napi_env env, napi_value from, open_options *out);
 
+/* Converts the field `sync` of options. Without it, the default of libkv or of the store holds. */
+uint8_t addon_durability(napi_env env, napi_value options);
+
 /* store.c. Calls onReady at kv_next_deadline(). That does not keep the event loop alive. */
 void addon_schedule_step(store *s);
 

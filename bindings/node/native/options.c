@@ -42,6 +42,15 @@ static kv_slice buffer(napi_env env, napi_value from, const char *name)
     return addon_buffer(env, addon_field(env, from, name));
 }
 
+uint8_t addon_durability(napi_env env, napi_value options)
+{
+    bool sync = false;
+
+    if (napi_get_value_bool(env, addon_field(env, options, "sync"), &sync) != napi_ok)
+        return 0;
+    return sync ? KV_DISK : KV_OS;
+}
+
 static void read_policy(napi_env env, napi_value from, kv_policy *policy)
 {
     policy->ttl_ms = number(env, from, "ttl");
@@ -106,8 +115,7 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
     o->old_store_key_file = buffer(env, from, "oldStoreKeyFile").data;
     napi_get_value_int32(env, addon_field(env, from, "compression"), &compression);
     o->compression = compression;
-    if (out->path)
-        o->durability = flag(env, from, "sync") ? KV_DISK : KV_OS;
+    o->durability = addon_durability(env, from);
     out->log_level = (int)number(env, from, "logLevel");
     if ((out->has_policy = flag(env, from, "hasPolicy")))
         read_policy(env, from, &out->policy);

@@ -173,14 +173,12 @@ napi_value addon_step(napi_env env, napi_callback_info info)
 static void read_op(napi_env env, napi_value from, kv_op *op)
 {
     napi_valuetype type = napi_undefined;
-    bool sync = false;
 
     napi_typeof(env, from, &type);
     if (type == napi_external) {
         op->snapshot = ((const object *)addon_pointer(env, from))->snapshot;
     } else if (type == napi_object) {
-        if (napi_get_value_bool(env, addon_field(env, from, "sync"), &sync) == napi_ok)
-            op->durability = sync ? KV_DISK : KV_OS;
+        op->durability = addon_durability(env, from);
         op->flags = addon_flag(env, addon_field(env, from, "overwrite")) ? KV_OVERWRITE : 0;
         op->ttl_ms = addon_number(env, addon_field(env, from, "ttl"));
         op->context = addon_buffer(env, addon_field(env, from, "context"));

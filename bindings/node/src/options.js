@@ -120,7 +120,6 @@ function openSettings(location, options) {
     }
     return {
         maxQueueBytes: QUEUE_BYTES,
-        sync: cluster !== undefined,
         ...convert(options, STORE),
         ...convert(options.policy, POLICY, "policy"),
         ...cluster,

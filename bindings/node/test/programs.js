@@ -164,6 +164,29 @@ const programs = {
         await client?.close();
         await db.close();
     },
+    // Prints the name of each kind of write, and then makes it 10 times.
+    async writesInEachWay() {
+        for (const [ofStore, sync] of [[undefined, undefined], [undefined, false],
+            [false, undefined], [false, true]]) {
+            const db = open({ sync: ofStore });
+            await db.open();
+            for (const [call, write] of Object.entries({
+                put: () => db.put("key", "value", { sync }),
+                touch: () => db.touch("key", 3600000, { sync }),
+                del: () => db.del("key", { sync }),
+                batch: () => db.batch([{ type: "put", key: "key", value: "value" }], { sync }),
+                chained: () => db.batch().put("key", "value").write({ sync }),
+                clear: () => db.clear({ sync }),
+            })) {
+                console.log(`begin ${call} ${ofStore} ${sync}`);
+                for (let i = 0; i < 10; i++) {
+                    await write();
+                }
+                console.log("end");
+            }
+            await db.close();
+        }
+    },
     async checks() {
         const db = open();
         assert.deepEqual(await db.getMany(["acknowledged", "never"]), ["yes", undefined]);

@@ -228,6 +228,20 @@ test("the event loop's thread does not touch the files of a store", async (t) =>
     t.same(calls.filter((call) => call.includes(location) && !call.includes("RWF_NOWAIT")), []);
 });
 
+test("each write is synced, unless it or its database says otherwise", async (t) => {
+    const trace = newLocation();
+    const { status, stderr } = await run("strace", ["-f", "-s", "64", "-o", trace, "-E",
+        "ASAN_OPTIONS=detect_leaks=0", "-e", "trace=write,fdatasync,fsync,pwritev2",
+        process.execPath, path.join(__dirname, "programs.js"), "writesInEachWay", newLocation()]);
+    t.is(status, 0, stderr);
+    const parts = [...fs.readFileSync(trace, "utf8").matchAll(/"begin ([\w ]+)([^]*?)"end\\n"/g)];
+    t.is(parts.length, 24);
+    for (const [, what, calls] of parts) {
+        const syncs = calls.match(/sync\(|RWF_DSYNC/g)?.length ?? 0;
+        t.is(syncs >= 10, /(undefined undefined|true)$/.test(what), `${what}: ${syncs} syncs`);
+    }
+});
+
 test("write() of a chained batch refuses the options that it cannot apply", async (t) => {
     const db = open();
     await db.open();
