@@ -6,7 +6,8 @@ exports.Call = { GET: 1, PUT: 2, DELETE: 3, BATCH: 6, NEXT: 8, PREV: 9, TOUCH: 1
 exports.Form = { NOTHING: 0, TEXT: 1, BUFFER: 2, PRESENCE: 3, ENTRIES: 4, KEYS: 5 };
 
 /** @type {import("./types").Addon} */
-exports.addon = require(require.resolve("../build/kv.node"));
+// @ts-expect-error: TypeScript cannot resolve a native module, but bundlers need this plain form.
+exports.addon = require("../build/kv.node");
 
 /**
  * Returns an error like those of the native module.
