@@ -1,7 +1,8 @@
 // Compiles the native module, build/kv.node. npm runs this when it installs or packs the package.
 //
 // The module contains libkv, or links the installed one if LIBKV_USE_INSTALLED is 1. It uses the
-// libuv and OpenSSL of Node.js. CC, CPPFLAGS, CFLAGS and LDFLAGS are as for the Makefile.
+// libuv and OpenSSL of Node.js. If LIBKV_WITHOUT_OPENSSL is 1, it has no cluster and no encryption.
+// CC, CPPFLAGS, CFLAGS and LDFLAGS are as for the Makefile.
 // node-gyp is not used, because it needs Python and downloads the headers of Node.js.
 "use strict";
 
@@ -13,14 +14,16 @@ const path = require("node:path");
 
 const PACKED = path.join(__dirname, "library"); // the sources of libkv in the package
 const MODULE = path.join(__dirname, "build", "kv.node");
+const USE_INSTALLED = process.env.LIBKV_USE_INSTALLED === "1";
+const WITH_OPENSSL = process.env.LIBKV_WITHOUT_OPENSSL !== "1";
 
 // The options of the Makefile's release profile, by the first folder of a source.
 const OPTIONS = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"];
 const OPTIONS_IF_ACCEPTED = ["-mstringop-strategy=libcall", "-fno-plt"];
 /** @type {Record<string, string[]>} */
 const FOLDER_OPTIONS = {
-    lib: ["-D_POSIX_C_SOURCE=200809L", "-DKV_WITH_ENCRYPTION", "-Iinclude", "-Ilib",
-        "-Ilib/system/base/posix", "-Ilib/system/os/posix"],
+    lib: ["-D_POSIX_C_SOURCE=200809L", ...WITH_OPENSSL ? ["-DKV_WITH_ENCRYPTION"] : [],
+        "-Iinclude", "-Ilib", "-Ilib/system/base/posix", "-Ilib/system/os/posix"],
     transport: ["-D_GNU_SOURCE", "-Iinclude", "-Itransport", "-Itransport/posix"],
     native: ["-D_GNU_SOURCE"],
 };
@@ -45,9 +48,9 @@ function findLibkv() {
     return fs.existsSync(path.join(repository, "lib", "kv.map")) ? repository : PACKED;
 }
 
-/** @param {string} top */
-function sourcesOf(top) {
-    return words(execFileSync("sh", [`${top}/build-aux/sources`, "kv"], { encoding: "utf8" }));
+/** @param {string} top @param {"kv" | "small"} kind with or without the cluster */
+function sourcesOf(top, kind) {
+    return words(execFileSync("sh", [`${top}/build-aux/sources`, kind], { encoding: "utf8" }));
 }
 
 /** Returns the option that finds the headers which came with Node.js. */
@@ -97,25 +100,39 @@ function pkgConfig(what) {
     return words(stdout);
 }
 
+/** @param {string[]} options */
+function checkHeadersOfLibraries(options) {
+    if (!accepts("#include <zstd.h>\n#include <xxhash.h>\n", [])) {
+        throw new Error("libkv needs zstd and xxHash.\n" +
+            "  Debian, Ubuntu: apt-get install libzstd-dev libxxhash-dev\n" +
+            "  Fedora:         dnf install libzstd-devel xxhash-devel");
+    }
+    if (WITH_OPENSSL && !accepts("#include <openssl/ssl.h>\n", options)) {
+        throw new Error("the headers of Node.js lack OpenSSL. Install libssl-dev or " +
+            "openssl-devel, or set LIBKV_WITHOUT_OPENSSL=1 to leave out clusters and encryption.");
+    }
+}
+
 /** @param {string} work */
 async function build(work) {
+    if (USE_INSTALLED && !WITH_OPENSSL) {
+        throw new Error("LIBKV_WITHOUT_OPENSSL cannot change the libkv that LIBKV_USE_INSTALLED " +
+            "selects. Set only one of them.");
+    }
     const accepted = OPTIONS_IF_ACCEPTED.filter((option) => accepts("", ["-Werror", option]));
     const options = [...OPTIONS, nodeHeaders(), ...accepted, ...userOptions];
     const native = fs.readdirSync(path.join(__dirname, "native"))
         .filter((name) => name.endsWith(".c")).map((name) => `native/${name}`);
     const inputs = [];
-    if (process.env.LIBKV_USE_INSTALLED === "1") {
+    if (USE_INSTALLED) {
         options.push(...pkgConfig("--cflags"));
         inputs.push(...await compile(__dirname, native, options, work), ...pkgConfig("--libs"));
     } else {
-        if (!accepts("#include <zstd.h>\n#include <xxhash.h>\n", [])) {
-            throw new Error("libkv needs zstd and xxHash.\n" +
-                "  Debian, Ubuntu: apt-get install libzstd-dev libxxhash-dev\n" +
-                "  Fedora:         dnf install libzstd-devel xxhash-devel");
-        }
+        checkHeadersOfLibraries(options);
         const top = findLibkv();
+        const sources = sourcesOf(top, WITH_OPENSSL ? "kv" : "small");
         inputs.push(...await compile(__dirname, native, [...options, `-I${top}/include`], work),
-            ...await compile(top, sourcesOf(top), options, work), "-lzstd", "-lxxhash");
+            ...await compile(top, sources, options, work), "-lzstd", "-lxxhash");
     }
     fs.writeFileSync(`${work}/exports.map`, "{ global: napi_*; node_api_*; local: *; };\n");
     fs.mkdirSync(path.dirname(MODULE), { recursive: true });
@@ -130,7 +147,8 @@ async function build(work) {
  * @param {string} top
  */
 function copyLibkv(top) {
-    const folders = new Set(["include", ...sourcesOf(top).map((source) => path.dirname(source))]);
+    const sources = [...sourcesOf(top, "kv"), ...sourcesOf(top, "small")];
+    const folders = new Set(["include", ...sources.map((source) => path.dirname(source))]);
     const files = [...folders].flatMap((folder) => fs.readdirSync(path.join(top, folder))
         .filter((name) => /\.[ch]$/.test(name)).map((name) => path.join(folder, name)));
     for (const file of [...files, "build-aux/sources"]) {
