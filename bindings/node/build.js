@@ -11,6 +11,7 @@ const { once } = require("node:events");
 const fs = require("node:fs");
 const os = require("node:os");
 const path = require("node:path");
+const tty = require("node:tty");
 
 const PACKED = path.join(__dirname, "library"); // the sources of libkv in the package
 const MODULE = path.join(__dirname, "build", "kv.node");
@@ -67,6 +68,41 @@ function nodeHeaders() {
     return option;
 }
 
+/** Returns the user's terminal if npm hides the output of this script, as it does by default. */
+function hiddenTerminal() {
+    const { env } = process;
+    if (!env.npm_lifecycle_event || tty.isatty(2) || env.npm_config_foreground_scripts === "true" ||
+        env.npm_config_loglevel === "silent" ||
+        ["", "false"].includes(env.npm_config_progress ?? "true")) {
+        return undefined;
+    }
+    try {
+        return fs.openSync("/dev/tty", fs.constants.O_WRONLY);
+    } catch {
+        return undefined; // The process has no terminal.
+    }
+}
+
+/**
+ * Returns a function to call after each compiled file. It prints a whole line for each tenth of
+ * the files, because npm's spinner would erase a line that is updated in place.
+ * @param {number} total
+ */
+function progressOf(total) {
+    const terminal = hiddenTerminal();
+    const tenths = (/** @type {number} */ count) => Math.floor(10 * count / total);
+    let done = 0;
+    const print = () => {
+        const line = `libkv: compiled ${done} of ${total} files\n`;
+        process.stderr.write(line);
+        if (terminal !== undefined) {
+            fs.write(terminal, `\r${line}`, () => {}); // A closed terminal must not end the build.
+        }
+    };
+    print();
+    return () => tenths(done) < tenths(++done) && print();
+}
+
 /** @param {string[]} options @param {string} cwd */
 async function runCompiler(options, cwd) {
     const child = spawn(cc, [...ccOptions, ...options], { cwd, stdio: "inherit" });
@@ -78,14 +114,16 @@ async function runCompiler(options, cwd) {
 /**
  * Compiles sources below a directory on all processors, and returns the objects.
  * @param {string} top @param {string[]} sources @param {string[]} options @param {string} work
+ * @param {() => void} [onCompiled]
  */
-async function compile(top, sources, options, work) {
+async function compile(top, sources, options, work, onCompiled) {
     const objectOf = (/** @type {string} */ name) => `${work}/${name.replaceAll("/", "-")}.o`;
     const left = sources.values();
     await Promise.all(Array.from({ length: os.availableParallelism?.() ?? 2 }, async () => {
         for (const source of left) {
             const own = FOLDER_OPTIONS[source.slice(0, source.indexOf("/"))] ?? [];
             await runCompiler([...own, ...options, "-c", source, "-o", objectOf(source)], top);
+            onCompiled?.();
         }
     }));
     return sources.map(objectOf);
@@ -132,7 +170,8 @@ async function build(work) {
         const top = findLibkv();
         const sources = sourcesOf(top, WITH_OPENSSL ? "kv" : "small");
         inputs.push(...await compile(__dirname, native, [...options, `-I${top}/include`], work),
-            ...await compile(top, sources, options, work), "-lzstd", "-lxxhash");
+            ...await compile(top, sources, options, work, progressOf(sources.length)),
+            "-lzstd", "-lxxhash");
     }
     fs.writeFileSync(`${work}/exports.map`, "{ global: napi_*; node_api_*; local: *; };\n");
     fs.mkdirSync(path.dirname(MODULE), { recursive: true });
