@@ -3,7 +3,8 @@
  *
  * A page is one buffer, because JavaScript makes strings faster than Node-API does. Each entry has
  * the lengths of its key and value as 32 bits in little-endian order, and then their bytes. The
- * last byte of the buffer is 1 if the iterator has ended.
+ * last byte of the buffer is 1 if the iterator has ended. A key with siblings has one entry, as it
+ * has one error in a get. libkv's page may end before the last of them, so a page can be empty.
  */
 #include "addon.h"
 
@@ -61,7 +62,8 @@ static napi_value page_of(napi_env env, const kv_result *page, unsigned form)
     for (uint32_t i = 0; i < page->count; i++) {
         kv_entry e = entry_of(page, i, form);
 
-        size += ENTRY_HEAD + e.key.len + e.value.len;
+        if (!(e.flags & KV_ENTRY_MORE_SIBLINGS))
+            size += ENTRY_HEAD + e.key.len + e.value.len;
     }
     if (napi_create_buffer(env, size, &data, &buffer) != napi_ok)
         return NULL;
@@ -70,6 +72,8 @@ static napi_value page_of(napi_env env, const kv_result *page, unsigned form)
     for (uint32_t i = 0; i < page->count; i++) {
         kv_entry e = entry_of(page, i, form);
 
+        if (e.flags & KV_ENTRY_MORE_SIBLINGS)
+            continue;
         at = put_length(at, e.key.len);
         at = put_length(at, e.flags & KV_ENTRY_SIBLINGS ? HAS_SIBLINGS : e.value.len);
         at = put_bytes(at, e.key.data, e.key.len);

@@ -20,15 +20,12 @@ function refuseContext({ context }) {
 class Batch {
     #store;
     #handle;
-    /** @type {Data[] | undefined} */ #keys;
     #bytes = 0;
-    #forClear = false;
 
     /** @param {import("./store").Store} store */
     constructor(store) {
         this.#store = store;
         this.#handle = addon.batch(store.handle);
-        this.#keys = store.inCluster ? [] : undefined;
     }
 
     /**
@@ -40,14 +37,12 @@ class Batch {
         const stored = this.#store.keys.stored(key);
         const data = isPut ? checkData(value) : undefined;
         addon.batchAdd(this.#handle, stored, isPut, data, isPut ? ttlOf(options.ttl) : 0);
-        this.#keys?.push(stored);
         this.#bytes += stored.length + (data?.length ?? 0);
     }
 
-    /** In a cluster, only for Store.clearInOrder(). @param {import("./types").Range} range */
+    /** In a cluster, it must be the only write. @param {import("./types").Range} range */
     addRange(range) {
         addon.batchClear(this.#handle, range);
-        this.#forClear = this.#store.inCluster;
     }
 
     /** @param {CallOptions} options @returns {Promise<void>} */
@@ -56,9 +51,8 @@ class Batch {
             const request = new Request(Call.BATCH, Form.NOTHING, this.#handle, undefined, resolve,
                 reject);
             request.settings = writeSettings({ sync, overwrite });
-            request.keys = this.#keys;
             request.bytes = this.#bytes;
-            this.#store.submit(request, this.#forClear);
+            this.#store.submit(request);
         });
     }
 

@@ -6,7 +6,8 @@ const { AbstractLevel } = require("abstract-level");
 const fs = require("node:fs/promises");
 const path = require("node:path");
 const { Batch, ChainedBatch } = require("./batch");
-const { Cursor, EntryIterator, KeyIterator, ValueIterator } = require("./iterator");
+const { clearEach } = require("./clear");
+const { EntryIterator, KeyIterator, ValueIterator } = require("./iterator");
 const { Keys, checkData } = require("./keys");
 const { Call, Form, addon, errorWith } = require("./native");
 const { clusterSettings, openSettings, splitOptions, writeSettings } = require("./options");
@@ -18,7 +19,6 @@ const { Request, Store } = require("./store");
 /** @typedef {import("./types").RangeOptions} RangeOptions */
 
 const DEFAULT_TAG = "level";
-const CLEAR_PAGE = 1000; // keys
 
 /** @param {CallOptions} options */
 const formOf = (options) => options.valueEncoding === "utf8" ? Form.TEXT : Form.BUFFER;
@@ -127,8 +127,12 @@ class KvLevel extends AbstractLevel {
     /** @param {Data} key @param {CallOptions} options */
     _getSync(key, options) {
         const store = this.#store;
-        return addon.getSync(store.handle, formOf(options), store.keys.stored(key),
-            Snapshot.of(store, options)?.handle);
+        const stored = store.keys.stored(key);
+        const snapshot = Snapshot.of(store, options);
+        if (!snapshot) {
+            store.handOverWrites(stored);
+        }
+        return addon.getSync(store.handle, formOf(options), stored, snapshot?.handle);
     }
 
     /** @param {Data} key @param {Data} value @param {CallOptions} options */
@@ -156,13 +160,9 @@ class KvLevel extends AbstractLevel {
 
     /** @param {RangeOptions} options */
     async _clear(options) {
-        const store = this.#store;
-        const range = store.keys.range(options);
-        if (options.limit >= 0 || options.snapshot) {
-            return store.clearInOrder(range, () => this.#deleteEach(range, options));
-        }
-        const clear = () => this.#commit({ sync: options.sync }, (batch) => batch.addRange(range));
-        return store.inCluster ? store.clearInOrder(range, clear) : clear();
+        const range = this.#store.keys.range(options);
+        return options.limit >= 0 || options.snapshot ? clearEach(this.#store, range, options)
+            : this.#commit({ sync: options.sync }, (batch) => batch.addRange(range));
     }
 
     /** @param {RangeOptions} options */
@@ -203,20 +203,18 @@ class KvLevel extends AbstractLevel {
         // has() and hasMany() of abstract-level release the snapshot before they have completed.
         snapshot?.ref();
         try {
-            return await this.#requestEach(Call.GET, form, keys, snapshot, undefined);
+            return await this.#getEach(form, keys, snapshot);
         } finally {
             snapshot?.unref();
         }
     }
 
     /**
-     * Settles only after all requests, because they use the snapshot or belong to a clear.
-     * @param {number} call @param {number} form @param {Data[]} keys at least one
-     * @param {Snapshot | undefined} snapshot
-     * @param {import("./types").WriteSettings | undefined} settings
-     * @returns {Promise<unknown[]>}
+     * Settles only after all requests, because they use the snapshot.
+     * @param {number} form @param {Data[]} keys at least one
+     * @param {Snapshot | undefined} snapshot @returns {Promise<unknown[]>}
      */
-    #requestEach(call, form, keys, snapshot, settings) {
+    #getEach(form, keys, snapshot) {
         const stored = keys.map((key) => this.#store.keys.stored(key));
         const results = new Array(keys.length);
         let left = keys.length;
@@ -226,13 +224,12 @@ class KvLevel extends AbstractLevel {
                 results[index] = result;
                 return --left === 0 && (failure ? reject(failure) : resolve(results));
             };
-            const request = new Request(call, form, key, undefined, end, (error) => {
+            const request = new Request(Call.GET, form, key, undefined, end, (error) => {
                 failure ??= Object.assign(/** @type {Error} */ (error), { index });
                 end(undefined);
             });
             request.snapshot = snapshot;
-            request.settings = settings;
-            this.#store.submit(request, call === Call.DELETE);
+            this.#store.submit(request);
         }));
     }
 
@@ -258,24 +255,6 @@ class KvLevel extends AbstractLevel {
             await batch.write(options);
         } finally {
             batch.free();
-        }
-    }
-
-    /** @param {import("./types").Range} range @param {RangeOptions} options */
-    async #deleteEach(range, options) {
-        const cursor = new Cursor(this.#store, { ...options, keyEncoding: "buffer" }, "key", range);
-        const settings = writeSettings({ sync: options.sync });
-        try {
-            for (let left = options.limit < 0 ? Infinity : options.limit; left > 0;) {
-                const keys = /** @type {Data[]} */ (await cursor.nextv(Math.min(left, CLEAR_PAGE)));
-                if (keys.length === 0) {
-                    break;
-                }
-                await this.#requestEach(Call.DELETE, Form.NOTHING, keys, undefined, settings);
-                left -= keys.length;
-            }
-        } finally {
-            cursor.close();
         }
     }
 }

@@ -1,12 +1,13 @@
-// Iterators. A cursor fetches pages, whose layout native/requests.c describes, and decodes each
-// entry when it is read. The three classes of abstract-level differ only in the part they return.
+// Iterators. A cursor fetches pages, and decodes each entry when it is read. The three classes of
+// abstract-level differ only in the part they return.
 "use strict";
 
 const { AbstractIterator, AbstractKeyIterator, AbstractValueIterator } = require("abstract-level");
 const { inRange, readData, successor } = require("./keys");
 const { Call, Form, addon, errorWith } = require("./native");
+const { PageReader } = require("./page");
 const { Snapshot } = require("./snapshot");
-const { Request } = require("./store");
+const { Request, Turn } = require("./store");
 
 /** @typedef {import("./store").Store} Store */
 /** @typedef {import("./types").Data} Data */
@@ -15,44 +16,43 @@ const { Request } = require("./store");
 const FIRST_PAGE = 16; // entries; later pages are larger, up to libkv's limit of bytes
 const PAGE_MAX = 4096;
 const NEXTV_BYTES = 2 ** 20; // nextv() fetches no further page once it has this many bytes
-const ENTRY_HEAD = 8;
-const HAS_SIBLINGS = 0xffffffff;
-const EMPTY_PAGE = Buffer.from([0]);
-const LAST_PAGE = Buffer.from([1]);
 
 class Cursor {
     /** @type {import("./types").Handle | undefined} */ #handle;
     /** @type {Buffer | undefined} where to seek before the next page */ #target;
-    /** @type {Buffer} */ #page = EMPTY_PAGE;
     /** @type {unknown} the error after the entries that nextv() has returned */ #failure;
-    #at = 0;
+    /** @type {Promise<void> | undefined} the turn, if the cursor has to wait for it */ #opening;
+    /** @type {unknown} */ #openError;
+    #page = new PageReader();
     #pageSize = FIRST_PAGE;
     #store;
     #options;
     #part;
     #range;
-    #snapshot;
-    #forClear;
 
     /**
      * @param {Store} store @param {RangeOptions} options
      * @param {"entry" | "key" | "value"} part
-     * @param {import("./types").Range} [cleared] the range of the clear that uses the cursor
      */
-    constructor(store, options, part, cleared) {
+    constructor(store, options, part) {
         this.#store = store;
         this.#options = options;
         this.#part = part;
-        this.#forClear = cleared !== undefined;
-        this.#range = cleared ?? store.keys.range(options);
-        this.#snapshot = Snapshot.of(store, options);
-        if (!this.#snapshot) {
-            this.#handle = addon.iterator(store.handle, this.#range, undefined);
+        const range = this.#range = store.keys.range(options);
+        const snapshot = Snapshot.of(store, options);
+        const opening = new Promise((resolve) => store.inTurn(new Turn(() => {
+            try {
+                this.#handle = addon.iterator(store.handle, range, snapshot?.handle);
+            } catch (error) {
+                this.#openError = error;
+            }
+            resolve(undefined);
+        }, { range })));
+        // Level reports a closed snapshot at the first read.
+        if (this.#openError && !snapshot) {
+            throw this.#openError;
         }
-    }
-
-    get #hasEntry() {
-        return this.#at < this.#page.length - 1;
+        this.#opening = this.#handle ? undefined : opening;
     }
 
     get #wantsValues() {
@@ -61,7 +61,7 @@ class Cursor {
 
     /** Returns undefined at the end, and a promise only if it has to fetch a page. */
     next() {
-        return this.#hasEntry && !this.#failure
+        return this.#page.hasEntry && !this.#failure
             ? this.#read() : this.nextv(1).then((items) => items[0]);
     }
 
@@ -75,11 +75,11 @@ class Cursor {
         const items = [];
         try {
             for (let bytes = 0; items.length < size;) {
-                if (this.#hasEntry) {
+                if (this.#page.hasEntry) {
                     items.push(this.#read());
-                } else if (this.#page.at(-1) === 0 && bytes < NEXTV_BYTES) {
+                } else if (!this.#page.isLast && bytes < NEXTV_BYTES) {
                     await this.#fetch(size - items.length);
-                    bytes += this.#page.length;
+                    bytes += this.#page.bytes.length;
                 } else {
                     break;
                 }
@@ -97,25 +97,27 @@ class Cursor {
     seek(key) {
         const target = this.#store.keys.storedBytes(key);
         this.#target = this.#options.reverse ? successor(target) : Buffer.from(target);
-        this.#page = inRange(this.#range, target) ? EMPTY_PAGE : LAST_PAGE;
-        this.#at = 0;
+        this.#page.reset(!inRange(this.#range, target));
         this.#pageSize = FIRST_PAGE;
         this.#failure = undefined;
     }
 
-    close() {
+    async close() {
+        await this.#opening;
         this.#store.free(this.#handle);
         this.#handle = undefined;
-        this.#page = LAST_PAGE;
+        this.#page.reset(true);
     }
 
     /** @param {number} wanted */
     async #fetch(wanted) {
         if (!this.#handle) {
-            await this.#snapshot?.taken;
-            this.#handle = addon.iterator(this.#store.handle, this.#range, this.#snapshot?.handle);
+            await this.#opening;
         }
         const handle = this.#handle;
+        if (!handle) {
+            throw this.#openError;
+        }
         if (this.#target) {
             addon.seek(handle, this.#target);
             this.#target = undefined;
@@ -123,29 +125,22 @@ class Cursor {
         const { reverse, limit } = this.#options;
         const size = Math.min(Math.max(wanted, this.#pageSize), limit > 0 ? limit : PAGE_MAX);
         this.#pageSize = Math.min(4 * size, PAGE_MAX);
-        this.#page = await new Promise((resolve, reject) => {
-            const request = new Request(reverse ? Call.PREV : Call.NEXT,
-                this.#wantsValues ? Form.ENTRIES : Form.KEYS, handle, size, resolve, reject);
-            request.keys = [];
-            this.#store.submit(request, this.#forClear);
-        }) ?? LAST_PAGE;
-        this.#at = 0;
+        this.#page.load(await new Promise((resolve, reject) =>
+            this.#store.submit(new Request(reverse ? Call.PREV : Call.NEXT,
+                this.#wantsValues ? Form.ENTRIES : Form.KEYS, handle, size, resolve, reject))));
     }
 
     #read() {
-        const page = this.#page;
+        this.#page.advance();
+        const { bytes: page, keyStart, keyEnd, valueEnd, hasSiblings } = this.#page;
         const { keyEncoding, valueEncoding, keys } = this.#options;
-        const valueLength = page.readUInt32LE(this.#at + 4);
-        const keyStart = this.#at + ENTRY_HEAD;
-        const keyEnd = keyStart + page.readUInt32LE(this.#at);
-        this.#at = keyEnd + (valueLength === HAS_SIBLINGS ? 0 : valueLength);
-        if (valueLength === HAS_SIBLINGS && this.#wantsValues) {
+        if (hasSiblings && this.#wantsValues) {
             const key = this.#store.keys.read(page, keyStart, keyEnd, false);
             throw errorWith("KV_ESIBLINGS", "A key has siblings: get() returns them in its error",
                 { kvCode: "KV_ESIBLINGS", key });
         }
         const value = this.#wantsValues
-            ? readData(page, keyEnd, this.#at, valueEncoding === "utf8") : undefined;
+            ? readData(page, keyEnd, valueEnd, valueEncoding === "utf8") : undefined;
         if (this.#part === "value") {
             return value;
         }
@@ -182,14 +177,13 @@ function iteratorClass(Base, part) {
             this.#cursor.seek(key);
         }
 
-        async _close() {
-            this.#cursor.close();
+        _close() {
+            return this.#cursor.close();
         }
     };
 }
 
 module.exports = {
-    Cursor,
     EntryIterator: iteratorClass(AbstractIterator, "entry"),
     KeyIterator: iteratorClass(AbstractKeyIterator, "key"),
     ValueIterator: iteratorClass(AbstractValueIterator, "value"),

@@ -94,4 +94,10 @@ function inRange({ from, to }, key) {
     return !(from && key.compare(from) < 0) && !(to && key.compare(to) >= 0);
 }
 
-module.exports = { Keys, checkData, inRange, readData, successor };
+/** @param {import("./types").Range} a @param {import("./types").Range} b */
+function overlap(a, b) {
+    return !(a.to && b.from && a.to.compare(b.from) <= 0) &&
+        !(b.to && a.from && b.to.compare(a.from) <= 0);
+}
+
+module.exports = { Keys, checkData, inRange, overlap, readData, successor };

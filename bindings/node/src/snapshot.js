@@ -3,6 +3,7 @@
 
 const { AbstractSnapshot } = require("abstract-level");
 const { addon } = require("./native");
+const { Turn } = require("./store");
 
 /** @typedef {import("./store").Store} Store */
 
@@ -10,14 +11,16 @@ class Snapshot extends AbstractSnapshot {
     #store;
     /** @type {import("./types").Handle | undefined} */ #handle;
     /** @type {unknown} */ #error;
+    #taken;
 
     /** @param {Store} store @param {object} options */
     constructor(store, options) {
         // @ts-expect-error: the types of abstract-level lack this constructor.
         super(options);
         this.#store = store;
-        // kv_snapshot() would block until the pending writes are in the log.
-        this.taken = new Promise((resolve) => store.afterWrites(() => resolve(this.#take())));
+        // kv_snapshot() would block until the pending writes have completed.
+        this.#taken = new Promise((resolve) =>
+            store.inTurn(new Turn(() => resolve(this.#take()), { afterWrites: true })));
     }
 
     /**
@@ -34,7 +37,7 @@ class Snapshot extends AbstractSnapshot {
         return snapshot;
     }
 
-    /** Blocks until the snapshot is taken. Only getSync() reads this before `taken` resolves. */
+    /** Blocks until the snapshot is taken. All calls but getSync() have a later turn. */
     get handle() {
         this.#store.blockUntil(() => Boolean(this.#handle || this.#error));
         if (!this.#handle) {
@@ -52,7 +55,7 @@ class Snapshot extends AbstractSnapshot {
     }
 
     async _close() {
-        await this.taken;
+        await this.#taken;
         this.#store.free(this.#handle);
         this.#handle = undefined;
         this.#error = new Error("Snapshot is not open");

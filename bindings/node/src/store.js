@@ -1,30 +1,24 @@
 // An open store: submits requests in the order of their calls, and delivers their outcomes.
 //
-// A standalone store runs requests in the order of their submission. A cluster does not, so there
-// a request waits while an earlier one on the same key is pending, unless both only read. No
-// request overtakes one that waits, be it for that reason or under backpressure.
+// libkv keeps the order of the requests that it has taken. So the binding only has to hand them
+// over in order: no call overtakes one that waits here, for example under backpressure.
 "use strict";
 
-const { inRange } = require("./keys");
+const { inRange, overlap } = require("./keys");
 const { Call, addon, errorWith } = require("./native");
 
 /** @typedef {import("./types").Data} Data */
 /** @typedef {import("./types").Handle} Handle */
-/** @typedef {Request | Barrier} Item */
+/** @typedef {import("./types").Range} Range */
+/** @typedef {Request | Turn} Item */
 
 // More requests would only wait in the cluster's queues, where their timeouts run.
 const CLUSTER_PENDING_MAX = 256;
 const WAITING_OVERHEAD = 256; // about the bytes of a request and its promises
-const WRITING = -1;
-
-/** @param {Data} key */
-const identify = (key) => Buffer.from(key).toString("latin1");
 
 class Request {
     /** @type {import("./types").WriteSettings | undefined} */ settings = undefined;
     /** @type {{ handle: Handle } | undefined} */ snapshot = undefined;
-    /** @type {Data[] | undefined} the keys of a batch; undefined: any key */ keys = undefined;
-    /** @type {string[] | undefined} the keys that it holds in a cluster */ held = undefined;
     /** @type {Item | undefined} */ next = undefined;
     bytes = 0;
 
@@ -42,9 +36,15 @@ class Request {
         this.reject = reject;
     }
 
-    touched() {
+    get writes() {
+        return this.call !== Call.GET && this.call !== Call.NEXT && this.call !== Call.PREV;
+    }
+
+    /** A batch may have any key. A page has had the turn of its iterator. @param {Range} range */
+    mayTouch(range) {
         const { subject } = this;
-        return typeof subject === "string" || subject instanceof Buffer ? [subject] : this.keys;
+        return typeof subject === "string" || subject instanceof Buffer
+            ? inRange(range, Buffer.from(subject)) : this.call === Call.BATCH;
     }
 
     /** Copies the buffers, which the program may reuse, and counts the bytes. */
@@ -60,23 +60,35 @@ class Request {
     }
 }
 
-/** A function that runs when all earlier writes have completed. */
-class Barrier {
+/** A function that runs after the earlier requests are submitted, and before the later ones. */
+class Turn {
     /** @type {Item | undefined} */ next = undefined;
     bytes = 0;
 
-    /** @param {() => void} run @param {boolean} afterReads */
-    constructor(run, afterReads) {
+    /**
+     * @param {() => void} run must not throw
+     * @param {{ range?: Range, writes?: boolean, afterWrites?: boolean }} kind
+     *     range: its keys, by default all; afterWrites: the earlier writes must have completed
+     */
+    constructor(run, { range, writes = false, afterWrites = false }) {
         this.run = run;
-        this.afterReads = afterReads;
+        this.range = range;
+        this.writes = writes;
+        this.afterWrites = afterWrites;
+    }
+
+    /** @param {Range} range */
+    mayTouch(range) {
+        return !this.range || overlap(this.range, range);
     }
 }
 
-/** The requests and barriers that wait for their turn, first in, first out. */
+/** The requests and turns that wait, first in, first out. */
 class Queue {
     /** @type {Item | undefined} */ first = undefined;
     /** @type {Item | undefined} */ #last = undefined;
     bytes = 0;
+    writes = 0;
 
     /** @param {Item} item */
     push(item) {
@@ -87,6 +99,7 @@ class Queue {
         }
         this.#last = item;
         this.bytes += item.bytes;
+        this.writes += Number(item.writes);
     }
 
     /** Removes items until the function refuses one. @param {(item: Item) => boolean} start */
@@ -94,6 +107,7 @@ class Queue {
         for (let item; (item = this.first) && start(item); item.next = undefined) {
             this.first = item.next;
             this.bytes -= item.bytes;
+            this.writes -= Number(item.writes);
         }
         this.#last = this.first && this.#last;
     }
@@ -103,10 +117,9 @@ class Store {
     /** @type {Handle | undefined} */ #handle;
     #waiting = new Queue();
     #clearing = new Queue(); // the requests of the running clear, which overtake the others
-    /** @type {import("./types").Range | undefined} */ #cleared;
+    /** @type {Range | undefined} */ #cleared;
     /** @type {(Request | undefined)[]} by id */ #pending = [];
     /** @type {number[]} */ #freeIds = [];
-    /** @type {Map<string, number>} the pending gets of a key, or WRITING */ #held = new Map();
     #writes = 0;
     /** @type {(() => void) | undefined} */ #onIdle;
     #maxQueueBytes = 0;
@@ -164,45 +177,42 @@ class Store {
         }
     }
 
-    /**
-     * Calls a function, which must not throw, after the earlier writes and before later requests.
-     * @param {() => void} run @param {boolean} afterReads whether it also follows earlier reads
-     */
-    afterWrites(run, afterReads = false) {
-        this.#waiting.push(new Barrier(run, afterReads));
-        this.#advance();
-    }
-
-    /**
-     * Runs a non-atomic clear after all earlier requests. Later requests in its range wait for it.
-     * @param {import("./types").Range} range @param {() => Promise<void>} clear
-     */
-    async clearInOrder(range, clear) {
-        await new Promise((resolve) => this.afterWrites(() => {
-            this.#cleared = range;
-            resolve(undefined);
-        }, true));
-        try {
-            await clear();
-        } finally {
-            this.#cleared = undefined;
-            this.#advance();
+    /** @param {Turn} turn */
+    inTurn(turn) {
+        if (this.#waiting.first || !this.#start(turn, false)) {
+            this.#waiting.push(turn);
         }
     }
 
     /**
-     * Runs requests without the event loop, until a function of afterWrites() has had its effect.
-     * @param {() => boolean} isDone
+     * Lets a clear of several requests begin in its turn. Later calls in its range wait for
+     * endClear(), which only begin() or the callback of one of these requests may call.
+     * @param {Range} range @param {() => void} begin
      */
+    beginClear(range, begin) {
+        this.inTurn(new Turn(() => {
+            this.#cleared = range;
+            begin();
+        }, { writes: true }));
+    }
+
+    endClear() {
+        this.#cleared = undefined;
+    }
+
+    /** Runs requests without the event loop. @param {() => boolean} isDone */
     blockUntil(isDone) {
         while (!isDone()) {
-            // A running clear advances by promises, which cannot run during this call.
-            if (this.#cleared) {
-                throw errorWith("KV_EBUSY", "getSync() cannot wait for the clear() that precedes " +
-                    "its snapshot: await the clear(), or use get()", { kvCode: "KV_EBUSY" });
-            }
             addon.wait(this.handle);
             this.#step();
+        }
+    }
+
+    /** Blocks until libkv has all earlier writes that may change a key. @param {Data} key */
+    handOverWrites(key) {
+        if (this.#waiting.writes > 0 || this.#cleared) {
+            this.blockUntil(() => this.#waiting.writes === 0 &&
+                !(this.#cleared && inRange(this.#cleared, Buffer.from(key))));
         }
     }
 
@@ -212,14 +222,17 @@ class Store {
 
     /** Returns false if the item has to wait. @param {Item} item @param {boolean} forClear */
     #start(item, forClear) {
-        if (item instanceof Barrier) {
-            if (this.#cleared || (item.afterReads ? this.#pendingCount : this.#writes) > 0) {
+        if (!forClear && this.#cleared && item.mayTouch(this.#cleared)) {
+            return false;
+        }
+        if (item instanceof Turn) {
+            if (item.afterWrites && this.#writes > 0) {
                 return false;
             }
             item.run();
             return true;
         }
-        if ((!forClear && this.#waitsForClear(item)) || this.#waitsForKeys(item)) {
+        if (this.inCluster && this.#pendingCount >= CLUSTER_PENDING_MAX) {
             return false;
         }
         const id = this.#freeIds.at(-1) ?? this.#pending.length;
@@ -235,40 +248,8 @@ class Store {
         item.argument = undefined;
         this.#freeIds.pop();
         this.#pending[id] = item;
-        this.#count(item, 1);
+        this.#writes += Number(item.writes);
         return true;
-    }
-
-    /** @param {Request} request */
-    #waitsForClear(request) {
-        const range = this.#cleared;
-        return range &&
-            (request.touched()?.some((key) => inRange(range, Buffer.from(key))) ?? true);
-    }
-
-    /** @param {Request} request */
-    #waitsForKeys(request) {
-        if (!this.inCluster) {
-            return false;
-        }
-        request.held ??= request.touched()?.map(identify);
-        return this.#pendingCount >= CLUSTER_PENDING_MAX || request.held?.some((key) =>
-            request.call === Call.GET ? this.#held.get(key) === WRITING : this.#held.has(key));
-    }
-
-    /** @param {Request} request @param {1 | -1} change whether it begins or ends */
-    #count({ call, held }, change) {
-        if (call !== Call.GET && call !== Call.NEXT && call !== Call.PREV) {
-            this.#writes += change;
-        }
-        held?.forEach((key) => {
-            const gets = call === Call.GET ? (this.#held.get(key) ?? 0) + change : 0;
-            if (gets > 0 || change > 0) {
-                this.#held.set(key, gets || WRITING);
-            } else {
-                this.#held.delete(key);
-            }
-        });
     }
 
     #advance() {
@@ -292,11 +273,11 @@ class Store {
             const request = /** @type {Request} */ (this.#pending[id]);
             this.#pending[id] = undefined;
             this.#freeIds.push(id);
-            this.#count(request, -1);
+            this.#writes -= Number(request.writes);
             (label < 0 ? request.reject : request.resolve)(outcomes[i + 1]);
         }
         this.#advance();
     }
 }
 
-module.exports = { Request, Store };
+module.exports = { Request, Store, Turn };

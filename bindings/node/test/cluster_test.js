@@ -74,6 +74,9 @@ test("siblings are errors that have all values, until a write resolves them", as
     t.is((await failureOf(db.getMany(["a", "k"]))).index, 1);
     t.is(await db.has("k"), true);
     t.same(await db.keys().all(), ["a", "k", "l", "m", "z"]);
+    t.same(await db.keys({ reverse: true, limit: 3 }).all(), ["z", "m", "l"]);
+    // The limit is also the size of a page, which so ends between the siblings of a key.
+    t.same(await db.keys({ gte: "k", limit: 3 }).all(), ["k", "l", "m"]);
     const iterator = db.iterator();
     t.same(await iterator.nextv(9), [["a", "a"]]);
     for (const key of ["k", "l", "m"]) {
@@ -83,7 +86,9 @@ test("siblings are errors that have all values, until a write resolves them", as
     t.is((await failureOf(db.values().all())).code, "KV_ESIBLINGS");
     await db.put("k", "merged", { context: error.context });
     await db.put("l", "replaced", { overwrite: true });
-    await db.del("m");
+    await db.put("n", "last");
+    await db.clear({ gte: "m", limit: 2 });
+    t.is(await db.has("n"), false);
     await cluster.healthy();
     t.same(await db.getMany(["k", "l", "m"]), ["merged", "replaced", undefined]);
 });

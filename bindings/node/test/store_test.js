@@ -271,9 +271,8 @@ test("a snapshot has exactly the earlier writes, also if getSync() reads it firs
     }
     const cleared = db.clear({ limit: 1 });
     const snapshot = db.snapshot();
-    t.throws(() => db.getSync("key", { snapshot }), { code: "KV_EBUSY" });
-    await cleared;
     t.is(db.getSync("key", { snapshot }), undefined);
+    await cleared;
     await db.close();
 });
 
