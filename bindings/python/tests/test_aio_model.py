@@ -4,6 +4,9 @@ Many tasks run a program through libkv.aio, and some of them are canceled. The h
 calls in the order in which they began. The blocking API then makes these calls in that order, in a
 second store. The program must also end, and must not use the default executor.
 
+The program of a single writer mixes blocking calls with tasks that it does not await. It must get
+the answers of a sorted map, at a standalone store, a node and a client, in each kind of keyspace.
+
 A canceled write may or may not take effect. So each write of a task that may be canceled has a
 witness: a key that no other call writes. The data at the end tell whether the write counts.
 
@@ -25,10 +28,11 @@ from unittest import mock
 
 import libkv
 import libkv.aio
-from fixtures import LIMIT_S, Case
-from libkv import Condition, Durability
+from fixtures import LIMIT_S, Case, free_addresses
+from libkv import Condition, Durability, Policy
 
-KEYS = [b"%d/%d" % (group, n) for group in range(2) for n in range(6)]
+TAG = b"{t}"  # in a cluster, only the keys of one hash tag have an order and share a batch
+KEYS = [TAG + b"%d/%d" % (group, n) for group in range(2) for n in range(6)]
 LARGE = 20_000  # bytes of a value; four fill a page
 CALLS = ["get", "put", "put", "delete", "add", "next", "next", "next"]
 UNKNOWN = "unknown"  # the answer to a canceled call
@@ -44,11 +48,13 @@ class Call:
     options: dict[str, Any] = field(default_factory=dict)
     attempt: int | None = None  # the attempt of a transaction that it is part of
     witness: bytes | None = None  # a key of the first keyspace
+    blocks: bool = False  # the thread of the loop makes it through the blocking API
     answer: object = UNKNOWN
 
     def __str__(self) -> str:
         arguments = [repr(argument)[:60] for argument in self.arguments]
-        return f"{self.name} {arguments} {self.options} space {self.space} attempt {self.attempt}"
+        name = f"blocking {self.name}" if self.blocks else self.name
+        return f"{name} {arguments} {self.options} space {self.space} attempt {self.attempt}"
 
 
 def comparable(answer: object) -> object:
@@ -64,6 +70,7 @@ class Program:
     def __init__(self, seed: int, spaces: list[libkv.aio.Keyspace]) -> None:
         self.seed = seed
         self.spaces = spaces
+        self.blocking = Replay([space.blocking for space in spaces])
         self.large = seed % 3 == 0
         self.history: list[Call] = []
         self.scans: dict[int, Any] = {}
@@ -82,7 +89,8 @@ class Program:
         return b"%d" % draw.randrange(1000) + b"." * (LARGE if self.large else 0)
 
     def witness(self) -> bytes:
-        return b"1/witness%d" % next(self.numbers)  # scans see it, but no range delete covers it
+        """Returns a new key that scans see, but no range delete covers."""
+        return TAG + b"1/witness%d" % next(self.numbers)
 
     def draw_call(self, draw: random.Random, name: str, scans: list[Call]) -> Call:
         """Draws the arguments of a call. scans: the first steps of those that may continue."""
@@ -91,7 +99,7 @@ class Program:
             first = scans.pop(draw.randrange(len(scans)))
             return Call(name, first.space, first.arguments, first.options)
         if name in ("next", "list"):
-            bounds = draw.choice([{}, {"prefix": key[:2]}, {"start": key}, {"stop": key}])
+            bounds = draw.choice([{}, {"prefix": key[:-1]}, {"start": key}, {"stop": key}])
             call.arguments = (next(self.numbers),)
             call.options = {**bounds, "reverse": draw.random() < 0.5}
         elif name == "get_many":
@@ -99,7 +107,7 @@ class Program:
         elif name == "batch":
             keys = draw.sample(KEYS, draw.randrange(4))
             call.arguments = ([(k, draw.choice([None, self.value(draw)])) for k in keys],)
-            call.options = draw.choice([{}, {}, {}, {"prefix": b"0/"}])
+            call.options = draw.choice([{}, {}, {}, {"prefix": TAG + b"0/"}])
         else:
             call.arguments = (key, self.value(draw)) if name == "put" else (key,)
             if name != "get" and draw.random() < 0.2:
@@ -125,7 +133,8 @@ class Program:
     async def make(self, call: Call, keys: Any) -> None:
         self.history.append(call)
         try:
-            call.answer = comparable(await self.begin(call, keys))
+            answer = self.blocking.make(call) if call.blocks else await self.begin(call, keys)
+            call.answer = comparable(answer)
         except (libkv.Error, ValueError) as error:  # a function may also ignore a BusyError
             call.answer = comparable(error)
 
@@ -200,6 +209,89 @@ class Program:
         for scan in self.scans.values():
             await scan.aclose()
 
+    async def run_single_writer(self, placed: bool) -> None:
+        """Tasks begin in the order of their creation, so that is the order of the calls."""
+        draw, tasks = random.Random(self.seed), []
+        for _ in range(3):
+            # Without reads of one state and blocking calls, more than 128 requests are pending.
+            plain = draw.choice([0, 0, 200])
+            for number in range(plain + 60):
+                names = ["get", "put", "put", "delete", "add", "touch", "batch"]
+                names += ["list", "get_many"] if number >= plain else []
+                call = self.draw_call(draw, draw.choice(names), [])
+                call.blocks = number >= plain and draw.random() < 0.3
+                if placed and call.name == "list":
+                    call.options = {"prefix": TAG, **call.options}
+                if placed and call.name == "batch":  # a range delete must be the only write
+                    writes = call.arguments[0] or [(KEYS[0], None)]
+                    call.arguments = ([] if call.options else writes,)
+                tasks.append(asyncio.create_task(self.make(call, self.spaces[call.space])))
+                if placed and call.name == "list":  # its further pages would see later writes
+                    await tasks[-1]
+                elif number >= plain and draw.random() < 0.1:
+                    await draw.choice(tasks)
+        await asyncio.gather(*tasks)
+
+
+class SortedMap:
+    """The answers that a single writer must get. It refuses what kv(7) lists as not supported."""
+
+    def __init__(self, placed: bool, policy: Policy | None) -> None:
+        self.data: dict[bytes, bytes] = {}
+        strong = policy is not None and policy.strong
+        self.has_conditions = strong or not placed  # and additions and touches
+        self.has_batches = not strong
+
+    def require(self, key: bytes, condition: Condition, reads: bool = False) -> None:
+        if (reads or condition) and not self.has_conditions:
+            raise libkv.NotSupportedError("")
+        if condition == (Condition.IF_ABSENT if key in self.data else Condition.IF_PRESENT):
+            raise libkv.ConflictError("")
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.data.get(key)
+
+    def get_many(self, keys: list[bytes]) -> list[bytes | None]:
+        return list(map(self.data.get, keys))
+
+    def items(self, prefix=b"", start=b"", stop=b"\xff", reverse=False) -> list[Any]:
+        pairs = sorted(self.data.items(), reverse=reverse)
+        return [(k, v) for k, v in pairs if k.startswith(prefix) and start <= k < stop]
+
+    def put(self, key: bytes, value: bytes, condition=Condition.ALWAYS) -> object:
+        self.require(key, condition)
+        self.data[key] = value
+        return ()
+
+    def delete(self, key: bytes, condition=Condition.ALWAYS) -> object:
+        self.require(key, condition)
+        self.data.pop(key, None)
+        return ()
+
+    def add(self, key: bytes, condition=Condition.ALWAYS) -> int:
+        self.require(key, condition, reads=True)
+        if not self.data.get(key, b"0").isdigit():
+            raise libkv.RangeError("")
+        self.data[key] = b"%d" % (int(self.data.get(key, b"0")) + 1)
+        return int(self.data[key])
+
+    def touch(self, key: bytes, condition=Condition.ALWAYS) -> object:
+        self.require(key, condition, reads=True)
+        return () if key in self.data else None
+
+    @contextlib.contextmanager
+    def batch(self) -> Iterator[libkv.Batch]:
+        batch = libkv.Batch()
+        yield batch
+        for key, value, _ in batch.writes:
+            if isinstance(key, tuple):
+                for each, _ in self.items(prefix=key[0]):
+                    self.delete(each)
+            elif self.has_batches:
+                self.delete(key) if value is None else self.put(key, value)
+            else:
+                raise libkv.NotSupportedError("")
+
 
 def fill(batch: libkv.Batch, call: Call, first: Any) -> None:
     if call.options:
@@ -211,9 +303,9 @@ def fill(batch: libkv.Batch, call: Call, first: Any) -> None:
 
 
 class Replay:
-    """Makes the calls of a history through the blocking API."""
+    """Makes the calls of a history through the blocking API, or on sorted maps."""
 
-    def __init__(self, spaces: list[libkv.Keyspace]) -> None:
+    def __init__(self, spaces: list[Any]) -> None:
         self.spaces = spaces
         self.attempts: dict[int, libkv.Transaction] = {}
         self.scans: dict[int, Iterator[object]] = {}
@@ -254,11 +346,38 @@ class Replay:
             if answer != call.answer and call.answer is not UNKNOWN:
                 raise AssertionError(
                     f"call {number}, {call}: asyncio has {call.answer!r:.300}, "
-                    f"the blocking API {answer!r:.300}"
+                    f"the replay {answer!r:.300}"
                 )
 
 
+def seeds(count: int) -> range:
+    first = int(os.environ.get("SEED") or 1)
+    return range(first, first + int(os.environ.get("SEEDS") or count))
+
+
+@contextlib.contextmanager
+def running(seed: int) -> Iterator[None]:
+    """Limits the time of one program, and names its seed if it fails."""
+    faulthandler.dump_traceback_later(LIMIT_S, exit=True)
+    try:
+        yield
+    except Exception as error:
+        raise AssertionError(f"SEED={seed} SEEDS=1") from error
+
+
+def wait_for_members(cluster: libkv.Cluster, count: int) -> None:
+    """Returns when the cluster is healthy, and so many members have a part of the ring."""
+    cluster.wait()
+    while True:  # each call asks all members
+        health = cluster.health()
+        if not health.problems and sum(m.partitions > 0 for m in health.members) == count:
+            return
+
+
 class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self) -> None:
+        asyncio.get_running_loop().set_debug(False)
+
     async def compare(self, seed: int, spaces: list[Any], twins: list[libkv.Keyspace]) -> None:
         draw = random.Random(seed)
         for space, twin in zip(spaces, twins):
@@ -276,14 +395,49 @@ class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
         self.assertTrue(data == [dict(twin.items()) for twin in twins], "the data differ")
 
     async def test_random_programs_end_as_blocking_ones_do(self) -> None:
-        asyncio.get_running_loop().set_debug(False)
-        first, count = int(os.environ.get("SEED") or 1), int(os.environ.get("SEEDS") or 24)
         twin = self.open("twin", libkv.Options(memory=256 << 20, durability=Durability.MEMORY))
         async with await libkv.aio.open(self.top / "store", libkv.Options(memory=4 << 20)) as store:
             spaces, twins = [store, await store.space("other")], [twin, twin.space("other")]
-            for seed in range(first, first + count):
-                faulthandler.dump_traceback_later(LIMIT_S, exit=True)  # for each program
-                try:
+            for seed in seeds(24):
+                with running(seed):
                     await self.compare(seed, spaces, twins)
-                except Exception as error:
-                    raise AssertionError(f"SEED={seed} SEEDS=1") from error
+
+    async def open_aio(self, name: str | None, **options: Any) -> libkv.aio.Store:
+        store = await libkv.aio.open(name and self.top / name, libkv.Options(**options))
+        self.addAsyncCleanup(store.close)
+        return store
+
+    async def compare_with_maps(
+        self, store: libkv.aio.Store, placed: bool, policy: Policy | None, count: int
+    ) -> None:
+        """Runs programs in the default keyspace, and in one that has the policy."""
+        spaces = [store, await store.space("strong" if policy and policy.strong else "ap", policy)]
+        for seed in seeds(count):
+            with running(seed):
+                for space in spaces:
+                    await asyncio.gather(*map(space.delete, KEYS))
+                program = Program(seed, spaces)
+                await program.run_single_writer(placed)
+                maps = [SortedMap(placed, None), SortedMap(placed, policy)]
+                Replay(maps).check(program.history, {})
+                for space, expected in zip(spaces, maps):
+                    self.assertTrue(space.blocking == expected.data, "the data differ")
+
+    async def test_a_standalone_store_answers_a_single_writer_as_a_map(self) -> None:
+        for name in "store", None:
+            with self.subTest(directory=name):
+                await self.compare_with_maps(await self.open_aio(name), False, None, 6)
+
+    async def test_a_cluster_answers_a_single_writer_as_a_map(self) -> None:
+        addresses = free_addresses(3)
+        access = {"seeds": addresses[:1], "cluster_key": b"k" * 32, "timeout": 60}
+        nodes = [
+            await self.open_aio(str(i), listen=address, create_cluster=i == 0, **access)
+            for i, address in enumerate(addresses)
+        ]
+        client = await self.open_aio(None, client=True, **access)
+        await asyncio.to_thread(wait_for_members, client.blocking.cluster, 3)
+        for role, store in ("node", nodes[1]), ("client", client):
+            for policy in Policy(last_write_wins=True), Policy(strong=True):
+                with self.subTest(role=role, policy=policy):
+                    await self.compare_with_maps(store, True, policy, 2)
