@@ -56,13 +56,13 @@ typedef struct session {
     /* Submitted requests. The lock protects the list, to which the store's thread appends. */
     pthread_mutex_t lock;
     struct ending *ended, **ended_tail;
-    int wake_fd; /* -1: the store is not used with asyncio */
-    unsigned submitted;
+    int wake_fd;                /* -1: the store is not used with asyncio */
+    unsigned submitted, writes; /* running requests, and the writes among them */
 
-    /* Counts of submitted writes, for order.c. writes_fenced of them precede the last fence. */
-    uint64_t writes, writes_ended, writes_fenced;
-    _Atomic uint64_t writes_visible;
-    atomic_bool fencing; /* the callback of the last fence has not run */
+    /* For order_follow(): references to the containers of submit.c, or NULL if no request waits. */
+    PyObject *waiting, *running;
+    pthread_t loop_thread;
+    unsigned moving; /* functions that are taking from these containers */
 
     char name[]; /* for log records */
 } session;
@@ -213,10 +213,12 @@ PyObject *py_pause_log(PyObject *module, PyObject *unused);
 PyObject *py_end_log(PyObject *module, PyObject *unused);
 PyObject *py_resume_log(PyObject *module, PyObject *unused);
 
+bool order_follow(PyObject *self);
 int order_snapshot(handle *space, PyObject **out);
 int order_open(handle *h, PyObject *const *args, Py_ssize_t count);
 
 void submit_wake(session *s);
+bool submit_collect(session *s, PyObject *waiting, PyObject *running);
 void submit_discard(session *s);
 
 kv_merge_fn merge_for_dump;

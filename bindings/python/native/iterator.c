@@ -14,7 +14,7 @@ PyObject *py_iterate(PyObject *self, PyObject *args)
 
     if (!PyArg_ParseTuple(args, "O&O&|pp", to_range, &range, to_view, &view, &reverse,
                           &keys_only) ||
-        !(h = handle_new((handle *)self, KIND_ITER)))
+        !order_follow(self) || !(h = handle_new((handle *)self, KIND_ITER)))
         return NULL;
     if (!call_enter(&c, self, KIND_SPACE, view))
         return call_adopt(NULL, KV_OK, h, NULL);
@@ -100,7 +100,7 @@ PyObject *py_renew(PyObject *self, PyObject *Py_UNUSED(unused))
 {
     call c;
 
-    if (!call_enter(&c, self, KIND_ITER, NULL))
+    if (!order_follow(self) || !call_enter(&c, self, KIND_ITER, NULL))
         return NULL;
     call_unlock(&c);
     return none_if(call_finish(&c, kv_iter_renew(c.object, NULL)));

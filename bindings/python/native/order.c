@@ -1,56 +1,58 @@
 /*
- * Reads of one state, at their place among the requests of an event loop (submit.c).
+ * Gives the calls that are no requests their place among the requests of an event loop (submit.c).
+ * The library keeps the order of all that it has taken, but knows nothing of those that wait.
  *
- * A snapshot or an iterator sees the store as it is when it is opened, and no request opens one. So
- * the loop does that when the read is the first that waits, and all earlier writes are visible.
- * Later requests wait meanwhile.
- *
- * A write is visible when it has ended, but also while it waits for its sync. To wait for the end
- * would keep the writes before and after each scan from sharing a sync. So the loop submits a
- * fence: the first read of a transaction of its own, whose snapshot has all earlier writes.
- *
- * A cluster has no such state. There, a read begins after the earlier requests, as a get does.
+ * 1. A blocking call in the loop's thread first submits the requests that wait.
+ * 2. A snapshot or an iterator sees the store as it is when it is opened, and no request opens one.
+ *    So the loop does that when the read is the first that waits. A snapshot would block the loop
+ *    until the earlier writes have ended, so the read waits for them, and later requests with it.
+ *    In a cluster or a transaction, the first page follows the earlier requests, as a get does.
  */
 #include "core.h"
 
-static void on_fence(void *user, uint64_t Py_UNUSED(ticket), int err,
-                     const kv_result *Py_UNUSED(result))
-{
-    session *s = user;
+#include <poll.h>
 
-    if (err == KV_OK || err == KV_ENOTFOUND)
-        s->writes_visible = s->writes_fenced;
-    s->fencing = false;
-    submit_wake(s);
+#define POLL_MS 10
+
+/** Call this before call_enter(). It may run bytecode. */
+bool order_follow(PyObject *self)
+{
+    session *s = ((handle *)self)->session;
+    bool good = true;
+
+    /* A callback or a signal handler cannot wait for the call that it has interrupted. */
+    if (!s->waiting || !pthread_equal(s->loop_thread, pthread_self()) || s->moving > 0 ||
+        thread_calls > 0)
+        return true;
+    while (good && s->waiting && !session_is_inherited(s)) {
+        struct pollfd ended = {.fd = s->wake_fd, .events = POLLIN};
+        PyObject *waiting = Py_NewRef(s->waiting), *running = Py_NewRef(s->running);
+        PyThreadState *thread = PyEval_SaveThread();
+
+        (void)poll(&ended, 1, POLL_MS);
+        PyEval_RestoreThread(thread);
+        good = submit_collect(s, waiting, running);
+        Py_DECREF(waiting);
+        Py_DECREF(running);
+    }
+    submit_wake(s); /* the loop must still learn of a close */
+    return good;
 }
 
-/** Returns whether all earlier writes are visible. If they are not, the end of the fence or of the
- *  writes wakes the loop. So a fence that fails only costs time. Sets no exception. */
-static bool writes_are_visible(session *s)
+/** Returns whether a snapshot would wait for writes. Their ends wake the loop. */
+static bool snapshot_would_block(const session *s)
 {
-    kv_request q = KV_REQUEST_INIT;
-    kv_op op = KV_OP_INIT;
+    kv_txn *txn = NULL;
     int err;
 
-    if (s->writes_ended == s->writes || s->writes_visible == s->writes)
-        return true;
-    if (s->fencing || s->writes_fenced == s->writes)
+    if (s->writes == 0)
         return false;
-    err = kv_txn_new(s->db, &op.txn);
-    if (err)
-        return err == KV_ENOTSUP; /* in a cluster */
-    q.call = KV_REQUEST_GET;
-    q.key = (kv_slice){"", 1}; /* the lowest key, which few tables cover */
-    q.op = &op;
-    s->writes_fenced = s->writes;
-    s->fencing = true;
-    if (kv_submit(s->db, &q, on_fence, s, NULL) != KV_OK)
-        s->fencing = false;
-    kv_txn_free(op.txn);
-    return false;
+    err = kv_txn_new(s->db, &txn);
+    kv_txn_free(txn);
+    return err != KV_ENOTSUP; /* that is the answer of a cluster */
 }
 
-/** Sets *out to a snapshot, or to None in a cluster. Returns 1, or 0 if it has to wait, or -1. */
+/** Sets *out to a snapshot. Returns 1, or 0 if it has to wait, or -1. */
 int order_snapshot(handle *space, PyObject **out)
 {
     kv_snap *snapshot = NULL;
@@ -60,16 +62,14 @@ int order_snapshot(handle *space, PyObject **out)
 
     if (!handle_is_usable(space, KIND_SPACE))
         return -1;
-    if (!writes_are_visible(space->session))
+    if (snapshot_would_block(space->session))
         return 0;
     if (!(h = handle_new(space, KIND_SNAPSHOT)))
         return -1;
     if (!call_start(&c, (PyObject *)space)) {
         *out = call_adopt(NULL, KV_OK, h, NULL);
-    } else if ((err = kv_snapshot(c.object, &snapshot)) == KV_ENOTSUP) {
-        *out = none_if(call_finish(&c, KV_OK));
-        Py_DECREF((PyObject *)h);
     } else {
+        err = kv_snapshot(c.object, &snapshot);
         *out = call_adopt(&c, err, h, snapshot);
     }
     return *out ? 1 : -1;
@@ -117,7 +117,7 @@ int order_open(handle *h, PyObject *const *args, Py_ssize_t count)
         PyErr_SetString(PyExc_TypeError, "not a keyspace of the iterator's store");
         return -1;
     }
-    if (!writes_are_visible(h->session))
+    if (!h->txn && snapshot_would_block(h->session))
         return 0;
     if (!call_enter(&c, args[0], KIND_SPACE, h->txn))
         return -1;

@@ -24,7 +24,7 @@ static PyObject *get(PyObject *self, PyObject *const *args, Py_ssize_t count, bo
     settings s;
     call c;
 
-    if (!has_arguments(count, 1) || !(key = to_bytes(args[0])))
+    if (!has_arguments(count, 1) || !order_follow(self) || !(key = to_bytes(args[0])))
         return NULL;
     if (to_settings(args + 1, count - 1, false, &s) && call_enter(&c, self, KIND_SPACE, s.view)) {
         kv_slice k = slice_of(key);
@@ -112,7 +112,8 @@ PyObject *py_request(PyObject *self, PyObject *const *args, Py_ssize_t count)
     request r;
     call c;
 
-    if (request_parse(args, count, &r) && call_enter(&c, self, KIND_SPACE, r.settings.view)) {
+    if (request_parse(args, count, &r) && order_follow(self) &&
+        call_enter(&c, self, KIND_SPACE, r.settings.view)) {
         call_unlock(&c);
         answer = finish(&c, r.request.call, run(c.object, &r.request, &result), &result);
     }
@@ -168,7 +169,7 @@ PyObject *py_read_many(PyObject *self, PyObject *const *args, Py_ssize_t count)
     PyObject *answer = NULL;
     settings s;
 
-    if (n < 0)
+    if (n < 0 || !order_follow(self))
         return NULL;
     if (to_settings(args + 1, count - 1, false, &s)) {
         kv_slice *keys = calloc((size_t)n + 1, sizeof *keys);
@@ -190,7 +191,7 @@ PyObject *py_delete_range(PyObject *self, PyObject *const *args, Py_ssize_t coun
     settings s;
     call c;
 
-    if (!has_arguments(count, 1) || !to_range(args[0], &range))
+    if (!has_arguments(count, 1) || !order_follow(self) || !to_range(args[0], &range))
         return NULL;
     if (to_settings(args + 1, count - 1, true, &s) && call_enter(&c, self, KIND_SPACE, s.view)) {
         call_unlock(&c);
@@ -289,7 +290,7 @@ PyObject *py_write_batch(PyObject *self, PyObject *const *args, Py_ssize_t count
     settings s;
     call c;
 
-    if (!has_arguments(count, 1) || PyList_Size(args[0]) < 0)
+    if (!has_arguments(count, 1) || !order_follow(self) || PyList_Size(args[0]) < 0)
         return NULL;
     if (to_settings(args + 1, count - 1, true, &s) && call_enter(&c, self, KIND_SPACE, s.view))
         answer = write_batch(&c, args[0], &s.op);
@@ -305,7 +306,8 @@ PyObject *py_commit(PyObject *self, PyObject *const *args, Py_ssize_t count)
     settings s;
     call c;
 
-    if (to_settings(args, count, true, &s) && call_enter(&c, self, KIND_TXN, NULL)) {
+    if (to_settings(args, count, true, &s) && order_follow(self) &&
+        call_enter(&c, self, KIND_TXN, NULL)) {
         c.self->closed = true;
         call_unlock(&c);
         answer = finish(&c, 0, kv_txn_commit(c.object, &s.op, &r), &r);

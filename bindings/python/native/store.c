@@ -136,7 +136,7 @@ PyObject *py_space(PyObject *self, PyObject *args)
 
 PyObject *py_snapshot(PyObject *self, PyObject *Py_UNUSED(unused))
 {
-    return open_child(self, KIND_SNAPSHOT, NULL, NULL);
+    return order_follow(self) ? open_child(self, KIND_SNAPSHOT, NULL, NULL) : NULL;
 }
 
 PyObject *py_transaction(PyObject *self, PyObject *Py_UNUSED(unused))
@@ -188,14 +188,16 @@ PyObject *py_sync(PyObject *self, PyObject *Py_UNUSED(unused))
 {
     call c;
 
-    return none_if(call_start(&c, self) && call_finish(&c, session_save(c.self->session)));
+    return none_if(order_follow(self) && call_start(&c, self) &&
+                   call_finish(&c, session_save(c.self->session)));
 }
 
 PyObject *py_flush(PyObject *self, PyObject *Py_UNUSED(unused))
 {
     call c;
 
-    return none_if(call_start(&c, self) && call_finish(&c, kv_flush(c.object)));
+    return none_if(order_follow(self) && call_start(&c, self) &&
+                   call_finish(&c, kv_flush(c.object)));
 }
 
 PyObject *py_checkpoint(PyObject *self, PyObject *args)
@@ -203,8 +205,8 @@ PyObject *py_checkpoint(PyObject *self, PyObject *args)
     const char *path;
     call c;
 
-    return none_if(PyArg_ParseTuple(args, "y", &path) && call_start(&c, self) &&
-                   call_finish(&c, kv_checkpoint(c.object, path)));
+    return none_if(PyArg_ParseTuple(args, "y", &path) && order_follow(self) &&
+                   call_start(&c, self) && call_finish(&c, kv_checkpoint(c.object, path)));
 }
 
 PyObject *py_verify(PyObject *self, PyObject *args)

@@ -316,12 +316,29 @@ static int start(PyObject *element, PyObject *running)
     return state;
 }
 
+/** Lets order_follow() find the requests that wait. They keep the store open anyway. */
+static void remember_waiting(session *s, PyObject *waiting, PyObject *running)
+{
+    bool waits = PyObject_Size(waiting) > 0;
+
+    if (waits)
+        s->loop_thread = pthread_self();
+    if (waits && !s->waiting) {
+        s->waiting = Py_NewRef(waiting);
+        s->running = Py_NewRef(running);
+    } else if (!waits && s->waiting == waiting) {
+        Py_CLEAR(s->waiting);
+        Py_CLEAR(s->running);
+    }
+}
+
 /** Submits the waiting requests in their order, as long as the library takes them. */
 static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
 {
     bool good = true;
     int state = 1;
 
+    s->moving++;
     while (good && state != 0 && PyObject_Size(waiting) > 0) {
         PyObject *element = PyObject_CallMethod(waiting, "popleft", NULL), *back;
         PyObject *future = element ? PyTuple_GetItem(element, 0) : NULL;
@@ -336,6 +353,8 @@ static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
         }
         Py_XDECREF(element);
     }
+    s->moving--;
+    remember_waiting(s, waiting, running);
     /* The library counts a request until its callback has returned, so it may refuse one although
        no further end will wake the loop. */
     if (!good || (state == 0 && s->submitted == 0))
@@ -370,29 +389,38 @@ static bool deliver(const ending *e, PyObject *running)
     return good || !PyErr_Occurred();
 }
 
-/** Answers the requests that have ended, and submits waiting ones. Returns True if the store is
- *  closed, and every request has its answer. */
+/** Answers the requests that have ended, and submits waiting ones. */
+bool submit_collect(session *s, PyObject *waiting, PyObject *running)
+{
+    bool good = true;
+    eventfd_t ignored;
+
+    (void)eventfd_read(s->wake_fd, &ignored);
+    s->moving++;
+    for (ending *e; good && (e = take_ended(s));) {
+        s->submitted -= e->kind != KV_REQUEST_WATCH;
+        s->writes -= e->writes;
+        good = deliver(e, running);
+        ending_free(e);
+    }
+    s->moving--;
+    if (!good)
+        submit_wake(s);
+    return good && start_waiting(s, waiting, running);
+}
+
+/** Calls submit_collect(). Returns True if the store is closed, and all is answered. */
 PyObject *py_collect(PyObject *self, PyObject *args)
 {
     session *s = ((handle *)self)->session;
-    bool closed = s->state == SESSION_CLOSED, good = true;
+    bool closed = s->state == SESSION_CLOSED;
     PyObject *waiting, *running;
-    eventfd_t ignored;
 
     if (!PyArg_ParseTuple(args, "OO!", &waiting, &PyDict_Type, &running))
         return NULL;
     if (session_is_inherited(s))
         return PyBool_FromLong(false); /* the descriptor is shared with the parent */
-    (void)eventfd_read(s->wake_fd, &ignored);
-    for (ending *e; good && (e = take_ended(s));) {
-        s->submitted -= e->kind != KV_REQUEST_WATCH;
-        s->writes_ended += e->writes;
-        good = deliver(e, running);
-        ending_free(e);
-    }
-    if (!good)
-        submit_wake(s);
-    return good && start_waiting(s, waiting, running) ? PyBool_FromLong(closed) : NULL;
+    return submit_collect(s, waiting, running) ? PyBool_FromLong(closed) : NULL;
 }
 
 /** Asks the library to cancel the request with a ticket of `running`. */

@@ -118,7 +118,7 @@ PyObject *py_dump(PyObject *self, PyObject *args)
     transfer t;
     int err;
 
-    if (!PyArg_ParseTuple(args, "OOO", &t.make, &t.function, &t.merge) ||
+    if (!PyArg_ParseTuple(args, "OOO", &t.make, &t.function, &t.merge) || !order_follow(self) ||
         !call_start(&t.call, self))
         return NULL;
     dumping = &t;

@@ -3,13 +3,13 @@
 import asyncio
 import os
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 from . import store as _blocking
 from ._admission import Admission
-from .errors import BusyError
+from .errors import BusyError, NotSupportedError
 
 T = TypeVar("T")
 
@@ -31,6 +31,14 @@ async def patiently(
         await asyncio.sleep(_blocking.pause_after(failures, BUSY_PAUSE_MAX_S))
 
 
+def _has_snapshots(store: _blocking.Store) -> bool:
+    try:
+        store.snapshot().close()
+    except NotSupportedError:
+        return False
+    return True
+
+
 class Requests:
     """The requests of a store. native/submit.c moves them, and sets their futures."""
 
@@ -42,6 +50,7 @@ class Requests:
         self._running: dict[int, tuple[Any, bytearray]] = {}
         self._readers = ThreadPoolExecutor(thread_name_prefix="libkv")  # starts them on demand
         self.admissions = Admission(), Admission()  # of transactions, and of nested ones
+        self.in_cluster = not _has_snapshots(blocking)
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
@@ -67,13 +76,30 @@ class Requests:
             self.submit(waiting)
             outcome = await future
         except BaseException:
-            future.cancel()
-            if running := self._running.get(id(future)):
-                self._store.cancel(running[1])
+            self._cancel(future)
             raise
         if isinstance(outcome, BaseException):
             raise outcome
         return outcome
+
+    async def attempt_each(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
+        """Returns the answer or the exception of each request. No other comes between them."""
+        loop = asyncio.get_running_loop()
+        futures = [loop.create_future() for _ in requests]
+        try:
+            waiting = self._waiting if loop is self.loop else deque()
+            waiting.extend([(future, *request) for future, request in zip(futures, requests)])
+            self.submit(waiting)
+            return [await future for future in futures]
+        except BaseException:
+            for future in futures:
+                self._cancel(future)
+            raise
+
+    def _cancel(self, future: "asyncio.Future[Any]") -> None:
+        future.cancel()
+        if running := self._running.get(id(future)):
+            self._store.cancel(running[1])
 
     async def read_in_thread(self, function: Callable[[], T]) -> T:
         """Makes a blocking read. The program cannot delay it by filling the default executor."""
