@@ -74,6 +74,22 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         refusals = [libkv.BusyError("busy")] * 3
         self.assertEqual(await self.store.transact(work), 1)
 
+    async def test_a_refused_call_is_not_repeated_behind_a_later_one_of_its_key(self) -> None:
+        async def refuse_once(request: tuple[object, ...]) -> object:
+            if refusals:
+                raise refusals.pop()
+            return await attempt(request)
+
+        requests = self.store._requests
+        attempt, requests.attempt, requests.in_cluster = requests.attempt, refuse_once, True
+        for later, repeated in (self.store.delete(b"k"), False), (self.store.delete(b"j"), True):
+            refusals = [libkv.BusyError("busy")]
+            put, _ = await asyncio.gather(self.store.put(b"k", b"v"), later, return_exceptions=True)
+            self.assertIsInstance(put, libkv.Result if repeated else libkv.BusyError)
+            self.assertEqual(await self.store.get(b"k"), b"v" if repeated else None)
+        refusals = [libkv.BusyError("busy")]
+        self.assertEqual(await asyncio.gather(self.store.add(b"n"), self.store.add(b"n")), [2, 1])
+
     async def test_a_transaction_ends_with_its_task(self) -> None:
         def work(transaction: libkv.Transaction) -> None:
             transaction[b"k"] = b"v"

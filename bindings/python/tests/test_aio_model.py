@@ -430,7 +430,7 @@ class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
 
     async def test_a_cluster_answers_a_single_writer_as_a_map(self) -> None:
         addresses = free_addresses(3)
-        access = {"seeds": addresses[:1], "cluster_key": b"k" * 32, "timeout": 60}
+        access = {"seeds": addresses[:1], "cluster_key": b"k" * 32}
         nodes = [
             await self.open_aio(str(i), listen=address, create_cluster=i == 0, **access)
             for i, address in enumerate(addresses)

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 
 from . import store as _blocking
 from ._admission import Admission
+from ._repeats import Repeats
 from .errors import BusyError, NotSupportedError
 
 T = TypeVar("T")
@@ -28,7 +29,9 @@ async def patiently(
             if not may_repeat():
                 raise
             failures += 1
-        await asyncio.sleep(_blocking.pause_after(failures, BUSY_PAUSE_MAX_S))
+            await asyncio.sleep(_blocking.pause_after(failures, BUSY_PAUSE_MAX_S))
+            if not may_repeat():
+                raise
 
 
 def _has_snapshots(store: _blocking.Store) -> bool:
@@ -50,6 +53,7 @@ class Requests:
         self._running: dict[int, tuple[Any, bytearray]] = {}
         self._readers = ThreadPoolExecutor(thread_name_prefix="libkv")  # starts them on demand
         self.admissions = Admission(), Admission()  # of transactions, and of nested ones
+        self.repeats = Repeats()
         self.in_cluster = not _has_snapshots(blocking)
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
