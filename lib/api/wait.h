@@ -70,8 +70,8 @@ KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int 
     return later || kvi_api_sync(s, seq) == KV_OK ? err : KV_EIO;
 }
 
-/** Returns kvi_lsm_unsynced() for the one version that a read has found, if it has returned KV_OK or
- *  KV_ENOTFOUND as err. */
+/** Returns kvi_lsm_unsynced() for the one version that a read has found, if it has returned KV_OK
+ *  or KV_ENOTFOUND as err. */
 static inline uint64_t kvi_api_unsynced_version(kvi_api_store *s, int err, const kvi_lsm_value *v)
 {
     return !err || err == KV_ENOTFOUND ? kvi_lsm_unsynced(s->lsm, v->seq, v->seq) : 0;

@@ -1,6 +1,7 @@
 /*
- * Tells which submitted write a call must follow; another filter has the reads. It works like a Bloom filter whose slots hold
- * tickets instead of bits, so nothing has to be removed when a write has run.
+ * Tells which submitted write a call must follow; another filter has the reads. It works like a
+ * Bloom filter whose slots hold tickets instead of bits, so nothing has to be removed when a write
+ * has run.
  *
  * 1. An answer is never below the ticket of the last write that may change the key. A collision
  *    only raises it.

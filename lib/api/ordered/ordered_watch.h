@@ -19,8 +19,8 @@
  * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
  *    even while a worker runs other requests. It moves a request that may need the disk to
  *    watches.cold, which only the worker serves.
- * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless their
- *    sync has failed.
+ * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless
+ *    their sync has failed.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H

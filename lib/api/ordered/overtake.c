@@ -1,15 +1,15 @@
 /*
  * Decides which calls overtake the queue of a standalone store; see api/order.h for the rule, and
- * execute.h for the contract. Two filters (write_filter.h) have the keys that waiting requests write
- * and read.
+ * execute.h for the contract. Two filters (write_filter.h) have the keys that waiting requests
+ * write and read.
  *
  * 1. A blocking call on a key waits until the newest request that it conflicts with has run. A
  *    write also waits for the writes of other keys, so that the log has all writes of a thread in
  *    their order, and a crash leaves a prefix of them.
  * 2. A submitted get outside a transaction is a *candidate* from its submission until its first try
  *    in memory. It may be tried once the earlier writes that may change its key have run.
- * 3. A candidate keeps its place in the queue during the try, and the runner stops there. So it sees
- *    no later write.
+ * 3. A candidate keeps its place in the queue during the try, and the runner stops there. So it
+ *    sees no later write.
  *
  * The stepping thread and the job (step_worker.c) try candidates, also at the same time.
  */

@@ -10,10 +10,10 @@
  * 2. One thread at a time *owns* the runner (step_runner.c), so requests keep their order. The job
  *    goes on until nothing is ready, however seldom the host steps.
  * 3. The job never waits for another job, because there may be only one worker.
- * 4. A blocking call that must follow a request (api/order.h) is a *follower*. It cannot rely on the
- *    stepping thread, which may be its own, or in a callback that waits for it. So it becomes the
- *    owner and runs the requests itself. If another thread owns the runner, it waits for that one,
- *    which stops when it has run the request.
+ * 4. A blocking call that must follow a request (api/order.h) is a *follower*. It cannot rely on
+ *    the stepping thread, which may be its own, or in a callback that waits for it. So it becomes
+ *    the owner and runs the requests itself. If another thread owns the runner, it waits for that
+ *    one, which stops when it has run the request.
  */
 #include "api/ordered/execute.h"
 #include "api/ordered/ordered_watch.h"

@@ -26,12 +26,12 @@ struct kvi_turn {
     kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
-    kvi_turn *blocker; /* the turn of which this one is a dependent, or NULL */
-    uint64_t entered_ns;
-    uint32_t obstacles; /* places that are not granted, plus 1 as a dependent */
+    kvi_turn *blocker;               /* the turn of which this one is a dependent, or NULL */
+    uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
+    uint32_t obstacles;              /* places that are not granted, plus 1 as a dependent */
     uint32_t space;
     kvi_slice prefix; /* of a range */
-    bool writes, is_range, is_barrier, waiting;
+    bool writes, is_range, is_barrier, waiting, started;
     bool proposed;    /* the write is at the proposer of its strong key */
     bool is_replaced; /* a later put is being sent in its place */
     bool alone;       /* the put that was to replace this one has failed */
@@ -227,6 +227,7 @@ static void end_wait(kvi_turn *t)
     if (!t->waiting)
         return;
     t->waiting = false;
+    t->blocker = NULL;
     t->order->blocked -= is_blocking(t);
     t->request->state = NULL;
     kvi_list_remove(&t->wait_link);
@@ -361,6 +362,8 @@ static void start(kvi_turn *t)
     bool is_barrier = t->is_barrier;
 
     end_wait(t);
+    t->started = true;
+    t->started_ns = o->jobs->cluster->now_ns;
     r->timeout_ns -= o->jobs->cluster->now_ns - r->begun_ns;
     if (is_blocking(t)) {
         r->done = t->done;
@@ -377,6 +380,28 @@ void kvi_order_note_proposed(kvi_turn *t)
 {
     t->proposed = true;
     grant_from(t->order, next_place(t->order, t->places));
+}
+
+/* Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
+static const kvi_turn *obstacle_of(const kvi_turn *t)
+{
+    for (const place *p = t->places; p < t->places + t->count; p++)
+        if (!p->granted)
+            return ((const kvi_key_place *)kvi_map_find(&t->order->keys, p->key.hash))->owner;
+    return t->blocker;
+}
+
+/* Returns true if the requests before t are being answered promptly (order.h, 5). Each step of a
+ * range delete has a timeout of its own, so one that runs is making progress. */
+static bool is_advancing(const kvi_turn *t)
+{
+    const kvi_turn *first = t, *earlier;
+
+    while (!first->started && (earlier = obstacle_of(first)) != NULL)
+        first = earlier;
+    if (!first->started || (first->is_range && first->writes))
+        return true;
+    return t->job.cluster->now_ns - first->started_ns < patience_ns(t);
 }
 
 /* Returns when a turn that waits is due again, unless its obstacles go earlier. */
@@ -401,6 +426,8 @@ static void due(kvi_job *job)
         return;
     if (t->blocker && !must_follow(t, t->blocker))
         pass_blocker(t);
+    if (job->cluster->now_ns >= kvi_admission_limit_ns(o->jobs, r) && is_advancing(t))
+        r->begun_ns = job->cluster->now_ns;
     err = kvi_admission_refusal(job, r);
     if (err) {
         end_wait(t);

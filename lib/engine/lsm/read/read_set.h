@@ -27,8 +27,8 @@
 
 /** A read set. Its address must not change. */
 typedef struct kvi_lsm_read_set {
-    /* The owner may set this while there is no snapshot. The set then uses it instead of taking one.
-     * It must have been taken by the first read, and is borrowed until the set is cleared. */
+    /* The owner may set this while there is no snapshot. The set then uses it instead of taking
+     * one. It must have been taken by the first read, and is borrowed until the set is cleared. */
     const kvi_lsm_snapshot *borrowed;
     /* private */
     kvi_lsm *lsm;

@@ -3,7 +3,8 @@
  *
  * One handle submits writes that raise the numbers of a few keys, and does not await them. Readers
  * of every kind look at the keys, at that handle and at another node. Immediately after some answer
- * the power fails. In a cluster the disks may hang before that, and readers may then fail. Each key must then have at least the highest number that was reported.
+ * the power fails. In a cluster the disks may hang before that, and readers may then fail. Each key
+ * must then have at least the highest number that was reported.
  *
  * SEED: the first seed. SEEDS seeds run (sim/scale.h).
  */

@@ -113,6 +113,19 @@ Test(cluster_order, writes_of_a_hot_key_share_their_rounds)
     check_shared_rounds(KV_STRONG, KV_REQUEST_ADD);
 }
 
+Test(cluster_order, a_long_chain_on_one_key_does_not_time_out)
+{
+    const kv_op brief = {.size = sizeof brief, .timeout_ms = 200};
+
+    begin(KV_AP);
+    for (unsigned i = 0; i <= MANY; i++)
+        (void)submit(i % 2 ? KV_REQUEST_GET : KV_REQUEST_PUT, i, &brief);
+    cr_assert_gt(await_all(), brief.timeout_ms * KVI_MS_NS);
+    for (unsigned i = 0; i <= MANY; i++)
+        OK(codes[i]);
+    end();
+}
+
 Test(cluster_order, a_canceled_put_replaces_no_other)
 {
     for (uint64_t after_ns = 0; after_ns < 20 * KVI_MS_NS;
