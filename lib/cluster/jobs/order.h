@@ -1,23 +1,18 @@
 /*
  * The order of the requests at their origin: a node's part of the rule in api/order.h. Before its
- * admission, a request waits for the earlier submitted requests that it conflicts with. Its place
- * among them is its *turn*.
+ * admission, a request waits for the earlier submitted requests that it conflicts with. turn.h says
+ * which these are.
  *
- * 1. A request on keys has a place in the queue of each key (base/key_queue.h). Reads in a row run
- *    together. Every other request waits until those before it have ended.
- * 2. A range delete or a scan covers all keys with its prefix, and compares itself with each
- *    earlier request. A write waits for a page for at most an eighth of its timeout. Otherwise one
- *    partition without a quorum would stop all writes of a keyspace that is being scanned.
- * 3. A blocking call gives up its turn when it begins. So blocking calls of different threads run
+ * 1. A blocking call gives up its turn when it begins. So blocking calls of different threads run
  *    concurrently, and need no turn while nothing is submitted.
- * 4. The writes of a hot key do not cost a round each. The proposer of a strong key keeps their
+ * 2. The writes of a hot key do not cost a round each. The proposer of a strong key keeps their
  *    order and batches them (strong/strong.h, 3 and 19), so a write begins as soon as the one
  *    before it is there. In other keyspaces, only the last of several waiting puts without a
  *    context is sent. It *replaces* the others, which take effect immediately before it.
- * 5. The wait counts towards the timeout, and ends like one for admission (admission.h, 3). But if
+ * 3. The wait counts towards the timeout, and ends like one for admission (admission.h, 3). But if
  *    the earlier requests are still being answered promptly then, the timeout begins again. So the
  *    calls of a program do not fail on a healthy cluster only because they depend on each other.
- * 6. A blocking call may keep its thread from consuming results. So while one waits, the requests
+ * 4. A blocking call may keep its thread from consuming results. So while one waits, the requests
  *    that others wait for run although results are full, one at a time, up to twice that limit.
  *
  * The functions never block, and run on the node's owner thread.
@@ -25,14 +20,11 @@
 #ifndef KVI_JOBS_ORDER_H
 #define KVI_JOBS_ORDER_H
 
-#include "cluster/jobs/job.h"
+#include "cluster/jobs/turn.h"
 
 typedef struct kvi_order {
-    kvi_jobs *jobs;
+    kvi_turns turns;
     void (*begin)(kvi_jobs *jobs, kvi_request *request); /* starts a request in its turn */
-    kvi_list submitted;                                  /* their turns, the oldest first */
-    kvi_list ranges;                                     /* those of them that cover a prefix */
-    kvi_map keys;                                        /* the queues of the keys */
     uint32_t blocked;                                    /* number of blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
     const kvi_turn *hurried;               /* the request that runs although results are full */
@@ -46,14 +38,11 @@ void kvi_order_deinit(kvi_order *o);
 static inline bool kvi_order_applies(const kvi_order *o, const kvi_request *request)
 {
     return request->order > KVI_ORDER_BLOCKING ||
-           (request->order == KVI_ORDER_BLOCKING && !kvi_list_empty(&o->submitted));
+           (request->order == KVI_ORDER_BLOCKING && !kvi_list_empty(&o->turns.submitted));
 }
 
 /** Starts a request in its turn. */
 void kvi_order_begin(kvi_order *o, kvi_request *request);
-
-/** Reports that the write of a turn has reached the proposer of its strong key (4). */
-void kvi_order_note_proposed(kvi_turn *t);
 
 /** Ends a turn that a page has kept (kvi_request.kept_turn), and sets *turn to NULL. It may be NULL
  *  already. */

@@ -1,0 +1,251 @@
+/*
+ * The turns of requests, and which of them wait for which; see the header for the contract.
+ */
+#include "cluster/jobs/turn.h"
+
+#include "system/base/hash.h"
+
+typedef kvi_turn_place place;
+
+static void remove_obstacle(kvi_turn *t)
+{
+    if (--t->obstacles == 0 && t->waiting)
+        kvi_job_wake(&t->job, t->job.cluster->now_ns);
+}
+
+/* --- the queues of the keys ------------------------------------------------------------------- */
+
+static place *place_of(kvi_key_place *key)
+{
+    return key ? KVI_CONTAINER_OF(key, place, key) : NULL;
+}
+
+static place *next_place(const kvi_turns *all, const place *p)
+{
+    return place_of(kvi_key_queue_next(&all->keys, &p->key));
+}
+
+/* Returns true if the request of a place need not wait for those before it. */
+static bool may_grant(const kvi_turns *all, const place *p)
+{
+    const place *before = place_of(KVI_CONTAINER_OF(p->key.link.prev, kvi_key_place, link));
+    const kvi_turn *t = p->key.owner, *other = before->key.owner;
+
+    if (kvi_map_find(&all->keys, p->key.hash) == &p->key)
+        return true;
+    return t->writes ? other->proposed : !other->writes && before->granted;
+}
+
+static void grant_from(kvi_turns *all, place *p)
+{
+    for (; p && !p->granted && may_grant(all, p); p = next_place(all, p)) {
+        p->granted = true;
+        remove_obstacle(p->key.owner);
+    }
+}
+
+static void enter_queue(kvi_turn *t, place *p, uint32_t space, kvi_slice key)
+{
+    kvi_turns *all = t->all;
+
+    p->key.hash = kvi_hash64(key.data, key.len, all->jobs->cluster->session_id ^ space);
+    p->granted = !kvi_key_queue_enter(&all->keys, &p->key, t) || may_grant(all, p);
+    t->obstacles += !p->granted;
+}
+
+static void enter_queues(kvi_turn *t)
+{
+    const kvi_request *r = t->request;
+    kvi_wire_items_iter it;
+    kvi_wire_op op;
+
+    if (r->call != KVI_REQUEST_BATCH) {
+        enter_queue(t, t->places, r->space, r->key);
+        return;
+    }
+    kvi_wire_items_begin(&it, r->items);
+    for (place *p = t->places; kvi_wire_ops_next(&it, &op); p++)
+        enter_queue(t, p, op.space, op.key);
+}
+
+/* --- ranges ----------------------------------------------------------------------------------- */
+
+static bool has_tag(kvi_slice prefix)
+{
+    return kvi_ring_hash_tag(prefix).len < prefix.len;
+}
+
+/* Returns true if t may have a key within the range. A batch counts as its whole hash tag. */
+static bool covers(const kvi_turn *range, const kvi_turn *t)
+{
+    kvi_slice key = t->is_range ? t->prefix : t->request->key;
+
+    if (range->is_barrier)
+        return true;
+    if (!t->is_range && t->request->call == KVI_REQUEST_BATCH)
+        return !has_tag(range->prefix) ||
+               kvi_slice_eq(kvi_ring_hash_tag(range->prefix), kvi_ring_hash_tag(key));
+    return range->space == t->space && (kvi_slice_has_prefix(key, range->prefix) ||
+                                        (t->is_range && kvi_slice_has_prefix(range->prefix, key)));
+}
+
+static bool must_follow(const kvi_turn *t, const kvi_turn *earlier)
+{
+    if (!earlier->writes &&
+        (!t->writes || (earlier->is_range && t->all->jobs->cluster->now_ns - earlier->entered_ns >=
+                                                 kvi_turn_patience_ns(t))))
+        return false;
+    return t->is_range ? covers(t, earlier) : covers(earlier, t);
+}
+
+/* Makes t a dependent of the newest turn that it must follow because of a range, among those that
+ * are older than `from`. NULL: among all. Returns false if there is none. */
+static bool depend(kvi_turn *t, const kvi_turn *from)
+{
+    kvi_list *list = t->is_range ? &t->all->submitted : &t->all->ranges;
+    const kvi_list *begin = !from ? list : t->is_range ? &from->link : &from->range_link;
+
+    for (kvi_list *n = begin->prev; n != list; n = n->prev) {
+        kvi_turn *earlier = t->is_range ? KVI_CONTAINER_OF(n, kvi_turn, link)
+                                        : KVI_CONTAINER_OF(n, kvi_turn, range_link);
+
+        if (must_follow(t, earlier)) {
+            kvi_list_push_back(&earlier->dependents, &t->wait_link);
+            t->blocker = earlier;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Makes t stop waiting for its blocker. */
+static void pass_blocker(kvi_turn *t)
+{
+    const kvi_turn *passed = t->blocker;
+
+    t->blocker = NULL;
+    kvi_list_remove(&t->wait_link);
+    if (!depend(t, passed))
+        remove_obstacle(t);
+}
+
+void kvi_turn_pass_pages(kvi_turn *t)
+{
+    if (t->blocker && !must_follow(t, t->blocker))
+        pass_blocker(t);
+}
+
+/* --- turns ------------------------------------------------------------------------------------ */
+
+void kvi_turns_init(kvi_turns *all, kvi_jobs *jobs)
+{
+    all->jobs = jobs;
+    kvi_list_init(&all->submitted);
+    kvi_list_init(&all->ranges);
+    kvi_map_init(&all->keys, jobs->mem);
+}
+
+void kvi_turns_deinit(kvi_turns *all)
+{
+    KVI_ASSERT(kvi_list_empty(&all->submitted));
+    kvi_map_deinit(&all->keys);
+}
+
+static size_t size_of(uint32_t places)
+{
+    return sizeof(kvi_turn) + places * sizeof(place);
+}
+
+/* Returns a turn that has entered no list yet, or NULL. */
+static kvi_turn *new_turn(kvi_turns *all, kvi_request *r)
+{
+    bool is_range = r->call >= KVI_REQUEST_SCAN || r->order == KVI_ORDER_PAGE;
+    uint32_t count = is_range ? 0 : r->call == KVI_REQUEST_BATCH ? r->items.count : 1;
+    kvi_turn *t =
+        kvi_map_reserve(&all->keys, count) ? NULL : kvi_mem_alloc(all->jobs->mem, size_of(count));
+
+    if (!t)
+        return NULL;
+    memset(&t->all, 0, size_of(count) - offsetof(kvi_turn, all));
+    t->all = all;
+    t->request = r;
+    t->done = r->done;
+    kvi_list_init(&t->link);
+    kvi_list_init(&t->range_link);
+    kvi_list_init(&t->dependents);
+    kvi_list_init(&t->replaced);
+    kvi_list_init(&t->wait_link);
+    t->entered_ns = all->jobs->cluster->now_ns;
+    t->space = r->space;
+    t->prefix = r->scan.prefix;
+    t->writes = r->call != KVI_REQUEST_GET && r->call != KVI_REQUEST_SCAN;
+    t->is_range = is_range;
+    t->is_barrier = r->order == KVI_ORDER_BARRIER;
+    t->count = count;
+    return t;
+}
+
+kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r)
+{
+    kvi_turn *t = new_turn(all, r);
+
+    if (!t)
+        return NULL;
+    t->obstacles = depend(t, NULL);
+    if (!t->is_range)
+        enter_queues(t);
+    if (r->order == KVI_ORDER_SUBMITTED || r->order == KVI_ORDER_PAGE) {
+        kvi_list_push_back(&all->submitted, &t->link);
+        if (t->is_range)
+            kvi_list_push_back(&all->ranges, &t->range_link);
+    }
+    return t;
+}
+
+void kvi_turn_leave(kvi_turn *t)
+{
+    kvi_turns *all = t->all;
+
+    for (place *p = t->places; p < t->places + t->count; p++) {
+        place *next = next_place(all, p);
+
+        (void)kvi_key_queue_leave(&all->keys, &p->key);
+        grant_from(all, next);
+    }
+    while (!kvi_list_empty(&t->dependents))
+        pass_blocker(KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link));
+    kvi_list_remove(&t->wait_link);
+    kvi_list_remove(&t->link);
+    kvi_list_remove(&t->range_link);
+    kvi_mem_free_sized(all->jobs->mem, t, size_of(t->count));
+}
+
+void kvi_turn_note_proposed(kvi_turn *t)
+{
+    t->proposed = true;
+    grant_from(t->all, next_place(t->all, t->places));
+}
+
+bool kvi_turn_is_awaited(const kvi_turn *t)
+{
+    for (const place *p = t->places; p < t->places + t->count; p++)
+        for (const place *next = p; (next = next_place(t->all, next)) != NULL;)
+            if (!next->granted)
+                return true;
+    return !kvi_list_empty(&t->dependents);
+}
+
+const kvi_turn *kvi_turn_obstacle(const kvi_turn *t)
+{
+    for (const place *p = t->places; p < t->places + t->count; p++)
+        if (!p->granted)
+            return ((const kvi_key_place *)kvi_map_find(&t->all->keys, p->key.hash))->owner;
+    return t->blocker;
+}
+
+kvi_turn *kvi_turn_next(const kvi_turn *t)
+{
+    const place *next = next_place(t->all, t->places);
+
+    return next ? next->key.owner : NULL;
+}

@@ -1,0 +1,88 @@
+/*
+ * The *turn* of a request: its place among the submitted requests of its origin. This module finds
+ * the earlier turns that it must wait for, its *obstacles*. order.h starts the requests.
+ *
+ * 1. A request on keys has a place in the queue of each key (base/key_queue.h). Reads in a row run
+ *    together. A write waits until those before it have ended, or are at their proposer.
+ * 2. A range delete or a scan covers all keys with its prefix, and compares itself with each
+ *    earlier request. A write waits for a page for at most an eighth of its timeout. Otherwise one
+ *    partition without a quorum would stop all writes of a keyspace that is being scanned.
+ * 3. When the last obstacle of a turn that waits has gone, its job is due.
+ *
+ * The functions never block, and run on the node's owner thread.
+ */
+#ifndef KVI_JOBS_TURN_H
+#define KVI_JOBS_TURN_H
+
+#include "cluster/jobs/job.h"
+#include "system/base/key_queue.h"
+
+#define KVI_TURN_PATIENCE_PART 8u
+
+typedef struct kvi_turns {
+    kvi_jobs *jobs;
+    kvi_list submitted; /* the turns of the submitted requests, the oldest first */
+    kvi_list ranges;    /* those of them that cover a prefix */
+    kvi_map keys;       /* the queues of the keys */
+} kvi_turns;
+
+/** The place of a turn in the queue of one key. */
+typedef struct kvi_turn_place {
+    kvi_key_place key;
+    bool granted; /* no earlier request of the key is in the way */
+} kvi_turn_place;
+
+struct kvi_turn {
+    kvi_job job; /* exists while `waiting` is set */
+    kvi_turns *all;
+    kvi_request *request;               /* NULL: the request has ended, and a page keeps the turn */
+    void (*done)(kvi_request *request); /* the caller's, which the turn has replaced */
+    kvi_list link, range_link;          /* in kvi_turns.submitted and kvi_turns.ranges */
+    kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
+    kvi_list replaced;   /* wait_link of the puts that this one replaces */
+    kvi_list wait_link;
+    kvi_turn *blocker;               /* the turn of which this one is a dependent, or NULL */
+    uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
+    uint32_t obstacles;              /* places that are not granted, plus 1 as a dependent */
+    uint32_t space;
+    kvi_slice prefix; /* of a range */
+    bool writes, is_range, is_barrier, waiting, started;
+    bool proposed;    /* the write is at the proposer of its strong key */
+    bool is_replaced; /* a later put is being sent in its place */
+    bool alone;       /* the put that was to replace this one has failed */
+    uint32_t count;
+    kvi_turn_place places[];
+};
+
+void kvi_turns_init(kvi_turns *all, kvi_jobs *jobs);
+/** Frees the memory of `all`, which has no turns. */
+void kvi_turns_deinit(kvi_turns *all);
+
+/** Gives a request the newest turn. Returns NULL if there is no memory. */
+kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r);
+/** Frees a turn that does not wait, so that it is no obstacle any more. */
+void kvi_turn_leave(kvi_turn *t);
+/** Reports that the write of a turn has reached the proposer of its strong key. */
+void kvi_turn_note_proposed(kvi_turn *t);
+/** Makes t stop waiting for the pages that have used up its patience (2). */
+void kvi_turn_pass_pages(kvi_turn *t);
+
+/** Returns whether another turn waits for t. */
+bool kvi_turn_is_awaited(const kvi_turn *t);
+/** Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
+const kvi_turn *kvi_turn_obstacle(const kvi_turn *t);
+/** Returns the turn after t in the queue of its only key, or NULL. */
+kvi_turn *kvi_turn_next(const kvi_turn *t);
+
+static inline bool kvi_turn_is_blocking(const kvi_turn *t)
+{
+    return kvi_list_empty(&t->link);
+}
+
+/** Returns the time after which the request of t takes an earlier one for slow. */
+static inline uint64_t kvi_turn_patience_ns(const kvi_turn *t)
+{
+    return t->request->timeout_ns / KVI_TURN_PATIENCE_PART;
+}
+
+#endif
