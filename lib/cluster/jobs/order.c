@@ -9,27 +9,27 @@
 
 #define POLL_NS (25 * KVI_MS_NS) /* how often a blocking call checks whether results are full */
 
-void kvi_order_init(kvi_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
+void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
 {
-    *o = (kvi_order){.begin = begin};
+    *o = (kvi_key_order){.begin = begin};
     kvi_turns_init(&o->turns, jobs);
 }
 
-void kvi_order_deinit(kvi_order *o)
+void kvi_key_order_deinit(kvi_key_order *o)
 {
     KVI_ASSERT(o->blocked == 0);
     kvi_turns_deinit(&o->turns);
 }
 
-static kvi_order *order_of(const kvi_turn *t)
+static kvi_key_order *order_of(const kvi_turn *t)
 {
-    return KVI_CONTAINER_OF(t->all, kvi_order, turns);
+    return KVI_CONTAINER_OF(t->all, kvi_key_order, turns);
 }
 
 /* --- results that are full -------------------------------------------------------------------- */
 
 /* Lets one request that others wait for begin although results are full (order.h, 4). */
-KVI_COLD static void hurry_one(kvi_order *o)
+KVI_COLD static void hurry_one(kvi_key_order *o)
 {
     ptrdiff_t space = o->result_space ? *o->result_space : 1;
 
@@ -61,7 +61,7 @@ static void end_wait(kvi_turn *t)
     kvi_job_end(&t->job);
 }
 
-void kvi_order_leave(kvi_turn **turn)
+void kvi_key_order_leave(kvi_turn **turn)
 {
     if (*turn)
         kvi_turn_leave(*turn);
@@ -106,7 +106,7 @@ static void end_replaced(kvi_turn *t)
 static void request_done(kvi_request *r)
 {
     kvi_turn *t = r->turn;
-    kvi_order *o = order_of(t);
+    kvi_key_order *o = order_of(t);
 
     end_replaced(t);
     r->done = t->done;
@@ -165,7 +165,7 @@ static kvi_turn *last_put(kvi_turn *first)
 
 static void start(kvi_turn *t)
 {
-    kvi_order *o = order_of(t);
+    kvi_key_order *o = order_of(t);
     kvi_request *r = t->request;
     bool is_barrier = t->is_barrier;
 
@@ -211,7 +211,7 @@ static uint64_t next_ns(const kvi_turn *t)
 static void due(kvi_job *job)
 {
     kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job);
-    kvi_order *o = order_of(t);
+    kvi_key_order *o = order_of(t);
     kvi_request *r = t->request;
     int err;
 
@@ -250,7 +250,7 @@ KVI_NOINLINE static void begin_wait(kvi_turn *t)
     t->request->state = &t->job;
 }
 
-void kvi_order_begin(kvi_order *o, kvi_request *request)
+void kvi_key_order_begin(kvi_key_order *o, kvi_request *request)
 {
     kvi_turn *t = kvi_turn_enter(&o->turns, request);
 

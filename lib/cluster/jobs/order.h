@@ -22,30 +22,30 @@
 
 #include "cluster/jobs/turn.h"
 
-typedef struct kvi_order {
+typedef struct kvi_key_order {
     kvi_turns turns;
     void (*begin)(kvi_jobs *jobs, kvi_request *request); /* starts a request in its turn */
     uint32_t blocked;                                    /* number of blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
     const kvi_turn *hurried;               /* the request that runs although results are full */
-} kvi_order;
+} kvi_key_order;
 
-void kvi_order_init(kvi_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *));
+void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *));
 /** Frees the memory of o, which has no turns. */
-void kvi_order_deinit(kvi_order *o);
+void kvi_key_order_deinit(kvi_key_order *o);
 
-/** Returns true if a request needs kvi_order_begin(). Otherwise it may begin at once. */
-static inline bool kvi_order_applies(const kvi_order *o, const kvi_request *request)
+/** Returns true if a request needs kvi_key_order_begin(). Otherwise it may begin at once. */
+static inline bool kvi_key_order_applies(const kvi_key_order *o, const kvi_request *request)
 {
     return request->order > KVI_ORDER_BLOCKING ||
            (request->order == KVI_ORDER_BLOCKING && !kvi_list_empty(&o->turns.submitted));
 }
 
 /** Starts a request in its turn. */
-void kvi_order_begin(kvi_order *o, kvi_request *request);
+void kvi_key_order_begin(kvi_key_order *o, kvi_request *request);
 
 /** Ends a turn that a page has kept (kvi_request.kept_turn), and sets *turn to NULL. It may be NULL
  *  already. */
-void kvi_order_leave(kvi_turn **turn);
+void kvi_key_order_leave(kvi_turn **turn);
 
 #endif
