@@ -5,7 +5,7 @@
  */
 #define MACHINES 3
 
-#include "api/store.h"
+#include "api/wait.h"
 #include "cluster/node/impl.h"
 #include "engine/manifest/file_names.h"
 #include "sim/scale.h"
@@ -145,12 +145,13 @@ static void expect_whole(unsigned machine)
 
 static void settle(unsigned machine)
 {
+    kvi_lsm *l = machines[machine]->store->lsm; /* a client refuses kv_verify() */
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
 
     for (unsigned i = 0; i < 6; i++) {
-        (void)kv_verify(machines[machine], &report);
+        (void)!kvi_lsm_verify(l, &report);
         kv_sim_run(sim, 15 * SECOND);
-        if (stats_of(machine).damaged_places == 0 && kv_verify(machines[machine], &report) == KV_OK)
+        if (stats_of(machine).damaged_places == 0 && kvi_lsm_verify(l, &report) == KV_OK)
             return;
     }
     cr_assert_fail("what was lost does not come back: %s", kv_error_detail());
@@ -281,7 +282,7 @@ REFETCH_TEST(a_client_keeps_its_records)
     open_machine_as(2, KV_CLIENT);
     kv_sim_run(sim, 5 * SECOND);
     put_all(1);
-    OK(kv_flush(machines[2]));
+    OK(kvi_api_flush(machines[2]->store));
     OK(kvi_sim_fs_each_file(disk(2), PATH, take_table, &t));
     cr_assert_gt(t.count, 0);
     for (size_t i = 0; i < t.count; i++)
