@@ -365,6 +365,7 @@ static void apply(kvt_effects *e, kvt_op *op)
     KVI_ASSERT(op->fingerprint == fingerprint(op->kind, op->what));
     op->applied = true;
     w->seq = ++e->seq;
+    e->promised = w->durable ? w->seq : e->promised;
     for (uint32_t i = 0; i < w->count; i++)
         change(e, w->puts[i].key, w->puts[i].value, w->puts[i].remove);
 }
@@ -403,6 +404,7 @@ static void tell(kvt_effects *e, kvt_op op)
         ((kvi_store_read *)op.what)->done(op.what);
     } else if (op.kind == KVT_SCAN) {
         complete_scan(e, &op);
+        ((kvi_store_scan *)op.what)->unsynced = e->promised > e->durable ? e->promised : 0;
         kvi_buf_deinit(&op.value);
         ((kvi_store_scan *)op.what)->done(op.what);
     } else if (op.kind == KVT_WRITE) {
@@ -484,7 +486,7 @@ void kvt_effects_reopen(kvt_effects *e)
         }
     }
     e->log_count = kept;
-    e->seq = e->durable = keep;
+    e->seq = e->durable = e->promised = keep;
     e->closing = false;
     e->cluster.session_id += 1000;
     e->cluster.next_birth = 0;

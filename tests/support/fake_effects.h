@@ -42,6 +42,7 @@ typedef struct kvt_effects {
     struct kvt_change *log; /* all writes in order, for crashes and snapshots */
     size_t log_count, log_cap;
     uint64_t seq, durable;
+    uint64_t promised;  /* the last write with kvi_store_write.durable */
     unsigned snapshots; /* snapshots that are held */
 
     struct kvt_op *ops; /* pending, in the order of the requests */

@@ -381,7 +381,7 @@ static const char *walk(const compared *c, kv_iter *it, bool back)
     return r == KV_ENOTFOUND ? NULL : blame(c, c->h->key_count, "the walk failed", r);
 }
 
-static const char *get_all(const compared *c)
+static const char *get_all(const compared *c, bool unsynced)
 {
     kv_result r = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
@@ -394,6 +394,9 @@ static const char *get_all(const compared *c)
         int err = kv_get(c->db, k.data, k.len, &op, &r);
 
         if (err == KV_ECORRUPT && c->damaged)
+            continue;
+        if (err == KV_EIO && unsynced &&
+            v != kvt_history_get(c->h, c->space, key, c->n - 1, c->now_ms))
             continue;
         if (err != (v ? KV_OK : KV_ENOTFOUND))
             why = blame(c, key, "a get said otherwise", err);
@@ -436,5 +439,5 @@ const char *kvt_history_compare(const kvt_history *h, unsigned space, uint64_t n
     compared c = {h, space, n, now_ms, db, snap, how & KVT_SCAN_DAMAGED, why, why_len};
     const char *wrong = walk_all(&c, how & KVT_SCAN_BACK);
 
-    return !wrong && (how & KVT_SCAN_GETS) ? get_all(&c) : wrong;
+    return !wrong && (how & KVT_SCAN_GETS) ? get_all(&c, how & KVT_SCAN_UNSYNCED) : wrong;
 }

@@ -128,9 +128,15 @@ static inline size_t kvt_history_slot(const kvt_history *h, unsigned space, size
 
 /** Compares the store with state n at now_ms: by an iterator over the whole space, with
  *  KVT_SCAN_BACK in both directions, and with KVT_SCAN_GETS also by gets of all keys. snap may be
- *  NULL. KVT_SCAN_DAMAGED: KV_ECORRUPT is allowed too, but must be returned every time. Returns
- *  NULL, or a description of the first difference, written to why. */
-enum { KVT_SCAN_BACK = 1u << 0, KVT_SCAN_GETS = 1u << 1, KVT_SCAN_DAMAGED = 1u << 2 };
+ *  NULL. KVT_SCAN_DAMAGED: KV_ECORRUPT is allowed too, but must be returned every time.
+ *  KVT_SCAN_UNSYNCED: the sync of write n has failed, so a get of its keys may return KV_EIO.
+ *  Returns NULL, or a description of the first difference, written to why. */
+enum {
+    KVT_SCAN_BACK = 1u << 0,
+    KVT_SCAN_GETS = 1u << 1,
+    KVT_SCAN_DAMAGED = 1u << 2,
+    KVT_SCAN_UNSYNCED = 1u << 3
+};
 const char *kvt_history_compare(const kvt_history *h, unsigned space, uint64_t n, int64_t now_ms,
                                 kv *db, kv_snap *snap, unsigned how, char *why, size_t why_len);
 

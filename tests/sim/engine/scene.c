@@ -271,6 +271,7 @@ bool kvt_stage_look(kvt_stage *g, unsigned how)
         return kvt_stage_fail(g, "at sequence %llu it holds state %llu, not %llu to %llu",
                               (unsigned long long)seq, (unsigned long long)g->shown,
                               (unsigned long long)g->acked, (unsigned long long)g->scene->h.writes);
+    how |= g->shown > g->acked ? KVT_SCAN_UNSYNCED : 0;
     for (unsigned i = 0; !wrong && i < KVT_SCENE_SPACES; i++)
         if (spaces[i] || !(how & KVT_SCAN_DAMAGED)) /* the damage may be in the space's record */
             wrong = kvt_history_compare(&g->scene->h, i, g->shown, kvt_machine_now_ms(&g->m),

@@ -1,6 +1,6 @@
 /*
  * What a cluster does not wait for: a client that has stopped in the middle of a request, and, in a
- * get of a KV_AP keyspace, a write whose sync hangs.
+ * get of a KV_AP keyspace, a disk on which the sync of a write hangs.
  */
 #define MACHINES 5
 #define CLIENT   4u
@@ -134,11 +134,13 @@ static void hang_disks(int hang)
         kv_sim_disk_pause(sim, i, hang);
 }
 
-Test(no_waiting, a_get_does_not_wait_for_the_sync_of_a_put)
+Test(no_waiting, a_get_does_not_wait_for_the_sync_of_another_key)
 {
     uint64_t since;
 
     begin_with_client(KV_AP, 1);
+    kvt_put(machines[CLIENT], "other", "old");
+    kv_sim_run(sim, SECOND);
     hang_disks(1);
     submit_put(machines[0], "new");
     submit_put(machines[CLIENT], "newer");
@@ -147,11 +149,28 @@ Test(no_waiting, a_get_does_not_wait_for_the_sync_of_a_put)
 
         kv_sim_run(sim, (UINT64_C(1) << i) * MS / 4);
         since = kv_sim_now(sim);
-        err = kv_get(machines[i % 4 == NEWCOMER ? CLIENT : i % 4], "key", 3, NULL, NULL);
-        cr_assert(err == KV_OK || err == KV_ESIBLINGS, "%s", kv_error_detail());
+        err = kv_get(machines[i % 4 == NEWCOMER ? CLIENT : i % 4], "other", 5, NULL, NULL);
+        cr_assert_eq(err, KV_OK, "%s", kv_error_detail());
         expect_at_once(&since, "a get");
     }
     cr_assert_eq(ended, 0, "a put has ended without a sync");
     hang_disks(0);
     end_cluster();
+}
+
+Test(no_waiting, a_get_does_not_wait_for_the_sync_of_one_replica)
+{
+    for (unsigned hung = 0; hung < NEWCOMER; hung++) {
+        begin_with_client(KV_AP, 1);
+        kv_sim_disk_pause(sim, hung, 1);
+        kvt_put(machines[CLIENT], "key", "new");
+        for (unsigned i = 0; i < 12; i++) {
+            uint64_t since = kv_sim_now(sim);
+
+            OK(kv_get(machines[i % 4 == NEWCOMER ? CLIENT : i % 4], "key", 3, NULL, NULL));
+            expect_at_once(&since, "a get");
+        }
+        kv_sim_disk_pause(sim, hung, 0);
+        end_cluster();
+    }
 }

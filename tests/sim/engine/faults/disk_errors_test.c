@@ -4,8 +4,9 @@
  *
  * 1. The public call returns its result, with the code of the disk error or KV_EIO. Acknowledged
  *    writes are present after each kind of power loss; refused ones are not.
- * 2. Reads continue to work. After a failed write or sync of the log, nothing more is acknowledged,
- *    unless it was a lack of disk space: then writes go on.
+ * 2. Reads continue to work, except a get of a durable write whose sync has failed. After a failed
+ *    write or sync of the log, nothing more is acknowledged, unless it was a lack of disk space:
+ *    then writes go on.
  * 3. The next session finds a prefix of the writes and makes it durable. Pages that a failed sync
  *    left clean but not on the disk are written again.
  *

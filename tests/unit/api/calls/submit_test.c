@@ -253,8 +253,8 @@ SUBMIT_TEST(a_stepped_store_runs_them_in_kv_step)
     OK(kv_step(db, 0));
     cr_assert_eq(atomic_load(&end_count), 2);
     cr_assert(pthread_equal(end_thread, pthread_self()));
-    cr_assert_str_eq(ends[0].value, "value", "a get does not wait for the sync of a put before it");
-    cr_assert_eq(ends[1].durability, KV_DISK);
+    cr_assert_eq(ends[0].durability, KV_DISK);
+    cr_assert_str_eq(ends[1].value, "value", "a get waits for the sync of the put that it sees");
     cr_assert(!readable(fd));
     cr_assert_eq(kv_next_deadline(db), -1);
     cr_assert_eq(kv_pollfd(db), fd);
