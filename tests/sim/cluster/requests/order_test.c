@@ -18,10 +18,10 @@ static kv *stores[NODES + 1], *db;
 static int codes[MANY + 1];
 static unsigned pending;
 
-static void begin(uint8_t mode)
+static void begin_with(uint8_t mode, uint8_t r)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
-    const kv_policy policy = {.size = sizeof policy, .mode = mode};
+    const kv_policy policy = {.size = sizeof policy, .mode = mode, .r = r};
 
     sim = kvt_sim_new(1, NODES + 1, 6);
     for (unsigned i = 0; i <= CLIENT; i++) {
@@ -39,6 +39,11 @@ static void begin(uint8_t mode)
     }
     db = stores[CLIENT];
     OK(kv_put(db, "warm", 4, "", 0, NULL, NULL));
+}
+
+static void begin(uint8_t mode)
+{
+    begin_with(mode, 0);
 }
 
 static void end(void)
@@ -167,21 +172,20 @@ Test(cluster_order, a_stuck_write_holds_up_only_its_key_and_only_within_the_time
 
 Test(cluster_order, a_stuck_page_delays_a_write_but_does_not_fail_it)
 {
-    const kv_op one = {.size = sizeof one, .w = 1};
     kv_request page = {.size = sizeof page, .call = KV_REQUEST_NEXT};
 
-    begin(KV_AP);
-    db = stores[0];
-    kvt_cut_off(sim, 0, NODES + 1);
+    begin_with(KV_AP, NODES);
+    kv_sim_pause(sim, 2, 1);
     OK(kv_iter_open(db, NULL, &page.iter));
     codes[0] = RUNNING;
     pending++;
     OK(kv_submit(db, &page, note_code, &codes[0], NULL));
     kv_iter_close(page.iter);
-    (void)submit(KV_REQUEST_PUT, 1, &one);
+    (void)submit(KV_REQUEST_PUT, 1, NULL);
     (void)await_all();
     cr_assert_eq(codes[0], KV_EUNAVAILABLE);
     OK(codes[1]);
+    kv_sim_pause(sim, 2, 0);
     end();
 }
 
