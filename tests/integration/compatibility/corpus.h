@@ -36,6 +36,8 @@
  *   1-03485f7  0.6.0 as of commit 03485f7: logs have end markers, and logs and manifests have links
  *              (journal/journal_format.h)
  *   2-03485f7  the same, encrypted
+ *   1-7467aba  0.6.0 as of commit 7467aba: manifests record the store's time (manifest/time_note.h)
+ *   2-7467aba  the same, encrypted
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
