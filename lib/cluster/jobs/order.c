@@ -13,11 +13,12 @@ void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs
 {
     *o = (kvi_key_order){.begin = begin};
     kvi_turns_init(&o->turns, jobs);
+    kvi_list_init(&o->unlisted);
 }
 
 void kvi_key_order_deinit(kvi_key_order *o)
 {
-    KVI_ASSERT(o->blocked == 0);
+    KVI_ASSERT(o->blocked == 0 && kvi_list_empty(&o->unlisted));
     kvi_turns_deinit(&o->turns);
 }
 
@@ -105,11 +106,11 @@ static void end_replaced(kvi_turn *t)
 
 static void request_done(kvi_request *r)
 {
-    kvi_turn *t = r->turn;
+    kvi_turn *t = r->ordered.turn;
     kvi_key_order *o = order_of(t);
 
     end_replaced(t);
-    r->done = t->done;
+    r->done = r->ordered.done;
     if (o->hurried == t)
         o->hurried = NULL;
     if (r->kept_turn && t->obstacles == 0) {
@@ -174,8 +175,8 @@ static void start(kvi_turn *t)
     t->started_ns = o->turns.jobs->cluster->now_ns;
     r->timeout_ns -= o->turns.jobs->cluster->now_ns - r->begun_ns;
     if (kvi_turn_is_blocking(t)) {
-        r->done = t->done;
-        r->turn = NULL;
+        r->done = r->ordered.done;
+        r->ordered.turn = NULL;
         kvi_turn_leave(t);
     }
     if (is_barrier)
@@ -250,22 +251,80 @@ KVI_NOINLINE static void begin_wait(kvi_turn *t)
     t->request->state = &t->job;
 }
 
-void kvi_key_order_begin(kvi_key_order *o, kvi_request *request)
-{
-    kvi_turn *t = kvi_turn_enter(&o->turns, request);
+/* --- requests that arrive --------------------------------------------------------------------- */
 
-    request->begun_ns = o->turns.jobs->cluster->now_ns;
-    if (!t) {
-        kvi_request_finish(o->turns.jobs, request,
-                           kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request"));
-        return;
+static kvi_turn *enter(kvi_key_order *o, kvi_request *r)
+{
+    kvi_turn *t = kvi_turn_enter(&o->turns, r);
+
+    if (!t)
+        return NULL;
+    r->ordered.turn = t;
+    r->done = request_done;
+    if (r->result_space)
+        o->result_space = r->result_space;
+    return t;
+}
+
+/* Gives the unlisted requests their turns. Returns false if there is no memory. */
+KVI_NOINLINE static bool list_all(kvi_key_order *o)
+{
+    while (!kvi_list_empty(&o->unlisted)) {
+        kvi_request *r = KVI_LIST_FIRST(&o->unlisted, kvi_request, ordered.link);
+        kvi_turn *t = enter(o, r);
+
+        if (!t)
+            return false;
+        kvi_list_remove(&r->ordered.link);
+        t->started = true;
+        t->started_ns = r->ordered.started_ns;
+        t->proposed = r->ordered.proposed;
     }
-    request->turn = t;
-    request->done = request_done;
-    if (request->result_space)
-        o->result_space = request->result_space;
-    if (t->obstacles == 0)
+    return true;
+}
+
+KVI_NOINLINE KVI_FLATTEN static void begin_listed(kvi_key_order *o, kvi_request *r)
+{
+    kvi_turn *t = kvi_list_empty(&o->unlisted) || list_all(o) ? enter(o, r) : NULL;
+
+    r->begun_ns = o->turns.jobs->cluster->now_ns;
+    if (!t)
+        kvi_request_finish(o->turns.jobs, r,
+                           kvi_error_set(KV_ENOMEM, "cannot allocate memory for a request"));
+    else if (t->obstacles == 0)
         start(t);
     else
         begin_wait(t);
+}
+
+static void unlisted_done(kvi_request *r)
+{
+    kvi_list_remove(&r->ordered.link);
+    r->done = r->ordered.done;
+    r->done(r);
+}
+
+static bool may_stay_unlisted(const kvi_key_order *o, const kvi_request *r)
+{
+    if (r->order != KVI_ORDER_SUBMITTED || !kvi_list_empty(&o->turns.submitted) || o->blocked > 0)
+        return false;
+    return kvi_list_empty(&o->unlisted) ||
+           (r->call == KVI_REQUEST_GET &&
+            KVI_LIST_FIRST(&o->unlisted, kvi_request, ordered.link)->call == KVI_REQUEST_GET);
+}
+
+void kvi_key_order_begin(kvi_key_order *o, kvi_request *request)
+{
+    kvi_jobs *jobs = o->turns.jobs;
+
+    request->ordered.done = request->done;
+    if (!may_stay_unlisted(o, request) ||
+        !kvi_shortcut(jobs->cluster->shortcuts, KVI_SHORTCUT_NO_TURN)) {
+        begin_listed(o, request);
+        return;
+    }
+    request->ordered.started_ns = jobs->cluster->now_ns;
+    request->done = unlisted_done;
+    kvi_list_push_back(&o->unlisted, &request->ordered.link);
+    o->begin(jobs, request);
 }

@@ -14,6 +14,8 @@
  *    calls of a program do not fail on a healthy cluster only because they depend on each other.
  * 4. A blocking call may keep its thread from consuming results. So while one waits, the requests
  *    that others wait for run although results are full, one at a time, up to twice that limit.
+ * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
+ *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -25,7 +27,8 @@
 typedef struct kvi_key_order {
     kvi_turns turns;
     void (*begin)(kvi_jobs *jobs, kvi_request *request); /* starts a request in its turn */
-    uint32_t blocked;                                    /* number of blocking calls that wait */
+    kvi_list unlisted;                     /* kvi_request.ordered.link, the oldest first */
+    uint32_t blocked;                      /* number of blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
     const kvi_turn *hurried;               /* the request that runs although results are full */
 } kvi_key_order;
@@ -38,11 +41,20 @@ void kvi_key_order_deinit(kvi_key_order *o);
 static inline bool kvi_key_order_applies(const kvi_key_order *o, const kvi_request *request)
 {
     return request->order > KVI_ORDER_BLOCKING ||
-           (request->order == KVI_ORDER_BLOCKING && !kvi_list_empty(&o->turns.submitted));
+           (request->order == KVI_ORDER_BLOCKING &&
+            !(kvi_list_empty(&o->turns.submitted) && kvi_list_empty(&o->unlisted)));
 }
 
 /** Starts a request in its turn. */
 void kvi_key_order_begin(kvi_key_order *o, kvi_request *request);
+
+/** Reports that a write has reached the proposer of its strong key (2). */
+static inline void kvi_key_order_note_proposed(kvi_request *request)
+{
+    request->ordered.proposed = true;
+    if (request->ordered.turn)
+        kvi_turn_note_proposed(request->ordered.turn);
+}
 
 /** Ends a turn that a page has kept (kvi_request.kept_turn), and sets *turn to NULL. It may be NULL
  *  already. */

@@ -169,7 +169,6 @@ static kvi_turn *new_turn(kvi_turns *all, kvi_request *r)
     memset(&t->all, 0, size_of(count) - offsetof(kvi_turn, all));
     t->all = all;
     t->request = r;
-    t->done = r->done;
     kvi_list_init(&t->link);
     kvi_list_init(&t->range_link);
     kvi_list_init(&t->dependents);
@@ -185,7 +184,7 @@ static kvi_turn *new_turn(kvi_turns *all, kvi_request *r)
     return t;
 }
 
-kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r)
+KVI_FLATTEN kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r)
 {
     kvi_turn *t = new_turn(all, r);
 

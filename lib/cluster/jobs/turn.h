@@ -35,9 +35,8 @@ typedef struct kvi_turn_place {
 struct kvi_turn {
     kvi_job job; /* exists while `waiting` is set */
     kvi_turns *all;
-    kvi_request *request;               /* NULL: the request has ended, and a page keeps the turn */
-    void (*done)(kvi_request *request); /* the caller's, which the turn has replaced */
-    kvi_list link, range_link;          /* in kvi_turns.submitted and kvi_turns.ranges */
+    kvi_request *request;      /* NULL: the request has ended, and a page keeps the turn */
+    kvi_list link, range_link; /* in kvi_turns.submitted and kvi_turns.ranges */
     kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;

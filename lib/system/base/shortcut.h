@@ -21,6 +21,7 @@
     X(SHOW_AS_STORED)    /* replica/vote.c */                   \
     X(STORE_AS_PROPOSED) /* replica/vote.c */                   \
     X(STORE_UNCHANGED)   /* coordinator/write/write_update.c */ \
+    X(NO_TURN)           /* jobs/order.c */                     \
     X(RESUME_SEARCH)     /* memtable/memtable_list.c */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,
