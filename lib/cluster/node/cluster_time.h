@@ -78,6 +78,7 @@ typedef struct kvi_cluster_time {
     int64_t own_ms; /* this node's wall clock minus its time since boot: its own vote */
     /* How long the machine has been suspended: kvi_os_boot_ns() minus kvi_os_mono_ns(). */
     int64_t suspended_ms;
+    uint64_t lost_ms;   /* how far the machine's clock is behind, because it has lost the date */
     bool answered;      /* at least one member has reported its time */
     bool checked;       /* other clocks have confirmed the time since the node started */
     uint64_t steady_ns; /* when the time last jumped, or a member with an unknown clock was heard */
