@@ -105,6 +105,7 @@ typedef struct kvi_api_layout {
     int (*check_delete_range)(const kv_range *range); /* range may be NULL */
     const kvi_api_placed_iter_ops *iter;
     bool (*is_self)(const kvi_node *n);
+    bool (*has_work)(kvi_node *n, bool was_busy);
     void (*set_host_busy)(kvi_node *n, bool busy);
     int (*pollfd)(kvi_node *n);
 } kvi_api_layout;

@@ -18,18 +18,19 @@
 #define ROUNDS_MAX 1024u /* rounds in one kv_step(); ends it even if the clock is stopped */
 
 /** Callbacks often submit requests. These need not wake the transport, which takes system calls,
- *  because kv_step() asks for the deadline afterwards. */
-static KVI_ALWAYS_INLINE void run_callbacks(kvi_api_store *s, uint64_t end_ns)
+ *  because kv_step() asks for the deadline afterwards. Returns whether any has run. */
+static KVI_ALWAYS_INLINE bool run_callbacks(kvi_api_store *s, uint64_t end_ns)
 {
     bool steps_node = s->stepped && s->node;
 
     if (!kvi_api_has_callbacks(s))
-        return;
+        return false;
     if (steps_node)
         s->layout->set_host_busy(s->node, true);
     kvi_api_run_callbacks(s, end_ns);
     if (steps_node)
         s->layout->set_host_busy(s->node, false);
+    return true;
 }
 
 static int check_steps(const kv *db)
@@ -49,11 +50,21 @@ static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
         atomic_store_explicit(&s->lsm->sst.stepping_thread, id, memory_order_relaxed);
 }
 
+/** Returns whether the descriptor must be readable after a step. The timers of a node's transport
+ *  are left to kv_next_deadline(), which the host calls next. */
+static bool has_work(kvi_api_store *s, bool called_back)
+{
+    if (!s->stepped || !s->node)
+        return kvi_api_step_next_deadline(s) == 0;
+    return kvi_api_has_callbacks(s) || kvi_api_step_job_deadline(s) == 0 ||
+           s->layout->has_work(s->node, called_back);
+}
+
 int kv_step(kv *db, uint64_t budget_ns)
 {
     kvi_api_store *s;
     uint64_t end = KVI_API_NO_DEADLINE;
-    bool idle = false;
+    bool idle = false, called_back = false;
     int err = check_steps(db);
 
     if (err)
@@ -66,7 +77,7 @@ int kv_step(kv *db, uint64_t budget_ns)
     set_stepping_thread(s, kvi_thread_id());
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         kvi_api_step_round_once(s, end);
-        run_callbacks(s, end);
+        called_back = run_callbacks(s, end);
         if (budget_ns == 0 || kvi_os_mono_ns(s->env.clock) >= end)
             break;
         idle = kvi_api_step_next_deadline(s) != 0;
@@ -80,7 +91,7 @@ int kv_step(kv *db, uint64_t budget_ns)
     if (idle && !atomic_load(&s->calls.wake.set))
         return KV_OK;
     kvi_os_notifier_clear(&s->calls.wake);
-    if (kvi_api_step_next_deadline(s) == 0)
+    if (has_work(s, called_back))
         kvi_api_wake_host(s);
     return KV_OK;
 }

@@ -96,6 +96,7 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .check_delete_range = kvi_api_placed_check_delete_range,
         .iter = &kvi_api_placed_iterators,
         .is_self = kvi_node_is_self,
+        .has_work = kvi_node_has_work,
         .set_host_busy = kvi_node_set_host_busy,
         .pollfd = kvi_node_pollfd,
     };

@@ -142,14 +142,9 @@ static void sync_submit(kvi_storage *s)
     s->env->exec->ops->submit(s->env->exec, &s->sync_job);
 }
 
-static bool has_sync_to_start(const kvi_storage *s)
-{
-    return !s->syncing && !(kvi_list_empty(&s->sync_queue) && kvi_list_empty(&s->unsynced_reads));
-}
-
 void kvi_storage_start_sync(kvi_storage *s)
 {
-    if (!has_sync_to_start(s))
+    if (!kvi_storage_has_sync_to_start(s))
         return;
     s->sync_seq = 0;
     KVI_LIST_EACH(l, &s->unsynced_reads)
@@ -304,20 +299,11 @@ bool kvi_storage_complete(kvi_storage *s)
     return any;
 }
 
-bool kvi_storage_ready(kvi_storage *s)
-{
-    if (!kvi_list_empty(&s->reads) || !kvi_list_empty(&s->writes) || !kvi_list_empty(&s->syncs) ||
-        !kvi_list_empty(&s->scans) || has_sync_to_start(s) ||
-        (!s->writing && !kvi_list_empty(&s->write_queue)))
-        return true;
-    return s->any_back;
-}
-
 bool kvi_storage_idle(const kvi_storage *s)
 {
     return kvi_list_empty(&s->reads) && kvi_list_empty(&s->writes) && kvi_list_empty(&s->syncs) &&
            kvi_list_empty(&s->scans) && kvi_list_empty(&s->write_queue) && !s->writing &&
-           !has_sync_to_start(s) && !s->syncing && s->jobs == 0 && !s->ingest;
+           !kvi_storage_has_sync_to_start(s) && !s->syncing && s->jobs == 0 && !s->ingest;
 }
 
 void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool logged,

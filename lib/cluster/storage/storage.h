@@ -126,8 +126,22 @@ bool kvi_storage_complete(kvi_storage *s);
 /** Starts one sync for the queued requests, unless a sync is running. Called at the end of an
  *  iteration of the main loop, so that the sync covers all writes of that iteration. */
 void kvi_storage_start_sync(kvi_storage *s);
+
+static inline bool kvi_storage_has_sync_to_start(const kvi_storage *s)
+{
+    return !(kvi_list_empty(&s->sync_queue) && kvi_list_empty(&s->unsynced_reads)) && !s->syncing;
+}
+
 /** Returns true if kvi_storage_complete() or kvi_storage_start_sync() has something to do. */
-bool kvi_storage_ready(kvi_storage *s);
+static inline bool kvi_storage_ready(kvi_storage *s)
+{
+    if (!kvi_list_empty(&s->reads) || !kvi_list_empty(&s->writes) || !kvi_list_empty(&s->syncs) ||
+        !kvi_list_empty(&s->scans) || kvi_storage_has_sync_to_start(s) ||
+        (!s->writing && !kvi_list_empty(&s->write_queue)))
+        return true;
+    return s->any_back;
+}
+
 /** Returns when kvi_storage_complete() must run to resume a throttled write or a paused scan;
  *  UINT64_MAX: never. */
 static inline uint64_t kvi_storage_deadline(const kvi_storage *s)
