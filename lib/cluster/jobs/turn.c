@@ -190,7 +190,8 @@ KVI_FLATTEN kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r)
 
     if (!t)
         return NULL;
-    t->obstacles = depend(t, NULL);
+    if (t->is_range || !kvi_list_empty(&all->ranges))
+        t->obstacles = depend(t, NULL);
     if (!t->is_range)
         enter_queues(t);
     if (r->order == KVI_ORDER_SUBMITTED || r->order == KVI_ORDER_PAGE) {
@@ -206,16 +207,19 @@ void kvi_turn_leave(kvi_turn *t)
     kvi_turns *all = t->all;
 
     for (place *p = t->places; p < t->places + t->count; p++) {
-        place *next = next_place(all, p);
+        place *next = p->key.link.next != &p->key.link ? next_place(all, p) : NULL;
 
         (void)kvi_key_queue_leave(&all->keys, &p->key);
-        grant_from(all, next);
+        if (next)
+            grant_from(all, next);
     }
     while (!kvi_list_empty(&t->dependents))
         pass_blocker(KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link));
-    kvi_list_remove(&t->wait_link);
+    if (t->blocker)
+        kvi_list_remove(&t->wait_link);
     kvi_list_remove(&t->link);
-    kvi_list_remove(&t->range_link);
+    if (t->is_range)
+        kvi_list_remove(&t->range_link);
     kvi_mem_free_sized(all->jobs->mem, t, size_of(t->count));
 }
 

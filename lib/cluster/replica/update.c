@@ -230,9 +230,9 @@ static void swap_bytes(kvi_update_item *item)
 
 static void note_expiries(kvi_cluster *c, const kvi_object *o)
 {
-    for (uint32_t i = 0; i < o->count; i++)
-        if (o->siblings[i].expires_ms > c->stored_expiry_ms)
-            c->stored_expiry_ms = o->siblings[i].expires_ms;
+    for (const kvi_sibling *s = o->siblings, *end = s + o->count; s < end; s++)
+        if (KVI_UNLIKELY(s->expires_ms != 0) && s->expires_ms > c->stored_expiry_ms)
+            c->stored_expiry_ms = s->expires_ms;
 }
 
 /* After this call `item->bytes` holds the new encoded object and, for changed items, `item->found`

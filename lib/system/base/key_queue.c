@@ -14,14 +14,16 @@ static void make_first(kvi_map *queues, kvi_key_place *place)
 {
     int err = kvi_map_insert(queues, place->hash, place);
 
-    KVI_ASSERT(err == KV_OK); /* an entry was reserved, or has just been removed */
+    KVI_ASSERT(err == KV_OK); /* an entry has just been removed */
 }
 
 bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner)
 {
-    kvi_key_place *first = kvi_map_find(queues, place->hash);
+    void *found;
+    int err = kvi_map_find_or_insert(queues, place->hash, place, &found);
+    kvi_key_place *first = found;
 
-    KVI_ASSERT(!place->owner);
+    KVI_ASSERT(err == KV_OK && !place->owner); /* an entry was reserved */
     /* If two keys of an operation have the same hash, it must not wait for itself. */
     if (first && place_of(first->link.prev)->owner == owner)
         return false;
@@ -29,8 +31,6 @@ bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner)
     kvi_list_init(&place->link);
     if (first)
         kvi_list_push_back(&first->link, &place->link);
-    else
-        make_first(queues, place);
     return first != NULL;
 }
 
