@@ -130,11 +130,11 @@ WARN        = -Wall -Wextra -Wshadow -Wstrict-prototypes -Wold-style-definition 
               -Wwrite-strings
 WARN_STRICT = $(WARN) -Wpedantic -Wconversion -Wmissing-prototypes -Wcast-qual -Wswitch-enum -Wnull-dereference
 
-# Options by top folder. The library uses only C11 and POSIX. A transport includes only the public header, like a host's
+# Options by top folder. The library uses only C23 and POSIX. A transport includes only the public header, like a host's
 # own, and may use all of the system.
 LIB_PATH        = -Ilib -Ilib/system/base/$(SYSTEM) -Ilib/system/os/$(SYSTEM)
 TRANSPORT_PATH  = -Itransport -Itransport/$(SYSTEM)
-COMMON          = -std=c11 -D_FILE_OFFSET_BITS=64 -Iinclude
+COMMON          = -std=c23 -D_FILE_OFFSET_BITS=64 -Iinclude
 FLAGS.lib       = $(COMMON) -D_POSIX_C_SOURCE=200809L $(LIB_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(CRYPT_FLAGS)
 FLAGS.transport = $(COMMON) -D_GNU_SOURCE $(TRANSPORT_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(NET_FLAGS)
 FLAGS.examples  = $(COMMON) -D_GNU_SOURCE $(WARN_STRICT) $(if $(HTTP_LIBS),,-DKVCTL_WITHOUT_HTTP)
