@@ -45,7 +45,7 @@ static void touch(kvt_program *p)
 }
 
 /* Submits so many gets of large values that their results can fill the share of a small budget, and
- * other requests after them. A stepped store runs no callback during the blocking put at the end. */
+ * other requests after them. A stepped store runs no callback during the last, blocking put. */
 static void hoard_results(kvt_program *p)
 {
     unsigned blocking_share = p->blocking_share, large_share = p->large_share;
