@@ -18,19 +18,8 @@
 
 void kvi_api_txn_follow(kv_txn *t)
 {
-    if (t->turn)
-        kvi_api_step_follow(t->object.store, t->turn->ticket);
-    else if (!t->reads.has_snapshot)
-        kvi_api_follow(t->object.store, KVI_API_READS);
-}
-
-int kvi_api_txn_reserve_snapshot(kv_txn *t)
-{
-    int err = t->turn ? KV_OK : kvi_api_step_runner_snapshot(t->object.store, &t->turn);
-
-    if (!err)
-        t->reads.borrowed = &t->turn->view;
-    return err;
+    if (!t->reads.has_snapshot) /* the runner takes a reserved snapshot like a read */
+        kvi_api_follow(t->object.store, t->turn ? KVI_API_WRITES : KVI_API_READS);
 }
 
 /** Returns whether the transaction has written the key. *own: the put that gives it a value, or

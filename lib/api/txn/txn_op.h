@@ -26,8 +26,5 @@ void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
 /** For a blocking call that may read in an idle transaction. If that is its first read, waits for
  *  the earlier requests that its snapshot must have (api/order.h). */
 void kvi_api_txn_follow(kv_txn *t);
-/** Makes the snapshot of a transaction that has none yet one that the runner takes after the
- *  requests submitted so far. Never waits. KV_ENOMEM. */
-int kvi_api_txn_reserve_snapshot(kv_txn *t) KVI_NODISCARD;
 
 #endif
