@@ -194,7 +194,7 @@ static void forget_all(runs *t)
  *  evicted, queues that are served in turn would lose each run just before its next use. */
 static void trim(runs *t)
 {
-    while (t->bytes > t->bytes_max - t->bytes_max / SPLITS_DIVISOR && t->first->next) {
+    while (t->bytes > t->bytes_max - t->bytes_max / SPLITS_DIVISOR && t->first && t->first->next) {
         for (uint64_t n = kvi_rng_below(&t->rng, VICTIM_STRIDE); n > 0; n--)
             t->hand = *link_after(t, t->hand);
         if (*link_after(t, t->hand))
