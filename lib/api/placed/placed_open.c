@@ -134,7 +134,8 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     kvi_node_config c = config_of(s, set);
     const kvi_ring_policy wanted = kvi_api_policy_convert(set->policy);
     const kvi_ring_policy if_new = kvi_ring_policy_with_n(wanted, KVI_RING_N_DEFAULT);
-    int err = kvi_ring_check_quorums(&if_new);
+    bool may_create = set->create || !set->transport;
+    int err = wanted.n || may_create ? kvi_ring_check_quorums(&if_new) : KV_OK;
 
     if (err)
         return err;
