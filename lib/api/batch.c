@@ -130,7 +130,8 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
         return kvi_error_set(KV_ETOOBIG,
                              "the batch has %zu bytes, and %zu more would exceed the limit of %zu; "
                              "commit it in parts, or raise kv_options.memory: a batch may take "
-                             "1/8 of it, up to 512 MiB",
+                             "1/8 of it, up to 512 MiB; in a store of kv_sim_open() the limit is "
+                             "fixed",
                              b->bytes.len, bytes, b->object.store->batch_max);
     err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
     if (!err)
