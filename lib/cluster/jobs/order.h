@@ -56,6 +56,13 @@ static inline void kvi_key_order_note_proposed(kvi_request *request)
         kvi_turn_note_proposed(request->ordered.turn);
 }
 
+/** Returns true if a put has been sent in the place of others (2). It cannot be canceled any more,
+ *  because that would leave their outcome uncertain. */
+static inline bool kvi_key_order_replaces(const kvi_request *request)
+{
+    return request->ordered.turn && !kvi_list_empty(&request->ordered.turn->replaced);
+}
+
 /** Ends a turn that a page has kept (kvi_request.kept_turn), and sets *turn to NULL. It may be NULL
  *  already. */
 void kvi_key_order_leave(kvi_turn **turn);

@@ -147,7 +147,7 @@ Test(cluster_order, a_canceled_put_replaces_no_other)
         (void)kv_cancel(db, last);
         (void)await_all();
         cr_assert(codes[1] == KV_OK || codes[1] == KV_ECANCELED);
-        cr_assert_eq(codes[2], codes[3] == KV_EUNCERTAIN ? KV_EUNCERTAIN : KV_OK);
+        OK(codes[2]);
         if (codes[3] != KV_EUNCERTAIN)
             cr_assert_eq(hot_value(), codes[3] == KV_OK ? 3 : 2);
         end();
