@@ -214,13 +214,16 @@ static void due(kvi_job *job)
     kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job);
     kvi_key_order *o = order_of(t);
     kvi_request *r = t->request;
+    bool serves = kvi_cluster_serves(job->cluster);
     int err;
 
     if (t->is_replaced && !job->canceled)
         return;
     kvi_turn_pass_pages(t);
-    if (job->cluster->now_ns >= kvi_admission_limit_ns(o->turns.jobs, r) && is_advancing(t))
+    if ((t->unserved && serves) ||
+        (job->cluster->now_ns >= kvi_admission_limit_ns(o->turns.jobs, r) && is_advancing(t)))
         r->begun_ns = job->cluster->now_ns;
+    t->unserved = !serves;
     err = kvi_admission_refusal(job, r);
     if (err) {
         end_wait(t);

@@ -48,6 +48,7 @@ struct kvi_turn {
     bool writes, is_range, is_barrier, waiting, started;
     bool proposed;    /* the write is at the proposer of its strong key */
     bool is_replaced; /* a later put is being sent in its place */
+    bool unserved;    /* it has waited while the cluster served no requests */
     bool alone;       /* the put that was to replace this one has failed */
     uint32_t count;
     kvi_turn_place places[];

@@ -131,6 +131,28 @@ Test(cluster_order, a_long_chain_on_one_key_does_not_time_out)
     end();
 }
 
+Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)
+{
+    static const char *const SEED = "m0";
+    const kv_op patient = {.size = sizeof patient, .timeout_ms = 10000};
+    const kv_options o = {
+        .size = sizeof o, .start = KV_JOIN, .seeds = &SEED, .seed_count = 1, .flags = KV_CLIENT};
+
+    begin(KV_AP);
+    OK(kv_sim_crash(sim, CLIENT, KV_SIM_PROCESS_END));
+    OK(kv_sim_wipe(sim, CLIENT));
+    kv_sim_pause(sim, 0, 1);
+    OK(kv_sim_open(sim, CLIENT, &o, &db));
+    for (unsigned i = 0; i < 4; i++)
+        (void)submit(i % 2 ? KV_REQUEST_GET : KV_REQUEST_PUT, i, &patient);
+    kv_sim_run(sim, 6 * KVI_SECOND_NS);
+    kv_sim_pause(sim, 0, 0);
+    (void)await_all();
+    for (unsigned i = 0; i < 4; i++)
+        OK(codes[i]);
+    end();
+}
+
 Test(cluster_order, a_canceled_put_replaces_no_other)
 {
     for (uint64_t after_ns = 0; after_ns < 20 * KVI_MS_NS;
