@@ -224,6 +224,7 @@ void kvi_store_time_resume(kvi_store_time *t, const kvi_time_note *note)
     absorb_skip(n);
     t->boot_ms = n->time_ms - uptime;
     t->quiet_ms = n->time_ms;
+    t->noted_guard_ms = n->guarded_ms;
     atomic_store(&t->last_ms, n->time_ms);
     publish(t);
 }
@@ -305,6 +306,12 @@ bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms)
 
 /* --- expiries --------------------------------------------------------------------------------- */
 
+/** Returns whether a skip after a crash would cut a value's life by more than the usual pause. */
+static bool guard_lags(const kvi_store_time *t)
+{
+    return t->note.guarded_ms > t->noted_guard_ms + PAUSE_MS;
+}
+
 int64_t kvi_store_time_expiry(kvi_store_time *t, int64_t now_ms, uint64_t ttl_ms, bool *wakes)
 {
     kvi_time_note *n = &t->note;
@@ -314,9 +321,13 @@ int64_t kvi_store_time_expiry(kvi_store_time *t, int64_t now_ms, uint64_t ttl_ms
     t->quiet_ms = without_skip(t, now_ms);
     expires_ms = with_skip(t, t->quiet_ms + (int64_t)kvi_min_u64(ttl_ms, WALL_LIMIT));
     n->last_expiry_ms = later(n->last_expiry_ms, expires_ms);
-    if (t->unknown)
-        n->guarded_ms = later(n->guarded_ms, expires_ms);
     *wakes = !t->wrote_expiry;
+    if (t->unknown) {
+        bool lagged = guard_lags(t);
+
+        n->guarded_ms = later(n->guarded_ms, expires_ms);
+        *wakes |= guard_lags(t) && !lagged;
+    }
     t->wrote_expiry = true;
     kvi_os_mutex_unlock(&t->lock);
     return expires_ms;
@@ -355,7 +366,7 @@ int64_t kvi_store_time_note_due(kvi_store_time *t)
     kvi_os_mutex_lock(&t->lock);
     alive = noted_ms < t->note.last_expiry_ms;
     if (atomic_load(&t->found_expired) || (t->new_offset && t->wrote_expiry) ||
-        (t->set_in_session && alive)) {
+        (t->set_in_session && alive) || guard_lags(t)) {
         due_ms = noted_ms + URGENT_PAUSE_MS;
     } else if (t->wrote_expiry) {
         due_ms = noted_ms + PAUSE_MS;
@@ -394,6 +405,7 @@ static kvi_time_note make_note(kvi_store_time *t, bool takes)
     note.time_ms = atomic_load(&t->last_ms);
     if (takes) {
         t->new_offset = t->set_in_session = t->wrote_expiry = false;
+        t->noted_guard_ms = note.guarded_ms;
         atomic_store(&t->noted_ms, with_skip(t, note.time_ms));
     }
     kvi_os_mutex_unlock(&t->lock);

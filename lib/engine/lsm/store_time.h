@@ -43,11 +43,12 @@ typedef struct kvi_store_time {
 
     kvi_os_mutex lock; /* protects the rest, and the changes of the offsets and the skip */
     kvi_time_note note;
-    int64_t quiet_ms;    /* when the session began, or last wrote an expiry */
-    bool unknown;        /* the downtime is unknown, and the clock may still return */
-    bool new_offset;     /* the last note lacks the present offset */
-    bool set_in_session; /* the clock was set since the last note, and since the session began */
-    bool wrote_expiry;   /* an expiry was written since the last note */
+    int64_t quiet_ms;       /* when the session began, or last wrote an expiry */
+    int64_t noted_guard_ms; /* guarded_ms of the last note */
+    bool unknown;           /* the downtime is unknown, and the clock may still return */
+    bool new_offset;        /* the last note lacks the present offset */
+    bool set_in_session;    /* the clock was set since the last note, and since the session began */
+    bool wrote_expiry;      /* an expiry was written since the last note */
 } kvi_store_time;
 
 /** Starts at the wall clock. clock outlives t. */

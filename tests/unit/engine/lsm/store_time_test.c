@@ -180,6 +180,22 @@ TIME_TEST(downtime_does_not_count_for_values_that_were_written_after_it)
     }
 }
 
+TIME_TEST(a_power_loss_does_not_make_downtime_count_for_later_values)
+{
+    put("old", 7 * DAY);
+    shut_down(DAY);
+    boot_in_1970();
+    put("first", MINUTE);
+    run(2 * SECOND);
+    put("token", HOUR);
+    run(2 * SECOND);
+    lose_power();
+    set_clock(0);
+    boot();
+    run(HOUR - MINUTE);
+    cr_assert(has("token"));
+}
+
 TIME_TEST(a_store_that_was_created_in_1970_loses_no_value_to_the_date)
 {
     OK(kv_close(t.db));
