@@ -107,7 +107,7 @@ static int use_keys(kv *db, unsigned of_node, bool put)
     return err;
 }
 
-static _Noreturn void serve(const cluster *c, unsigned i, int control)
+[[noreturn]] static void serve(const cluster *c, unsigned i, int control)
 {
     answer a = {.err = unshare(CLONE_NEWNET) == 0 ? KV_OK : KV_EACCES};
     enum call call;

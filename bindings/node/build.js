@@ -19,7 +19,7 @@ const USE_INSTALLED = process.env.LIBKV_USE_INSTALLED === "1";
 const WITH_OPENSSL = process.env.LIBKV_WITHOUT_OPENSSL !== "1";
 
 // The options of the Makefile's release profile, by the first folder of a source.
-const OPTIONS = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"];
+const OPTIONS = ["-std=c23", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"];
 const OPTIONS_IF_ACCEPTED = ["-mstringop-strategy=libcall", "-fno-plt"];
 /** @type {Record<string, string[]>} */
 const FOLDER_OPTIONS = {

@@ -39,7 +39,7 @@ IN_SDIST = "library"  # the folder of an sdist that has the sources of libkv
 BUNDLE = "_bundled"  # the folder beside the module that has other libraries and their notices
 
 # The options of the Makefile's release profile, by the first folder of a source.
-OPTIONS = ["-std=c11", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"]
+OPTIONS = ["-std=c23", "-O2", "-fPIC", "-fvisibility=hidden", "-D_FILE_OFFSET_BITS=64"]
 OPTIONS_IF_ACCEPTED = ["-mstringop-strategy=libcall", "-fno-plt"]
 FOLDER_OPTIONS = {
     "lib": ["-D_POSIX_C_SOURCE=200809L", "-DKV_WITH_ENCRYPTION", "-Iinclude", "-Ilib",

@@ -14,7 +14,7 @@
 #define JUNK 0xa5
 
 typedef struct head {
-    alignas(kvi_max_align) uint64_t canary;
+    alignas(max_align_t) uint64_t canary;
     size_t bytes;
 } head;
 

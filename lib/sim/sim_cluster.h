@@ -73,7 +73,7 @@ void kvi_sim_machine_deinit(kvi_sim_machine *m);
 /** Notices if the host has closed the machine's store with kv_close(). */
 void kvi_sim_machine_detect_close(kvi_sim_machine *m);
 /** Aborts with a message, because the host has broken a rule of kv_sim.h at this machine. */
-KVI_NORETURN void kvi_sim_machine_abort(const kvi_sim_machine *m, const char *reason);
+[[noreturn]] void kvi_sim_machine_abort(const kvi_sim_machine *m, const char *reason);
 /** Aborts if the host still holds a result of the machine's closed store. The memory of a result
  *  belongs to the simulated process. */
 void kvi_sim_machine_check_released(const kvi_sim_machine *m);

@@ -9,7 +9,7 @@
 
 #define WORDS_MAX 128 /* bytes of a list of tags */
 
-static _Noreturn void refuse(const char *what, const char *text)
+[[noreturn]] static void refuse(const char *what, const char *text)
 {
     fprintf(stderr, "invalid %s: %s (see tests/support/tags.h)\n", what, text);
     exit(2);

@@ -8,7 +8,7 @@
 /** Precedes each block, and keeps it aligned for any type. */
 typedef union head {
     size_t bytes; /* including the head */
-    kvi_max_align align;
+    max_align_t align;
 } head;
 
 static void *budgeted_resize(void *user, void *old, size_t bytes)

@@ -13,7 +13,7 @@
 #include "system/base/mem.h"
 
 /** A region is an array of these. */
-typedef kvi_max_align kvi_arena_unit;
+typedef max_align_t kvi_arena_unit;
 
 /** Declares a region of about this many bytes. */
 #define KVI_ARENA_REGION(name, bytes) kvi_arena_unit name[(bytes) / sizeof(kvi_arena_unit)]

@@ -6,7 +6,7 @@
 /** Precedes each block, and keeps it aligned for any type. */
 typedef union charged_head {
     size_t bytes;
-    kvi_max_align align;
+    max_align_t align;
 } charged_head;
 
 static void release_charge(const kvi_budget_mem *m, size_t bytes)

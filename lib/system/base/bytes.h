@@ -14,17 +14,17 @@
 #define KVI_VARINT64_MAX 10
 
 #if defined(__BYTE_ORDER__) && __BYTE_ORDER__ == __ORDER_BIG_ENDIAN__
-#define KVI_LE16(x) kvi_swap16(x)
-#define KVI_LE32(x) kvi_swap32(x)
-#define KVI_LE64(x) kvi_swap64(x)
+#define KVI_LE16(x) __builtin_bswap16(x)
+#define KVI_LE32(x) __builtin_bswap32(x)
+#define KVI_LE64(x) __builtin_bswap64(x)
 #define KVI_BE32(x) (x)
 #define KVI_BE64(x) (x)
 #else
 #define KVI_LE16(x) (x)
 #define KVI_LE32(x) (x)
 #define KVI_LE64(x) (x)
-#define KVI_BE32(x) kvi_swap32(x)
-#define KVI_BE64(x) kvi_swap64(x)
+#define KVI_BE32(x) __builtin_bswap32(x)
+#define KVI_BE64(x) __builtin_bswap64(x)
 #endif
 
 static inline void kvi_put_u16(uint8_t *p, uint16_t v)

@@ -9,7 +9,7 @@
 #include "system/base/base.h"
 
 /** Writes the failed expression to standard error and aborts. */
-KVI_NORETURN void kvi_check_failed(const char *expr, const char *file, int line);
+[[noreturn]] void kvi_check_failed(const char *expr, const char *file, int line);
 
 #define KVI_ASSERT(expr)                                 \
     do {                                                 \
@@ -19,10 +19,10 @@ KVI_NORETURN void kvi_check_failed(const char *expr, const char *file, int line)
 
 /** States what gcc's analyzer cannot deduce, on a path where a check would cost too much. The
  *  builds for tests check it. */
-#if defined(KVI_CHECK_LOCKS) || !KVI_GNU_C
+#ifdef KVI_CHECK_LOCKS
 #define KVI_ASSUME(expr) KVI_ASSERT(expr)
 #else
-#define KVI_ASSUME(expr) ((expr) ? (void)0 : __builtin_unreachable())
+#define KVI_ASSUME(expr) ((expr) ? (void)0 : unreachable())
 #endif
 
 #endif

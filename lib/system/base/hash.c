@@ -8,7 +8,7 @@
 /* Selects the widest vector instructions of the processor at run time. A checksum then takes a
  * third of the time and has the same value. The header exists only if xxHash was built with
  * dispatching. */
-#if KVI_GNU_C && defined(__x86_64__) && defined(__has_include)
+#ifdef __x86_64__
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>

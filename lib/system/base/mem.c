@@ -3,6 +3,7 @@
  */
 #include "system/base/mem.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -219,7 +220,7 @@ KVI_FLATTEN void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size)
     void *ptr;
     size_t bytes;
 
-    if (kvi_product_overflows(count, size, &bytes))
+    if (ckd_mul(&bytes, count, size))
         return NULL;
     bytes = kvi_max_size(bytes, 1);
     ptr = alloc(mem, bytes);

@@ -10,7 +10,7 @@
 /** Precedes each block, and keeps it aligned for any type. */
 typedef union meter_head {
     size_t bytes; /* including the head */
-    kvi_max_align align;
+    max_align_t align;
 } meter_head;
 
 static void *metered_resize(void *user, void *old, size_t bytes)

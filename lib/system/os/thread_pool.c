@@ -156,9 +156,9 @@ static int start_threads(pool *p, unsigned threads)
 
 static void pause_processor(void)
 {
-#if KVI_GNU_C && (defined __x86_64__ || defined __i386__)
+#if defined __x86_64__ || defined __i386__
     __builtin_ia32_pause();
-#elif KVI_GNU_C && defined __aarch64__
+#elif defined __aarch64__
     __asm__ volatile("isb");
 #endif
 }

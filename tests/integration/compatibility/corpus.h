@@ -54,7 +54,7 @@
 
 /** Ends the process unless err is KV_OK. */
 void corpus_check(int err, const char *what);
-_Noreturn void corpus_fail(const char *what, const char *why);
+[[noreturn]] void corpus_fail(const char *what, const char *why);
 
 /** Makes a directory; false: it exists. */
 bool corpus_make_dir(const char *path);

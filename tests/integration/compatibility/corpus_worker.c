@@ -28,7 +28,7 @@
 #define SEED         7u
 #define YEARS_100_MS (UINT64_C(36525) * 24 * 3600 * 1000)
 
-_Noreturn void corpus_fail(const char *what, const char *why)
+[[noreturn]] void corpus_fail(const char *what, const char *why)
 {
     fprintf(stderr, "corpus: %s: %s\n", what, why);
     exit(1);

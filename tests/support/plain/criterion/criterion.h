@@ -47,7 +47,7 @@ void kvt_plain_fail(bool fatal, const char *file, int line, const char *what, co
                     ...);
 
 /* Ends the running test as skipped. */
-_Noreturn void kvt_plain_skip(void);
+[[noreturn]] void kvt_plain_skip(void);
 
 #define KVT_PLAIN_ID(suite, name, suffix) kvt_plain_##suite##_##name##_##suffix
 
