@@ -27,7 +27,6 @@
  */
 #include <kv.h>
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -13,7 +13,6 @@
 #define KVI_LOOP_EVENT_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "transport_native.h"

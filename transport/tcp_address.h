@@ -12,7 +12,6 @@
 #ifndef KVI_TCP_ADDRESS_H
 #define KVI_TCP_ADDRESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -18,7 +18,6 @@
 #define KVI_TCP_QUEUE_H
 
 #include <kv.h>
-#include <stdbool.h>
 
 #include "tcp_format.h"
 #include "tcp_native.h"

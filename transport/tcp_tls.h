@@ -32,7 +32,6 @@
 #define KVI_TCP_TLS_H
 
 #include <kv.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #define KVI_TLS_PENDING_MAX  ((size_t)256 << 10)

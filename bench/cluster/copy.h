@@ -5,7 +5,6 @@
 #ifndef BENCH_CLUSTER_COPY_H
 #define BENCH_CLUSTER_COPY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 typedef struct copy_cost {

@@ -9,7 +9,6 @@
 #ifndef BENCH_CLUSTER_PROCESS_H
 #define BENCH_CLUSTER_PROCESS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

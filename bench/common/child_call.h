@@ -5,7 +5,6 @@
 #ifndef BENCH_CHILD_CALL_H
 #define BENCH_CHILD_CALL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /** Calls fn(memory). If that returns true, replaces the bytes at memory by those of the child and

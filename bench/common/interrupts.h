@@ -5,8 +5,6 @@
 #ifndef BENCH_INTERRUPTS_H
 #define BENCH_INTERRUPTS_H
 
-#include <stdbool.h>
-
 /** Installs the handlers. Blocking calls then return early on an interrupt. */
 void interrupts_catch(void);
 bool interrupts_pending(void);

@@ -8,7 +8,6 @@
 #ifndef BENCH_MEMORY_LIMIT_H
 #define BENCH_MEMORY_LIMIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

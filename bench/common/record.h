@@ -9,7 +9,6 @@
 #ifndef BENCH_RECORD_H
 #define BENCH_RECORD_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

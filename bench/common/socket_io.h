@@ -4,7 +4,6 @@
 #ifndef BENCH_SOCKET_IO_H
 #define BENCH_SOCKET_IO_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /** Return false if the other end has closed the socket, or after any error. */

@@ -5,7 +5,6 @@
 #ifndef BENCH_TEMP_STORE_H
 #define BENCH_TEMP_STORE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -11,7 +11,6 @@
  * 3. The program replaces the clock and the source of random numbers. So two runs do the same.
  */
 #include <kv.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -45,7 +45,7 @@ typedef struct disk {
     latency lateness;
 } disk;
 
-static _Thread_local _Alignas(ALIGNMENT) char buffer[REQUEST_MAX];
+static thread_local alignas(ALIGNMENT) char buffer[REQUEST_MAX];
 
 /** Reserves the bandwidth for a request. Returns the time at which the request is to end. */
 static uint64_t reserve(disk *d, size_t bytes)

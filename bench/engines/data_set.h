@@ -12,7 +12,6 @@
 #define BENCH_ENGINE_DATA_SET_H
 
 #include <kv.h>
-#include <stdbool.h>
 
 /** The value follows the key in memory. */
 typedef struct data_record {

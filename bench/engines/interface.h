@@ -16,7 +16,6 @@
 #define BENCH_ENGINE_INTERFACE_H
 
 #include <kv.h>
-#include <stdbool.h>
 #include <string.h>
 
 #include "common/record.h"

@@ -5,7 +5,7 @@
 
 #define LOAD_BATCH 500u /* records */
 
-_Static_assert(GAME_KEY_LEN == RECORD_KEY_LEN, "the engines take keys of one length");
+static_assert(GAME_KEY_LEN == RECORD_KEY_LEN, "the engines take keys of one length");
 
 blocking_store blocking_open(const engine_ops *ops, const char *path, const engine_settings *s,
                              bool create)

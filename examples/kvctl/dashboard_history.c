@@ -31,8 +31,8 @@ static const char *const NAMES[] = {
     "sent_bytes", "log_bytes",   "get_p50",     "get_p99", "put_p50",   "put_p99",  "sync_p50",
     "sync_p99",   "forward_p50", "forward_p99", "answer",  "hints"};
 
-_Static_assert(sizeof NAMES / sizeof *NAMES == SERIES && SERIES == DASHBOARD_SERIES,
-               "each series has a name");
+static_assert(sizeof NAMES / sizeof *NAMES == SERIES && SERIES == DASHBOARD_SERIES,
+              "each series has a name");
 
 typedef struct figures {
     uint64_t counts[RATES];

@@ -20,7 +20,6 @@
 
 #include <jansson.h>
 #include <kv.h>
-#include <stdbool.h>
 #include <stdio.h>
 
 #define KVCTL_PRINTF(text, first) __attribute__((format(printf, text, first)))

@@ -6,7 +6,6 @@
 #define KVCTL_RECORD_H
 
 #include <kv.h>
-#include <stdbool.h>
 #include <string.h>
 
 #define RECORD_KEY_MAX   65535u

@@ -5,8 +5,6 @@
 #ifndef KVCTL_SHELL_WORDS_H
 #define KVCTL_SHELL_WORDS_H
 
-#include <stdbool.h>
-
 /** The state within a command. It starts as {0}. */
 typedef struct shell_scan {
     char quote; /* the open one, or 0 */

@@ -41,7 +41,7 @@ enum kvi_api_counter {
 };
 
 typedef struct kvi_api_shard {
-    _Alignas(KVI_CACHE_LINE) _Atomic uint64_t value[KVI_API_COUNTERS];
+    alignas(KVI_CACHE_LINE) _Atomic uint64_t value[KVI_API_COUNTERS];
 } kvi_api_shard;
 
 typedef struct kvi_api_counters {

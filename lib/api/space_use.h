@@ -23,7 +23,7 @@ typedef struct kvi_api_space_use {
     _Atomic uint32_t refs;
 } kvi_api_space_use;
 
-_Static_assert(sizeof(kvi_api_space_use) <= 72, "kv_space(3) states the size of a handle");
+static_assert(sizeof(kvi_api_space_use) <= 72, "kv_space(3) states the size of a handle");
 
 /** Allocates a handle of `bytes` bytes, or a struct that begins with one. It is zero except for
  *  `store`, and is charged to the budget. KV_ENOMEM. */

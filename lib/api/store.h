@@ -141,7 +141,7 @@ kv_snap *kvi_api_snap_new(kvi_api_store *s);
 void kvi_api_snap_ref(kv_snap *snap);
 void kvi_api_snap_unref(kv_snap *snap);
 
-_Static_assert(sizeof(kvi_api_store) < (size_t)64 << 10, "what is counted stays small");
+static_assert(sizeof(kvi_api_store) < (size_t)64 << 10, "what is counted stays small");
 
 static inline bool kvi_api_logged(const kvi_api_store *s)
 {

@@ -5,7 +5,6 @@
  */
 #include "sim/sim_alloc.h"
 
-#include <stdalign.h>
 #include <string.h>
 
 #include "system/base/check.h"

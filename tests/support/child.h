@@ -4,7 +4,6 @@
 #ifndef KVT_SUPPORT_CHILD_H
 #define KVT_SUPPORT_CHILD_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /** argv ends with NULL. libraries: a directory that is searched for shared libraries, or NULL. */

@@ -13,7 +13,6 @@
 #define KVT_SUPPORT_FAILMEM_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "system/base/mem.h"
 

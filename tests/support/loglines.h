@@ -4,7 +4,6 @@
 #ifndef KVT_SUPPORT_LOGLINES_H
 #define KVT_SUPPORT_LOGLINES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define KVT_LOG_FIELDS_MAX 16u

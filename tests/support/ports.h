@@ -4,7 +4,6 @@
 #ifndef KVT_PORTS_H
 #define KVT_PORTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /** Fills ports with count (at most 16) ports at which no program listens, by IPv4 or IPv6. */

@@ -7,8 +7,6 @@
 #include <criterion/criterion.h>
 #include <poll.h>
 
-#include <stdbool.h>
-
 /** Returns whether the descriptor is readable now. */
 static inline bool readable(int fd)
 {

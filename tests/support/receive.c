@@ -7,7 +7,7 @@
 void kvt_receive(kvi_replication *r, uint64_t from, const kvi_wire_message *m)
 {
     /* A node that has only these modules, no peers, and no watermarks to save. */
-    static _Thread_local kvi_node n;
+    static thread_local kvi_node n;
     kvi_sender sender = {.node = from, .address = "", .standing = KVI_WIRE_FROM_MEMBER};
 
     n.replication = r;

@@ -5,8 +5,6 @@
 #ifndef KVT_SUPPORT_ROTATION_H
 #define KVT_SUPPORT_ROTATION_H
 
-#include <stdbool.h>
-
 #include "support/certificates.h"
 
 typedef struct kvt_rotation {

@@ -17,8 +17,6 @@
 #ifndef KVT_SUPPORT_TAGS_H
 #define KVT_SUPPORT_TAGS_H
 
-#include <stdbool.h>
-
 #define TAGS(...) .description = #__VA_ARGS__
 
 /** Returns whether a test has the tag. tags: its description, or NULL. */

@@ -15,7 +15,6 @@
 #ifndef KV_WITHOUT_TCP
 
 #include <kv.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "../transport/tcp.h"

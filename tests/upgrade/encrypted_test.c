@@ -18,7 +18,7 @@
 
 static int (*released_open)(const char *path, const kv_options *options, kv **out);
 static int (*released_close)(kv *db);
-static __typeof__(kv_get) *released_get;
+static typeof(kv_get) *released_get;
 static kv_slice store_key; /* of try_open() */
 
 static void load_release(const char *commit)

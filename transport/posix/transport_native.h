@@ -6,7 +6,6 @@
 #define KVI_TRANSPORT_NATIVE_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <strings.h>
 #include <unistd.h>
 

@@ -49,7 +49,7 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinab
     HANDLE thread =
         (HANDLE)_beginthreadex(NULL, 0, (unsigned (*)(void *))(void (*)(void))fn, arg, 0, NULL);
 
-    _Static_assert(sizeof(void *) == 8, "libkv needs a Windows with 64 bits");
+    static_assert(sizeof(void *) == 8, "libkv needs a Windows with 64 bits");
     if (joinable)
         *joinable = thread;
     else if (thread)

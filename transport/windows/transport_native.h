@@ -8,7 +8,6 @@
 #ifndef WIN32_LEAN_AND_MEAN
 #define WIN32_LEAN_AND_MEAN /* <wincrypt.h> has names of OpenSSL */
 #endif
-#include <stdbool.h>
 #include <string.h>
 #include <winsock2.h>
 

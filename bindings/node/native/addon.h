@@ -19,7 +19,6 @@
 #include <kv.h>
 #include <node_api.h>
 #include <pthread.h>
-#include <stdbool.h>
 #include <uv.h>
 
 #define SEEDS_MAX 64

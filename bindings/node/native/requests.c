@@ -27,7 +27,7 @@ typedef struct outcomes {
     uint32_t length;
 } outcomes;
 
-static _Thread_local outcomes *collected;
+static thread_local outcomes *collected;
 
 static uint8_t *put_length(uint8_t *at, size_t len)
 {

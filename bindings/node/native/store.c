@@ -12,7 +12,7 @@
 
 #define ATTACH_INTERVAL_MS 20
 
-static _Thread_local store *stores;
+static thread_local store *stores;
 
 static void set_outcome(store *s, int err)
 {

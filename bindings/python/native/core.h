@@ -24,7 +24,6 @@
 #include <kv.h>
 #include <pthread.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -83,7 +82,7 @@ void let_others_run(void);
 
 /** The number of calls that this thread is in. If Python code runs and it is not 0, that code is a
  *  callback, or a signal handler or finalizer within one. */
-extern _Thread_local unsigned thread_calls;
+extern thread_local unsigned thread_calls;
 
 /* ---- handle.c: objects of the library, and the calls that use them ------------------------- */
 
@@ -222,7 +221,7 @@ bool submit_collect(session *s, PyObject *waiting, PyObject *running);
 void submit_discard(session *s);
 
 kv_merge_fn merge_for_dump;
-extern _Thread_local bool thread_merges; /* true inside kv_merge_fn, which must not call libkv */
+extern thread_local bool thread_merges; /* true inside kv_merge_fn, which must not call libkv */
 
 /* ---- The methods of handles, and further functions of the module --------------------------- */
 

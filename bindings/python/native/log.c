@@ -41,7 +41,7 @@ static struct queue {
 
 static PyObject *receiver;
 static PyInterpreterState *subinterpreter; /* of the receiver; NULL: the main interpreter */
-static _Thread_local bool thread_delivers;
+static thread_local bool thread_delivers;
 
 void log_set_receiver(PyObject *function)
 {

@@ -17,7 +17,7 @@
 #define POLL_NS        200000
 #define FLUSH_ATTEMPTS 100
 
-_Thread_local unsigned thread_calls;
+thread_local unsigned thread_calls;
 
 static session *sessions;
 static unsigned generation; /* the number of forks between the first process and this one */

@@ -13,10 +13,10 @@ typedef struct transfer {
     PyObject *differs;  /* of load_missing(), or None */
 } transfer;
 
-_Thread_local bool thread_merges;
+thread_local bool thread_merges;
 
 /* The merging call for which this thread is in the library; NULL while it runs Python code. */
-static _Thread_local transfer *dumping;
+static thread_local transfer *dumping;
 
 /** Takes the global interpreter lock. Returns false if the call is to be canceled. */
 static bool callback_begin(transfer *t)

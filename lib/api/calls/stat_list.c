@@ -175,8 +175,8 @@ static const row ROWS[] = {
     GAUGE(table_format, "", "Format of new tables; releases before 0.5.0 read only format 1"),
 };
 
-_Static_assert(AT(table_format) + sizeof(uint64_t) == sizeof(kv_statistics),
-               "a new field of kv_statistics needs a row, and its name here");
+static_assert(AT(table_format) + sizeof(uint64_t) == sizeof(kv_statistics),
+              "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in
  *  kv_statistics. Returns false if there is no figure with this index. */

@@ -9,7 +9,7 @@
 #include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
-_Static_assert(KVI_VALUE_TAKEN_BY_ALL == KVI_API_MEMORY_MIN / 8, "the smallest limit of a node");
+static_assert(KVI_VALUE_TAKEN_BY_ALL == KVI_API_MEMORY_MIN / 8, "the smallest limit of a node");
 
 static int write_records(void *store, kvi_lsm_write *w)
 {

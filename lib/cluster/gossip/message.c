@@ -9,10 +9,10 @@
 #include "system/base/field.h"
 #include "system/base/hash.h"
 
-_Static_assert(KVI_GOSSIP_HEADER_LEN + KVI_GOSSIP_RECORD_MAX + 3 * KVI_GOSSIP_COUNT_LEN +
-                       KVI_GOSSIP_CHECK_LEN <=
-                   KVI_GOSSIP_MESSAGE_MIN,
-               "header and sender fit into the smallest message");
+static_assert(KVI_GOSSIP_HEADER_LEN + KVI_GOSSIP_RECORD_MAX + 3 * KVI_GOSSIP_COUNT_LEN +
+                      KVI_GOSSIP_CHECK_LEN <=
+                  KVI_GOSSIP_MESSAGE_MIN,
+              "header and sender fit into the smallest message");
 
 static int malformed(const char *why)
 {

@@ -13,7 +13,7 @@
  * That is enough to ask each seed twice. */
 #define LEAST_ROUNDS 4u
 
-_Static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
+static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
 
 static void probation_uuid(const kvi_ring *ring, uint8_t out[KVI_WIRE_UUID_LEN])
 {

@@ -18,8 +18,8 @@
 
 #define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS) /* the record without its exceptions */
 
-_Static_assert(KVI_WIRE_LOSSES_SPARED / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
-_Static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
+static_assert(KVI_WIRE_LOSSES_SPARED / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
+static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
 
 static void write_losses(kvi_membership *m)
 {

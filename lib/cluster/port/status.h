@@ -9,7 +9,6 @@
 #ifndef KVI_PORT_STATUS_H
 #define KVI_PORT_STATUS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum kvi_status {

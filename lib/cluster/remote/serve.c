@@ -72,8 +72,8 @@ typedef struct figures {
     uint8_t encoded[NUMBERS_MAX * KVI_VARINT64_MAX];
 } figures;
 
-_Static_assert(NUMBERS_MAX <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARINT64_MAX,
-               "the statistics fit into a report");
+static_assert(NUMBERS_MAX <= KVI_WIRE_NUMBERS_BYTES_MAX / KVI_VARINT64_MAX,
+              "the statistics fit into a report");
 
 static kvi_slice encode_status(const kvi_remote *r, figures *f)
 {

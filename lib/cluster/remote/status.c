@@ -77,7 +77,7 @@ static void fill_members(const kvi_gossip *gossip, const kvi_hints *hints, uint6
     }
 }
 
-_Static_assert(KVI_RING_SPACES_MAX <= KVI_WIRE_LOSS_SPACES, "a status has bits for each keyspace");
+static_assert(KVI_RING_SPACES_MAX <= KVI_WIRE_LOSS_SPACES, "a status has bits for each keyspace");
 
 static void fill_losses(const kvi_local *local, uint64_t *numbers)
 {

@@ -31,8 +31,8 @@
 
 #define KVI_BALLOT_FLOOR_STEP 256u
 
-_Static_assert(KVI_WIRE_FLOOR_MAX <= UINT32_C(1) << (KVI_REGISTER_GENERATION_BITS - 1),
-               "half of the ballots of a generation are above every floor");
+static_assert(KVI_WIRE_FLOOR_MAX <= UINT32_C(1) << (KVI_REGISTER_GENERATION_BITS - 1),
+              "half of the ballots of a generation are above every floor");
 
 static inline void kvi_ballot_floor_learn(kvi_cluster *c, uint32_t floor)
 {

@@ -8,9 +8,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-_Static_assert(KVI_RING_SPACE_DEFAULT == KVI_KEYSPACE_DEFAULT &&
-                   KVI_RING_SPACE_NAMED == KVI_KEYSPACE_PLACED_NAMED,
-               "a space of the ring is the keyspace of that number");
+static_assert(KVI_RING_SPACE_DEFAULT == KVI_KEYSPACE_DEFAULT &&
+                  KVI_RING_SPACE_NAMED == KVI_KEYSPACE_PLACED_NAMED,
+              "a space of the ring is the keyspace of that number");
 
 #define SPACE_LEN 4u
 #define U64_LEN   8u

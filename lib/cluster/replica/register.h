@@ -47,8 +47,8 @@
 #define KVI_REGISTER_HISTORY_MAX 4000u /* most entries of a history, even if all are recent */
 #define KVI_REGISTER_KEEP_MS     20000
 
-_Static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
-               "a full history can take a writer, a mark and a horizon, or the ballots");
+static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
+              "a full history can take a writer, a mark and a horizon, or the ballots");
 
 /* Each generation has 2^28 ballots. A key that needs more continues with those of the next
  * generation, and is not removed before that generation has begun. Each tombstone collection begins

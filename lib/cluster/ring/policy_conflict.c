@@ -16,10 +16,10 @@
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
 #define FRAME_BYTES    48u /* fixed text of an error detail, without name, differences, advice */
 
-_Static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
-                       sizeof "\"\"..." <
-                   KVI_ERROR_DETAIL_MAX,
-               "only the name of the keyspace is ever shortened");
+static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
+                      sizeof "\"\"..." <
+                  KVI_ERROR_DETAIL_MAX,
+              "only the name of the keyspace is ever shortened");
 
 enum field { FIELD_N, FIELD_R, FIELD_W, FIELD_MODE, FIELD_CONFLICT, FIELD_TTL, FIELDS };
 

@@ -6,7 +6,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-_Static_assert(KVI_RING_HOLDERS_MAX <= KVI_PAXOS_VOTERS_MAX, "each holder can be a voter");
+static_assert(KVI_RING_HOLDERS_MAX <= KVI_PAXOS_VOTERS_MAX, "each holder can be a voter");
 
 static unsigned index_of(kvi_electorate *e, uint64_t node)
 {

@@ -140,9 +140,8 @@
 #define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a version this long is costly to resend */
 #define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* cache of the last writes of idle keys */
 
-_Static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <=
-                   KVI_REGISTER_KEEP_MS / 2,
-               "a history still has every write since the promise, even if clocks differ");
+static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <= KVI_REGISTER_KEEP_MS / 2,
+              "a history still has every write since the promise, even if clocks differ");
 
 /** This node as a proposer: the keys that it writes or has written (keys.c). */
 typedef struct kvi_strong_proposer {

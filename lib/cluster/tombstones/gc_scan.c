@@ -16,9 +16,9 @@
  * (kvi_scan_weight()) / PAUSE_WEIGHT, up to a day. */
 #define PAUSE_WEIGHT 4096u
 
-_Static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
-               "what has expired here has expired everywhere");
-_Static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
+static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
+              "what has expired here has expired everywhere");
+static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
 
 void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
                       kvi_cluster *cluster, size_t budget)

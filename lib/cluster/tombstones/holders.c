@@ -7,10 +7,10 @@
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 
-_Static_assert(KVI_RING_BITS_MAX <= 16 && KVI_RING_MEMBERS_MAX <= UINT16_MAX + 1,
-               "a partition and the index of a member have 16 bits each");
-_Static_assert(KVI_RING_MEMBERS_MAX / 8 <= KVI_WIRE_KNOWN_MAX,
-               "a message has a bit for each member");
+static_assert(KVI_RING_BITS_MAX <= 16 && KVI_RING_MEMBERS_MAX <= UINT16_MAX + 1,
+              "a partition and the index of a member have 16 bits each");
+static_assert(KVI_RING_MEMBERS_MAX / 8 <= KVI_WIRE_KNOWN_MAX,
+              "a message has a bit for each member");
 
 static uint32_t former_count(const kvi_holders_member *m)
 {

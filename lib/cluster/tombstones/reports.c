@@ -12,7 +12,7 @@
 static const kvi_backoff BACKOFF = {.first_ns = KVI_REPORTS_PAUSE_NS,
                                     .max_ns = KVI_REPORTS_PAUSE_MAX_NS};
 
-_Static_assert(KVI_REPORTS_SENT_MAX <= KVI_WIRE_FORMER_MAX, "the knowledge is one message");
+static_assert(KVI_REPORTS_SENT_MAX <= KVI_WIRE_FORMER_MAX, "the knowledge is one message");
 
 static const kvi_cluster *cluster_of(const kvi_reports *s)
 {

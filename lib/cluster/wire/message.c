@@ -35,7 +35,7 @@
         *in = r;                                                                              \
         return why;                                                                           \
     }                                                                                         \
-    _Static_assert((number) == KVI_WIRE_POSITION_##number, "the rows are numbered from 1");
+    static_assert((number) == KVI_WIRE_POSITION_##number, "the rows are numbered from 1");
 
 KVI_WIRE_TABLE(DIRECTIONS)
 

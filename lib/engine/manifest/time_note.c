@@ -16,7 +16,7 @@ enum {
     NUMBERS = OFFSETS + KVI_TIME_NOTE_OFFSETS
 };
 
-_Static_assert(NUMBERS * sizeof(int64_t) == KVI_JOURNAL_LONG_NOTE_LEN, "the note fills its place");
+static_assert(NUMBERS * sizeof(int64_t) == KVI_JOURNAL_LONG_NOTE_LEN, "the note fills its place");
 
 int kvi_time_note_write(const kvi_journal *j, const kvi_time_note *n)
 {

@@ -72,7 +72,7 @@ struct kvi_memtable {
     /* Fields that writers change, on another cache line than those that readers use. One word holds
      * claimed << 32 | used, so that an insertion takes its space and returns the surplus in one
      * step. */
-    _Alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
+    alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
     _Atomic uint64_t count;
     /* For each level, an entry that was linked there recently; 0: the head. Only a hint. */
     kvi_memtable_link recent[KVI_MEMTABLE_HEIGHT_MAX];

@@ -24,7 +24,7 @@ enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_
 /* Columns are compressed only if that saves 1 / ZSTD_SAVES_PART: less is not worth a get's time. */
 #define ZSTD_SAVES_PART 16u
 
-_Static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");
+static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");
 
 uint64_t kvi_sst_block_seed(uint64_t store_seed, uint64_t file_no, uint64_t offset,
                             enum kvi_sst_block_kind kind)

@@ -22,7 +22,7 @@
 #define NEARLY_FULL ((size_t)32 << 10)
 
 typedef struct shard {
-    _Alignas(KVI_CACHE_LINE) kvi_os_mutex lock;
+    alignas(KVI_CACHE_LINE) kvi_os_mutex lock;
     kvi_sst_block **buckets; /* hash chains, linked by node.chain */
     uint32_t mask;           /* number of buckets - 1 */
     size_t table_bytes;      /* size of the buckets and ghosts, charged to the budget */

@@ -40,8 +40,8 @@ static unsigned probe_next(probe *p)
 {
     unsigned bit = p->at >> 23;
 
-    _Static_assert(LINE_BITS == 1u << (32 - 23), "a probe is the top bits of 32");
-    _Static_assert(LINE_BITS / 8 == KVI_SST_FILTER_LINE, "bits and bytes of a line");
+    static_assert(LINE_BITS == 1u << (32 - 23), "a probe is the top bits of 32");
+    static_assert(LINE_BITS / 8 == KVI_SST_FILTER_LINE, "bits and bytes of a line");
     p->at += p->distance;
     return bit;
 }

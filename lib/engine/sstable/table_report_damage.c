@@ -9,7 +9,7 @@
 #include "system/base/error.h"
 #include "system/base/key_text.h"
 
-_Static_assert(KVI_SST_KEY_TEXT >= KVI_KEY_TEXT_MAX, "the text of any key fits");
+static_assert(KVI_SST_KEY_TEXT >= KVI_KEY_TEXT_MAX, "the text of any key fits");
 
 int kvi_sst_table_report_damage(const kvi_sst_table *t, int err)
 {

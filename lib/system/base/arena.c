@@ -17,9 +17,9 @@
 #define UNPOISON(at, bytes) ((void)(at), (void)(bytes))
 #endif
 
-#define HEADER_LEN _Alignof(kvi_arena_unit)
+#define HEADER_LEN alignof(kvi_arena_unit)
 
-_Static_assert(sizeof(size_t) <= HEADER_LEN, "a header holds a size");
+static_assert(sizeof(size_t) <= HEADER_LEN, "a header holds a size");
 
 static size_t padded(size_t bytes)
 {

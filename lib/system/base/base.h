@@ -5,7 +5,6 @@
 #ifndef KVI_BASE_BASE_H
 #define KVI_BASE_BASE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -42,16 +42,16 @@
 
 /* Each slot has its own cache line, so that readers on different slots do not contend. */
 typedef struct epoch_slot {
-    _Alignas(KVI_CACHE_LINE) _Atomic uint32_t inside[2];
+    alignas(KVI_CACHE_LINE) _Atomic uint32_t inside[2];
 } epoch_slot;
 
 struct kvi_epoch {
     epoch_slot slots[KVI_EPOCH_SLOTS];
     /* Index of the counter that new readers use: phase & 1. */
-    _Alignas(KVI_CACHE_LINE) _Atomic uint32_t parity;
+    alignas(KVI_CACHE_LINE) _Atomic uint32_t parity;
     _Atomic bool held_up; /* a poll has found readers inside, and no reader has seen this yet */
     /* Stack of newly retired objects. Any thread pushes; the poller takes all of it at once. */
-    _Alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
+    alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
     _Atomic size_t undeferred; /* unreleased objects that were not deferred */
     _Atomic bool missed;       /* a poll has found `polling` set while `undeferred` was not 0 */

@@ -8,7 +8,7 @@
 #include <string.h>
 
 /* Empty in a new thread. */
-static _Thread_local char detail[KVI_ERROR_DETAIL_MAX];
+static thread_local char detail[KVI_ERROR_DETAIL_MAX];
 
 static const char *const names[] = {
     [-KV_OK] = "KV_OK: success",

@@ -27,7 +27,7 @@
 #define STATE_BYTES 4096u
 
 union kvi_hasher {
-    _Alignas(64) unsigned char bytes[STATE_BYTES];
+    alignas(64) unsigned char bytes[STATE_BYTES];
 #ifdef XXH_STATIC_LINKING_ONLY
     XXH3_state_t known;
 #endif

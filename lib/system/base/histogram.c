@@ -11,7 +11,7 @@
 #define FIRST_BITS (FIRST_LOG - PARTS_LOG)
 #define LAST_LOG   38u
 
-_Static_assert((LAST_LOG - FIRST_LOG + 1) * PARTS == KV_LATENCY_BUCKETS, "as kv.h says");
+static_assert((LAST_LOG - FIRST_LOG + 1) * PARTS == KV_LATENCY_BUCKETS, "as kv.h says");
 
 /** Returns the binary logarithm, rounded down. ns is not 0. */
 static unsigned log2_of(uint64_t ns)

@@ -38,7 +38,7 @@
 #define KEY_2 "another-key-that-is-added-later-on\n"
 #define KEYS  300
 
-static _Thread_local bool in_step;
+static thread_local bool in_step;
 static const char *offender;   /* the last call inside a step */
 static atomic_uint hints;      /* read hints that any thread has given */
 static _Atomic uint64_t space; /* the free bytes that the disk reports; 0: the true ones */
@@ -50,8 +50,7 @@ static kv_tcp *tcp;
 /* --- system calls ----------------------------------------------------------------------------- */
 
 /* symbol: the name that the headers give the call with 64-bit file offsets. */
-#define REAL(name, symbol) \
-    (offender_is(#name), (__typeof__(&name))(uintptr_t)dlsym(RTLD_NEXT, symbol))
+#define REAL(name, symbol) (offender_is(#name), (typeof(&name))(uintptr_t)dlsym(RTLD_NEXT, symbol))
 
 static void offender_is(const char *name)
 {

@@ -11,7 +11,6 @@
  *       The last node is stepped.
  */
 #include <kv.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -4,7 +4,6 @@
 #ifndef KVT_INTEGRATION_ENGINE_SECCOMP_H
 #define KVT_INTEGRATION_ENGINE_SECCOMP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "system/base/posix/base_native.h"

@@ -45,7 +45,7 @@ typedef struct caller {
     pthread_t thread;
 } caller;
 
-static _Thread_local caller *self;
+static thread_local caller *self;
 
 static void halt(int why)
 {

@@ -153,7 +153,7 @@ int fstatfs(int fd, struct statfs *st)
 
     inquiries++;
     if (disguised)
-        st->f_type = (__typeof__(st->f_type))disguised->type;
+        st->f_type = (typeof(st->f_type))disguised->type;
     return rc;
 }
 

@@ -208,7 +208,7 @@ void guest_measure_process(unsigned stores, enum guest_meter descriptors)
 
 /* --- Stack and steps ------------------------------------------------------------------------ */
 
-static _Alignas(4096) unsigned char stacks[2][STACK_BYTES];
+static alignas(4096) unsigned char stacks[2][STACK_BYTES];
 static void (*actor_fns[2])(guest_actor *a);
 static uint64_t longest_step_ns; /* only the loop's thread steps */
 

@@ -317,8 +317,8 @@ static _Atomic bool counts_turns;
 /* A spinning real-time thread then sleeps, so that the run and the machine go on. */
 void guest_note_turn(void)
 {
-    static _Thread_local uint64_t progress;
-    static _Thread_local unsigned turns;
+    static thread_local uint64_t progress;
+    static thread_local unsigned turns;
 
     if (!counts_turns)
         return;

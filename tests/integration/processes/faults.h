@@ -9,7 +9,6 @@
 #ifndef KVT_INTEGRATION_C7_ENEMY_H
 #define KVT_INTEGRATION_C7_ENEMY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "integration/processes/nodes.h"

@@ -37,7 +37,6 @@
 #ifndef KVT_INTEGRATION_C7_HISTORY_H
 #define KVT_INTEGRATION_C7_HISTORY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

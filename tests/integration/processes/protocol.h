@@ -12,7 +12,6 @@
 #ifndef KVT_INTEGRATION_METAL_PROTOCOL_H
 #define KVT_INTEGRATION_METAL_PROTOCOL_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #include <kv.h>
@@ -114,8 +113,8 @@ typedef struct metal_answer {
     } u;
 } metal_answer;
 
-_Static_assert(sizeof(((metal_answer *)0)->u) == METAL_ANSWER_MAX,
-               "an answer has another length with an older kv.h");
+static_assert(sizeof(((metal_answer *)0)->u) == METAL_ANSWER_MAX,
+              "an answer has another length with an older kv.h");
 
 static inline unsigned char metal_filler(const char *text, size_t at)
 {

@@ -8,7 +8,6 @@
 #ifndef KVT_INTEGRATION_C7_RUN_H
 #define KVT_INTEGRATION_C7_RUN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /** The settings of one run. */

@@ -7,7 +7,6 @@
 #define KVT_SIM_REGISTER_CLIENTS_H
 
 #include <kv_sim.h>
-#include <stdbool.h>
 
 #include "support/rng.h"
 

@@ -7,8 +7,6 @@
 
 #include <kv_sim.h>
 
-#include <stdbool.h>
-
 /** Creates a simulation with the default network and without a log. The arguments are those of
  *  kv_sim_options. */
 kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);

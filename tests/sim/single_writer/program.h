@@ -20,8 +20,6 @@
 
 #include <kv.h>
 
-#include <stdbool.h>
-
 /** The columns of the manual's table. All but the last are kinds of keyspace. */
 enum kvt_column { KVT_STANDALONE, KVT_SIBLINGS, KVT_LAST_WRITE_WINS, KVT_STRONG, KVT_CLIENT };
 

@@ -35,7 +35,7 @@ Test(sim_alloc, memory_is_aligned_and_not_zero, .init = setup)
 {
     unsigned char *p = kvi_mem_alloc(&mem, 33);
 
-    cr_assert_eq((uintptr_t)p % _Alignof(max_align_t), 0);
+    cr_assert_eq((uintptr_t)p % alignof(max_align_t), 0);
     for (size_t i = 0; i < 33; i++)
         cr_assert_neq(p[i], 0);
     kvi_mem_free(&mem, p);

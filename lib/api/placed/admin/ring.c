@@ -16,15 +16,15 @@
 #include "system/base/hash.h"
 #include "system/os/cancel.h"
 
-_Static_assert(sizeof((kv_ring_status){0}.why) >= KVI_BLOCKER_TEXT_MAX, "a reason fits");
-_Static_assert(KV_RING_CHANGES_MAX == KVI_RING_STEPS_MAX, "what is taken can be sent");
-_Static_assert((int)KV_RING_WEIGHT == KVI_RING_STEP_WEIGHT &&
-                   (int)KV_RING_ZONE == KVI_RING_STEP_ZONE &&
-                   (int)KV_RING_REMOVE == KVI_RING_STEP_REMOVE &&
-                   (int)KV_RING_REPLACE == KVI_RING_STEP_REPLACE &&
-                   (int)KV_RING_POLICY == KVI_RING_STEP_POLICY &&
-                   KV_RING_POLICY == KVI_WIRE_STEP_POLICY,
-               "changes have the numbers of steps");
+static_assert(sizeof((kv_ring_status){0}.why) >= KVI_BLOCKER_TEXT_MAX, "a reason fits");
+static_assert(KV_RING_CHANGES_MAX == KVI_RING_STEPS_MAX, "what is taken can be sent");
+static_assert((int)KV_RING_WEIGHT == KVI_RING_STEP_WEIGHT &&
+                  (int)KV_RING_ZONE == KVI_RING_STEP_ZONE &&
+                  (int)KV_RING_REMOVE == KVI_RING_STEP_REMOVE &&
+                  (int)KV_RING_REPLACE == KVI_RING_STEP_REPLACE &&
+                  (int)KV_RING_POLICY == KVI_RING_STEP_POLICY &&
+                  KV_RING_POLICY == KVI_WIRE_STEP_POLICY,
+              "changes have the numbers of steps");
 
 /* --- requests to the node --------------------------------------------------------------------- */
 

@@ -59,8 +59,8 @@ typedef struct range_delete {
     deletion deletions[IN_FLIGHT];
 } range_delete;
 
-_Static_assert(sizeof(range_delete) + 2 * PAGE_BYTES <= KVI_REQUEST_RANGE_BYTES,
-               "a submitted range delete counts with all of its memory");
+static_assert(sizeof(range_delete) + 2 * PAGE_BYTES <= KVI_REQUEST_RANGE_BYTES,
+              "a submitted range delete counts with all of its memory");
 
 static void fail(range_delete *d, int err, const char *detail)
 {

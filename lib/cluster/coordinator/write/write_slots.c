@@ -8,8 +8,8 @@
 #include "cluster/coordinator/impl.h"
 #include "cluster/coordinator/write/write_replicate.h"
 
-_Static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
-               "the nodes of a preference list are bits of fallbacks_used");
+static_assert(KVI_RING_LIST_MAX + KVI_RING_N_MAX <= 32,
+              "the nodes of a preference list are bits of fallbacks_used");
 
 static const kvi_cluster *cluster_of(const kvi_replicator *r)
 {

@@ -36,7 +36,7 @@ static atomic_ulong locked[FDS_MAX / WORD_BITS]; /* the subset that holds a lock
 static atomic_uint words;                        /* words of the table that have ever been used */
 /* Threads that open or close a descriptor; threads in fork() */
 static atomic_uint opening, forking;
-static _Thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
+static thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
 
 static kvi_os_descriptor_pool pool;
 

@@ -13,7 +13,6 @@
 #define KVI_OS_REFUSAL_H
 
 #include <errno.h>
-#include <stdbool.h>
 
 static inline bool kvi_os_is_refusal(int errnum)
 {

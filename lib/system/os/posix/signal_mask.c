@@ -6,7 +6,6 @@
 #include "system/os/posix/signal_mask.h"
 
 #include <dlfcn.h>
-#include <stdbool.h>
 #include <string.h>
 
 /* Mono is either a part of the executable, which exports its calls, or a shared library. A game

@@ -9,8 +9,8 @@
 #include "system/os/clock.h"
 #include "system/os/ranks.h"
 
-_Static_assert(sizeof(SRWLOCK) == sizeof(kvi_native_mutex), "os_native.h");
-_Static_assert(sizeof(CONDITION_VARIABLE) == sizeof(kvi_native_cond), "os_native.h");
+static_assert(sizeof(SRWLOCK) == sizeof(kvi_native_mutex), "os_native.h");
+static_assert(sizeof(CONDITION_VARIABLE) == sizeof(kvi_native_cond), "os_native.h");
 
 void kvi_os_mutex_init(kvi_os_mutex *m, enum kvi_os_rank rank, kvi_os_jitter *jitter)
 {

@@ -23,7 +23,6 @@
 #define KVT_SIM_C1_CALM_JUDGE_H
 
 #include <kv_sim.h>
-#include <stdbool.h>
 
 enum c1_calm_kind { C1_CALM_SIBLINGS, C1_CALM_LWW, C1_CALM_STRONG, C1_CALM_KINDS };
 

@@ -15,7 +15,7 @@
 #define CANCEL_ONE_IN  12u
 #define TOUCH_ONE_IN   9u
 
-_Static_assert(64 > (C1_ADDERS) * (C1_DIGIT_BITS), "the sum fits into an int64_t");
+static_assert(64 > (C1_ADDERS) * (C1_DIGIT_BITS), "the sum fits into an int64_t");
 
 static unsigned draw(c1_counters *c, unsigned n)
 {

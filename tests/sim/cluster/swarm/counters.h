@@ -16,7 +16,6 @@
 #define KVT_SIM_C1_COUNTERS_H
 
 #include <kv.h>
-#include <stdbool.h>
 
 #include "support/rng.h"
 

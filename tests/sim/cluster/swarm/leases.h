@@ -17,7 +17,6 @@
 #define KVT_SIM_C1_LEASES_H
 
 #include <kv.h>
-#include <stdbool.h>
 
 #include "support/rng.h"
 

@@ -7,7 +7,6 @@
 #define KVT_SIM_C1_PLAN_H
 
 #include <kv_sim.h>
-#include <stdbool.h>
 
 #include "sim/sim_links.h"
 #include "support/rng.h"

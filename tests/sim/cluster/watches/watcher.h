@@ -11,7 +11,6 @@
 #define KVT_SIM_WATCHER_H
 
 #include <kv.h>
-#include <stdbool.h>
 
 #define KVT_WATCHER_KEYS    64u
 #define KVT_WATCHER_KEY_MAX 32u

@@ -80,7 +80,7 @@ static const operation operations[] = {
 
 #define OPERATIONS (sizeof operations / sizeof *operations)
 
-_Static_assert(OPERATIONS < 64, "each operation has a bit, and the ranges have the last");
+static_assert(OPERATIONS < 64, "each operation has a bit, and the ranges have the last");
 
 /* --- setting up --------------------------------------------------------------------------- */
 

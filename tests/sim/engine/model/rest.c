@@ -147,7 +147,7 @@ bool kvt_twin_rest(kvt_twin *m, uint64_t n)
 enum fate { DELETED, SHRUNK, OVERWRITTEN, RANGE_DELETED, EXPIRED, PARTLY_EXPIRED };
 enum reader { NO_READER, SNAPSHOT, ITERATOR, RENEWED_ITERATOR };
 
-_Static_assert(KVT_LITTERS == (PARTLY_EXPIRED + 1) * (RENEWED_ITERATOR + 1), "each combination");
+static_assert(KVT_LITTERS == (PARTLY_EXPIRED + 1) * (RENEWED_ITERATOR + 1), "each combination");
 
 /** The first `count` keys of the default keyspace. Every stride-th has a value of len bytes. */
 typedef struct litter {

@@ -14,7 +14,6 @@
 #define KVT_PLAIN_CRITERION_H
 
 #include <signal.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>

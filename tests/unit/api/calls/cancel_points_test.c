@@ -25,7 +25,7 @@ static size_t count;
 static uint64_t hash;
 static int code;
 
-static _Thread_local unsigned allocations;
+static thread_local unsigned allocations;
 
 static void *resize(void *user, void *old, size_t bytes)
 {

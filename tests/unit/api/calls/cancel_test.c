@@ -27,7 +27,7 @@ static const uint8_t large[300000];
 
 /* --- functions of the host -------------------------------------------------------------------- */
 
-static _Thread_local bool to_cancel;
+static thread_local bool to_cancel;
 
 static void visit(void)
 {

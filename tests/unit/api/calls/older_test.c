@@ -14,14 +14,14 @@
 #define GARBAGE 0xa5
 
 /* These structs have no size field, or are embedded in others, so they must not grow. */
-_Static_assert(sizeof(kv_slice) == 2 * sizeof(void *), "kv_slice never grows");
-_Static_assert(sizeof(kv_value) == (sizeof(void *) == 8 ? 32 : 24), "kv_value never grows");
-_Static_assert(sizeof(kv_latency) == 2072, "kv_latency never grows");
-_Static_assert(sizeof(kv_tcp_statistics) == 176, "kv_tcp_statistics never grows");
+static_assert(sizeof(kv_slice) == 2 * sizeof(void *), "kv_slice never grows");
+static_assert(sizeof(kv_value) == (sizeof(void *) == 8 ? 32 : 24), "kv_value never grows");
+static_assert(sizeof(kv_latency) == 2072, "kv_latency never grows");
+static_assert(sizeof(kv_tcp_statistics) == 176, "kv_tcp_statistics never grows");
 
 /** An array of `count` structs of an older size, followed by garbage. */
 typedef struct older {
-    _Alignas(16) uint8_t bytes[4096];
+    alignas(16) uint8_t bytes[4096];
     size_t size, count;
 } older;
 

@@ -497,7 +497,7 @@ Test(peers_peers, parts_start_as_zero_and_share_no_byte_with_each_other_or_the_p
     uint64_t *number = kvi_peer_part_of(b, wide);
     uint8_t before[sizeof *b];
 
-    cr_assert_eq((uintptr_t)number % _Alignof(uint64_t), 0);
+    cr_assert_eq((uintptr_t)number % alignof(uint64_t), 0);
     cr_assert_leq((uintptr_t)(number + 1) - (uintptr_t)b, s->a.p.peer_bytes);
     memcpy(before, b, sizeof before);
     memset(kvi_peer_part_of(b, odd), 0xff, sizeof zero);

@@ -37,7 +37,7 @@ static void take(taken *t, size_t bytes, uint8_t mark)
     t->bytes = bytes;
     t->ptr = kvi_sst_block_allocator_alloc(arena, &t->bytes, &t->chunk);
     cr_assert_not_null(t->ptr);
-    cr_assert_eq((uintptr_t)t->ptr % _Alignof(max_align_t), 0);
+    cr_assert_eq((uintptr_t)t->ptr % alignof(max_align_t), 0);
     cr_assert(t->bytes >= bytes && t->bytes < bytes + KVI_SST_CELL);
     memset(t->ptr, mark, t->bytes);
     t->mark = mark;

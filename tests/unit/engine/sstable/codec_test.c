@@ -43,7 +43,7 @@ static void fill(uint8_t *raw, size_t len, unsigned letters, uint64_t seed)
 
 static bool round_trip(const uint8_t *raw, size_t len, int level, kvi_buf *packed)
 {
-    static _Thread_local uint8_t back[RAW_MAX];
+    static thread_local uint8_t back[RAW_MAX];
     bool smaller = false;
 
     cr_assert_eq(kvi_sst_compress(codec, level, kvi_slice_of(raw, len), packed, &smaller), KV_OK);
@@ -161,7 +161,7 @@ Test(codec, survives_each_failed_allocation, .init = setup, .fini = teardown)
 
 static void *many_round_trips(void *seed)
 {
-    static _Thread_local uint8_t raw[RAW_MAX];
+    static thread_local uint8_t raw[RAW_MAX];
     kvi_buf packed;
 
     kvi_buf_init(&packed, &mem);

@@ -69,7 +69,7 @@ ARENA_TEST(blocks_keep_their_contents)
         if (len == 0)
             kvi_mem_free(&arena.mem, blocks[i]);
         blocks[i] = len ? kvi_mem_resize(&arena.mem, blocks[i], len) : NULL;
-        cr_assert_eq((uintptr_t)blocks[i] % _Alignof(max_align_t), 0);
+        cr_assert_eq((uintptr_t)blocks[i] % alignof(max_align_t), 0);
         for (size_t k = 0; k < len; k++) {
             if (k < lens[i] && blocks[i][k] != i)
                 cr_assert_fail("step %u: byte %zu of a block has changed", step, k);

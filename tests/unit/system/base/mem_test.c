@@ -186,7 +186,7 @@ static void check_pages(const kvi_mem *mem)
         uint8_t *p = kvi_pages_alloc(mem, bytes, cleared);
 
         cr_assert_not_null(p);
-        cr_assert_eq((uintptr_t)p % _Alignof(max_align_t), 0);
+        cr_assert_eq((uintptr_t)p % alignof(max_align_t), 0);
         cr_assert(all_zero(p, cleared));
         memset(p, 0xff, bytes);
         kvi_pages_free(mem, p, bytes);

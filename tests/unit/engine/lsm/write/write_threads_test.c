@@ -31,7 +31,7 @@ typedef struct store {
 static store s;
 
 /* How many more times this thread calls yield before it is paused; 0: never. */
-static _Thread_local unsigned yields_left;
+static thread_local unsigned yields_left;
 
 static void yield(kvi_os_jitter *j)
 {
