@@ -100,7 +100,6 @@ SMALL      := $(filter 0,$(CLUSTER))
 KV_SRC     := $(shell sh build-aux/sources $(if $(SMALL),small,kv) $(SYSTEM))
 SIM_SRC    := $(shell sh build-aux/sources sim)
 KVCTL_SRC  := $(wildcard examples/kvctl/*.c)
-PAGE_FILES := $(wildcard $(addprefix examples/kvctl/*.,html css js))
 SOURCES    := $(call files_below,lib transport examples bench tests bindings/python/native bindings/node/native,*.c)
 
 TCP ?= 1
@@ -168,18 +167,13 @@ $(BUILD)/$1/flags: FORCE
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
 
-# The files of the dashboard's page, as arrays.
-$(BUILD)/$1/examples/kvctl/page.o: $(PAGE_FILES) build-aux/embed $(BUILD)/$1/flags $(BUILD)/sources
-	$$(Q)mkdir -p $$(@D) && sh build-aux/embed $(PAGE_FILES) >$$(@:.o=.c)
-	$$(call say,CC,$$@)$$(CC.$1) $$(CFLAGS) -c -o $$@ $$(@:.o=.c)
-
 -include $(wildcard $(SOURCES:%.c=$(BUILD)/$1/%.d))
 endef
 $(foreach profile,release test asan tsan,$(eval $(call PROFILE_RULES,$(profile))))
 
 # Changes if a source is added, removed or left out. No archive or program may keep the object of a removed one.
 $(BUILD)/sources: FORCE
-	$(call record,$(SOURCES) $(PAGE_FILES) $(if $(SMALL),small))
+	$(call record,$(SOURCES) $(if $(SMALL),small))
 
 $(BUILD)/%.a: $(BUILD)/sources
 	@rm -f $@
@@ -203,7 +197,7 @@ $(RELEASE)/kv-dump $(RELEASE)/kv-salvage: $(RELEASE)/kv-%: $(RELEASE)/examples/%
   $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv)
 
-$(RELEASE)/kvctl: $(call objects,release,$(KVCTL_SRC) examples/kvctl/page.c examples/tools.c) $(RELEASE)/libkv.so
+$(RELEASE)/kvctl: $(call objects,release,$(KVCTL_SRC) examples/tools.c) $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv $(KVCTL_LIBS))
 	@$(if $(HTTP_LIBS),:,echo 'kvctl has no dashboard: that needs libmicrohttpd, which `make deps` installs' >&2)
 

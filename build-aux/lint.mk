@@ -74,9 +74,9 @@ lint-python:
 # Debian's ESLint needs this path if Node.js is not Debian's own.
 lint-javascript: export NODE_PATH := $(NODE_PATH):/usr/share/nodejs
 lint-javascript:
-	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json $(filter %.js,$(PAGE_FILES))
+	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json examples/kvctl/*.js
 	@tsc --noEmit --allowJs --checkJs --strict --noUncheckedIndexedAccess --skipLibCheck --target es2020 \
-	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl $(filter %.js,$(PAGE_FILES))
+	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl examples/kvctl/*.js
 	@echo 'lint: JavaScript ok'
 
 # Compiles every source with fatal warnings, and checks the symbols of the library. The gate builds everything in that

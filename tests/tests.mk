@@ -72,7 +72,7 @@ OWN_WORKERS = $(filter $(if $(SMALL),tests/integration/engine/)%,$(WORKER_SRC))
 WORKERS     = $(addprefix $(WORKER_DIR)/,$(basename $(notdir $(OWN_WORKERS))) kv-dump kv-salvage kvctl)
 $(foreach source,$(WORKER_SRC),$(eval $(WORKER_DIR)/$(basename $(notdir $(source))): $(OUT)/$(source:.c=.o)))
 $(WORKER_DIR)/kv-dump $(WORKER_DIR)/kv-salvage: $(WORKER_DIR)/kv-%: $(OUT)/examples/%.o $(OUT)/examples/tools.o
-$(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) examples/kvctl/page.c examples/tools.c)
+$(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) examples/tools.c)
 $(WORKER_DIR)/kvctl: private LDLIBS += $(KVCTL_LIBS)
 $(WORKERS): $(LINKED)
 	@mkdir -p $(@D)

@@ -21,10 +21,7 @@ if(kv_missing OR NOT Iconv_FOUND)
 endif()
 
 file(GLOB kvctl_sources CONFIGURE_DEPENDS examples/kvctl/*.c)
-file(GLOB kvctl_page CONFIGURE_DEPENDS examples/kvctl/*.html examples/kvctl/*.css examples/kvctl/*.js)
-add_custom_command(OUTPUT page.c DEPENDS ${kvctl_page} "${CMAKE_CURRENT_LIST_DIR}/embed.cmake" VERBATIM
-  COMMAND "${CMAKE_COMMAND}" "-DFILES=${kvctl_page}" -DOUTPUT=page.c -P "${CMAKE_CURRENT_LIST_DIR}/embed.cmake")
-kv_tool(kvctl ${kvctl_sources} "${PROJECT_BINARY_DIR}/page.c")
+kv_tool(kvctl ${kvctl_sources})
 target_link_libraries(kvctl PRIVATE kv::libjansson kv::libcsv Iconv::Iconv)
 if(Iconv_IS_BUILT_IN)
   # On FreeBSD, the header of GNU libiconv may lie beside that of jansson. It must not rename the calls.

@@ -138,7 +138,7 @@ void dashboard_publish(dashboard_server *server, char *metrics, char *state);
 /** Waits for the requests in progress, and frees the server. */
 void dashboard_stop(dashboard_server *server);
 
-/** The files of these names, each with a NUL. build-aux/embed makes their source. */
+/** The files of these names, each with a NUL. */
 extern const unsigned char dashboard_html[], dashboard_css[], dashboard_js[], dashboard_parts_js[],
     dashboard_plots_js[];
 
