@@ -37,7 +37,7 @@ MANDIR        ?= $(PREFIX)/share/man
 COMPLETIONDIR ?= $(PREFIX)/share/bash-completion/completions
 UNITDIR       ?= $(PREFIX)/lib/systemd/system
 INSTALL       ?= install
-SANITIZER_CC  ?= clang
+SANITIZER_CC  ?= clang-22
 JOBS          ?= $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN 2>/dev/null || echo 1)
 
 # A -j on the command line has precedence, and so has a make that has called this one.

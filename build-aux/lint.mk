@@ -109,12 +109,12 @@ lint-tidy: lint-tidy-cpp $(TIDY)
 
 $(TIDY): $(LINT)/tidy-$(TIDY_STATES)/%.ok: %.c .clang-tidy $(filter-out tests/% bench/% examples/%,$(HEADERS))
 	@mkdir -p $(@D)
-	$(call say,TIDY,$<)clang-tidy --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*' $< -- \
+	$(call say,TIDY,$<)clang-tidy-22 --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*' $< -- \
 	  $(call folder_flags,$<) -w $(TIDY_LIMIT) >$@ 2>&1 || { cat $@; exit 1; }
 
 # These two sources include all of the binding.
 lint-tidy-cpp:
-	@clang-tidy --quiet --header-filter='bindings/cpp/' bindings/cpp/example.cpp bindings/cpp/tests/older_program.cpp -- \
+	@clang-tidy-22 --quiet --header-filter='bindings/cpp/' bindings/cpp/example.cpp bindings/cpp/tests/older_program.cpp -- \
 	  -std=c++17 -Iinclude -Ibindings/cpp $(TIDY_LIMIT)
 
 lint-analyzer:  ## gcc's static analyzer

@@ -80,7 +80,7 @@ count=0
 for block in "$work"/*.c; do
     wrap "$block" >"$work/wrapped"
     # shellcheck disable=SC2086 # a compiler and its options
-    $cc -x c -std=c11 -Wall -Wextra -Wconversion -Werror -Iinclude -fsyntax-only "$work/wrapped" ||
+    $cc -x c -std=c23 -Wall -Wextra -Wconversion -Werror -Iinclude -fsyntax-only "$work/wrapped" ||
         fail "$(basename "$block" .c): does not compile"
     count=$((count + 1))
 done

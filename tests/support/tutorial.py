@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 PAGE = Path("man/kv_tutorial.md")
-STRICT_CC = 'cc() { command ${CC:-cc} -std=c11 -Wall -Wextra -Wconversion -Werror "$@"; }\n'
+STRICT_CC = 'cc() { command ${CC:-cc} -std=c23 -Wall -Wextra -Wconversion -Werror "$@"; }\n'
 LIMIT_S = 120
 
 
