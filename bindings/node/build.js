@@ -119,7 +119,7 @@ async function runCompiler(options, cwd) {
 async function compile(top, sources, options, work, onCompiled) {
     const objectOf = (/** @type {string} */ name) => `${work}/${name.replaceAll("/", "-")}.o`;
     const left = sources.values();
-    await Promise.all(Array.from({ length: os.availableParallelism?.() ?? 2 }, async () => {
+    await Promise.all(Array.from({ length: os.availableParallelism() }, async () => {
         for (const source of left) {
             const own = FOLDER_OPTIONS[source.slice(0, source.indexOf("/"))] ?? [];
             await runCompiler([...own, ...options, "-c", source, "-o", objectOf(source)], top);

@@ -6,7 +6,7 @@ const globals = require("globals");
 module.exports = [
     js.configs.recommended,
     {
-        languageOptions: { ecmaVersion: 2022, sourceType: "commonjs", globals: globals.node },
+        languageOptions: { ecmaVersion: "latest", sourceType: "commonjs", globals: globals.node },
         rules: {
             "curly": "error",
             "eqeqeq": "error",

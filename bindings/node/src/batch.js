@@ -104,4 +104,5 @@ class ChainedBatch extends AbstractChainedBatch {
     }
 }
 
-module.exports = { Batch, ChainedBatch };
+exports.Batch = Batch;
+exports.ChainedBatch = ChainedBatch;

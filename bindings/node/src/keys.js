@@ -100,4 +100,9 @@ function overlap(a, b) {
         !(b.to && a.from && b.to.compare(a.from) <= 0);
 }
 
-module.exports = { Keys, checkData, inRange, overlap, readData, successor };
+exports.Keys = Keys;
+exports.checkData = checkData;
+exports.inRange = inRange;
+exports.overlap = overlap;
+exports.readData = readData;
+exports.successor = successor;

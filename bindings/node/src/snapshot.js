@@ -62,4 +62,4 @@ class Snapshot extends AbstractSnapshot {
     }
 }
 
-module.exports = { Snapshot };
+exports.Snapshot = Snapshot;

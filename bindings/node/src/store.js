@@ -280,4 +280,6 @@ class Store {
     }
 }
 
-module.exports = { Request, Store, Turn };
+exports.Request = Request;
+exports.Store = Store;
+exports.Turn = Turn;
