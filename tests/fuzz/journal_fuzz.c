@@ -23,7 +23,7 @@
 
 enum { GOOD_HEADER = 1, SEALED = 2, WATERMARK = 4, MANIFEST = 8 };
 
-static const uint8_t STORE[16] = "a store's number";
+[[gnu::nonstring]] static const uint8_t STORE[16] = "a store's number";
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
