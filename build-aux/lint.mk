@@ -112,9 +112,9 @@ $(TIDY): $(LINT)/tidy-$(TIDY_STATES)/%.ok: %.c .clang-tidy $(filter-out tests/% 
 	$(call say,TIDY,$<)clang-tidy-22 --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*' $< -- \
 	  $(call folder_flags,$<) -w $(TIDY_LIMIT) >$@ 2>&1 || { cat $@; exit 1; }
 
-# These two sources include all of the binding.
+# The example includes all of the binding.
 lint-tidy-cpp:
-	@clang-tidy-22 --quiet --header-filter='bindings/cpp/' bindings/cpp/example.cpp bindings/cpp/tests/older_program.cpp -- \
+	@clang-tidy-22 --quiet --header-filter='bindings/cpp/' bindings/cpp/example.cpp -- \
 	  -std=c++17 -Iinclude -Ibindings/cpp $(TIDY_LIMIT)
 
 lint-analyzer:  ## gcc's static analyzer

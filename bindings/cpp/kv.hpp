@@ -21,8 +21,6 @@
  * 6. handle() returns the object of kv.h.
  * 7. Programs take the addresses of functions, so a function of a release gets no overload. It gets
  *    a parameter type that takes more, or the new function gets another name.
- * 8. KV_HPP_0_1 selects the declarations of version 0.1 if those of 0.2 conflict with them. See
- *    "Programs of version 0.1" in the README.
  */
 #ifndef KV_HPP
 #define KV_HPP

@@ -64,13 +64,11 @@ public:
         return submitter_.submit(request, detail::sized_op(op), std::move(done));
     }
 
-#ifndef KV_HPP_0_1
     /** Releases this handle. The last one drops the writes that are not committed. */
     void close() noexcept
     {
         batch_.reset();
     }
-#endif
     [[nodiscard]] kv_batch *handle() const noexcept
     {
         return batch_.get();

@@ -245,17 +245,10 @@ public:
     {
     }
 
-#ifdef KV_HPP_0_1
-    iterator begin()
-    {
-        return iterator(*this);
-    }
-#else
     [[nodiscard]] iterator begin() const
     {
         return iterator(*this);
     }
-#endif
     static sentinel end() noexcept
     {
         return {};
@@ -329,13 +322,11 @@ public:
         open_->at = std::move(at);
     }
 
-#ifndef KV_HPP_0_1
     /** Releases this handle. */
     void close() noexcept
     {
         open_.reset();
     }
-#endif
     [[nodiscard]] kv_iter *handle() const noexcept
     {
         return open_ ? open_->iter.get() : nullptr;

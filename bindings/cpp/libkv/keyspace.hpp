@@ -143,7 +143,6 @@ public:
         return std::vector<replica>(all.begin(), all.end());
     }
 
-#ifndef KV_HPP_0_1
     /**
      * Releases this handle of a named keyspace, or closes the store. Does nothing a second time.
      *
@@ -174,7 +173,6 @@ public:
         check(code);
         whole->callbacks().rethrow();
     }
-#endif
 
     [[nodiscard]] bool is_open() const noexcept
     {

@@ -26,14 +26,6 @@ struct policy_arg {
 namespace detail
 {
 
-#ifdef KV_HPP_0_1
-using name_parameter = const char *;
-using policy_parameter = const kv_policy *;
-#else
-using name_parameter = const text_arg &;
-using policy_parameter = policy_arg;
-#endif
-
 template <class Path>
 using if_other_path = std::enable_if_t<std::is_convertible_v<const Path &, text_arg> &&
                                            !std::is_convertible_v<const Path &, const char *> &&
@@ -85,8 +77,7 @@ public:
     }
 
     /** Opens a named keyspace, and creates it if it does not exist. */
-    [[nodiscard]] keyspace space(detail::name_parameter name,
-                                 detail::policy_parameter policy = nullptr)
+    [[nodiscard]] keyspace space(const text_arg &name, policy_arg policy = nullptr)
     {
         kv *named = nullptr;
 
@@ -116,7 +107,7 @@ public:
     }
 
     /** Drops a named keyspace. In an ordered store, only its watches may be left. */
-    void drop_space(detail::name_parameter name)
+    void drop_space(const text_arg &name)
     {
         check(kv_space_drop(use(), text_arg(name).c_str("the name of the keyspace")));
     }
@@ -131,7 +122,7 @@ public:
 
     void sync() { check(kv_sync(use())); }
     void flush() { check(kv_flush(use())); }
-    void checkpoint(detail::name_parameter dir)
+    void checkpoint(const text_arg &dir)
     {
         check(kv_checkpoint(use(), text_arg(dir).c_str("the path")));
     }
