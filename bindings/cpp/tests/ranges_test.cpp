@@ -53,9 +53,6 @@ TEST(algorithms_keep_owned_entries)
     assert(largest.key == "b" && largest.value == "zz");
 }
 
-/* Before version 16, clang cannot compile the views of libstdc++. */
-#if !defined(__clang__) || __clang_major__ >= 16
-
 TEST(views_take_cursors_and_temporaries)
 {
     namespace views = std::views;
@@ -81,5 +78,4 @@ TEST(owned_entries_become_a_container)
 }
 #endif
 
-#endif
 #endif
