@@ -39,7 +39,7 @@ Test(node_inbox, forwards_messages_and_returns_the_result_of_the_store)
 {
     catcher c = {.inbox = {.deliver = catch_it, .note_unreachable = lose_it}, .answer = KV_EBUSY};
     kv_peer from = KV_PEER_INIT;
-    char message[3] = "abc";
+    char message[] = "abc";
 
     cr_assert_eq(kv_deliver(&c.inbox, &from, message, 3), KV_EBUSY);
     cr_assert(c.from == &from && c.message == message && c.len == 3);

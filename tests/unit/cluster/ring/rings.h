@@ -30,12 +30,13 @@ static inline kvi_ring_member member(unsigned i, unsigned zones, char texts[2][3
 
 static inline kvi_ring_params params(unsigned bits, unsigned n)
 {
-    kvi_ring_params p = {.uuid = "a ring of a test",
-                         .token_seed = 7,
+    kvi_ring_params p = {.token_seed = 7,
                          .secret = {11, 13},
                          .bits = (uint8_t)bits,
                          .first = {id_of(0), WEIGHT, "zone-0", "10.0.0.0:7000", 0, false, false},
                          .policy = {(uint8_t)n, KV_QUORUM, KV_QUORUM, 0, 0, 0}};
+
+    memcpy(p.uuid, "a ring of a test", sizeof p.uuid);
     return p;
 }
 

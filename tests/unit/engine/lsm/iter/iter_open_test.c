@@ -262,7 +262,7 @@ static sight look(kvi_lsm_iter *it, bool up, kvt_rng *rng)
         take_in(&s, &e, up);
         if (kvt_rng_below(rng, 8) == 0) { /* one step back and forth */
             r = up ? kvi_lsm_iter_prev(it, NULL) : kvi_lsm_iter_next(it, NULL);
-            (void)(up ? kvi_lsm_iter_next(it, &e) : kvi_lsm_iter_prev(it, &e));
+            complaints += (up ? kvi_lsm_iter_next(it, &e) : kvi_lsm_iter_prev(it, &e)) != KV_OK;
             if ((r == KV_OK && kvi_get_be64(e.key.data) != s.last_key) || (r && r != KV_ENOTFOUND))
                 complaints++;
         }
