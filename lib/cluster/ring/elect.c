@@ -171,6 +171,7 @@ bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const v
     kvi_ring *voting = ring->turned ? ring->target : ring;
     bool any, found, swapped = false;
 
+    KVI_ASSERT(voting);
     (void)count_able(voting, &any);
     for (uint32_t i = 0; i < voting->head.voter_count;) {
         uint32_t voter = kvi_ring_find(voting, voting->head.voters[i], &found), best, rank;

@@ -45,7 +45,7 @@ static void find_answers(const kvi_iteration *it, uint32_t cell, cell_answers *o
         uint32_t part = it->cells[cell].asks[i];
         kvi_ask *a = part ? kvi_iteration_ask(it, part) : NULL;
 
-        if (!a || a->state != KVI_ASK_ANSWERED)
+        if (!part || a->state != KVI_ASK_ANSWERED)
             continue;
         out->asks[out->count++] = a;
         out->unsure = out->unsure || a->unsure;
