@@ -168,7 +168,7 @@ static kvi_lsm_write *split(kvi_lsm *l, group *g, const uint8_t *bytes, size_t d
     }
     for (g->last = NULL; w->record_end <= end; w = write_of(w->order.next))
         g->last = w;
-    if (end > w->record_at &&
+    if (done > 0 && end > w->record_at &&
         !kvi_lsm_sync_refusal(l, w, bytes + (w->record_at - begin), (size_t)(end - w->record_at)))
         g->doubted_seq = w->last_seq;
     return w;
