@@ -127,7 +127,7 @@ static PyModuleDef definition = {
     .m_slots = module_slots,
 };
 
-PyMODINIT_FUNC PyInit__core(void);
+PyMODINIT_FUNC PyInit__core(void); /* NOLINT(misc-use-internal-linkage): Python looks it up */
 
 PyMODINIT_FUNC PyInit__core(void)
 {
