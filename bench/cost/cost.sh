@@ -34,7 +34,7 @@ done
 "$copies" "$(mktemp -d "$work/XXXXXX")" bigput bigget >>"$work/figures"
 
 case "$(${CC:-cc} -dM -E - </dev/null | awk '/__clang__/ { c = "clang" } / __GNUC__ / { v = $3 } END { print c v }') $(uname -m)" in
-'12 x86_64') judged=1 ;;
+'16 x86_64') judged=1 ;;
 *) judged= ;;
 esac
 
@@ -55,6 +55,6 @@ awk -F '[ |`]+' -v judged="$judged" '
         if (judged)
             print FNR - failed " passed, " failed " failed"
         else
-            print "the recorded figures are those of gcc 12 on x86-64\n0 passed, 0 failed\n" FNR " skipped"
+            print "the recorded figures are those of gcc 16 on x86-64\n0 passed, 0 failed\n" FNR " skipped"
         exit failed > 0
     }' "$results" "$work/figures"
