@@ -2,10 +2,8 @@
  * The options of a run: those that commands share, the command line, the environment, and numbers
  * with units.
  *
- * 1. The environment fills in only what the command line leaves open. If the command line names a
- *    target, or a credential, the environment names no second one.
- * 2. An abbreviation that a release has accepted keeps its meaning. If a new option begins with it,
- *    too, it becomes a further name of the old option, because an exact name is never ambiguous.
+ * The environment fills in only what the command line leaves open. If the command line names a
+ * target, or a credential, the environment names no second one.
  */
 #include "kvctl.h"
 
@@ -29,7 +27,7 @@ static const struct shared_option {
     {KVCTL_CREDENTIALS, {"tls-key", 0, "FILE", "and your private key"}},
     {KVCTL_KEYSPACE, {"keyspace", 'k', "NAME", "use this keyspace, not the default one"}},
     {KVCTL_DIR, KVCTL_STORE_KEY_OPTION},
-    {KVCTL_SEEDS, {"listen", 0, "HOST:PORT", "an address for kvctl; only older nodes need it"}},
+    {KVCTL_SEEDS, {"listen", 0, "HOST:PORT", "an address for kvctl, which needs none"}},
     {KVCTL_SEEDS, {"timeout", 0, "DURATION", "the timeout of each request to the cluster (5s)"}},
     {KVCTL_DIR, {"memory", 0, "SIZE", "the memory budget, such as 64M"}},
     {0, {"json", 'j', NULL, "print results as JSON"}},
@@ -48,21 +46,6 @@ static const struct variable {
     {CREDENTIAL, "tls-cert", "KVCTL_TLS_CERT"},
     {CREDENTIAL, "tls-key", "KVCTL_TLS_KEY"},
     {STORE_KEY, "store-key-file", "KVCTL_STORE_KEY_FILE"},
-};
-
-/* The further names of rule 2. tests/integration/kvctl/frame_test.c finds missing ones. */
-static const struct alias {
-    const char *command, *name, *option; /* command NULL: each that has the option */
-} ALIASES[] = {
-    {NULL, "s", "seeds"},
-    {NULL, "st", "strong"},
-    {"backup", "n", "node"},
-    {"backup", "no", "node"},
-    {"delete", "d", "dir"},
-    {"delete", "p", "primaries-only"},
-    {"delete", "pr", "primaries-only"},
-    {"export", "p", "prefix"},
-    {"import", "key-", "key-file"},
 };
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
@@ -128,14 +111,13 @@ int kvctl_add_value(kvctl *ctl, const char *name, const char *value)
 typedef struct grammar {
     const kvctl_option *options[KVCTL_OPTIONS_MAX];
     size_t count;
-    struct option longs[KVCTL_OPTIONS_MAX + COUNT(ALIASES) + 1];
+    struct option longs[KVCTL_OPTIONS_MAX + 1];
     char letters[2 * KVCTL_OPTIONS_MAX + 3];
 } grammar;
 
 static void init_grammar(grammar *g, const kvctl_command *command)
 {
     char *letter = g->letters;
-    size_t aliases = 0;
 
     memset(g, 0, sizeof *g);
     g->count = kvctl_options_of(command, g->options);
@@ -145,12 +127,6 @@ static void init_grammar(grammar *g, const kvctl_command *command)
 
         g->longs[i] = (struct option){o->name, o->argument ? required_argument : no_argument, NULL,
                                       FIRST_LONG + (int)i};
-        for (const struct alias *a = ALIASES; a < ALIASES + COUNT(ALIASES); a++)
-            if ((!a->command || strcmp(a->command, command->name) == 0) &&
-                strcmp(a->option, o->name) == 0) {
-                g->longs[g->count + aliases] = g->longs[i];
-                g->longs[g->count + aliases++].name = a->name;
-            }
         if (o->letter)
             *letter++ = o->letter;
         if (o->letter && o->argument)
