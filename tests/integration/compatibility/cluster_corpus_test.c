@@ -197,7 +197,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     (void)user;
     corpus_join(dir, corpus, format);
     (void)corpus_each(dir, try_kind, &clusters);
-    cr_assert(clusters > 0 || corpus_is_addition(format), "%s has no cluster", dir);
+    cr_assert(clusters > 0 || *format == '2' /* encrypted */, "%s has no cluster", dir);
 }
 
 Test(s7, a_cluster_of_each_format, TAGS(clock))

@@ -6,32 +6,16 @@
  *
  * FORMAT is that of CURRENT: 1 for plain stores, 2 for encrypted ones. It is not the table format.
  * tests/corpus/FORMAT has what the first library of that format wrote. tests/corpus/FORMAT-COMMIT
- * has what the library of that commit wrote. CHANGELOG.md has the commit of each release. The
- * stores of the commits between releases show the stages of the format, and cost no build:
+ * has what the library of that commit wrote. CHANGELOG.md has the commit of each release:
  *
  *   1          release 0.1.0a
- *   1-3e5dc2c  0.1.0b as of commit 3e5dc2c: a manifest has a second note (journal/journal_format.h)
- *   1-2abfcd8  0.1.0b as of commit 2abfcd8: a node keeps more records (identity/record.h)
- *   1-e87614a  0.1.0b as of commit e87614a
- *   1-d99fd80  0.1.0b as of commit d99fd80: the cluster has a strong keyspace
- *   1-e9a7010  release 0.1.0b: all kinds, and a cluster whose ring was split
- *   1-e6dac48  0.2.0 as of commit e6dac48: a node records its sessions and the watermarks of
- *              others (identity/record.h); registers have longer histories
- *   1-83a02c7  0.2.0 as of commit 83a02c7: tables have pieces (sstable/table_format.h)
- *   1-6ae4130  release 0.2.0
- *   1-c0ca89e  0.3.0 as of commit c0ca89e: only a node that records a loss (membership/losses.c)
- *   1-4bc6dd9  0.3.0 as of commit 4bc6dd9: only a cluster with changed policies (ring format 6)
- *   1-2fb6dfa  0.3.0 as of commit 2fb6dfa: only a node whose record of a loss names the keyspaces
- *   1-a96fbfc  release 0.3.0
- *   1-1f7207b  0.4.0 as of commit 1f7207b: a node keeps the trail of its ring (peers/trail.h)
- *   2-98458da  0.4.0 as of commit 98458da: encrypted stores (crypt/crypt_format.h)
- *   1-a0b5217  release 0.4.0
- *   2-a0b5217  release 0.4.0: encrypted stores
- *   1-f10a7eb  0.5.0 as of commit f10a7eb: only a store that was upgraded to table format 2
- *   2-f10a7eb  the same, encrypted
- *   1-5f2a592  0.5.0 as of commit 5f2a592: only a node with the positions of its background scans
- *              (repair/scrub.h), and with an exception in its record of a loss
- *   1-8ae4e9c  release 0.5.0
+ *   1-e9a7010  release 0.1.0b: strong keyspaces, and a cluster whose ring was split
+ *   1-6ae4130  release 0.2.0: tables have pieces (sstable/table_format.h); a node records its
+ *              sessions and the watermarks of others (identity/record.h)
+ *   1-a96fbfc  release 0.3.0: a record of losses (membership/losses.c), and changed policies
+ *   1-a0b5217  release 0.4.0: a node keeps the trail of its ring (peers/trail.h)
+ *   2-a0b5217  release 0.4.0: encrypted stores (crypt/crypt_format.h)
+ *   1-8ae4e9c  release 0.5.0: table format 2; the positions of background scans (repair/scrub.h)
  *   2-8ae4e9c  release 0.5.0: encrypted stores
  *   1-03485f7  0.6.0 as of commit 03485f7: logs have end markers, and logs and manifests have links
  *              (journal/journal_format.h)
@@ -80,14 +64,6 @@ void corpus_make_cluster(const char *dir);
 static inline bool corpus_is_cluster(const char *kind)
 {
     return strncmp(kind, "cluster", strlen("cluster")) == 0;
-}
-
-/** Returns true for a directory that has only the stores that its commit has added. */
-static inline bool corpus_is_addition(const char *format)
-{
-    return strcmp(format, "1-c0ca89e") == 0 || strcmp(format, "1-4bc6dd9") == 0 ||
-           strcmp(format, "1-2fb6dfa") == 0 || strcmp(format, "1-f10a7eb") == 0 ||
-           strcmp(format, "1-5f2a592") == 0 || strncmp(format, "2-", 2) == 0;
 }
 
 /** Joins dir and name to a path of CORPUS_PATH_MAX bytes. */

@@ -329,8 +329,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     path dir;
 
     corpus_join(dir, corpus, format);
-    cr_assert_geq(corpus_each(dir, try_kind, NULL), corpus_is_addition(format) ? 1 : 2,
-                  "%s has too few stores", dir);
+    cr_assert_geq(corpus_each(dir, try_kind, NULL), 2, "%s has too few stores", dir);
     *(bool *)user |= strtoul(format, NULL, 10) == KVI_CURRENT_FORMAT;
 }
 
@@ -355,7 +354,7 @@ Test(s7, a_node_keeps_its_scan_position_and_the_exception_to_its_loss, TAGS(cloc
     kv *db;
 
     NEEDS_CLUSTER();
-    corpus_join(place, CORPUS, "1-5f2a592/after-loss");
+    corpus_join(place, CORPUS, "1-8ae4e9c/after-loss");
     corpus_join(store, place, "store");
     corpus_join(list, place, "scrubber");
     corpus_read_file(list, &listed);
