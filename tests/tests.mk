@@ -115,29 +115,31 @@ decrypt: $(WORKER_DIR)/kvctl  ## decrypt a store without libkv, by the specifica
 
 # ---- releases -----------------------------------------------------------------------------
 
-# Only their libraries are built. Their node is one program, compiled with the oldest kv.h, that runs with each.
-RELEASED     = 9eb56f1 e9a7010 6ae4130a a96fbfc0 a0b52172 8ae4e9cb
+# Today's version works in one cluster with RELEASED, and refuses TOO_OLD (tests/upgrade/releases.h). Only their libraries
+# are built. The programs of the tests are compiled with the kv.h of each.
+RELEASED     = 8ae4e9cb
+TOO_OLD      = a0b52172
 RELEASED_DIR = $(BUILD)/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
-OLDER_NODE   = tests/older/node.c tests/integration/processes/node_program.c tests/support/names.c
+RELEASED_ALL = $(addprefix $(RELEASED_DIR)/,$(RELEASED) $(TOO_OLD))
+link_released = $(call say,LINK,$@)$(CC) -I$(@D)/include $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(filter-out %.h,$^) -lpthread -ldl
 
-$(RELEASED_LIB): $(RELEASED_DIR)/%/$(SONAME): .ci/released
+$(RELEASED_ALL:=/$(SONAME)): $(RELEASED_DIR)/%/$(SONAME): .ci/released
 	+$(call say,RELEASED,$*)sh .ci/released $* '$(@D)'
 
-$(RELEASED_DIR)/node: $(OLDER_NODE) tests/older/kv.h tests/integration/processes/node_program.h \
-  tests/integration/processes/protocol.h | $(firstword $(RELEASED_LIB))
-	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $(OLDER_NODE) $| -lpthread -ldl
+$(RELEASED_ALL:=/node): %/node: tests/upgrade/released_worker.c tests/support/names.c \
+  $(addprefix tests/integration/processes/,node_program.c node_program.h protocol.h) %/$(SONAME)
+	$(link_released)
 
-$(RELEASED_DIR)/kill_worker: tests/integration/engine/kill_worker.c tests/integration/engine/kill_shared.h \
-  tests/older/kv.h | $(firstword $(RELEASED_LIB))
-	$(call say,LINK,$@)$(CC) -Itests/older $(FLAGS.tests) -O1 -g $(CFLAGS) -o $@ $< $| -lpthread
+$(RELEASED_ALL:=/kill_worker): %/kill_worker: $(addprefix tests/integration/engine/,kill_worker.c kill_shared.h) %/$(SONAME)
+	$(link_released)
 
 .PHONY: upgrade upgrade-last abi corpus
-upgrade: $(RELEASED_LIB) $(RELEASED_DIR)/node $(RELEASED_DIR)/kill_worker $(RELEASE)/libkv.so  ## nodes of the releases and of this version in one cluster
+upgrade: $(RELEASED_ALL:=/node) $(RELEASED:%=$(RELEASED_DIR)/%/kill_worker) $(RELEASE)/libkv.so  ## nodes of the releases and of this version in one cluster
 	@$(MAKE) test T=tests/upgrade
 
-upgrade-last:  ## the same, and `abi`, with the last release alone
-	@$(MAKE) abi upgrade RELEASED=$(lastword $(RELEASED)) ARGS='--filter upgrade/*last_release*'
+upgrade-last:  ## the same, and `abi`, without the release that is too old
+	@$(MAKE) abi upgrade TOO_OLD= ARGS='--filter upgrade/*last_release*'
 
 abi: $(RELEASED_LIB) $(RELEASE)/libkv.so  ## compare the binary interface with those of the releases
 	@CC='$(CC)' bash .ci/abi $(RELEASE)/libkv.so $(RELEASED:%=$(RELEASED_DIR)/%)

@@ -1,6 +1,6 @@
 /*
- * Reverse iteration and range deletes within a hash tag, beside members of the releases. Those
- * answer no reverse page, but they serve a range delete. The test is a client of today.
+ * Reverse iteration and range deletes within a hash tag, beside members of the last release. The
+ * test is a client of today.
  */
 #include <criterion/criterion.h>
 
@@ -9,9 +9,8 @@
 #include "support/tags.h"
 #include "upgrade/releases.h"
 
-#define MEMBERS   3u
-#define CLIENT    MEMBERS /* only has the address of the test's client */
-#define SILENT_MS 3000u   /* timeout of the client, for members that ignore a request */
+#define MEMBERS 3u
+#define CLIENT  MEMBERS /* only has the address of the test's client */
 
 static const kv_range TAG = {.size = sizeof TAG, .prefix = {"{t}", 3}};
 
@@ -43,7 +42,7 @@ static int list_keys(kv *db, int (*move)(kv_iter *, kv_entry *), char text[8])
     return err;
 }
 
-/* Puts the keys a to e, and deletes b and c by a range. */
+/* Puts the keys a to e, deletes b and c by a range, and lists the rest in both directions. */
 static void delete_a_range(kv *db)
 {
     const kv_range range = {
@@ -56,27 +55,20 @@ static void delete_a_range(kv *db)
     OK(kv_delete_range(db, &range, &op, NULL));
     cr_assert_eq(list_keys(db, kv_iter_next, text), KV_ENOTFOUND, "%s", kv_error_detail());
     cr_assert_str_eq(text, "ade");
+    cr_assert_eq(list_keys(db, kv_iter_prev, text), KV_ENOTFOUND, "%s", kv_error_detail());
+    cr_assert_str_eq(text, "eda");
 }
 
-static bool lists_in_reverse(metal *m, void *db)
-{
-    char text[8];
-
-    (void)m;
-    return list_keys(db, kv_iter_prev, text) == KV_ENOTFOUND && strcmp(text, "eda") == 0;
-}
-
-/* Two of the three replicas are old at first, so each page needs one of them. */
-static void use_a_tag_beside(const char *release, int refusal)
+/* Two of the three replicas run the release, so each page needs one of them. */
+TEST(a_hash_tag_beside_the_last_release)
 {
     const kv_policy strong = {.size = sizeof strong, .mode = KV_STRONG};
     metal *m = metal_new(CLIENT + 1);
     const char *seed = m->nodes[0].setup.listen;
     kv_options o = KV_OPTIONS_INIT;
-    kv *db, *registers = NULL;
-    char text[8];
+    kv *db, *registers;
 
-    m->nodes[1].release = m->nodes[2].release = release;
+    m->nodes[1].release = m->nodes[2].release = LAST;
     for (unsigned i = 0; i < MEMBERS; i++)
         metal_open(m, i);
     metal_meet(m, MEMBERS);
@@ -84,42 +76,14 @@ static void use_a_tag_beside(const char *release, int refusal)
     o.listen = m->nodes[CLIENT].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
-    o.timeout_ms = refusal == KV_ENOTSUP ? METAL_PATIENCE_MS : SILENT_MS;
+    o.timeout_ms = METAL_PATIENCE_MS;
     OK(kv_open(NULL, &o, &db));
     metal_until(m, has_all_replicas, db, "each member is a replica");
     delete_a_range(db);
-    if (refusal == KV_ENOTSUP) { /* the first release has no strong keyspaces */
-        OK(kv_space(db, "strong", &strong, &registers));
-        delete_a_range(registers);
-        FAILS(list_keys(registers, kv_iter_prev, text), KV_ENOTSUP, "upgrade it");
-    }
-    FAILS(list_keys(db, kv_iter_prev, text), refusal, "older version");
-    cr_assert(strstr(kv_error_detail(), m->nodes[1].setup.listen) ||
-              strstr(kv_error_detail(), m->nodes[2].setup.listen));
+    OK(kv_space(db, "strong", &strong, &registers));
+    delete_a_range(registers);
     cr_assert_eq(metal_statistics(m, 2).received_malformed, 0);
-
-    metal_close(m, 1);
-    m->nodes[1].release = NULL;
-    metal_open(m, 1);
-    metal_until(m, lists_in_reverse, db, "the two new replicas answer");
-    if (registers)
-        metal_until(m, lists_in_reverse, registers, "the two new voters answer");
     OK(kv_close(registers));
     OK(kv_close(db));
     metal_free(m);
-}
-
-TEST(a_hash_tag_beside_the_first_release)
-{
-    use_a_tag_beside(FIRST, KV_EUNAVAILABLE);
-}
-
-TEST(a_hash_tag_beside_the_second_release)
-{
-    use_a_tag_beside(SECOND, KV_ENOTSUP);
-}
-
-TEST(a_hash_tag_beside_the_fifth_release)
-{
-    use_a_tag_beside(FIFTH, KV_ENOTSUP);
 }

@@ -60,39 +60,9 @@ static void move_between(const char *first, const char *other)
     metal_free(m);
 }
 
-TEST(data_moves_from_a_release_and_back)
-{
-    move_between(SECOND, NULL);
-}
-
-TEST(data_moves_to_a_release_and_back)
-{
-    move_between(NULL, SECOND);
-}
-
-TEST(data_moves_from_the_third_release_and_back)
-{
-    move_between(THIRD, NULL);
-}
-
-TEST(data_moves_from_the_fourth_release_and_back)
-{
-    move_between(FOURTH, NULL);
-}
-
 TEST(data_moves_from_the_last_release_and_back)
 {
     move_between(LAST, NULL);
-}
-
-TEST(data_moves_to_the_third_release_and_back)
-{
-    move_between(NULL, THIRD);
-}
-
-TEST(data_moves_to_the_fourth_release_and_back)
-{
-    move_between(NULL, FOURTH);
 }
 
 TEST(data_moves_to_the_last_release_and_back)
@@ -175,22 +145,20 @@ static void reopen_as(metal *m, unsigned node, const char *release)
 /* Node 0 strips the values while node 2 is away. The nodes of a release take the stripped objects,
  * pass them on, and do not bring the values back. Their later writes replace them. Until then one
  * node is always away, so that no collection removes anything. */
-static void strip_beside(const char *release, uint8_t conflict)
+static void strip_beside(uint8_t conflict)
 {
     metal_request like = metal_in_time();
     metal *m = metal_new(3);
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.conflict = conflict;
-    for (unsigned i = 0; i < 3; i++)
-        m->nodes[i].setup.table_format_1 = true; /* the release opens these directories */
     write_in_the_past(m);
     reopen_as(m, 0, NULL);
-    reopen_as(m, 1, release);
+    reopen_as(m, 1, LAST);
     metal_until(m, has_swept, NULL, "the node of today strips the values");
     metal_until(m, finds_no_difference, &(unsigned){1}, "the node of the release follows");
     metal_close(m, 0);
-    reopen_as(m, 2, release);
+    reopen_as(m, 2, LAST);
     metal_until(m, finds_no_difference, &(unsigned){2}, "the node that was away follows");
     for (unsigned i = 0; i < EXPIRING_KEYS; i++)
         metal_await_value(m, 2, metal_key_of(i), i % 2 ? metal_text_of(i, 1) : NULL, &like);
@@ -202,7 +170,7 @@ static void strip_beside(const char *release, uint8_t conflict)
         metal_close(m, i);
     }
     for (unsigned i = 0; i < 3; i++)
-        reopen_as(m, i, i == 0 ? NULL : release);
+        reopen_as(m, i, i == 0 ? NULL : LAST);
     metal_meet(m, 3);
     like.w = KV_ALL;
     metal_write_keys(m, 2, &like);
@@ -210,12 +178,12 @@ static void strip_beside(const char *release, uint8_t conflict)
     metal_free(m);
 }
 
-TEST(stripped_values_reach_a_release)
+TEST(stripped_values_reach_the_last_release)
 {
-    strip_beside(SECOND, KV_SIBLINGS);
+    strip_beside(KV_SIBLINGS);
 }
 
-TEST(stripped_values_reach_a_release_with_last_write_wins)
+TEST(stripped_values_reach_the_last_release_with_last_write_wins)
 {
-    strip_beside(SECOND, KV_LAST_WRITE_WINS);
+    strip_beside(KV_LAST_WRITE_WINS);
 }

@@ -1,12 +1,11 @@
 /*
- * Nodes of released versions and of today's in one cluster of real processes. Released nodes form
- * the cluster. They are upgraded one by one at their old addresses, while clients write, read,
- * delete and iterate. Then one goes back to an older version, if that can read the data of the
- * newer one. The answers to the clients are checked as processes/history.h describes. KV_CLIENT
- * processes of both versions run at the same time.
+ * Nodes of the last release and of today's version in one cluster of real processes. Released nodes
+ * form the cluster. They are upgraded one by one at their old addresses, while clients write, read,
+ * delete and iterate. One goes back to the release in between. The answers to the clients are
+ * checked as processes/history.h describes. KV_CLIENT processes of both versions run at the same
+ * time.
  *
- * `make upgrade` builds the released versions (RELEASED in tests/tests.mk) from the repository's
- * history. SEED= another run.
+ * `make upgrade` builds the release from the repository's history. SEED= another run.
  */
 #include <criterion/criterion.h>
 #include <stdatomic.h>
@@ -22,97 +21,20 @@
 #include "upgrade/releases.h"
 #include "upgrade/upgrade_watch.h"
 
-/* Runs with an even number have last-write-wins. Runs from this number on have a strong keyspace,
- * which 0.1.0a lacks. */
-#define FIRST_STRONG 5u
-
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. Before each step, every node must have written to the strong keyspace. */
-static void upgrade(unsigned number, const char *release, const c7_step *steps, unsigned count)
+static void upgrade(bool last_write_wins, const c7_step *steps, unsigned count)
 {
-    c7_plan plan = {.seed = kvt_env_u64("SEED", 1) * 100 + number,
-                    .seconds = 8,
-                    .nodes = 3,
-                    .release = release,
-                    .steps = steps,
-                    .step_count = count};
+    const c7_plan plan = {.seed = kvt_env_u64("SEED", 1) * 100 + 11 + last_write_wins,
+                          .seconds = 8,
+                          .nodes = 3,
+                          .last_write_wins = last_write_wins,
+                          .strong = true,
+                          .release = LAST,
+                          .steps = steps,
+                          .step_count = count};
 
-    plan.last_write_wins = number % 2 == 0;
-    plan.strong = number >= FIRST_STRONG;
     c7_run(&plan);
-}
-
-TEST(node_by_node)
-{
-    static const c7_step steps[] = {{2, NULL, false},  {1, SECOND, false}, {0, NULL, false},
-                                    {2, FIRST, false}, {1, NULL, true},    {2, NULL, false}};
-
-    upgrade(1, FIRST, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(node_by_node_with_last_write_wins)
-{
-    static const c7_step steps[] = {
-        {0, NULL, false}, {1, NULL, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
-
-    upgrade(2, FIRST, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(node_by_node_from_a_later_release)
-{
-    static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, false}, {1, NULL, false}};
-
-    upgrade(3, SECOND, steps, sizeof steps / sizeof *steps);
-}
-
-/* Nodes of three versions are witnesses of each other's writes. */
-TEST(node_by_node_through_a_later_release_with_last_write_wins)
-{
-    static const c7_step steps[] = {
-        {0, NULL, false}, {1, SECOND, true}, {0, FIRST, false}, {2, NULL, false}, {0, NULL, false}};
-
-    upgrade(4, FIRST, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(node_by_node_with_a_strong_keyspace)
-{
-    static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, SECOND, false}, {2, NULL, true}, {1, NULL, false}};
-
-    upgrade(5, SECOND, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(node_by_node_with_a_strong_keyspace_and_last_write_wins)
-{
-    static const c7_step steps[] = {
-        {2, NULL, false}, {0, SECOND, true}, {0, NULL, false}, {2, NULL, true}, {1, NULL, false}};
-
-    upgrade(6, SECOND, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(from_the_third_release_with_a_strong_keyspace)
-{
-    static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, THIRD, false}, {2, NULL, true}, {1, NULL, false}};
-
-    upgrade(7, THIRD, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(from_the_fourth_release_with_a_strong_keyspace)
-{
-    static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, FOURTH, false}, {2, NULL, true}, {1, NULL, false}};
-
-    upgrade(9, FOURTH, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(from_the_fifth_release_with_a_strong_keyspace)
-{
-    static const c7_step steps[] = {
-        {1, NULL, true}, {0, NULL, false}, {1, FIFTH, false}, {2, NULL, true}, {1, NULL, false}};
-
-    upgrade(13, FIFTH, steps, sizeof steps / sizeof *steps);
 }
 
 TEST(from_the_last_release_with_a_strong_keyspace)
@@ -120,23 +42,7 @@ TEST(from_the_last_release_with_a_strong_keyspace)
     static const c7_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
 
-    upgrade(11, LAST, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(from_the_third_release_with_last_write_wins)
-{
-    static const c7_step steps[] = {
-        {2, NULL, false}, {0, NULL, true}, {2, THIRD, true}, {1, NULL, false}, {2, NULL, false}};
-
-    upgrade(8, THIRD, steps, sizeof steps / sizeof *steps);
-}
-
-TEST(from_the_fourth_release_with_last_write_wins)
-{
-    static const c7_step steps[] = {
-        {2, NULL, false}, {0, NULL, true}, {2, FOURTH, true}, {1, NULL, false}, {2, NULL, false}};
-
-    upgrade(10, FOURTH, steps, sizeof steps / sizeof *steps);
+    upgrade(false, steps, sizeof steps / sizeof *steps);
 }
 
 TEST(from_the_last_release_with_last_write_wins)
@@ -144,7 +50,7 @@ TEST(from_the_last_release_with_last_write_wins)
     static const c7_step steps[] = {
         {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
 
-    upgrade(12, LAST, steps, sizeof steps / sizeof *steps);
+    upgrade(true, steps, sizeof steps / sizeof *steps);
 }
 
 static void be_client(metal *m, unsigned i, const char *release)
@@ -169,8 +75,8 @@ static void write_and_read(metal *m, unsigned version)
         metal_read_keys(m, i, version, 0, 0);
 }
 
-/* Two nodes and a client run the release `older`, one node `newer`, and one client this version. */
-static void upgrade_under_clients(const char *older, const char *newer)
+/* The nodes and one client run the release at first, and another client this version. */
+TEST(clients_of_the_last_release)
 {
     metal_request like = metal_in_time();
     unsigned version = 1;
@@ -178,8 +84,8 @@ static void upgrade_under_clients(const char *older, const char *newer)
 
     m = metal_new(5);
     for (unsigned i = 0; i < 3; i++)
-        m->nodes[i].release = i == 1 ? newer : older;
-    be_client(m, 3, older);
+        m->nodes[i].release = LAST;
+    be_client(m, 3, LAST);
     be_client(m, 4, NULL);
     metal_open_all(m);
     for (unsigned i = 0; i < 5; i++) /* until each node or client is admitted */
@@ -196,40 +102,15 @@ static void upgrade_under_clients(const char *older, const char *newer)
     metal_free(m);
 }
 
-TEST(clients_of_any_version)
-{
-    upgrade_under_clients(FIRST, SECOND);
-}
-
-TEST(clients_of_the_third_release)
-{
-    upgrade_under_clients(THIRD, THIRD);
-}
-
-TEST(clients_of_the_fourth_release)
-{
-    upgrade_under_clients(FOURTH, FOURTH);
-}
-
-TEST(clients_of_the_fifth_release)
-{
-    upgrade_under_clients(FIFTH, FIFTH);
-}
-
-TEST(clients_of_the_last_release)
-{
-    upgrade_under_clients(LAST, LAST);
-}
-
 /* After its upgrade each node has a new identity, and gets its data from the others. */
-TEST(nodes_in_memory)
+TEST(nodes_in_memory_of_the_last_release)
 {
     metal_request like = metal_in_time();
     metal *m;
 
     m = metal_new(3);
     for (unsigned i = 0; i < 3; i++) {
-        m->nodes[i].release = i == 1 ? SECOND : FIRST;
+        m->nodes[i].release = LAST;
         *m->nodes[i].setup.dir = '\0';
         m->nodes[i].setup.durability = KV_DEFAULT;
         for (unsigned k = 0; k < 3; k++)
@@ -250,8 +131,8 @@ TEST(nodes_in_memory)
     metal_free(m);
 }
 
-/* A client of today calls a node of today, and one of a release, which goes on serving. */
-static void call_release(const char *release, int refusal)
+/* A client of today asks a node of today and one of the release for health and statistics. */
+TEST(calls_reach_the_last_release)
 {
     static kv_statistics stats = KV_STATISTICS_INIT;
     kv_member members[3] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
@@ -266,7 +147,7 @@ static void call_release(const char *release, int refusal)
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.n = 2;
-    m->nodes[1].release = release;
+    m->nodes[1].release = LAST;
     metal_open(m, 0);
     metal_open(m, 1);
     metal_await_put(m, 1, "key", "before", &like);
@@ -281,28 +162,15 @@ static void call_release(const char *release, int refusal)
         cr_assert_lt(metal_now_ms(), until, "%s", health.why);
         count = 3;
     } while (kv_cluster_health(db, NULL, &health, members, &count) != KV_OK ||
-             health.problems != KV_HEALTH_UNKNOWN || health.answered + 1 != count);
+             health.problems != 0 || count != 2 || health.answered != count);
     for (size_t i = 0; i < count; i++) {
-        if (strcmp(members[i].address, seed) == 0)
-            cr_assert_eq(kv_node_stats(db, members[i].node, NULL, &stats), KV_OK);
-        if (strcmp(members[i].address, m->nodes[1].setup.listen) == 0)
-            cr_assert_eq(kv_node_compact(db, members[i].node, NULL, NULL), refusal);
+        cr_assert_eq(kv_node_compact(db, members[i].node, NULL, NULL), KV_OK);
+        cr_assert_eq(kv_node_stats(db, members[i].node, NULL, &stats), KV_OK);
+        cr_assert(stats.members == count && stats.received_malformed == 0);
     }
-    cr_assert(stats.members == count && stats.received_malformed == 0);
     cr_assert_eq(kv_close(db), KV_OK);
     metal_await_value(m, 1, "key", "before", &like);
-    cr_assert_eq(metal_statistics(m, 1).received_malformed, 0);
     metal_free(m);
-}
-
-TEST(a_call_on_the_first_release_times_out)
-{
-    call_release(FIRST, KV_EUNAVAILABLE);
-}
-
-TEST(a_call_on_the_second_release_is_refused)
-{
-    call_release(SECOND, KV_ENOTSUP);
 }
 
 #define ADDITIONS 200u /* of each client, with each set of versions */
@@ -388,7 +256,7 @@ static void touch_together(metal *m, kv *const spaces[2])
 }
 
 /* Clients of today add and touch while all voters run a release, and after each is upgraded. */
-TEST(voters_of_a_release_decide_additions_and_touches)
+TEST(voters_of_the_last_release_decide_additions_and_touches)
 {
     metal_request strong = metal_in_time();
     metal *m = metal_new(5); /* the last two only have the clients' addresses */
@@ -397,7 +265,7 @@ TEST(voters_of_a_release_decide_additions_and_touches)
     static counter c;
 
     for (unsigned i = 0; i < 3; i++) {
-        m->nodes[i].release = SECOND;
+        m->nodes[i].release = LAST;
         m->nodes[i].setup.strong = true;
         metal_open(m, i);
     }
@@ -423,21 +291,6 @@ TEST(voters_of_a_release_decide_additions_and_touches)
     metal_free(m);
 }
 
-TEST(a_watch_follows_nodes_of_a_release)
-{
-    upgrade_while_watching(SECOND);
-}
-
-TEST(a_watch_follows_nodes_of_the_third_release)
-{
-    upgrade_while_watching(THIRD);
-}
-
-TEST(a_watch_follows_nodes_of_the_fourth_release)
-{
-    upgrade_while_watching(FOURTH);
-}
-
 TEST(a_watch_follows_nodes_of_the_last_release)
 {
     upgrade_while_watching(LAST);
@@ -453,33 +306,28 @@ static const char *long_key_of(unsigned i)
     return key;
 }
 
-/* The first two releases skip the directories of pieces, and read indexes and filters whole. All
- * but the first would repair a table that they take for damaged, so they must log no damage. */
-TEST(releases_read_the_tables_of_today)
+/* The release would repair a table that it takes for damaged, so it must log no damage. */
+TEST(the_last_release_reads_the_tables_of_today)
 {
-    static const char *const releases[] = {FIRST, SECOND, THIRD, FOURTH, FIFTH, LAST};
     metal_request like = metal_in_time();
     static metal_answer a;
     metal *m = metal_new(1);
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.n = 1;
-    m->nodes[0].setup.table_format_1 = true;
     m->nodes[0].setup.memory = 4 << 20;
     m->nodes[0].setup.durability = KV_MEMORY; /* so the close leaves all keys in tables */
     metal_open(m, 0);
     for (unsigned i = 0; i < TABLE_KEYS; i++)
         metal_await_put(m, 0, long_key_of(i), metal_text_of(i, 1), &like);
-    for (unsigned r = 0; r < sizeof releases / sizeof *releases; r++) {
-        metal_close(m, 0);
-        m->nodes[0].release = releases[r];
-        metal_open(m, 0);
-        metal_await_value(m, 0, long_key_of(0), metal_text_of(0, 1), &like);
-        for (unsigned i = r; i < TABLE_KEYS; i += 5) {
-            cr_assert_eq(metal_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
-            cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, 1));
-        }
-        cr_assert(!metal_logged(m, 0, "table-damaged"), "%s finds damage", releases[r]);
+    metal_close(m, 0);
+    m->nodes[0].release = LAST;
+    metal_open(m, 0);
+    metal_await_value(m, 0, long_key_of(0), metal_text_of(0, 1), &like);
+    for (unsigned i = 0; i < TABLE_KEYS; i += 5) {
+        cr_assert_eq(metal_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
+        cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, 1));
     }
+    cr_assert(!metal_logged(m, 0, "table-damaged"));
     metal_free(m);
 }

@@ -64,7 +64,7 @@ void upgrade_while_watching(const char *release)
     range.flags = KV_WATCH_PREFIX;
     cr_assert_eq(kv_watch_open(db, &range, &watches[0]), KV_OK);
     write_and_watch(m, watches, "listed");
-    write_and_watch(m, watches, "polled");
+    write_and_watch(m, watches, "followed");
     for (unsigned i = 0; i < 3; i++) {
         cr_assert_eq(metal_statistics(m, i).received_malformed, 0);
         metal_close(m, i);

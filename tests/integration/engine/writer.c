@@ -40,11 +40,10 @@ static void scene_init(scene *s, uint64_t seed, const char *release)
     kvt_tmpdir(s->dir, sizeof s->dir);
     (void)snprintf(s->data, sizeof s->data, "%s/data", s->dir);
     (void)snprintf(s->file, sizeof s->file, "%s/shared", s->dir);
-    (void)snprintf(s->worker, sizeof s->worker, "%s/%skill_worker", bin,
-                   release ? "../../../released/" : "");
     s->library[0] = '\0';
     if (release)
         (void)snprintf(s->library, sizeof s->library, "%s/../../../released/%s", bin, release);
+    (void)snprintf(s->worker, sizeof s->worker, "%s/kill_worker", release ? s->library : bin);
     fd = open(s->file, O_RDWR | O_CREAT, 0600);
     cr_assert(fd >= 0 && ftruncate(fd, sizeof *s->shared) == 0);
     s->shared = mmap(NULL, sizeof *s->shared, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);

@@ -199,14 +199,7 @@ void c7_enemy_check_opens(c7_enemy *e)
     for (unsigned i = 0; i < e->m->count; i++) {
         metal_node *n = &e->m->nodes[i];
 
-        if (!n->open_reported || !n->open_err)
-            continue;
-        cr_assert(n->release && n->open_err == KV_EFORMAT, "node %u: kv_open: %s: %s", i,
+        cr_assert(!n->open_reported || !n->open_err, "node %u: kv_open: %s: %s", i,
                   kv_strerror(n->open_err), n->open_detail);
-        if (n->pid)
-            continue; /* its process is about to end */
-        n->release = NULL;
-        e->refused++;
-        metal_start(e->m, i);
     }
 }

@@ -39,7 +39,7 @@ typedef struct c7_enemy {
     /* [from][to]: end of the link's fault; 0: none */
     uint64_t links_until_ms[METAL_NODES_MAX][METAL_NODES_MAX];
     uint64_t next_ms;
-    unsigned kills, stops, closes, cuts, refused;
+    unsigned kills, stops, closes, cuts;
 } c7_enemy;
 
 void c7_enemy_turn(c7_enemy *e);
@@ -56,8 +56,7 @@ bool c7_enemy_stepped(const c7_enemy *e);
 /** Ends all faults. Returns false while some node is not up yet. */
 bool c7_enemy_ends(c7_enemy *e);
 
-/** Fails the test if a restarted node could not open. An older version may refuse the data of a
- *  newer one (KV_EFORMAT). In that case starts the newer version again. */
+/** Fails the test if a restarted node could not open, also after a rollback. */
 void c7_enemy_check_opens(c7_enemy *e);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * See node_program.h. Uses only what tests/older/kv.h has, and nothing newer.
+ * See node_program.h. Uses only what the kv.h of each release in upgrade/releases.h has.
  */
 #include "integration/processes/node_program.h"
 

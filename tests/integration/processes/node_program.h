@@ -2,8 +2,8 @@
  * The program of a node process. It opens a store as the test requests over the socket METAL_FD,
  * and then serves the test's requests (protocol.h). Programs differ in how they open a store:
  *
- *   node_worker.c   today's kv.h and library, also with a wrong clock
- *   older/node.c     tests/older/kv.h, and the shared library of any version since
+ *   node_worker.c               today's kv.h and library, also with a wrong clock
+ *   upgrade/released_worker.c   the kv.h and the shared library of a release
  *
  * Gets, puts and deletes are submitted, so any number can be in progress. Their callbacks send the
  * answers: on the node's thread, or, if the node is stepped, from this program's own event loop,

@@ -215,10 +215,12 @@ void metal_start(metal *m, unsigned node)
 
     cr_assert(bin, "KVT_BIN_DIR is set by the Makefile");
     cr_assert(n->pid == 0 && node < m->count);
-    (void)snprintf(program, sizeof program, "%s/%s", bin,
-                   n->release ? "../../../released/node" : "node_worker");
-    if (n->release)
-        (void)snprintf(library, sizeof library, "%s/../../../released/%s", bin, n->release);
+    (void)snprintf(program, sizeof program, "%s/node_worker", bin);
+    if (n->release) {
+        (void)snprintf(program, sizeof program, "%s/../../../released/%s/node", bin, n->release);
+        (void)snprintf(library, sizeof library, "%s/../../../released/%s", bin,
+                       n->todays_library ? "../release" : n->release);
+    }
     cr_assert(socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) == 0);
     n->pid = fork();
     cr_assert(n->pid >= 0);

@@ -42,9 +42,6 @@
 /** A value of metal_answer.err besides those of libkv: the node died before it answered. */
 #define METAL_DIED 1
 
-/** A value of metal_node.release: the program of the releases, with today's shared library. */
-#define METAL_OLD_PROGRAM "../release"
-
 struct metal_proxy;
 
 typedef void metal_done(void *user, const metal_answer *a);
@@ -52,6 +49,7 @@ typedef void metal_done(void *user, const metal_answer *a);
 typedef struct metal_node {
     metal_setup setup;
     const char *release; /* commit of the libkv version that the node runs; NULL: today's */
+    bool todays_library; /* the program of that release runs with today's shared library */
     unsigned port;
     int held;           /* the socket that reserves the port */
     pid_t pid;          /* 0: not running */

@@ -335,10 +335,8 @@ static void report(const run *r)
         (unsigned long long)r->plan->seed, r->plan->seconds, r->m->count, r->h->count, writes, good,
         uncertain, refused, died, r->enemy.kills, r->enemy.stops, r->enemy.closes, r->enemy.cuts);
     if (r->plan->steps)
-        (void)fprintf(stderr,
-                      "[----] c7: %u walks went well, %u did not; %u times an older version "
-                      "refused the directory\n",
-                      r->walks.good, r->walks.failed, r->enemy.refused);
+        (void)fprintf(stderr, "[----] c7: %u walks went well, %u did not\n", r->walks.good,
+                      r->walks.failed);
 }
 
 /* --- a run ------------------------------------------------------------------------------------ */

@@ -2,8 +2,8 @@
  * Iterators during a C7 run. They move over keys that no client changes, so each one that succeeds
  * must return all of these keys exactly once.
  *
- * The program of a node reads no request while it walks. On a busy machine, release 0.1.0b walks
- * for seconds. That delay is excused at nodes of a release, and never at those of this version.
+ * The program of a node reads no request while it walks. The library of a release is not optimized,
+ * and walks for seconds on a busy machine. That delay is never excused at a node of this version.
  */
 #ifndef KVT_INTEGRATION_C7_WALKS_H
 #define KVT_INTEGRATION_C7_WALKS_H

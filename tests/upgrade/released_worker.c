@@ -1,6 +1,6 @@
 /*
- * A node process as a program that was compiled with an older kv.h, the one beside this file. It
- * runs with the shared library of whichever version is to serve: see metal_start().
+ * A node process that uses only the public header. `make upgrade` builds it with the kv.h and the
+ * shared library of each release: see metal_start().
  */
 #include "integration/processes/node_program.h"
 
