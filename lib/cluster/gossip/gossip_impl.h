@@ -93,10 +93,6 @@
  *  nor differed from those of other nodes for this number of periods. */
 #define KVI_GOSSIP_CALM_PERIODS 8u
 
-/** In a cluster with more members than this, each node pings the seeds less often, so that the load
- *  on the seeds does not grow. */
-#define KVI_GOSSIP_SEED_MEMBERS 64u
-
 /** An entry of the list of neighbours, which is kept in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;

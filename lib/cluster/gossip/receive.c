@@ -278,10 +278,10 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
         return kvi_error_set(
             KV_ECORRUPT, "a gossip message names another sender than the node that has sent it");
     kvi_gossip_set_time(g, now_ns);
-    /* Ignore a ping meant for the node that had this address before, and this node's own
-     * messages. */
-    if (from == g->node_id ||
-        (m.kind == KVI_GOSSIP_PING && m.subject != 0 && m.subject != g->node_id))
+    /* A ping for the node that had this address before is answered like any other. If members have
+     * exchanged their addresses, it may be all that they receive from each other. The pong names
+     * this node, so it does not end the probe of the other one. */
+    if (from == g->node_id)
         return KV_OK;
     fresh = lacks(g, from);
     (void)learn_sender(g, &m, port);

@@ -189,17 +189,27 @@ static void compare_with_one(kvi_gossip *g, const kvi_gossip_port *port)
         kvi_gossip_send(g, s, s->node, s->address, &sync, port);
 }
 
-/* Returns true if a seed is to be pinged in this period. All nodes have the same few seeds, which
- * could not answer a regular ping from each node of a large cluster. */
-static bool seed_is_due(kvi_gossip *g)
+/* Returns true if a member is not alive. Of a large cluster, only the neighbours count. */
+static bool misses_member(const kvi_gossip *g)
 {
-    uint64_t rarer = g->table.count / KVI_GOSSIP_SEED_MEMBERS + 1;
+    const kvi_gossip_table *t = &g->table;
 
-    if (g->table.alive == 0)
-        return true;
-    if (g->neighbour_count == 0)
-        return g->period % KVI_GOSSIP_SEED_PERIODS == 0;
-    return g->neighbours_away > 0 && kvi_rng_below(&g->rng, rarer * KVI_GOSSIP_SEED_PERIODS) == 0;
+    if (g->neighbour_count > 0)
+        return g->neighbours_away > 0;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (t->slots[t->by_id[i]].in_ring && t->slots[t->by_id[i]].state != KVI_GOSSIP_ALIVE)
+            return true;
+    return false;
+}
+
+/* Returns true if a seed is to be pinged in this period. A missing member may have moved, so that
+ * only a seed leads to it. All nodes have the same few seeds, so those that see each other take
+ * turns, and together send about one ping per period. */
+static bool seed_is_due(const kvi_gossip *g)
+{
+    if (g->table.alive == 0 || misses_member(g))
+        return (g->node_id + g->period) % (g->table.alive + 1) == 0;
+    return g->neighbour_count == 0 && g->period % KVI_GOSSIP_SEED_PERIODS == 0;
 }
 
 static void knock_at_seed(kvi_gossip *g, const kvi_gossip_port *port)

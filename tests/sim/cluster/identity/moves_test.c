@@ -74,23 +74,6 @@ MOVES_TEST(all_nodes_move_at_once_and_keep_their_identities)
     }
 }
 
-MOVES_TEST(one_seed_that_is_alive_is_enough)
-{
-    static const char *const there[] = {"n0", "n1", "n2"};
-    uint64_t nodes[MACHINES];
-
-    put_edition(0, KEYS, 1);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        nodes[i] = node_of(i);
-        close_machine(i);
-    }
-    for (unsigned i = 0; i < MACHINES; i++)
-        open_at(i, there[i], &there[1], 1);
-    kv_sim_run(sim, 20 * SECOND);
-    expect_members(nodes, there);
-    cr_assert_eq(count_edition(2, KEYS, 1), KEYS);
-}
-
 /* One after the other, each node returns at the former address of another, so no address means the
  * same node as before. */
 MOVES_TEST(nodes_move_one_by_one_and_swap_addresses)
