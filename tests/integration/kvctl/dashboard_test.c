@@ -158,9 +158,6 @@ TEST(address_of_the_metrics_is_checked, TAGS(clock))
     dashboard_ends_on(SIGTERM);
 }
 
-/* Runs a script as the first process of new namespaces, so that all its processes end with it. */
-#define ISOLATED "unshare --map-root-user --net --pid --mount-proc --kill-child "
-
 /* Joins this network namespace, 192.0.2.1, to a second one, in which `there` runs a command. */
 #define TWO_MACHINES                                                             \
     "set -e; PATH=$PATH:/usr/sbin:/sbin; ip link set lo up\n"                    \

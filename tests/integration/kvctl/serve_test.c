@@ -29,6 +29,27 @@ TEST(keygen_makes_a_private_new_key_and_replaces_no_file, TAGS(clock))
                   " sort -u a b c | grep -c '^[0-9a-f]\\{64\\}$'");
 }
 
+/* Runs in a network that has only loopback. Its arguments are the hosts of listen and advertise. */
+#define SERVE_AND_PUT                                                                          \
+    "cat >script <<'END'\n"                                                                    \
+    "PATH=$PATH:/usr/sbin:/sbin; ip link set lo up; rm -rf n1; key='--key-file cluster.key'\n" \
+    "kvctl serve -d n1 $key --create --replicas 1 -l $1:7000 --advertise $2:7000 & node=$!\n"  \
+    "for seed in $3; do kvctl put $key -s $seed:7000 --timeout 1m a b || exit 9; done\n"       \
+    "[ -z \"$3\" ] || kill $node; wait $node\n"                                                \
+    "END\n" ISOLATED "timeout 100 sh -f script "
+
+TEST(the_listen_address_takes_the_advertised_one, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    if (kvt_shell("PATH=$PATH:/usr/sbin:/sbin; " ISOLATED
+                  "sh -c 'ip link set lo up && ip address show lo | grep ::1'") != 0)
+        SKIP("cannot create a network namespace with IPv6");
+    PRINTS("", SERVE_AND_PUT "'[::]' 127.0.0.1 '127.0.0.1 [::1]'");
+    PRINTS("", SERVE_AND_PUT "'[::]' '[::1]' '127.0.0.1 [::1]'");
+    EXITS(3, "takes no IPv6", SERVE_AND_PUT "0.0.0.0 '[::1]'");
+    EXITS(3, "takes no IPv4", SERVE_AND_PUT "'[::1]' 127.0.0.1");
+}
+
 TEST(wrong_options_are_named_and_create_nothing, TAGS(clock))
 {
     kvt_nodes_keygen();

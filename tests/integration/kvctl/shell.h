@@ -19,6 +19,9 @@
  * would exceed the limit with its counts at exit, so it gets a path that cannot exist. */
 #define KVT_LIMIT_FILES "export TMPDIR=missing GCOV_PREFIX=/dev/null/none; ulimit -f "
 
+/* Runs a script as the first process of new namespaces, so that all its processes end with it. */
+#define ISOLATED "unshare --map-root-user --net --pid --mount-proc --kill-child "
+
 /** The result of the last line. Both texts end with a NUL. */
 typedef struct kvt_shell_result {
     int code;
