@@ -24,15 +24,11 @@ static void await_metric(const char *line)
     PRINTS("", GET AWAIT "await 'get metrics >metrics && grep \"^%s$\" metrics'", line);
 }
 
-/** Starts a dashboard for a node in this process. The get makes the cluster serve first, because a
- *  dashboard that connects earlier learns of that later, and refuses lookups until then. */
+/** Starts a dashboard for a node in this process. */
 static kv *watch_own_node(void)
 {
     kv *db = kvt_shell_cluster();
-    kv_result result = KV_RESULT_INIT;
 
-    cr_assert_eq(kv_get(db, "key", 3, NULL, &result), KV_ENOTFOUND);
-    kv_result_free(&result);
     PRINTS("", "echo $SEEDS >seeds");
     kvt_dashboard_start("$(cat seeds)");
     return db;
@@ -98,6 +94,7 @@ TEST(bad_lookup_is_refused_and_creates_no_keyspace, TAGS(clock))
     kv *db = watch_own_node();
     size_t spaces = 1;
 
+    OK(kv_put(db, "key", 3, "value", 5, NULL, NULL)); /* the cluster now serves */
     PRINTS("404 {\"error\":\"there is no such keyspace\"}",
            GET "get 'explain?key=a&keyspace=typo'" STATUS "; cat body");
     PRINTS("400 400 400 400 ",

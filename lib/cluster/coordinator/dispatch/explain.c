@@ -18,6 +18,7 @@ typedef struct explainer {
     kvi_job job;
     kvi_explain *ask; /* the caller's request; NULL after its `done` was called */
     uint64_t deadline_ns;
+    bool placed; /* the nodes are chosen */
     uint64_t token;
     unsigned asked; /* number of nodes to ask, from the start of ask->replicas */
     question questions[KVI_EXPLAIN_MAX];
@@ -230,35 +231,6 @@ static void end(explainer *x)
     kvi_mem_free(mem, x);
 }
 
-static void due(kvi_job *job)
-{
-    explainer *x = KVI_CONTAINER_OF(job, explainer, job);
-
-    if (x->ask && job->canceled)
-        report(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
-    else if (x->ask && (job->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
-        report(x, KV_OK);
-    if (!x->ask && !x->reading)
-        end(x);
-}
-
-static const kvi_job_ops explainer_ops = {due, receive};
-
-static int check_ring(const kvi_coordinator *c)
-{
-    const kvi_cluster *cluster = c->jobs.cluster;
-
-    if (c->jobs.closing)
-        return kvi_error_set(KV_ECANCELED, "the store is being closed");
-    if (!cluster->ring)
-        return kvi_error_set(KV_EUNAVAILABLE, "this node is not a member of a cluster: %s",
-                             cluster->why);
-    if (kvi_ring_stage(cluster->ring) != KVI_RING_SERVING)
-        return kvi_error_set(KV_EUNAVAILABLE, "the cluster does not serve yet, as far as this node "
-                                              "knows: it starts serving with the first get or put");
-    return KV_OK;
-}
-
 static int place(explainer *x, kvi_explain *e)
 {
     const kvi_cluster *cluster = x->job.cluster;
@@ -282,29 +254,61 @@ static int place(explainer *x, kvi_explain *e)
     return kvi_key_data(&x->physical, e->space, preflist.token, e->key);
 }
 
+/* Chooses the nodes once this node has started and the cluster serves. Until then the ring document
+ * may name the wrong ones, and their states are unknown. */
+static void await_start(explainer *x)
+{
+    const kvi_cluster *cluster = x->job.cluster;
+    int err = KV_OK;
+
+    if (kvi_status_allows(cluster->status, KVI_STARTS_REQUESTS) && kvi_cluster_serves(cluster)) {
+        x->placed = true;
+        err = place(x, x->ask);
+    } else if (cluster->now_ns < x->deadline_ns) {
+        kvi_job_wake(&x->job, x->deadline_ns);
+    } else if (cluster->ring && kvi_ring_stage(cluster->ring) == KVI_RING_FORMING) {
+        err = kvi_error_set(KV_EUNAVAILABLE, "the cluster does not serve yet, as far as this node "
+                                             "knows: it starts serving with the first get or put");
+    } else {
+        err = kvi_preflist_not_serving_error(cluster);
+    }
+    if (err)
+        report(x, err);
+}
+
+static void due(kvi_job *job)
+{
+    explainer *x = KVI_CONTAINER_OF(job, explainer, job);
+
+    if (x->ask && job->canceled)
+        report(x, kvi_error_set(KV_ECANCELED, "the request was canceled"));
+    if (x->ask && !x->placed)
+        await_start(x);
+    if (x->ask && x->placed && (job->cluster->now_ns >= x->deadline_ns || !ask_all(x)))
+        report(x, KV_OK);
+    if (!x->ask && !x->reading)
+        end(x);
+}
+
+static const kvi_job_ops explainer_ops = {due, receive};
+
 int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e)
 {
     explainer *x;
-    int err = check_ring(c);
+    int err;
 
     KVI_ASSERT(e->timeout_ns > 0);
-    if (err)
-        return err;
+    if (c->jobs.closing)
+        return kvi_error_set(KV_ECANCELED, "the store is being closed");
     x = kvi_mem_zalloc(c->jobs.mem, 1, sizeof *x);
     if (!x)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to explain a key");
     kvi_buf_init(&x->physical, c->jobs.mem);
     kvi_buf_init(&x->object, c->jobs.mem);
-    x->job.jobs = &c->jobs;
-    x->job.cluster = c->jobs.cluster;
     x->ask = e;
     x->deadline_ns = c->jobs.cluster->now_ns + kvi_min_u64(e->timeout_ns, KVI_NEVER / 2);
-    err = place(x, e);
-    if (!err)
-        err = kvi_job_begin(&c->jobs, &x->job, &explainer_ops, true);
-    if (err) {
-        kvi_buf_deinit(&x->physical);
+    err = kvi_job_begin(&c->jobs, &x->job, &explainer_ops, true);
+    if (err)
         kvi_mem_free(c->jobs.mem, x);
-    }
     return err;
 }

@@ -7,8 +7,8 @@
  * 2. Each reachable node, including this one, is asked for the whole object. The request waits for
  *    slow nodes until its timeout. It does not wait for an unreachable node, unless that node
  *    returns meanwhile. Any answer that arrives in time counts.
- * 3. The request has no side effects: it repairs nothing and updates no latency. Unlike a get, it
- *    does not make a new cluster start serving.
+ * 3. The request has no side effects: it repairs nothing and updates no latency. Like a get, it
+ *    waits until the cluster serves, but it does not make a new cluster start serving.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -40,8 +40,10 @@ typedef struct kvi_explain {
     size_t capacity; /* number of nodes to ask, in the order of the ring; the others are skipped */
     uint64_t timeout_ns; /* counted from kvi_explain_begin(); not 0 */
 
-    int err;        /* KV_OK; KV_ECANCELED: the other results are not set */
-    unsigned count; /* number of nodes of the key */
+    /** After an error the other results are not set. KV_EUNAVAILABLE: the cluster has not served
+     *  in time. KV_ENOENT: the ring lacks the keyspace. KV_ECANCELED, KV_ENOMEM. */
+    int err;
+    unsigned count;                          /* number of nodes of the key */
     kvi_explained replicas[KVI_EXPLAIN_MAX]; /* only the first `capacity` are filled in */
 
     /** Called once, by kvi_coordinator_tick(). After an error, kvi_error_detail() has its text. */
@@ -50,9 +52,8 @@ typedef struct kvi_explain {
 } kvi_explain;
 
 /** Starts a request, which belongs to the coordinator until its done is called. On failure nothing
- *  has begun. KV_EUNAVAILABLE: there is no ring yet, or it does not serve. KV_ENOENT: the ring
- *  lacks the keyspace. KV_EBUSY: KVI_REQUESTS_MAX requests are running. KV_ECANCELED: the store
- *  closes. KV_ENOMEM. */
+ *  has begun. KV_EBUSY: KVI_REQUESTS_MAX requests are running. KV_ECANCELED: the store closes.
+ *  KV_ENOMEM. */
 int kvi_explain_begin(kvi_coordinator *c, kvi_explain *e) KVI_NODISCARD;
 
 #endif

@@ -7,6 +7,7 @@
 
 #define MACHINES 4
 
+#include "sim/cluster/simulation.h"
 #include "support/tags.h"
 #include "unit/api/machines.h"
 #include "unit/api/placed_fixture.h"
@@ -157,6 +158,42 @@ static void cut_off(unsigned machine, int cut)
         kv_sim_cut(sim, machine, i, cut);
     }
     kv_sim_run(sim, 20 * SECOND);
+}
+
+static void expect_primaries(unsigned machine)
+{
+    OK(explain(machines[machine], "key"));
+    for (size_t k = 0; k < 3; k++)
+        cr_assert(replicas[k].state == KV_MEMBER_ALIVE && replicas[k].answer != KV_EUNAVAILABLE,
+                  "at m%u, %s has state %u and answer %d", machine, replicas[k].address,
+                  replicas[k].state, replicas[k].answer);
+}
+
+/* A client learns only a moment after the first put that the cluster serves. A client or node that
+ * has just opened does not know yet which members are alive. */
+Test(api_explain, it_waits_for_a_start, .fini = end_cluster)
+{
+    const char *seed = "m0";
+    const kv_options o = {.size = sizeof o, .flags = KV_CLIENT, .seeds = &seed, .seed_count = 1};
+
+    sim = kvt_sim_new(5, MACHINES, 6);
+    for (unsigned i = 0; i < 3; i++)
+        open_machine(i);
+    OK(kv_sim_open(sim, 3, &o, &machines[3]));
+    kv_sim_run(sim, 10 * SECOND);
+    kvt_put(machines[0], "key", "value");
+    expect_primaries(3);
+    close_machine(3);
+    OK(kv_sim_open(sim, 3, &o, &machines[3]));
+    expect_primaries(3);
+    close_machine(1);
+    open_machine(1);
+    expect_primaries(1);
+    close_machine(1);
+    isolate_machine(1);
+    open_machine(1);
+    op = (kv_op){.size = sizeof op, .timeout_ms = 10};
+    FAILS(explain_by(machines[1], "key", &op), KV_EUNAVAILABLE, "the node ");
 }
 
 CLUSTER_TEST(every_node_says_the_same_of_a_key)

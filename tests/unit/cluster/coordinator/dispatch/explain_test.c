@@ -10,6 +10,7 @@
 #include "cluster/replica/key.h"
 #include "support/cluster.h"
 #include "support/failmem.h"
+#include "system/base/error.h"
 
 #define MS     KVI_MS_NS
 #define SECOND (1000 * MS)
@@ -19,11 +20,15 @@ typedef struct question {
     kvt_cluster *cluster;
     unsigned dones;
     uint64_t took_ns;
+    char detail[KVI_ERROR_DETAIL_MAX + 1];
 } question;
 
 static void done(kvi_explain *e)
 {
-    ((question *)e->user)->dones++;
+    question *q = e->user;
+
+    q->dones++;
+    (void)snprintf(q->detail, sizeof q->detail, "%s", kvi_error_detail());
 }
 
 static void question_init(kvt_cluster *cl, question *q, const char *key)
@@ -447,6 +452,14 @@ Test(coordinator_explain, ends_in_time_although_the_local_disk_hangs)
     kvt_cluster_free(cl);
 }
 
+static void must_fail(question *q, int err, const char *why)
+{
+    q->dones = 0;
+    begin(q, 0);
+    finish(q);
+    cr_assert(q->e.err == err && strstr(q->detail, why), "%s", q->detail);
+}
+
 Test(coordinator_explain, needs_a_ring_that_serves)
 {
     kvt_cluster *cl = kvt_cluster_new(42, 3, 3, NULL);
@@ -455,16 +468,15 @@ Test(coordinator_explain, needs_a_ring_that_serves)
 
     question_init(cl, &q, "key");
     cl_set_ring(cl, cl_ring(cl, 3, false));
-    cr_assert_eq(kvi_explain_begin(cl->nodes[0].c, &q.e), KV_EUNAVAILABLE);
-    cr_assert(strstr(kvi_error_detail(), "does not serve yet"), "%s", kvi_error_detail());
+    must_fail(&q, KV_EUNAVAILABLE, "does not serve yet");
+    cr_assert_eq(q.took_ns, q.e.timeout_ns);
     cr_assert_eq(cl->wanted, wanted, "to ask does not end the forming");
     cl->nodes[0].fx.cluster.ring = NULL;
     cl->nodes[0].fx.cluster.why = "nobody there";
-    cr_assert_eq(kvi_explain_begin(cl->nodes[0].c, &q.e), KV_EUNAVAILABLE);
-    cr_assert(strstr(kvi_error_detail(), "nobody there"), "%s", kvi_error_detail());
+    must_fail(&q, KV_EUNAVAILABLE, "nobody there");
     cl_set_ring(cl, cl_ring(cl, 3, true));
     q.e.space = 999;
-    cr_assert_eq(kvi_explain_begin(cl->nodes[0].c, &q.e), KV_ENOENT);
+    must_fail(&q, KV_ENOENT, "keyspace");
     cr_assert(kvi_coordinator_idle(cl->nodes[0].c));
     kvt_cluster_free(cl);
 }
@@ -486,9 +498,11 @@ Test(coordinator_explain, leaks_nothing_if_memory_runs_out)
         question_init(cl, &q, "key");
         kvt_failmem_arm(&fm, n, false);
         err = kvi_explain_begin(cl->nodes[0].c, &q.e);
-        cr_assert(!err || err == KV_ENOMEM, "%d", err);
-        if (!err)
+        if (!err) {
             finish(&q);
+            err = q.e.err;
+        }
+        cr_assert(!err || err == KV_ENOMEM, "%d", err);
         failed = kvt_failmem_disarm(&fm);
         for (unsigned i = 0; i < 3 && !err; i++)
             cr_assert(q.e.replicas[i].err == KV_OK || (failed && q.e.replicas[i].err == KV_ENOMEM),
