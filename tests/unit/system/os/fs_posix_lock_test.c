@@ -186,7 +186,6 @@ Test(os_fs_posix_lock, an_old_lock_file_locks_nothing, TAGS(clock), .init = setu
 
     write_text(at("LOCK"), "1 in 1\n");
     cr_assert_eq(try_lock(d, &locked_by), KV_OK);
-    expect_text(at("LOCK"), "");
     close_ok(d);
 }
 

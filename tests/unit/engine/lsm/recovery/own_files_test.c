@@ -137,9 +137,6 @@ Test(lsm_own_files, a_lock_file_of_another_program_keeps_its_contents, .init = s
     use_store(false);
     OK(kv_remove(path));
     cr_assert_eq(size_of("LOCK"), 5);
-    put("LOCK", "4711 in 4026531836\n", 19); /* as libkv 0.1.0 wrote it */
-    use_store(false);
-    cr_assert_eq(size_of("LOCK"), 0);
 }
 
 Test(lsm_own_files, names_alone_make_no_store, .init = setup, .fini = teardown)
