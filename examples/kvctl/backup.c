@@ -82,8 +82,8 @@ static int back_up_cluster(kvctl *ctl)
     plain_members = encrypted_members = 0;
     code = kvctl_each_member(ctl, "backup", back_up_member);
     if (plain_members > 0 && encrypted_members > 0)
-        kvctl_note("warning: the backup is not wholly encrypted: %zu of %zu nodes are plain, or "
-                   "run a release that does not say; see kvctl status",
+        kvctl_note("warning: the backup is not wholly encrypted: %zu of %zu nodes are plain; "
+                   "see kvctl status",
                    plain_members, plain_members + encrypted_members);
     if (code != KVCTL_OK || kvctl_value(ctl, "no-verify"))
         return code;

@@ -35,13 +35,6 @@ int kvctl_find_member(const kvctl_members *members, const char *name, kvctl_choi
 /** Returns a word for a KV_MEMBER_… state. */
 const char *kvctl_state_name(uint8_t state);
 
-/** Returns whether member->encrypted says anything: the member has answered kv_cluster_health(),
- *  and its release reports the field. */
-bool kvctl_knows_encryption(const kv_member *member);
-
-/** Returns whether stat is `encrypted` with 0, which is valid only if kvctl_knows_encryption(). */
-bool kvctl_may_be_unreported(const kv_stat *stat);
-
 /** Returns true or false for member->encrypted, or null if that is unknown. */
 json_t *kvctl_json_encrypted(const kv_member *member);
 

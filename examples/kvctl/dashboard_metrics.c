@@ -255,8 +255,7 @@ static void print_statistics(printer *p)
         if (stat.level <= 0)
             begin_stat(p, &stat);
         for (size_t i = 0; i < s->members.count; i++)
-            if (s->nodes[i].up && kv_stat_at(&s->nodes[i].stats, index, &stat) == KV_OK &&
-                (!kvctl_may_be_unreported(&stat) || kvctl_knows_encryption(&s->members.at[i])))
+            if (s->nodes[i].up && kv_stat_at(&s->nodes[i].stats, index, &stat) == KV_OK)
                 print_stat(p, i, &stat);
     }
 }

@@ -106,7 +106,6 @@ void dashboard_poll_init(dashboard_poll *s, kv *db)
     if (err == KV_OK) {
         ask_members(db, s);
         (void)kvctl_list_spaces(db, &s->spaces, &s->space_count); /* the list then stays empty */
-        /* Members of an older release run, but give no report. */
         if (s->health.answered == 0 && !(s->health.problems & KV_HEALTH_UNKNOWN))
             snprintf(s->error, sizeof s->error, "no member answers%s",
                      s->health.problems & KV_HEALTH_HANDSHAKE
@@ -131,6 +130,5 @@ void dashboard_poll_deinit(dashboard_poll *s)
 
 bool dashboard_is_healthy(const dashboard_poll *s)
 {
-    /* As in kvctl status, a rolling upgrade raises no alarm. */
-    return !s->error[0] && !(s->health.problems & ~(uint32_t)KV_HEALTH_UNKNOWN);
+    return !s->error[0] && s->health.problems == 0;
 }

@@ -148,7 +148,7 @@ static void add_missing_nodes(json_t *all, const kvctl_members *members,
 
 static void add_loss(json_t *all, const kv_redundancy *s)
 {
-    /* Members of an older release remember no loss. Then only the ring shows it. */
+    /* If no member that has answered remembers the loss, only the ring shows it. */
     bool is_past = s->last_loss_partitions >= s->partitions_lost;
     uint32_t lost = is_past ? s->last_loss_partitions : s->partitions_lost;
     time_t seconds = (time_t)(s->last_loss_ms / 1000);

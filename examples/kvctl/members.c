@@ -9,8 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define ID_DIGITS             16
-#define ENCRYPTED_SINCE_MINOR 5 /* the first release that reports kv_member.encrypted is 0.5.0 */
+#define ID_DIGITS 16
 
 int kvctl_list_members(kv *db, kvctl_members *members)
 {
@@ -93,22 +92,9 @@ const char *kvctl_state_name(uint8_t state)
     }
 }
 
-bool kvctl_knows_encryption(const kv_member *member)
-{
-    char *dot;
-    unsigned long major = strtoul(member->version, &dot, 10);
-
-    return major > 0 || (*dot == '.' && strtoul(dot + 1, NULL, 10) >= ENCRYPTED_SINCE_MINOR);
-}
-
-bool kvctl_may_be_unreported(const kv_stat *stat)
-{
-    return stat->value == 0 && strcmp(stat->name, "encrypted") == 0;
-}
-
 json_t *kvctl_json_encrypted(const kv_member *member)
 {
-    return kvctl_knows_encryption(member) ? json_boolean(member->encrypted) : json_null();
+    return member->answered ? json_boolean(member->encrypted) : json_null();
 }
 
 void kvctl_print_member(const kvctl_members *members, uint64_t node)

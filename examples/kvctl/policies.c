@@ -176,5 +176,4 @@ void kvctl_warn_of_policies(const kvctl_policies *all, const kv_plan *plan)
         kvctl_note("other keyspaces keep replicas=%d, so no batch can write to them and to these; "
                    "to change them together, name them or use --all",
                    old_n);
-    kvctl_note("after a change of a policy, all nodes and clients need libkv 0.3.0 or later");
 }

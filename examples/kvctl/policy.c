@@ -178,8 +178,7 @@ const kvctl_command kvctl_policy_command = {
             "which must not run. The policies of a standalone store are fixed.\n"
             "\nThe command shows its plan, asks, and waits until the data has moved. The cluster\n"
             "serves meanwhile. The plan goes on if kvctl is interrupted; see kvctl abort.\n"
-            "Nodes and programs still start with their old options. Upgrade all nodes and\n"
-            "clients to libkv 0.3.0 first: none can go back afterwards.\n",
+            "Nodes and programs still start with their old options.\n",
     .examples = "kvctl policy --all\n"
                 "kvctl policy --all --replicas 3\n"
                 "kvctl policy sessions carts --ttl 12h\n",

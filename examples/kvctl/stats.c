@@ -4,31 +4,9 @@
 #include "cluster.h"
 #include "maintain.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define NAME_MAX_LEN 96
-#define REPORTS_MS   1000 /* a silent member delays the statistics of the others by this time */
-
-static kvctl_members reports; /* of all members; empty until one is needed */
-
-/** Statistics do not name the node's release, so this asks for the reports of the members. */
-static bool knows_encryption(kv *db, uint64_t node)
-{
-    kv_health health = KV_HEALTH_INIT;
-    kv_op op = KV_OP_INIT;
-    const kv_member *m;
-
-    op.timeout_ms = REPORTS_MS;
-    if (!reports.at && kvctl_list_members(db, &reports) == KVCTL_OK) {
-        size_t found = reports.count;
-
-        /* After a failure, no member has a report. */
-        (void)kv_cluster_health(db, &op, &health, reports.at, &found);
-    }
-    m = kvctl_member_with(&reports, node);
-    return m && kvctl_knows_encryption(m);
-}
 
 /** Prints one figure, or adds it to the object if there is one. */
 static void put(const kv_member *m, json_t *object, const char *name, uint64_t value, bool is_id)
@@ -74,8 +52,7 @@ static int print_member(const kvctl *ctl, const kv_member *m, const kv_op *op)
         return kvctl_check(err, "get the statistics of node " KVCTL_ID, m->node);
     figures = ctl->json ? json_object() : NULL;
     for (size_t i = 0; kv_stat_at(&stats, i, &stat) == KV_OK; i++)
-        if (!kvctl_may_be_unreported(&stat) || knows_encryption(ctl->store, m->node))
-            put_stat(m, figures, &stat);
+        put_stat(m, figures, &stat);
     if (figures)
         kvctl_print_json(
             json_pack("{so so}", "statistics", figures, "member", kvctl_json_member(m)));
@@ -84,11 +61,7 @@ static int print_member(const kvctl *ctl, const kv_member *m, const kv_op *op)
 
 static int run(kvctl *ctl)
 {
-    int code = kvctl_each_member(ctl, "asking", print_member);
-
-    free(reports.at);
-    reports = (kvctl_members){0};
-    return code;
+    return kvctl_each_member(ctl, "asking", print_member);
 }
 
 static const kvctl_option OPTIONS[] = {

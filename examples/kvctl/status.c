@@ -54,8 +54,7 @@ KVCTL_PRINTF(2, 3) static void add_problem(view *v, const char *format, ...)
 
 static void judge(view *v)
 {
-    /* A node of an older release gives no report. That must not stop a rolling upgrade. */
-    uint32_t problems = v->health.problems & ~(uint32_t)KV_HEALTH_UNKNOWN;
+    uint32_t problems = v->health.problems;
     size_t away = 0;
 
     v->problem[0] = '\0';
@@ -178,7 +177,7 @@ static void print_report(const kv_member *m, bool certificates)
     }
     printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
            m->refuses_writes ? "refused" : "taken");
-    printf("%-9s  ", !kvctl_knows_encryption(m) ? "unknown" : m->encrypted ? "yes" : "no");
+    printf("%-9s  ", !m->answered ? "unknown" : m->encrypted ? "yes" : "no");
     if (certificates)
         print_certificate_end(m->certificate_ends);
     kvctl_print_text(stdout, m->version);
