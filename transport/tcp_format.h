@@ -7,8 +7,7 @@
  *     frame   length 4 | the message, length bytes
  *
  * A client that does not listen sends a hello of version 2, which has no address (length 0). The
- * other side then sends its own hello of version 1, and frames, on the same connection. The
- * releases 0.1.0a and 0.1.0b close the connection instead.
+ * other side then sends its own hello of version 1, and frames, on the same connection.
  */
 #ifndef KVI_TCP_FORMAT_H
 #define KVI_TCP_FORMAT_H

@@ -17,7 +17,6 @@
 #define WHY_MAX   256
 #define SHORT_MAX ((size_t)16 << 10)
 #define OWN_NS    KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
-#define OLDER     "it may be an older libkv, whose clients must listen"
 
 /* --- failures ----------------------------------------------------------------------------- */
 
@@ -64,11 +63,7 @@ static void report(const struct kvi_tcp_peer *p, enum kvi_tcp_counter what, cons
     } else if (what == KVI_TCP_FAILED_RESET &&
                t->now < p->ready_at + KVI_TCP_MS(t->limits.steady_ms)) {
         err = t->tls ? KV_EUNAVAILABLE : KV_EACCES;
-        if (!t->listens && p->state == KVI_TCP_READY)
-            why = t->tls ? "the peer closed the connection at once: " OLDER
-                         : "the peer closed the connection at once: it may require cluster_key or "
-                           "tls; or " OLDER;
-        else if (!t->tls)
+        if (!t->tls)
             why = "the peer closed the connection at once: it may require cluster_key or tls";
     }
     (void)kv_connect_failed(t->inbox, p->text, err, why);

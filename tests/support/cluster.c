@@ -36,12 +36,10 @@ static uint64_t cl_open_id_of(void *user, uint64_t node)
     return node >= 1 && node <= n->cluster->count ? n->known_session_ids[node - 1] : 0;
 }
 
-static bool cl_has(void *user, uint64_t node, uint64_t features)
+void cl_hide_witnesses(kvt_cluster *cl, unsigned origin, const unsigned *nodes)
 {
-    const cl_node *n = user;
-
-    return node >= 1 && node <= n->cluster->count &&
-           (features & ~(n->cluster->old >> (node - 1) & 1 ? 0 : KVI_FEATURES)) == 0;
+    cl->nodes[origin].known_session_ids[nodes[1]] = 0;
+    cl->nodes[origin].known_session_ids[nodes[2]] = 0;
 }
 
 static void cl_want_serving(void *user)
@@ -268,7 +266,6 @@ kvt_cluster *kvt_cluster_new(uint64_t seed, unsigned count, uint8_t n, const kvi
         node->fx.cluster.dead = cl_dead;
         node->fx.cluster.want_member = cl_want_member;
         node->fx.cluster.session_id_of = cl_open_id_of;
-        node->fx.cluster.has = cl_has;
         node->fx.cluster.want_serving = cl_want_serving;
     }
     cl_time(cl);

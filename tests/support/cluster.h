@@ -66,7 +66,6 @@ typedef struct kvt_cluster {
     int64_t ahead_ms[CL_NODES_MAX]; /* of the nodes' clocks */
     uint64_t delivered[KVI_WIRE_KINDS];
     unsigned wanted; /* number of calls of want_serving */
-    unsigned old;    /* bit set of the nodes whose version lacks all features */
     bool compares;   /* replicas run anti-entropy and rebalancing */
     bool collects;   /* nodes that are opened from now on collect tombstones */
 } kvt_cluster;
@@ -166,6 +165,9 @@ unsigned cl_copies(const kvi_object *o, const char *value);
 
 /** Returns how many nodes have a sibling with this value in their store. */
 unsigned cl_holders(kvt_cluster *cl, uint32_t space, kvi_slice key, const char *value);
+/** Makes the origin forget the sessions of the second and third node of a preference list, so that
+ *  its writes find no witness. */
+void cl_hide_witnesses(kvt_cluster *cl, unsigned origin, const unsigned *nodes);
 
 /** Writes the indexes of the key's nodes, primaries first. Returns their number. */
 unsigned cl_preflist(const kvt_cluster *cl, const char *key, unsigned n, unsigned *nodes);

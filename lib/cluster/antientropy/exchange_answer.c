@@ -32,8 +32,8 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
         /* If the sum of several partitions is not available (COARSE), report it as unknown. Given
-         * COARSE, a peer of an older release would compare all keys of the range, even of
-         * partitions that the two nodes do not share. */
+         * COARSE, the peer could compare all keys of the range, even of partitions that the two
+         * nodes do not share. */
         if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
             say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;

@@ -12,8 +12,7 @@
  *    leaves no key.
  * 4. A put is refused if w cannot be reached without the full nodes. A fallback replica can replace
  *    a dead primary, but never a full one (write_replicate.h, 6).
- * 5. A node that does not answer in time, or whose version does not know DISK, counts as having
- *    space.
+ * 5. A node that does not answer in time counts as having space.
  * 6. Concurrent puts share the questions and the trials: at most one question to each node, and one
  *    trial at this node, are in flight.
  *

@@ -6,8 +6,6 @@
  * 2. A voter writes the addresses of living members to the ring document, because a node that
  *    restarts looks for the others there first. The driver does this, and batches the changes of
  *    KVI_ADDRESSES_PERIOD_NS.
- * 3. Nodes of 0.1.0a accept messages of a member only from the address in their ring document. So
- *    they ignore a member that has moved until a voter of a newer version has written its address.
  */
 #include <string.h>
 

@@ -18,8 +18,7 @@
  *    raised a generation without telling anybody, and the others may later have collected
  *    tombstones in a generation that is no higher. So a partition is then also stale if a member
  *    raised its generation in a later epoch than the copy's. Restarted members know only an upper
- *    bound of that epoch, and older versions send no epoch. The copy then deletes more than
- *    necessary.
+ *    bound of that epoch. The copy then deletes more than necessary.
  *
  * All functions run on the node's owner thread.
  */
@@ -32,8 +31,7 @@
 #define KVI_COPIED_AUDIT_ROUNDS 4u /* further requests to senior members after one has answered */
 
 /* An answer is a list of (range, generation) items. An item with this bit in its range holds an
- * epoch instead: the one in which the next item's generation was raised. Older versions know no
- * such range, and skip the item. */
+ * epoch instead: the one in which the next item's generation was raised. */
 #define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
 typedef struct kvi_copied_audit_port {

@@ -15,7 +15,7 @@
  *    has gone on without that data. Keeping it could bring back deleted keys, and deleting it could
  *    lose the only copy, so the node does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
- *    KVI_COPIED_DATA_ASK_NS (0.1.0a does not answer).
+ *    KVI_COPIED_DATA_ASK_NS.
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
  *    with data that it must not have.
  */

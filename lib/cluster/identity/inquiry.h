@@ -8,7 +8,6 @@
  * 1. An inquiry changes nothing at the receiver, except that it opens a client session.
  * 2. Each inquiry has a tag, which the answer echoes. The tag tells the asking node which seed has
  *    answered, even if the address is a host name.
- * 3. Versions without client sessions do not answer.
  *
  * All functions run on the node's owner thread.
  */

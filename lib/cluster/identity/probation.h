@@ -5,8 +5,7 @@
  * 1. A node is on probation if it continues from a backup (backup.h), and its ring document has
  *    another address for it. Its envelopes then have the probation UUID, which is derived from the
  *    cluster's UUID. So it talks only to the other restored backups (copies) on probation, which it
- *    finds through its seeds. All other nodes, of any version, refuse it as a node of another
- *    cluster.
+ *    finds through its seeds. All other nodes refuse it as a node of another cluster.
  * 2. The node refuses clients and joining nodes, because its ring document would give them the
  *    addresses of the originals.
  * 3. Meanwhile the node sends inquiries (inquiry.h) to its seeds and to the addresses in the ring

@@ -12,8 +12,8 @@
  *    fork. To either kind of envelope it answers with its own last entry, so that the sender can
  *    compare the trails and send the entries that settle the question.
  * 4. Each envelope is checked on its own, so a fork leaves no state once one side has stopped.
- * 5. Older versions send no HISTORY, and count as the same history. The trail restarts if such a
- *    version sends a document that skips an epoch, or has written the stored document.
+ * 5. The trail restarts if a document that skips an epoch comes without one, or if the stored
+ *    document has none.
  *
  * All functions run on the node's owner thread.
  */

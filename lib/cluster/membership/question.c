@@ -13,9 +13,6 @@
  * 2. A node that has heard from a cluster, but is not admitted yet, reports that a cluster exists,
  *    without an epoch. A founder that gets such a second-hand answer does not repeat it to others.
  *    Otherwise nodes that restart in turn could keep up the rumour of a cluster long after its end.
- * 3. Older versions answer as to any IDENTIFY (peers/address_check.h), to one stranger at a time.
- *    Their copied directories answer with a denial, and their backups on probation are silent.
- *    0.1.0a does not answer.
  *
  * All functions run on the node's owner thread.
  */

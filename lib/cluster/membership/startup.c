@@ -25,9 +25,9 @@
 #include "cluster/membership/impl.h"
 
 /* How long a starting node waits, after the wait for members, for a seed whose connection has not
- * failed. Such a seed may never answer, like a node of 0.1.0a or a stopped process. An ordinary
- * start must end within the default timeout of its first request. A restored backup is known to be
- * old, so it waits longer. */
+ * failed. Such a seed may never answer, like a stopped process. An ordinary start must end within
+ * the default timeout of its first request. A restored backup is known to be old, so it waits
+ * longer. */
 #define SEEDS_NS          (3 * KVI_SECOND_NS)
 #define RESTORED_SEEDS_NS (29 * KVI_SECOND_NS)
 

@@ -18,9 +18,9 @@
  *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
  *    - Timestamps continue from those of the last session, however far behind the clock is.
  * 4. Members without data are not asked, because they may run on any machine. Such a member, like a
- *    client, gives its own clock no vote once another node has answered. Nodes whose version does
- *    not know CLOCK are not asked either. A distant member (peers/neighbours.h) is asked only on
- *    first contact while the time is unknown, or by a client that gets its member list from it.
+ *    client, gives its own clock no vote once another node has answered. A distant member
+ *    (peers/neighbours.h) is asked only on first contact while the time is unknown, or by a client
+ *    that gets its member list from it.
  * 5. A store without other nodes uses its own clock.
  * 6. The verdict on this node's clock (right, wrong or disputed) is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.

@@ -2,7 +2,7 @@
  * Learns the largest value that each member takes, for jobs/value_limits.h.
  *
  * 1. The limit follows from the member's memory budget, which is one of its statistics
- *    (remote/remote.h). So it needs no message of its own, and older versions report it, too.
+ *    (remote/remote.h). So it needs no message of its own.
  * 2. A member is asked when a write first needs its limit. The answer holds for the member's
  *    session, because only a restart changes a budget.
  * 3. Writes wait for the answer only during its first PATIENCE_NS. So a member that has stopped

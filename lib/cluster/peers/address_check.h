@@ -18,7 +18,7 @@
  *    leads to the connected node.
  * 4. A member that is away is not checked if another living member has its address. The living
  *    member would answer, and the reconnect would break its working connection.
- * 5. Versions without IDENTIFY ignore it. The pause between requests to them grows.
+ * 5. The pause between requests that get no answer grows.
  */
 #ifndef KVI_PEERS_ADDRESS_CHECK_H
 #define KVI_PEERS_ADDRESS_CHECK_H

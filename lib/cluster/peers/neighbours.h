@@ -21,8 +21,7 @@
 
 #include "cluster/peers/local.h"
 
-/* In a ring of up to this size, all members are neighbours. Older versions, which do not choose
- * neighbours, support no larger ring. */
+/* In a ring of up to this size, all members are neighbours. */
 #define KVI_NEIGHBOURS_ALL_MAX 64u
 
 bool kvi_neighbours_are_chosen(const kvi_ring *ring);

@@ -9,7 +9,7 @@
  * 1. The node asks when all members have adopted the plan. So each later promise is given by a
  *    majority of the new owners, too.
  * 2. The request is a read of any register that the old owner votes on, because every answer has
- *    the floor. So nodes of all versions answer.
+ *    the floor.
  * 3. For each partition, the node waits for all old owners that are not lost. It stops earlier if
  *    those that have answered with valid votes (strong/electorate.h) overlap every majority. So
  *    each promise of a majority is inherited. The plan thus also waits for absent owners that may

@@ -97,8 +97,7 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
 }
 
 /* Warns the reader that the following READ_ANSWER may be stale, because this node refuses puts
- * (coordinator/read/read.h, 7). The warning is a separate message, which older releases skip,
- * because this node might not know which release the reader runs. */
+ * (coordinator/read/read.h, 7). */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,

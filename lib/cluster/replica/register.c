@@ -169,9 +169,8 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
         /* Add the horizon entry (register.h, 6), at the generation's first counter. If the oldest
-         * writer has that very counter, the horizon goes above it. On a tie, an older release might
-         * drop the writer but keep the horizon, which would then claim that no writer was
-         * dropped. */
+         * writer has that very counter, the horizon goes above it. On a tie, the writer could be
+         * dropped and the horizon kept, which would then claim that no writer was dropped. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

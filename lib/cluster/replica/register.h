@@ -28,9 +28,9 @@
  *    also has two kinds of entries that are not writers. The *horizon* is the oldest entry, with
  *    the counter of the last dropped writer, or the generation's first if none was dropped. A
  *    *mark* has a time in its id: the entries up to its counter were written before that time.
- * 7. Nodes of version 0.1.0 drop the oldest entry with each write, down to KVI_REGISTER_WHOLE. They
- *    treat the horizon and the marks as writers. Even so, the history has every writer that wrote
- *    after its oldest entry (3).
+ * 7. A history that 0.1.0 has stored may lack the horizon and the marks, and have only
+ *    KVI_REGISTER_WHOLE entries. Even so, it has every writer that wrote after its oldest entry
+ *    (3).
  *
  * The functions do no I/O, but may allocate memory.
  */

@@ -26,7 +26,7 @@
 #define KVI_REMOVALS_KEYS_MAX 4096u
 
 /* A vote reports the bound of removed counters in kvi_wire_register_answer.epoch, with this bit
- * set. Voters of version 0.1.0 send the epoch of their ring there, which no proposer reads. */
+ * set. */
 #define KVI_REMOVALS_REPORTED (UINT64_C(1) << 63)
 
 typedef struct kvi_removals {

@@ -70,9 +70,9 @@ void kvi_survey_deinit(kvi_survey *s);
 
 void kvi_survey_begin(kvi_survey *s);
 
-/** Makes the survey synchronously from the page of a node that lacks KVI_FEATURE_SURVEYS. The page
- *  is the answer to a SCAN of the survey's whole range. Unlike in a real survey, its registers may
- *  not be durable. */
+/** Makes the survey synchronously from the page of a node that has refused it. The page is the
+ *  answer to a SCAN of the survey's whole range. Unlike in a real survey, its registers may not be
+ *  durable. */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
 void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m);

@@ -114,8 +114,8 @@ int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t coun
     if (err == KV_EINVAL && ring->target && kvi_ring_eligible_voters(ring) > 0)
         err = replace_plan(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
     if (!err && kvi_ring_find_lost_owner(made->target) != 0 && kvi_ring_eligible_voters(made) > 0) {
-        /* Here releases up to 0.3.0 make a different document, which keeps the lost members. Use
-         * another UUID than they do, because two documents must not share UUID and epoch. */
+        /* Each node computes this document by itself, so the UUID must be the one that 0.5.0
+         * computes. */
         uuid[0] ^= 1;
         err = kvi_ring_remove_lost(&made);
     }

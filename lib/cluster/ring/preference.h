@@ -9,8 +9,7 @@
  *    nodes are the fallback replicas.
  * 2. In a serving ring the nodes of a bounded list change only by a plan with all its stages
  *    (kvi_ring_plan()). A split changes no list.
- * 3. A ring whose lists are bounded stays so. Releases that store keys outside the lists cannot
- *    decode its document, so they can neither join it nor open a member's directory.
+ * 3. A ring whose lists are bounded stays so.
  *
  * These functions are pure, and run on any thread.
  */

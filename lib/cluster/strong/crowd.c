@@ -8,7 +8,7 @@
  * few PREPAREs outbid all earlier ones, and the highest stays undisturbed until the next level.
  *
  * A request that does not know of the crowd can still interrupt the winner. So writes that must
- * learn their outcome also ask the voters for a guard. Voters of older versions grant no guards.
+ * learn their outcome also ask the voters for a guard.
  */
 #include "cluster/strong/impl.h"
 

@@ -50,7 +50,7 @@ KVI_WIRE_CODEC kvi_wire_code_fragment(kvi_wire_io io, kvi_wire_fragment *m)
 }
 
 /** A special value of kvi_wire_fragment_ack.index: the envelope is longer than the receiver
- *  accepts. Older versions ignore it. */
+ *  accepts. */
 #define KVI_WIRE_FRAGMENT_TOO_LONG UINT32_MAX
 
 typedef struct kvi_wire_fragment_ack {

@@ -15,17 +15,17 @@ enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer omits the version */
     KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE of a put: refused if the disk is full */
     /* In an ACCEPT: the key cannot move to its new owners without this version, so a replica stores
-     * it even if its disk is full. Needs KVI_FEATURE_NEEDED. */
+     * it even if its disk is full. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
-    /* In a READ or PREPARE: the message includes expired_ms. Needs KVI_FEATURE_SURVEYS. */
+    /* In a READ or PREPARE: the message includes expired_ms. */
     KVI_WIRE_REGISTER_EXPIRED = 1u << 3,
     /* In an ACCEPT: a client waits for this version, so a replica with a full disk still stores it
-     * while reserved disk space is available. Needs KVI_FEATURE_NEEDED. */
+     * while reserved disk space is available. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
-    /* In a READ: the answer has the version without its value. Needs KVI_FEATURE_SURVEYS. */
+    /* In a READ: the answer has the version without its value. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
     /* In a PREPARE: the message includes rank and hold_ms. They ask for a guard: a short time in
-     * which the replica refuses other proposers (replica/guards.h). Needs KVI_FEATURE_GUARDS. */
+     * which the replica refuses other proposers (replica/guards.h). */
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 

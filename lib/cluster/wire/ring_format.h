@@ -84,7 +84,7 @@ KVI_WIRE_CODEC kvi_wire_code_ring_delta(kvi_wire_io io, kvi_wire_ring_delta *m)
 enum kvi_wire_change_type {
     KVI_WIRE_CHANGE_SERVE = 1,
     KVI_WIRE_CHANGE_ADD_SPACE = 2,
-    KVI_WIRE_CHANGE_DROP_SPACE = 3 /* needs KVI_FEATURE_DROP */
+    KVI_WIRE_CHANGE_DROP_SPACE = 3
 };
 
 /** Asks a voter to change the ring. Only ADD_SPACE has a name and a policy; otherwise they are

@@ -63,8 +63,7 @@ typedef struct kvi_wire_offer {
     /* The offer is for a direct write (coordinator/origin/origin_direct.c), and the receiver is its
      * first witness, the arbiter. It implies `strict`. */
     bool direct;
-    /* The writes that the offer contains, a list of kvi_wire_offered. Older versions omit a write
-     * whose origin is the coordinator itself. */
+    /* The writes that the offer contains, a list of kvi_wire_offered. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 

@@ -26,7 +26,7 @@
 /** What a member has answered. */
 typedef struct kvi_member_status {
     uint64_t node;
-    bool runs; /* the member has answered, or has shown that its version cannot */
+    bool runs; /* the member has answered, if only with an error */
     uint64_t numbers[KVI_WIRE_STATUS_NUMBERS];
 } kvi_member_status;
 

@@ -14,8 +14,8 @@
  * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
  *    have asked, and they keep only keys and contexts.
  * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
- *    that keys which are appended later cannot prolong the job. If that read fails, as it does with
- *    replicas of older releases, the range keeps its end.
+ *    that keys which are appended later cannot prolong the job. If that read fails, the range keeps
+ *    its end.
  *
  * The functions never block, and run on the node's owner thread.
  */

@@ -11,7 +11,7 @@
  *    prefix without a whole hash tag are all members with partitions.
  * 2. A subscription *covers* its source if the stream has confirmed the subscription, and has
  *    answered within KVI_SOURCE_SILENT_NS. Any other subscription at a reachable source is a *gap*.
- *    That includes a source whose release lacks watches, or that has no memory for the range.
+ *    That includes a source that has no memory for the range.
  * 3. The watches of a topic *doubt* all its keys, which means that they read them again, after each
  *    new ring document, when a subscription begins to cover, when a source becomes unreachable, and
  *    when the wall clock goes back. While a topic has a gap, they poll (watch.h). A document that

@@ -4,7 +4,7 @@
  *
  * A version is made under the lock of its keys, between the read and the write of this node's
  * replica, so no two writes derive a dot from the same object. A write is decided again if the
- * witnesses refuse its version, or if a replica has a newer stamp.
+ * witnesses refuse its version.
  */
 #ifndef KVI_COORDINATOR_WRITE_DECIDE_H
 #define KVI_COORDINATOR_WRITE_DECIDE_H

@@ -44,7 +44,7 @@ static void hint_done(kvi_update *u, int err)
     r->hinted = NULL;
     kvi_update_release(u, r->job->jobs->mem);
     if (!err)
-        s->hint = r->hint_round == r->round ? KVI_WRITE_HINT_WRITTEN : KVI_WRITE_HINT_NONE;
+        s->hint = KVI_WRITE_HINT_WRITTEN;
     else
         s->hint = err == KV_ENOMEM || err == KV_EBUSY ? KVI_WRITE_HINT_NONE : KVI_WRITE_HINT_FAILED;
     if (err) /* an immediate retry would probably fail in the same way */
@@ -80,7 +80,6 @@ void kvi_replicator_hint(kvi_replicator *r, kvi_slot *s)
     u->user = r;
     r->updating = true;
     r->hinted = s;
-    r->hint_round = r->round;
     s->hint = KVI_WRITE_HINT_WRITING;
     KVI_WRITE_STORY(r->request, "keep a hint for %s", kvi_job_name(r->job, s->primary.node));
     kvi_update_begin(jobs->replica->updates, u);

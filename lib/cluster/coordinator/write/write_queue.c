@@ -27,7 +27,7 @@ int kvi_write_queue_enter(kvi_writer *w)
 {
     int err;
 
-    if (w->queue.at_head || w->offer.may_commit || kvi_writer_has_written(w))
+    if (w->queue.at_head || w->offer.may_commit)
         return KV_OK;
     if (w->queue.number != 0)
         return KVI_PENDING;

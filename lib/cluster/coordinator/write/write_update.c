@@ -130,12 +130,12 @@ int kvi_writer_prepare_update(kvi_writer *w, void (*written)(kvi_update *u))
     kvi_update *u = &w->update;
     int err;
 
-    KVI_ASSERT(!w->updating);
+    KVI_ASSERT(!w->updating && !kvi_writer_has_written(w));
     /* The ring may have changed since the write began. */
-    if (!kvi_writer_has_written(w) && !kvi_write_request_may_store(&w->request))
+    if (!kvi_write_request_may_store(&w->request))
         return kvi_error_set(KV_EUNAVAILABLE, "the ring no longer assigns the key to this node");
     /* Late answers about the previous version must not count for the next one. */
-    if (kvi_writer_has_written(w) || (w->offer.rounds > 0 && !w->offer.may_commit)) {
+    if (w->offer.rounds > 0 && !w->offer.may_commit) {
         uint64_t old_id = w->job.id;
 
         err = kvi_job_renew_id(&w->job);

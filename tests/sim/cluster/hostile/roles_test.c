@@ -244,6 +244,8 @@ static kvi_wire_message draw_message(enum kvi_wire_kind kind)
     kvi_wire_message m = kvt_message(&w.draw, kind);
     const kvi_slice key = {"k", 1};
 
+    if (kind == KVI_WIRE_FEATURES) /* or the session would be refused as too old */
+        m.u.features.features |= KVI_FEATURES;
     if (kvt_rng_below(&w.draw.rng, 2))
         return m;
     if (kind == KVI_WIRE_WATCH) { /* the message asks for a new stream */
@@ -432,8 +434,9 @@ static void make_all_calls(int role, bool honest)
     use_cluster(db, role, honest);
     kv_sim_run(w.sim, CALM_NS);
     cr_assert_eq(digest_for(role), before, "role %d has changed something", role);
-    cr_assert_eq(denied() == 0, honest, "role %d: %llu messages were denied", role,
-                 (unsigned long long)denied());
+    /* An admin may send all that a client ever sends. */
+    cr_assert_eq(denied() == 0, honest || role == KV_ROLE_ADMIN,
+                 "role %d: %llu messages were denied", role, (unsigned long long)denied());
     end();
 }
 

@@ -223,7 +223,6 @@ Test(unlisted_client, a_put_outlasts_the_end_of_its_connections, .init = begin, 
     cr_assert_gt(sim->net.opened, NODES + 20, "too few connections have ended");
 }
 
-/* A node of an older version would admit a client that asks as a member, which no node reaches. */
 Test(unlisted_client, never_asks_to_join, .init = begin, .fini = end)
 {
     static unsigned sent[KVI_WIRE_KINDS]; /* the tap outlives a failed test */

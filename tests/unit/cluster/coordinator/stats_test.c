@@ -68,8 +68,9 @@ Test(coordinator_stats, time_outs)
     kvt_cluster *cl = kvt_cluster_new(42, 4, 3, NULL);
     unsigned nodes[16];
 
-    cl->old = ~0u; /* so there are no witnesses */
     cl_preflist(cl, "key", 3, nodes);
+    cl_hide_witnesses(cl, nodes[3], nodes);
+    cl_hide_witnesses(cl, nodes[0], nodes);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = cl->cut[nodes[0]][nodes[3]] = true;
     cr_assert_eq(put(cl, nodes[0], "a"), KV_EUNCERTAIN, "nobody confirms");
     cr_assert_eq(of(cl, nodes[0])->timeouts, 1);
@@ -84,8 +85,8 @@ Test(coordinator_stats, a_coordinator_that_ran_out_of_time_answers_for_it)
     kvt_cluster *cl = kvt_cluster_new(43, 4, 3, NULL);
     unsigned nodes[16];
 
-    cl->old = ~0u; /* so there are no witnesses */
     cl_preflist(cl, "key", 3, nodes);
+    cl_hide_witnesses(cl, nodes[3], nodes);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true;
     for (unsigned i = 1; i < 3; i++)
         cl->cut[nodes[i]][nodes[0]] = true;

@@ -159,12 +159,6 @@ GENERATIONS_TEST(answers_say_how_old_they_may_be)
     cr_assert_eq(sent->m.u.read_answer.generation, 5);
 }
 
-static bool has_all(void *user, uint64_t node, uint64_t features)
-{
-    (void)user, (void)node, (void)features;
-    return true;
-}
-
 static unsigned offer(kvi_slice key, const kvi_buf *object)
 {
     const kvi_wire_write_id write = {.origin = 3, .session_id = 103, .number = 1};
@@ -172,8 +166,7 @@ static unsigned offer(kvi_slice key, const kvi_buf *object)
     return kvt_offer(&t, key, object, write, false);
 }
 
-/* The first versions with witnesses do not understand OUTDATED. */
-GENERATIONS_TEST(an_offer_is_refused_in_terms_that_its_sender_knows)
+GENERATIONS_TEST(an_offer_of_an_earlier_generation_is_outdated)
 {
     char text[16];
     kvi_slice key = kvt_key_where(&t, true, 2, 0, text);
@@ -181,9 +174,6 @@ GENERATIONS_TEST(an_offer_is_refused_in_terms_that_its_sender_knows)
 
     hear(key, 5);
     kvt_effects_run(&t.fx);
-    cr_assert_eq(offer(key, &object), KVI_WIRE_VERDICT_NOT_COVERED,
-                 "an older node is told OUTDATED");
-    t.fx.cluster.has = has_all;
     cr_assert_eq(offer(key, &object), KVI_WIRE_VERDICT_OUTDATED);
     kvi_buf_deinit(&object);
 }

@@ -421,13 +421,12 @@ OVERLOAD_TEST(an_interrupted_write_asks_distant_voters_for_a_guard_once)
     cr_assert_eq(seen.guards, 0, "near voters are asked for a guard");
     kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
     cl->nodes[origin].fx.cluster.round_trip_ns = far_away;
-    cl->old = 1u << old[2];
     start_interrupted();
     while (seen.guards == 0)
         step();
     delay_all(3 * KVI_REQUEST_RESEND_NS);
     cr_assert_eq(finish(&q), KV_OK);
-    cr_assert_eq(seen.guarded, 1u << old[0] | 1u << old[1],
+    cr_assert_eq(seen.guarded, 1u << old[0] | 1u << old[1] | 1u << old[2],
                  "the voters with the bits %x are asked for a guard", seen.guarded);
-    cr_assert_eq(seen.guards, 2, "a resend renews the guard");
+    cr_assert_eq(seen.guards, 3, "a resend renews the guard");
 }

@@ -137,29 +137,8 @@ Test(coordinator_stamp, stamps_follow_a_clock_that_is_set_right)
     kvt_cluster_free(cl);
 }
 
-/* Nodes of 0.1.0a refuse to write over such a stamp, and refuse objects that were written over
- * it. */
-Test(coordinator_stamp, node_that_refuses_by_its_clock_blocks_no_write)
-{
-    for (unsigned at = 0; at < 3; at++) {
-        kvt_cluster *cl = kvt_cluster_new(17, 4, 3, NULL);
-        unsigned nodes[16];
-        cl_request q;
-
-        cl_preflist(cl, "key", 3, nodes);
-        put(cl, &q, "key", "value");
-        q.r.w = 3;
-        kvt_effects_fail(&cl->nodes[nodes[at]].fx, KVT_READ, 0, SIZE_MAX, KV_ECONFLICT);
-        cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_OK, "%s", q.r.detail);
-        cr_assert(q.r.primaries == 2 && q.r.fallbacks == 1);
-        kvt_effects_fail(&cl->nodes[nodes[at]].fx, KVT_READ, 0, 0, KV_OK);
-        cl_request_deinit(&q);
-        kvt_cluster_free(cl);
-    }
-}
-
-/* One replica runs an older version of libkv, and holds a newer stamp. The write may have been read
- * and deleted since a witness took it, so it must not get a new stamp. */
+/* One replica holds a newer stamp. The write may have been read and deleted since a witness took
+ * it, so it must not get a new stamp. */
 Test(coordinator_stamp, a_version_that_a_witness_has_taken_is_not_stamped_again)
 {
     kvt_cluster *cl = kvt_cluster_new(18, 3, 3, NULL);
@@ -170,7 +149,6 @@ Test(coordinator_stamp, a_version_that_a_witness_has_taken_is_not_stamped_again)
     cl_preflist(cl, "key", 3, nodes);
     put(cl, &q, "key", "value");
     q.r.w = KV_ALL;
-    cl->old = 1u << nodes[2];
     plant(cl, nodes[2], "key", planted);
     cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_OK, "%s", q.r.detail);
     kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);

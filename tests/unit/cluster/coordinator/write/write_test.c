@@ -311,8 +311,8 @@ Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_restarts)
     unsigned nodes[16];
     cl_request q;
 
-    cl->old = ~0u; /* so there are no witnesses */
     cl_preflist(cl, "key", 3, nodes);
+    cl_hide_witnesses(cl, nodes[4], nodes);
     cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, nodes[4], &q);
@@ -339,8 +339,8 @@ Test(coordinator_write, is_uncertain_soon_when_its_coordinator_is_out_of_reach_a
     uint64_t session_id;
     cl_request q;
 
-    cl->old = ~0u; /* so there are no witnesses */
     cl_preflist(cl, "key", 3, nodes);
+    cl_hide_witnesses(cl, nodes[4], nodes);
     cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
     put(cl, &q, "key", "value");
     kvt_cluster_begin(cl, nodes[4], &q);
@@ -413,133 +413,6 @@ Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
     cr_assert(cl_holders(cl, CL_LWW, q.r.key, "later") >= 2);
     kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
-/* Stores an object with a stamp that is ahead_ms ahead on one node only. */
-static void plant(kvt_cluster *cl, unsigned node, kvi_slice key, int64_t ahead_ms)
-{
-    const cl_node *n = &cl->nodes[node];
-    kvi_sibling s = {.value = kvi_slice_of("planted", 7)};
-    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
-    kvi_wire_object item = {CL_LWW, key, {NULL, 0}};
-    kvi_object o;
-    kvi_buf object, items;
-
-    s.dot.actor.session_id = 99;
-    s.dot.counter = (uint64_t)(n->fx.cluster.wall_ms + ahead_ms) << KVI_HLC_LOGICAL_BITS;
-    kvi_object_init(&o, &cl->mem);
-    kvi_buf_init(&object, &cl->mem);
-    kvi_buf_init(&items, &cl->mem);
-    o.lww = true;
-    cr_assert_eq(kvi_object_put(&o, NULL, &s), KV_OK);
-    cr_assert_eq(kvi_object_encode(&o, &object), KV_OK);
-    item.object = kvi_buf_slice(&object);
-    cr_assert_eq(kvi_wire_objects_put(&items, &item), KV_OK);
-    m.u.apply.space = CL_LWW;
-    m.u.apply.token = kvi_ring_token(cl->ring, key);
-    m.u.apply.items.count = 1;
-    m.u.apply.items.bytes = kvi_buf_slice(&items);
-    kvt_receive(n->r, node + 1, &m);
-    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
-    cr_assert_eq(cl_holders(cl, CL_LWW, key, "planted"), 1);
-    kvi_object_deinit(&o);
-    kvi_buf_deinit(&object);
-    kvi_buf_deinit(&items);
-}
-
-static uint64_t stamp_at(kvt_cluster *cl, unsigned node, kvi_slice key)
-{
-    uint64_t stamp;
-    kvi_object o;
-
-    kvi_object_init(&o, &cl->mem);
-    cr_assert(cl_object(cl, node, CL_LWW, key, &o));
-    stamp = kvi_object_max_stamp(&o, NULL);
-    kvi_object_deinit(&o);
-    return stamp;
-}
-
-/* Returns the only stamp in a context. */
-static uint64_t stamp_of(kvt_cluster *cl, const cl_request *q)
-{
-    kvi_buf physical;
-    kvi_vv seen;
-    uint64_t stamp;
-
-    kvi_buf_init(&physical, &cl->mem);
-    kvi_vv_init(&seen, &cl->mem);
-    cr_assert_eq(kvi_key_data(&physical, q->r.space, kvi_ring_token(cl->ring, q->r.key), q->r.key),
-                 KV_OK);
-    cr_assert_eq(kvi_context_open(kvi_buf_slice(&q->r.sealed), kvi_ring_secret(cl->ring),
-                                  kvi_buf_slice(&physical), &seen),
-                 KV_OK);
-    cr_assert_eq(seen.count, 1);
-    stamp = seen.entries[0].counter;
-    kvi_buf_deinit(&physical);
-    kvi_vv_deinit(&seen);
-    return stamp;
-}
-
-/* The version of the second round cannot be written, so the answer has the context of the first
- * one. */
-Test(coordinator_write, stamped_again_without_success_returns_the_first_context)
-{
-    kvt_cluster *cl = kvt_cluster_new(13, 3, 3, NULL);
-    unsigned nodes[16];
-    cl_request q;
-
-    cl->old = ~0u; /* with witnesses it would not be stamped again */
-    cl_preflist(cl, "key", 3, nodes);
-    put(cl, &q, "key", "value");
-    q.r.space = CL_LWW;
-    q.r.w = KV_ALL;
-    plant(cl, nodes[1], q.r.key, 500);
-    kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_WRITE, 1, 1, KV_ENOMEM);
-    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNCERTAIN);
-    cr_assert_geq(q.r.acks, 1);
-    cr_assert_eq(stamp_of(cl, &q), stamp_at(cl, nodes[0], q.r.key));
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
-/* The hint of the first round was delivered when a newer stamp on another replica causes a second
- * round. */
-Test(coordinator_write, stamped_again_reaches_a_primary_that_was_away_both_times)
-{
-    kvt_cluster *cl = kvt_cluster_new(12, 3, 3, NULL);
-    unsigned nodes[16];
-    cl_request q;
-
-    cl->old = ~0u; /* with witnesses it would not be stamped again */
-    cl_preflist(cl, "key", 3, nodes);
-    put(cl, &q, "key", "later");
-    q.r.space = CL_LWW;
-    q.r.w = KV_ALL;
-    q.r.timeout_ns = 30 * KVI_SECOND_NS;
-    plant(cl, nodes[1], q.r.key, 500);
-    kvt_cluster_begin(cl, nodes[0], &q);
-    kvt_cluster_step(cl);
-    cl_isolate(cl, nodes[1], true);
-    cl_isolate(cl, nodes[2], true);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 1);
-    cl_isolate(cl, nodes[2], false);
-    kvt_cluster_run_ns(cl, 15 * KVI_SECOND_NS);
-    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[0]].r->replica.hints, nodes[2] + 1), 0);
-    cr_assert_eq(q.dones, 0);
-
-    cl_isolate(cl, nodes[1], false);
-    cl_isolate(cl, nodes[2], true);
-    while (q.dones == 0)
-        kvt_cluster_step(cl);
-    cr_assert_eq(q.r.err, KV_EUNCERTAIN, "%s", q.r.detail);
-    cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
-    cl_isolate(cl, nodes[2], false);
-    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
-    for (unsigned i = 0; i < 3; i++)
-        cr_assert_eq(stamp_at(cl, i, q.r.key), stamp_at(cl, nodes[0], q.r.key), "node %u", i);
     cl_request_deinit(&q);
     kvt_cluster_free(cl);
 }
