@@ -251,7 +251,7 @@ static void walk(c1_clients *c, unsigned machine)
         while ((reverse ? c1_previous_entry : c1_next_entry)(&a, it, &e) == KV_OK) {
             if (reverse && c1_key_named(e.key) >= last)
                 c1_oracle_report(c->oracle, "a reverse walk is not in descending order");
-            last = c1_key_named(e.key);
+            last = c1_key_named(e.key) + !!(e.flags & KV_ENTRY_MORE_SIBLINGS);
             c1_oracle_scanned(c->oracle, e.key, &e.value);
         }
         kv_iter_close(it);
