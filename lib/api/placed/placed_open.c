@@ -22,7 +22,8 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     kvi_new_session session = {
         .lsm = s->lsm,
         .env = &s->env,
-        .options = {set->transport ? set->advertise : NULL, set->restored, set->rejoins},
+        .options = {set->transport ? set->advertise : NULL, set->restored, set->rejoins,
+                    set->client},
         .new_cluster = set->new_cluster,
         .unlogged = !kvi_api_logged(s) && set->transport && set->weight > 0,
         .write = write_records,
@@ -30,9 +31,13 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     };
     int err = kvi_identity_next(s->lsm, &s->env, &c->identity);
 
-    /* A read-only session is invisible to other nodes and stores no records. */
-    if (err || s->read_only)
+    if (err)
         return err;
+    /* A read-only session is invisible to other nodes and stores no records. As with KV_RESTORED, a
+     * copy that waits to join takes the id of its original, which its ring document lists. */
+    if (s->read_only)
+        return kvi_directory_check(s->lsm, &s->env, &(kvi_directory_options){.restored = true},
+                                   &c->identity, &c->directory);
     err = kvi_new_session_write(&session, &c->identity, &c->directory);
     if (err)
         return err;
@@ -71,6 +76,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .value_max = s->value_max,
         .batch_max = s->batch_max,
         .create = set->create,
+        .any_layout = set->layout != KV_PLACED,
         .transport = set->transport,
         .listen = set->listen,
         .advertise = set->advertise,

@@ -184,7 +184,7 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
         return err;
     if (here.birth_mark != 0)
         o.birth_mark = here.birth_mark;
-    else if (ask->address && o.birth_mark == 0)
+    else if ((ask->address || ask->client) && o.birth_mark == 0)
         o.birth_mark = KVI_DIRECTORY_NO_MARK;
     *id = next;
     *out = o;

@@ -32,8 +32,8 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
-/* Recorded as birth_mark if the file system keeps no creation times. It differs from 0, which is
- * recorded only until the store is first opened with a network. */
+/* Recorded as birth_mark if the file system keeps no creation times, or the store does not listen.
+ * It differs from 0, which is recorded only until the store is first opened with a network. */
 #define KVI_DIRECTORY_NO_MARK 1u
 
 /** The directory that the node's identity belongs to. The fields from `salvaged` on describe the
@@ -52,9 +52,10 @@ typedef struct kvi_directory {
 } kvi_directory;
 
 typedef struct kvi_directory_options {
-    const char *address; /* where other nodes reach this one; NULL: there is no network */
+    const char *address; /* where other nodes reach this one; NULL: it does not listen */
     bool restored;       /* KV_RESTORED: the node keeps its identity, even in a copied directory */
     bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity */
+    bool client;         /* KV_CLIENT: there is a network, even without an address */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and

@@ -17,15 +17,6 @@ int kvi_document_read(kvi_membership *m, kvi_lsm *lsm, char letter, kvi_ring **o
     return err;
 }
 
-/* Returns true if the first ring document must stay in memory only. A store that was opened before
- * and still has no document may be waiting to join a cluster. Merely opening it without a network
- * must not turn it into a cluster of its own. Only its first request does that, by making a second
- * document, which is written. */
-static bool is_provisional(const kvi_membership *m)
-{
-    return !m->ring && !m->local->has_network && m->identity->stored.incarnation > 1;
-}
-
 bool kvi_document_write(kvi_membership *m, kvi_ring *ring)
 {
     if (m->local->next)
@@ -36,10 +27,6 @@ bool kvi_document_write(kvi_membership *m, kvi_ring *ring)
     m->ring_write.second = kvi_buf_slice(&m->history.next);
     m->ring_write.second_letter = KVI_RECORD_TRAIL;
     m->local->next = ring;
-    if (is_provisional(m)) {
-        kvi_record_pretend(m->identity, &m->ring_write);
-        return true;
-    }
     kvi_record_begin(m->identity,
                      kvi_ring_member_of(ring, m->cluster->self) ? KVI_RECORD_RING
                                                                 : KVI_RECORD_CLIENT,

@@ -210,6 +210,7 @@ typedef struct kvi_membership_config {
     uint16_t weight;
     bool restored;          /* KV_RESTORED: may go on after losing most voters (force_new.c) */
     bool create;            /* KV_CREATE; not needed by a store that has never had a network */
+    bool any_layout;        /* the options do not ask for a placed store */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */

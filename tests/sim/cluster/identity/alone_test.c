@@ -97,55 +97,50 @@ Test(alone, a_copy_of_the_only_node_is_a_cluster_of_its_own, .init = begin_alone
     }
 }
 
-Test(alone, opening_a_store_that_waits_to_join_creates_no_cluster, .init = begin_alone,
-     .fini = end_cluster)
+enum { CLIENT = 1, NO_LISTEN = 2, NO_BIRTH_TIMES = 4, COPY = 8 };
+
+/* Machine 1 starts while it cannot reach its seed. Then tools open it without a network. */
+static void joins_after_requests_without_a_network(unsigned variant)
 {
-    kv_options o = KV_OPTIONS_INIT;
-    kv *inspected;
+    kv_options usual = KV_OPTIONS_INIT, tool = KV_OPTIONS_INIT;
 
-    open_at(1, "m2");
-    OK(kv_sim_crash(sim, 1, KV_SIM_PROCESS_END));
-    OK(kv_sim_open(sim, 1, &o, &inspected));
-    OK(kv_close(inspected));
-    o.flags = KV_READ_ONLY;
-    OK(kv_sim_open(sim, 1, &o, &inspected));
-    cr_assert_eq(kv_get(inspected, "both", 4, NULL, NULL), KV_ENOTFOUND);
-    OK(kv_close(inspected));
-    kv_sim_cut(sim, 1, 0, 1);
-    open_at(1, "m0");
-    cr_assert_eq(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL), KV_EUNAVAILABLE);
-    kv_sim_heal(sim);
-    kv_sim_run(sim, 20 * SECOND);
-    OK(kv_get(machines[1], "both", 4, NULL, NULL));
-}
-
-static void joins_after_requests_without_a_network(bool has_birth_marks)
-{
-    const kv_options o = KV_OPTIONS_INIT;
-
-    sim->machines[1].env.fs->no_birth_times = !has_birth_marks;
-    open_at(1, "m2");
+    usual.listen = variant & NO_LISTEN ? NULL : "anything";
+    usual.flags = variant & CLIENT ? KV_CLIENT : variant & COPY ? KV_REJOIN : 0;
+    usual.seeds = (const char *const[]){"m0"};
+    usual.seed_count = 1;
+    if (variant & COPY)
+        copy_store();
+    sim->machines[1].env.fs->no_birth_times = variant & NO_BIRTH_TIMES;
+    isolate_machine(1);
+    OK(kv_sim_open(sim, 1, &usual, &machines[1]));
     OK(kv_sim_crash(sim, 1, KV_SIM_POWER_LOSS));
     for (unsigned i = 0; i < 2; i++) {
-        OK(kv_sim_open(sim, 1, &o, &machines[1]));
-        cr_assert_eq(kv_get(machines[1], "both", 4, NULL, NULL), KV_EUNAVAILABLE);
-        cr_assert_eq(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL), KV_EUNAVAILABLE);
-        cr_assert_not_null(strstr(kv_error_detail(), "has not joined"), "%s", kv_error_detail());
-        OK(kv_close(machines[1]));
+        tool.layout = i == 0 ? KV_LAYOUT_DEFAULT : KV_PLACED;
+        OK(kv_sim_open(sim, 1, &tool, &machines[1]));
+        cr_assert_eq(kv_get(machines[1], "both", 4, NULL, NULL), KV_EUNAVAILABLE, "%u", variant);
+        FAILS(kv_put(machines[1], "own", 3, "value", 5, NULL, NULL), KV_EUNAVAILABLE,
+              "has not joined");
+        close_machine(1);
     }
-    open_at(1, "m0");
+    tool.flags = KV_READ_ONLY;
+    OK(kv_sim_open(sim, 1, &tool, &machines[1]));
+    cr_assert_eq(kv_get(machines[1], "both", 4, NULL, NULL), variant & COPY ? KV_OK : KV_ENOTFOUND);
+    close_machine(1);
+    kv_sim_heal(sim);
+    OK(kv_sim_open(sim, 1, &usual, &machines[1]));
     kv_sim_run(sim, 20 * SECOND);
     OK(kv_get(machines[1], "both", 4, NULL, NULL));
 }
 
-Test(alone, a_store_that_has_not_joined_refuses_requests, .init = begin_alone, .fini = end_cluster)
+Test(alone, a_store_that_has_not_joined_refuses_requests)
 {
-    joins_after_requests_without_a_network(true);
-}
+    static const unsigned roles[] = {0, CLIENT, CLIENT | NO_LISTEN, COPY};
 
-Test(alone, it_needs_no_birth_mark_for_that, .init = begin_alone, .fini = end_cluster)
-{
-    joins_after_requests_without_a_network(false);
+    for (unsigned i = 0; i < 2 * sizeof roles / sizeof *roles; i++) {
+        begin_alone();
+        joins_after_requests_without_a_network(roles[i / 2] | (i % 2 ? NO_BIRTH_TIMES : 0));
+        end_cluster();
+    }
 }
 
 Test(alone, a_store_that_has_not_joined_creates_a_cluster_if_asked, .init = begin_alone,

@@ -78,7 +78,7 @@ static void go_to_copy(home *h, const char *path)
 
 static kvi_directory next(home *h, const char *address, bool restored)
 {
-    const kvi_directory_options ask = {address, restored, false};
+    const kvi_directory_options ask = {.address = address, .restored = restored};
     uint8_t bytes[KVI_RECORD_DIRECTORY_LEN], identity[KVI_RECORD_IDENTITY_LEN];
     uint8_t place[KVI_RECORD_BIRTH_MARK_LEN];
     kvi_directory o;
@@ -348,7 +348,7 @@ Test(identity_directory, removed_node_returns_as_a_new_one)
 Test(identity_directory, a_malformed_record_is_corrupt)
 {
     static const uint8_t bytes[KVI_RECORD_DIRECTORY_LEN] = {KVI_RECORD_VERSION + 1};
-    const kvi_directory_options ask = {"m0", false, false};
+    const kvi_directory_options ask = {.address = "m0"};
     home h = begin(1);
     kvi_node_identity id = h.id;
     kvi_directory o = {.copy = 1, .former = 2, .birth_mark = 3};
