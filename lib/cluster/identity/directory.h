@@ -13,7 +13,7 @@
  *    may return at any address. If the old or the new mark is unknown, this case does not apply.
  *    (d) The member was removed or declared lost, and the others have continued without it.
  * 3. The copy keeps its old ring document until it adopts one that lists the new node. Until then
- *    it finds the members in the old document, and KV_RESTORED can bring back its old identity.
+ *    KV_RESTORED can bring back its old identity. At a new address it contacts only its seeds.
  * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. It
  *    gets a new one if another node reports it as a duplicate or as removed, which shows that the
  *    cluster has grown since. The original may still run and admit members, so a copy that is

@@ -167,7 +167,10 @@ static void disturb(world *w)
         w->state[removed] = "removed node that was opened again";
     }
     w->state[BACKUP] = below(w, 2) == 0 ? "copy" : "restored backup";
-    start(w, BACKUP, KV_JOIN, w->state[BACKUP][0] == 'r' ? KV_RESTORED : 0, 0);
+    if (w->state[BACKUP][0] == 'r')
+        start(w, BACKUP, KV_JOIN, KV_RESTORED, 0);
+    else
+        start(w, BACKUP, KV_JOIN, 0, (1u << w->members) - 1);
     kv_sim_run(w->sim, below(w, 2) * 20 * SECOND);
     for (unsigned i = 0; i < FOUNDER; i++) {
         w->paused[i] = w->db[i] && below(w, 6) == 0;

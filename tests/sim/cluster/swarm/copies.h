@@ -30,7 +30,7 @@ typedef struct c1_drill_machine {
 } c1_drill_machine;
 
 typedef struct c1_drill {
-    uint32_t flag;        /* KV_RESTORED or KV_NEW_CLUSTER */
+    uint32_t flag;        /* KV_RESTORED, KV_NEW_CLUSTER or 0 */
     bool live_seeds;      /* its seeds include the nodes of the cluster */
     unsigned count;       /* of its nodes; its client is on the next machine */
     uint64_t apart_until; /* until then it cannot reach the cluster */

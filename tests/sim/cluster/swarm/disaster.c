@@ -18,6 +18,7 @@ void disaster_start(disaster *d, unsigned machine)
     const char *seeds[DISASTER_NODES];
     kv_policy policy = KV_POLICY_INIT;
     kv_options o = KV_OPTIONS_INIT;
+    int err;
 
     for (unsigned i = 0; m->has_seeds && i < d->joined; i++)
         seeds[o.seed_count++] = d->machines[i].address;
@@ -29,7 +30,13 @@ void disaster_start(disaster *d, unsigned machine)
     o.flags = m->flags;
     m->flags = 0;
     c1_keys_set(d->sim, machine, &o);
-    DISASTER_OK(d, kv_sim_open(d->sim, machine, &o, &m->db));
+    err = kv_sim_open(d->sim, machine, &o, &m->db);
+    if (err == KV_EINVAL && !m->has_seeds && m->address[0] == 'x') {
+        m->has_seeds = true; /* a copy at a new address needs them */
+        disaster_start(d, machine);
+        return;
+    }
+    DISASTER_OK(d, err);
 }
 
 void disaster_stop(disaster *d, unsigned machine)

@@ -3,7 +3,8 @@
  *
  * The backups are of different moments. Their nodes start in any order and crash, and at first may
  * not reach the cluster. They write the keys of the oracle, which reports such a value in the
- * cluster. Drills that kv_recovery(7) calls unsafe with KV_RESTORED use KV_NEW_CLUSTER.
+ * cluster. Drills that kv_recovery(7) calls unsafe with KV_RESTORED use KV_NEW_CLUSTER. Some
+ * operators forget the flag. Their copies have only each other as seeds, and need not serve.
  */
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +34,9 @@ void c1_drill_init(c1_copies *x)
     if (c1_chance(&x->rng, 40))
         d->apart_until = now + c1_between(&x->rng, BACKUPS_NS, C1_FAULTY_NS);
     d->count = p->machines;
-    if (own || (d->apart_until == 0 && !p->crashes && !p->cuts && !p->pauses)) {
+    if (c1_chance(&x->rng, 15)) {
+        d->flag = 0;
+    } else if (own || (d->apart_until == 0 && !p->crashes && !p->cuts && !p->pauses)) {
         d->live_seeds = c1_chance(&x->rng, 50);
         if (c1_chance(&x->rng, 40))
             d->count = (unsigned)c1_between(&x->rng, 1, p->machines);
@@ -204,7 +207,7 @@ void c1_drill_end(c1_copies *x)
         d->machines[i].backup_at = d->machines[i].open_at = 0;
     d->put_at = UINT64_MAX;
     c1_drill_step(x);
-    for (unsigned i = 0; d->count == x->plan->machines && i < serving; i++)
+    for (unsigned i = 0; d->flag != 0 && d->count == x->plan->machines && i < serving; i++)
         if (d->machines[i].db && !put(x, d->machines[i].db, OF_DRILL))
             c1_oracle_report(x->oracle, "drill: its machine %u takes no put: %s", i,
                              kv_error_detail());
