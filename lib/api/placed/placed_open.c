@@ -153,8 +153,6 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     err = identify(s, set, &c);
     if (!err)
         err = kvi_node_open(&c, &s->node);
-    if (c.directory.old_document.mem)
-        kvi_buf_deinit(&c.directory.old_document);
     if (err)
         return err;
     err = check_policy(s, set, &wanted);

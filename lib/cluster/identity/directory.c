@@ -7,7 +7,6 @@
 
 #include "cluster/ring/ring.h"
 #include "system/base/bytes.h"
-#include "system/base/check.h"
 #include "system/base/error.h"
 
 void kvi_directory_encode(const kvi_directory *o, uint8_t out[KVI_RECORD_DIRECTORY_LEN])
@@ -109,18 +108,6 @@ static bool is_salvaged(const kvi_directory *o, const directory *here)
            !was_called_a_copy(o, here);
 }
 
-/* Returns true if the directory is a copy that is opened at a new address, so that the original
- * might still be running at the old one. Called only for a ring with one member. */
-static bool needs_new_uuid(const kvi_ring *ring, const kvi_directory *o,
-                           const kvi_directory_options *ask, uint64_t node_id,
-                           const directory *here)
-{
-    const kvi_ring_member *self = kvi_ring_member_of(ring, node_id);
-    bool copied = o->copy != here->copy || marks_differ(o, here);
-
-    return copied && !is_salvaged(o, here) && self && strcmp(self->address, ask->address) != 0;
-}
-
 static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directory_options *ask,
                   const directory *here, kvi_node_identity *id, kvi_directory *o)
 {
@@ -137,10 +124,14 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
         id->node_id = o->former;
     if (ask->restored ||
         (members == 1 && ask->address && !ask->rejoins && !was_contradicted(o, here))) {
-        bool split = !ask->restored && needs_new_uuid(ring, o, ask, was, here);
+        bool unchecked = !ask->restored && self && !is_salvaged(o, here) &&
+                         (o->copy != here->copy || marks_differ(o, here));
 
-        *o = (kvi_directory){
-            .copy = here->copy, .birth_mark = o->birth_mark, .needs_new_uuid = split};
+        *o = (kvi_directory){.copy = unchecked ? o->copy : here->copy,
+                             .birth_mark = o->birth_mark,
+                             .unchecked = unchecked,
+                             .needs_new_uuid =
+                                 unchecked && strcmp(self->address, ask->address) != 0};
         return KV_OK;
     }
     if (!ask->address || !(is_copy(ring, o, ask, id->node_id, here) || here->gone))
@@ -182,34 +173,12 @@ int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory
     kvi_ring_free(ring);
     if (err)
         return err;
-    if (here.birth_mark != 0)
-        o.birth_mark = here.birth_mark;
-    else if ((ask->address || ask->client) && o.birth_mark == 0)
-        o.birth_mark = KVI_DIRECTORY_NO_MARK;
+    o.own_birth_mark = here.birth_mark != 0 ? here.birth_mark : o.birth_mark;
+    if ((ask->address || ask->client) && o.own_birth_mark == 0)
+        o.own_birth_mark = KVI_DIRECTORY_NO_MARK;
+    if (!o.unchecked)
+        o.birth_mark = o.own_birth_mark;
     *id = next;
     *out = o;
     return KV_OK;
-}
-
-int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_directory *o, kvi_buf *out)
-{
-    uint8_t uuid[16];
-    kvi_ring *ring, *renamed = NULL;
-    int err = env->rand->fill(env->rand, uuid, sizeof uuid);
-
-    if (!err)
-        err = kvi_directory_read_ring(lsm, env->mem, &ring);
-    if (err)
-        return err;
-    KVI_ASSERT(ring != NULL);
-    memcpy(o->old_uuid, kvi_ring_uuid(ring), sizeof o->old_uuid);
-    kvi_buf_init(&o->old_document, env->mem);
-    err = kvi_ring_encode(ring, &o->old_document);
-    if (!err)
-        err = kvi_ring_rename(ring, uuid, &renamed);
-    if (!err)
-        err = kvi_ring_encode(renamed, out);
-    kvi_ring_free(ring);
-    kvi_ring_free(renamed);
-    return err;
 }

@@ -17,9 +17,9 @@
  * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. It
  *    gets a new one if another node reports it as a duplicate or as removed, which shows that the
  *    cluster has grown since. The original may still run and admit members, so a copy that is
- *    opened at another address gets a new cluster UUID, and the two clusters never mix. If its
- *    seeds show at startup that the old cluster has grown, the copy takes the old UUID back
- *    (membership/startup.c).
+ *    opened at another address gets a new cluster UUID, and the two clusters never mix. Until its
+ *    seeds had their time to show that the cluster has grown (membership/startup.c), the copy is
+ *    *unchecked*: it keeps the records of its original, so a restart repeats the check.
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -44,11 +44,10 @@ typedef struct kvi_directory {
      * until the new node has weight in the ring (decisions/missed.c). */
     uint64_t former;
     uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(); a separate record */
-    bool salvaged; /* node `former` cannot return: this is its own directory, after a salvage */
-    bool needs_new_uuid;  /* a one-member cluster was copied, and the copy needs its own UUID */
-    uint8_t old_uuid[16]; /* the cluster's previous UUID, if needs_new_uuid is set */
-    /** The ring document with old_uuid; the caller frees it once the node is open. */
-    kvi_buf old_document;
+    bool salvaged;  /* node `former` cannot return: this is its own directory, after a salvage */
+    bool unchecked; /* see 4; `copy` and `birth_mark` are still those of the original */
+    bool needs_new_uuid;     /* the unchecked copy is at another address, and has the old UUID */
+    uint64_t own_birth_mark; /* replaces birth_mark after the check */
 } kvi_directory;
 
 typedef struct kvi_directory_options {
@@ -62,12 +61,6 @@ typedef struct kvi_directory_options {
  *  replaces it if not. The caller writes *out together with *id. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory_options *ask,
                         kvi_node_identity *id, kvi_directory *out) KVI_NODISCARD;
-
-/** Encodes the ring document under a new UUID, for a copy whose `needs_new_uuid` is set. The caller
- *  writes it before the record of the directory. After a crash between the two writes, the next
- *  session repeats both. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
-int kvi_directory_new_cluster(kvi_lsm *lsm, const kvi_os_env *env, kvi_directory *o, kvi_buf *out)
-    KVI_NODISCARD;
 
 /** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
 int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,

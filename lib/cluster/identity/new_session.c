@@ -41,25 +41,6 @@ static int continue_lineage(kvi_new_session *s, const kvi_node_identity *id)
     return write_batch(s, &b);
 }
 
-static int become_another_cluster(kvi_new_session *s, kvi_directory *directory)
-{
-    kvi_record_batch b = {0};
-    kvi_buf ring;
-    int err;
-
-    kvi_buf_init(&ring, s->env->mem);
-    err = kvi_directory_new_cluster(s->lsm, s->env, directory, &ring);
-    if (!err) {
-        kvi_record_batch_add(&b, KVI_RECORD_RING, kvi_buf_slice(&ring));
-        err = write_batch(s, &b);
-    }
-    kvi_buf_deinit(&ring);
-    if (!err)
-        kvi_os_log(s->env, KV_LOG_WARN, "copy-is-another-cluster",
-                   kvi_log_text("why", "the only member of its cluster was copied"));
-    return err;
-}
-
 static int note_backup(kvi_new_session *s, uint64_t node_id, const kvi_directory *directory)
 {
     const kvi_backup_options ask = {s->options.address, s->new_cluster, node_id, directory};
@@ -121,8 +102,6 @@ int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directo
 
     if (!err)
         err = continue_lineage(s, id);
-    if (!err && directory->needs_new_uuid)
-        err = become_another_cluster(s, directory);
     if (!err && s->options.restored && s->options.address)
         err = note_backup(s, id->node_id, directory);
     if (err)

@@ -20,7 +20,7 @@ typedef struct kvi_new_session {
 } kvi_new_session;
 
 /** Writes the records of the session. *id is from kvi_identity_next(); a copied directory gets
- *  another node id in it. The caller frees directory->old_document, also after a failure. */
+ *  another node id in it. */
 int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directory *directory)
     KVI_NODISCARD;
 

@@ -162,7 +162,8 @@ struct kvi_membership {
         uint64_t ping_at;
         /** When the node stops waiting for its seeds; 0: it is still waiting for the members. */
         uint64_t seeds_until_ns;
-    } startup; /* the state of startup.c */
+        bool settling; /* the copy of an only member has passed the check, and records that */
+    } startup;         /* the state of startup.c */
     struct {
         uint64_t began_ns; /* when the wait to learn which members run began; 0: not yet */
         uint64_t quiet_ns; /* when the wait for members without a gossip record ends; 0: not set */
@@ -285,7 +286,7 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
                          enum kvi_trail_verdict verdict);
 /** Returns true while a starting member waits for a seed to report its ring epoch. send: also asks
  *  those seeds again. late: the startup check's wait for the members has timed out, so only seeds
- *  that are not members are still awaited. */
+ *  that are not members are still awaited. An unchecked copy then also waits for its records. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);

@@ -19,6 +19,9 @@
  *    Once a member or the ring document has its new address, the backup belongs with the restored
  *    nodes, and awaits the document from them. It must not contact the node that reported the
  *    epoch, because the original cluster would accept the backup and its writes.
+ * 7. An unchecked copy of an only member (identity/directory.h, 4) ends its check by recording that
+ *    the directory is its own. At another address it first adopts its document under a new UUID.
+ *    After a crash between the two writes, the next session repeats both.
  *
  * All functions run on the node's owner thread.
  */
@@ -33,14 +36,10 @@
 
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
-    const kvi_directory *d = &m->identity->directory;
-    /* Subtract the one epoch that giving a copied directory a new UUID has added. */
-    uint64_t own = kvi_ring_epoch(m->ring) - d->needs_new_uuid;
-
-    if (m->cluster->status != KVI_STATUS_CHECKING || h->from_node == m->cluster->self ||
-        h->epoch <= kvi_max_u64(own, m->startup.epoch) ||
-        memcmp(h->uuid, d->needs_new_uuid ? d->old_uuid : kvi_ring_uuid(m->ring), sizeof h->uuid) !=
-            0)
+    if (m->cluster->status != KVI_STATUS_CHECKING || m->startup.settling ||
+        h->from_node == m->cluster->self ||
+        h->epoch <= kvi_max_u64(kvi_ring_epoch(m->ring), m->startup.epoch) ||
+        memcmp(h->uuid, kvi_ring_uuid(m->ring), sizeof h->uuid) != 0)
         return;
     m->startup.epoch = h->epoch;
     m->startup.informant = h->from_node;
@@ -71,7 +70,7 @@ static void keep_only_pending_seeds(kvi_membership *m)
         kvi_startup_skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
 }
 
-bool kvi_startup_ask(kvi_membership *m, bool send, bool late)
+static bool awaits_seeds(kvi_membership *m, bool send, bool late)
 {
     const kvi_map *peers = &m->local->peers->map;
 
@@ -89,6 +88,31 @@ bool kvi_startup_ask(kvi_membership *m, bool send, bool late)
             (void)kvi_question_send(m, peer->address, KVI_SEEDS_MAX);
     }
     return m->startup.seeds != 0;
+}
+
+/** Begins the next write of 7. After a failure, the next call repeats it. */
+static void settle(kvi_membership *m)
+{
+    uint8_t uuid[KVI_WIRE_UUID_LEN];
+    kvi_ring *renamed = NULL;
+
+    m->startup.settling = true;
+    if (!m->identity->directory.needs_new_uuid)
+        kvi_identity_record_directory(m->identity);
+    else if (m->local->rand->fill(m->local->rand, uuid, sizeof uuid) ||
+             kvi_ring_rename(m->ring, uuid, &renamed) || !kvi_document_write(m, renamed))
+        kvi_ring_free(renamed);
+}
+
+bool kvi_startup_ask(kvi_membership *m, bool send, bool late)
+{
+    if (!m->startup.settling && awaits_seeds(m, send, late))
+        return true;
+    if (!m->identity->directory.unchecked || m->startup.epoch != 0)
+        return false;
+    if (send)
+        settle(m);
+    return true;
 }
 
 static bool is_behind(const kvi_membership *m)

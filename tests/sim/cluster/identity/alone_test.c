@@ -86,6 +86,10 @@ Test(alone, a_copy_of_the_only_node_is_a_cluster_of_its_own, .init = begin_alone
         open_at(2 + i, seeds[i]);
     }
     kv_sim_run(sim, 60 * SECOND);
+    close_machine(1);
+    open_at(1, "m0");
+    cr_assert_eq(machines[1]->store->node->cluster.self, machines[0]->store->node->cluster.self,
+                 "the directory still counts as a copy");
     for (unsigned i = 0; i < 2; i++) {
         kv_result r = KV_RESULT_INIT;
 

@@ -94,14 +94,6 @@ static kvi_directory next(home *h, const char *address, bool restored)
     return o;
 }
 
-/* Returns the record with this letter. Initializes out, which owns the bytes. */
-static kvi_slice record(const home *h, char letter, kvi_buf *out)
-{
-    kvi_buf_init(out, &h->n->mem);
-    OK(kvi_record_read(h->m->lsm, letter, out));
-    return kvi_buf_slice(out);
-}
-
 Test(identity_directory, directory_keeps_its_identity)
 {
     home h = begin(3);
@@ -197,7 +189,7 @@ Test(identity_directory, single_node_restored_at_its_address_keeps_its_identity)
 
     go_to_copy(&h, "copy");
     o = next(&h, "m0", false);
-    cr_assert(h.id.node_id == node && o.former == 0 && o.copy == kvi_lsm_copy(h.m->lsm));
+    cr_assert(h.id.node_id == node && o.former == 0 && o.unchecked);
     cr_assert_not(o.needs_new_uuid, "it was restored at its address");
     end(&h);
 }
@@ -205,30 +197,14 @@ Test(identity_directory, single_node_restored_at_its_address_keeps_its_identity)
 /* The original may still be in use at its own address. */
 Test(identity_directory, copy_of_a_single_node_is_another_cluster)
 {
-    kvi_directory renamed;
     home h = begin(1);
     uint64_t node = h.id.node_id;
-    uint8_t uuid[16];
-    kvi_ring *ring;
-    kvi_buf bytes;
 
-    OK(kvi_ring_decode(&h.n->mem, record(&h, KVI_RECORD_RING, &bytes), &ring));
-    memcpy(uuid, kvi_ring_uuid(ring), sizeof uuid);
-    kvi_ring_free(ring);
-    kvi_buf_deinit(&bytes);
     cr_assert_not(next(&h, "elsewhere", false).needs_new_uuid, "it has moved");
     go_to_copy(&h, "copy");
     cr_assert_not(next(&h, NULL, false).needs_new_uuid, "to look into it decides nothing");
     cr_assert(next(&h, "elsewhere", false).needs_new_uuid && h.id.node_id == node);
-    kvi_buf_init(&bytes, &h.n->mem);
-    OK(kvi_directory_new_cluster(h.m->lsm, &h.m->env.os, &renamed, &bytes));
-    kvi_buf_deinit(&renamed.old_document);
-    OK(kvi_ring_decode(&h.n->mem, kvi_buf_slice(&bytes), &ring));
-    cr_assert_neq(memcmp(kvi_ring_uuid(ring), uuid, sizeof uuid), 0);
-    cr_assert_not_null(kvi_ring_member_of(ring, node));
-    kvi_ring_free(ring);
-    kvi_buf_deinit(&bytes);
-    cr_assert_not(next(&h, "elsewhere", false).needs_new_uuid, "once is enough");
+    cr_assert(next(&h, "elsewhere", false).needs_new_uuid, "its check has not ended");
     go_to_copy(&h, "another");
     cr_assert_not(next(&h, "anywhere", true).needs_new_uuid, "the original is gone");
     end(&h);
