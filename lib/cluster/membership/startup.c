@@ -29,10 +29,11 @@
 
 /* How long a starting node waits, after the wait for members, for a seed whose connection has not
  * failed. Such a seed may never answer, like a stopped process. An ordinary start must end within
- * the default timeout of its first request. A restored backup is known to be old, so it waits
- * longer. */
-#define SEEDS_NS          (3 * KVI_SECOND_NS)
-#define RESTORED_SEEDS_NS (29 * KVI_SECOND_NS)
+ * the default timeout of its first request. A backup is known to be old, so it waits longer, with
+ * or without KV_RESTORED. That needs KV_TRANSPORT_REPORTS, or each seed that has not started would
+ * keep the backups of a cluster from finding each other in time (identity/probation.h). */
+#define SEEDS_NS        (3 * KVI_SECOND_NS)
+#define BACKUP_SEEDS_NS (29 * KVI_SECOND_NS)
 
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address)
 {
@@ -54,18 +55,15 @@ void kvi_startup_skip_seed(kvi_membership *m, const char *address)
 }
 
 /** Sets the deadline for the seeds' answers, and stops waiting for seeds that are members, which
- *  have timed out already. Without KV_TRANSPORT_REPORTS a dead seed would always cost the full
- *  wait, so then only a restored backup waits, and only for SEEDS_NS. */
+ *  have timed out already. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
-    bool restored = m->decisions->watermarks->restored;
+    bool backup = m->decisions->watermarks->restored || m->identity->directory.unchecked;
+    bool reports = peers->transport->flags & KV_TRANSPORT_REPORTS;
 
-    m->startup.seeds_until_ns = m->cluster->now_ns;
-    if (peers->transport->flags & KV_TRANSPORT_REPORTS)
-        m->startup.seeds_until_ns += restored ? RESTORED_SEEDS_NS : SEEDS_NS;
-    else if (restored)
-        m->startup.seeds_until_ns += SEEDS_NS;
+    m->startup.seeds_until_ns =
+        m->cluster->now_ns + (backup && reports ? BACKUP_SEEDS_NS : SEEDS_NS);
     KVI_MAP_EACH(i, &peers->map)
         kvi_startup_skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
 }

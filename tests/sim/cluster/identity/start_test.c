@@ -101,45 +101,54 @@ Test(start, health_names_a_member_that_meets_the_others, .init = begin_machines,
     kv_sim_pause(sim, 1, 0);
 }
 
-/* The simulator reports unreachable nodes only to a node with KV_CREATE. */
-static void restore_beside_slow_seeds(uint8_t how, uint64_t slow_ns)
+enum { REPORTS = 1, RESTORED = 2, MOVED = 4, RESTARTS = 8, SNAPSHOT = 16, VARIANTS = 32 };
+
+/* The simulator reports unreachable nodes only to a node with KV_CREATE. A snapshot is not known to
+ * be old, and KV_RESTORED holds for one session, so these wait only as an ordinary start does. */
+static void restore_beside_slow_seeds(unsigned variant)
 {
+    uint8_t how = variant & REPORTS ? KV_CREATE : KV_JOIN;
+    bool is_known = variant & RESTORED ? !(variant & RESTARTS) : !(variant & SNAPSHOT);
     kv_op brief = KV_OP_INIT;
 
     start(0, 1, 0);
     kv_sim_run(sim, 10 * SECOND);
     OK(kv_put(machines[0], "key", 3, "old", 3, NULL, NULL));
     OK(kv_checkpoint(machines[0], "backup"));
+    OK(kv_sim_copy_disk(sim, 0, 3));
     for (unsigned i = 1; i < 3; i++) {
         start(i, 1, 0);
         kv_sim_run(sim, 20 * SECOND);
     }
     OK(kv_sim_crash(sim, 0, KV_SIM_POWER_LOSS));
-    OK(kv_sim_restore(sim, 0, "backup", 0));
+    OK(variant & SNAPSHOT ? kv_sim_copy_disk(sim, 3, 0) : kv_sim_restore(sim, 0, "backup", 0));
+    OK(kv_sim_move(sim, 0, variant & MOVED ? "elsewhere" : NULL));
     for (unsigned i = 1; i < 3; i++)
         kv_sim_pause(sim, i, 1);
-    start_as(0, how, 1, KV_RESTORED);
-    kv_sim_run(sim, slow_ns);
+    start_as(0, how, 1, variant & RESTORED ? KV_RESTORED : 0);
+    if (variant & RESTARTS) {
+        kv_sim_run(sim, 2 * SECOND);
+        OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
+        start_as(0, how, 1, 0);
+    }
+    kv_sim_run(sim, (is_known && variant & REPORTS ? 20 : 3) * SECOND);
     brief.timeout_ms = 250;
-    cr_assert_eq(kv_get(machines[0], "key", 3, &brief, NULL), KV_EUNAVAILABLE);
-    cr_assert_not_null(strstr(kv_error_detail(), "seeds"), "%s", kv_error_detail());
-    cr_assert_eq(waits_for(0), KV_WAITS_FOR_CHECK);
+    cr_assert_eq(kv_get(machines[0], "key", 3, &brief, NULL), KV_EUNAVAILABLE, "%u", variant);
+    cr_assert_not_null(strstr(kv_error_detail(), "seeds"), "%u: %s", variant, kv_error_detail());
+    cr_assert_eq(waits_for(0), KV_WAITS_FOR_CHECK, "%u", variant);
     for (unsigned i = 1; i < 3; i++)
         kv_sim_pause(sim, i, 0);
     kv_sim_run(sim, 2 * SECOND);
-    cr_assert_eq(waits_for(0), KV_WAITS_FOR_OPERATOR);
+    cr_assert_eq(waits_for(0), KV_WAITS_FOR_OPERATOR, "%u", variant);
 }
 
-Test(start, an_only_member_waits_for_seeds_that_are_slow, .init = begin_machines,
-     .fini = end_cluster)
+Test(start, an_only_member_waits_for_seeds_that_are_slow)
 {
-    restore_beside_slow_seeds(KV_CREATE, 10 * SECOND);
-}
-
-Test(start, a_backup_waits_for_them_on_a_transport_without_reports, .init = begin_machines,
-     .fini = end_cluster)
-{
-    restore_beside_slow_seeds(KV_JOIN, 3 * SECOND);
+    for (unsigned variant = 0; variant < VARIANTS; variant++) {
+        begin_machines();
+        restore_beside_slow_seeds(variant);
+        end_cluster();
+    }
 }
 
 Test(start, a_seed_that_never_answers_is_given_up, .init = begin_machines, .fini = end_cluster)
