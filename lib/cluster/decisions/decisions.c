@@ -4,7 +4,7 @@
  */
 #include "cluster/decisions/impl.h"
 
-void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
+void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, kvi_watermarks *watermarks,
                         const kvi_mover *mover, kvi_decisions_outlet outlet)
 {
     *d = (kvi_decisions){.local = identity->local,

@@ -101,7 +101,7 @@ struct kvi_decisions {
     kvi_cluster *cluster; /* `cluster` and `mem` are the same pointers as in `local` */
     const kvi_mem *mem;
     kvi_identity *identity;
-    const kvi_watermarks *watermarks;
+    kvi_watermarks *watermarks;
     const kvi_mover *mover; /* moves partitions; NULL if the store has no network */
     kvi_decisions_outlet outlet;
     kvi_peer_part reports; /* locates the kvi_peer_reports in each peer (impl.h) */
@@ -157,7 +157,7 @@ struct kvi_decisions {
     bool address_announced; /* this node has announced its new address to the others */
 };
 
-void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, const kvi_watermarks *watermarks,
+void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, kvi_watermarks *watermarks,
                         const kvi_mover *mover, kvi_decisions_outlet outlet);
 /** Drops all changes and votes. No write of a vote may be in progress. */
 void kvi_decisions_deinit(kvi_decisions *d);

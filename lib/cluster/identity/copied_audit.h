@@ -11,8 +11,9 @@
  * 3. If the lists were not bounded when the copy was made, the generations of that time are known
  *    to all members of that time, but not to members that joined later. So a senior member must
  *    answer: one that has data in the copy's ring document. All of them are asked, because that
- *    document may be newer than the data: a node that was reset to a snapshot can adopt one and
- *    restart before it learns its age. After the first answer, the others have a few more rounds.
+ *    document may be newer than the data: a node that was reset to a snapshot can get one from a
+ *    member that was cut off from it since, and restart before it learns its age. After the first
+ *    answer, the others have a few more rounds.
  * 4. A partition that lacks one of these answers counts as stale.
  * 5. Comparing generations is not enough if the original was removed or declared lost. It may have
  *    raised a generation without telling anybody, and the others may later have collected

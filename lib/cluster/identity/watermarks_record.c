@@ -1,10 +1,15 @@
 /*
- * Keeps the watermarks of the other members across restarts of this node.
+ * Keeps the watermarks of the other members across restarts of this node, and those that a new
+ * member inherits until it has their peers.
  *
  * The record: u8 version, then u64 node id, u64 session id, u64 era and u64 sequence number of each
  * member.
  */
 #include "cluster/identity/watermarks.h"
+
+#include <string.h>
+
+#include "cluster/ring/document.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
@@ -20,6 +25,31 @@ typedef struct saving {
     kvi_store_write write;
 } saving;
 
+static const uint8_t version = KVI_RECORD_VERSION;
+
+static void give_to_peers(kvi_watermarks *w, const kvi_buf *record)
+{
+    for (size_t at = 1; at < record->len; at += ITEM_LEN) {
+        const uint8_t *item = record->data + at;
+        kvi_peer *peer = kvi_peers_find(w->local->peers, kvi_get_u64(item));
+
+        if (peer)
+            kvi_watermarks_of(w, peer)->known = (kvi_wire_watermark){
+                kvi_get_u64(item + 8), kvi_get_u64(item + 16), kvi_get_u64(item + 24)};
+    }
+}
+
+static int append(kvi_buf *record, uint64_t node, const kvi_wire_watermark *known)
+{
+    uint8_t item[ITEM_LEN];
+
+    kvi_put_u64(item, node);
+    kvi_put_u64(item + 8, known->session_id);
+    kvi_put_u64(item + 16, known->era);
+    kvi_put_u64(item + 24, known->seq);
+    return known->seq > 0 ? kvi_buf_append(record, item, sizeof item) : KV_OK;
+}
+
 int kvi_watermarks_load(kvi_watermarks *w, kvi_lsm *lsm)
 {
     kvi_buf bytes;
@@ -29,38 +59,61 @@ int kvi_watermarks_load(kvi_watermarks *w, kvi_lsm *lsm)
     err = kvi_record_read(lsm, KVI_RECORD_WATERMARKS, &bytes);
     if (!err && (bytes.len % ITEM_LEN != 1 || bytes.data[0] != KVI_RECORD_VERSION))
         err = kvi_error_set(KV_ECORRUPT, "the record of other members' watermarks is corrupt");
-    for (size_t at = 1; !err && at < bytes.len; at += ITEM_LEN) {
-        const uint8_t *item = bytes.data + at;
-        kvi_peer *peer = kvi_peers_find(w->local->peers, kvi_get_u64(item));
-
-        if (peer)
-            kvi_watermarks_of(w, peer)->known = (kvi_wire_watermark){
-                kvi_get_u64(item + 8), kvi_get_u64(item + 16), kvi_get_u64(item + 24)};
-    }
+    if (!err)
+        give_to_peers(w, &bytes);
     kvi_buf_deinit(&bytes);
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
 int kvi_watermarks_encode(const kvi_watermarks *w, kvi_buf *out)
 {
-    static const uint8_t version = KVI_RECORD_VERSION;
     const kvi_map *peers = &w->local->peers->map;
-    int err = kvi_buf_set(out, &version, 1);
+    int err;
 
+    if (w->local->next && w->inherited.len > 0)
+        return kvi_buf_set(out, w->inherited.data, w->inherited.len);
+    err = kvi_buf_set(out, &version, 1);
     for (uint32_t i = 0; !err && i < peers->count; i++) {
         const kvi_peer *peer = kvi_map_at(peers, i)->value;
-        const kvi_peer_watermarks *marks = kvi_watermarks_of(w, peer);
-        uint8_t item[ITEM_LEN];
 
-        if (marks->known.seq == 0)
-            continue;
-        kvi_put_u64(item, peer->node);
-        kvi_put_u64(item + 8, marks->known.session_id);
-        kvi_put_u64(item + 16, marks->known.era);
-        kvi_put_u64(item + 24, marks->known.seq);
-        err = kvi_buf_append(out, item, sizeof item);
+        err = append(out, peer->node, &kvi_watermarks_of(w, peer)->known);
     }
     return err;
+}
+
+void kvi_watermarks_note_inherited(kvi_watermarks *w, const kvi_wire_header *h,
+                                   const kvi_wire_watermarks *m)
+{
+    const kvi_ring *ring = w->cluster->ring;
+
+    if (w->local->next || (ring && memcmp(h->uuid, kvi_ring_uuid(ring), sizeof h->uuid) == 0))
+        return;
+    if (m->to == h->from_node) {
+        memcpy(w->inherited_uuid, h->uuid, sizeof h->uuid);
+        if (kvi_buf_set(&w->inherited, &version, 1))
+            return;
+    }
+    /* Without memory, this node learns the watermark later from its node. */
+    if (w->inherited.len > 0 && w->inherited.len / ITEM_LEN < KVI_RING_MEMBERS_MAX &&
+        memcmp(w->inherited_uuid, h->uuid, sizeof h->uuid) == 0)
+        (void)!append(&w->inherited, m->to, &m->yours);
+}
+
+void kvi_watermarks_save_inherited(kvi_watermarks *w, const kvi_ring *next)
+{
+    if (memcmp(w->inherited_uuid, kvi_ring_uuid(next), KVI_WIRE_UUID_LEN) != 0)
+        kvi_buf_clear(&w->inherited);
+    if (w->inherited.len == 0)
+        return;
+    w->save_ns = 0;
+    kvi_watermarks_save(w);
+}
+
+void kvi_watermarks_inherit(kvi_watermarks *w)
+{
+    give_to_peers(w, &w->inherited);
+    kvi_buf_deinit(&w->inherited);
+    kvi_buf_init(&w->inherited, w->local->mem);
 }
 
 static void save_later(kvi_watermarks *w)

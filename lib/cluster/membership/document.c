@@ -27,6 +27,7 @@ bool kvi_document_write(kvi_membership *m, kvi_ring *ring)
     m->ring_write.second = kvi_buf_slice(&m->history.next);
     m->ring_write.second_letter = KVI_RECORD_TRAIL;
     m->local->next = ring;
+    kvi_watermarks_save_inherited(m->decisions->watermarks, ring);
     kvi_record_begin(m->identity,
                      kvi_ring_member_of(ring, m->cluster->self) ? KVI_RECORD_RING
                                                                 : KVI_RECORD_CLIENT,

@@ -63,7 +63,7 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
 static bool meets_condition(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
 {
     if (from->standing == KVI_WIRE_FROM_HOST && m->kind == KVI_WIRE_WATERMARKS)
-        return !n->cluster.ring;
+        return !n->cluster.ring || m->u.watermarks.to != n->cluster.self;
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_JOIN_ANSWER)
         return kvi_rejoin_is_asking(&n->membership);
     if (from->standing != KVI_WIRE_FROM_ELSEWHERE)

@@ -73,7 +73,9 @@ typedef struct kvi_wire_watermark {
  *  sender remembers it (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
-    uint64_t to; /* the node id of the receiver: another node may have its address by now */
+    /* The node that `yours` is about. It is not the receiver if that is a new member, which
+     * inherits the watermark, or has taken over the address of that node. */
+    uint64_t to;
     kvi_wire_watermark yours;
     bool ask; /* requests the same message from the receiver */
 } kvi_wire_watermarks;

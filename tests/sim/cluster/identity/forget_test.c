@@ -181,41 +181,40 @@ Test(forget, a_node_learns_it_from_a_member_that_it_does_not_know, .fini = end_p
                    "the node has adopted a newer ring document");
 }
 
-/* Machine 2 joins while machine 1 is down, so no watermark precedes its ring document. Machine 1
- * adopts that document, and then stops because of the watermark that machine 0 remembers. If it has
- * restarted since the snapshot, the gossip of machine 2 stops it before that. */
-Test(forget, a_copy_joins_with_the_ring_document_of_its_data)
+/* Machine 2 has not heard from machine 1 since the snapshot, so its watermark does not stop that.
+ * Machine 1 adopts its ring document, and then stops because of the watermark of machine 0. */
+FORGET_TEST(a_copy_joins_with_the_ring_document_of_its_data)
 {
-    for (unsigned restarts = 0; restarts <= 8; restarts += 8) {
-        kvi_sim_fs *snapshot = begin_pair(0);
-        uint64_t epoch;
+    kvi_sim_fs *snapshot;
+    uint64_t epoch;
+    kv *space;
 
-        restart(1, restarts);
-        put_edition(1, KEYS, 2);
-        kv_sim_run(sim, 60 * SECOND); /* the next session gets a greater id */
-        reset_to(1, snapshot);
-        open_machine(2);
-        kv_sim_run(sim, 10 * SECOND);
-        kv_sim_cut(sim, 0, 1, true);
-        open_machine(1);
-        epoch = kvi_ring_epoch(machines[1]->store->node->cluster.ring);
-        kv_sim_run(sim, 30 * SECOND);
-        cr_assert_gt(kvi_ring_epoch(machines[1]->store->node->cluster.ring), epoch);
-        cr_assert_eq(has_stopped(1), restarts > 0);
-        kv_sim_heal(sim);
-        kv_sim_run(sim, 30 * SECOND);
-        restart(1, 1);
-        cr_assert_not_null(machines[1]->store->node->identity.copy.ring);
-        cr_assert_eq(kvi_ring_epoch(machines[1]->store->node->identity.copy.ring), epoch,
-                     "%u restarts: the document is newer than the data", restarts);
-        end_pair();
-    }
+    put_edition(0, KEYS, 1);
+    kv_sim_cut(sim, 1, 2, true);
+    OK(kvi_sim_fs_crash_copy(sim->machines[1].env.fs, KVI_SIM_KEEP, 0, &snapshot));
+    put_edition(1, KEYS, 2);
+    reset_to(1, snapshot);
+    OK(kv_space(machines[0], "later", NULL, &space));
+    OK(kv_close(space));
+    kv_sim_heal(sim);
+    kv_sim_cut(sim, 0, 1, true);
+    open_machine(1);
+    epoch = kvi_ring_epoch(machines[1]->store->node->cluster.ring);
+    kv_sim_run(sim, 30 * SECOND);
+    cr_assert_gt(kvi_ring_epoch(machines[1]->store->node->cluster.ring), epoch);
+    cr_assert_not(has_stopped(1));
+    kv_sim_heal(sim);
+    kv_sim_run(sim, 30 * SECOND);
+    restart(1, 1);
+    cr_assert_not_null(machines[1]->store->node->identity.copy.ring);
+    cr_assert_eq(kvi_ring_epoch(machines[1]->store->node->identity.copy.ring), epoch);
 }
 
-/* Machine 2 joins after a collection, and machine 3 after the reset. Machine 1 adopts the document
- * of machine 3 and restarts, so machine 2 looks older than the snapshot. The seeds vary the order
- * of the node ids. */
-Test(forget, no_deleted_key_returns_if_the_old_ring_document_is_gone)
+/* Machine 2 joins after a collection, and machine 3 after the reset. Machine 3 loses its power as
+ * soon as it is a member, and is then the only one that machine 1 reaches. Its ring document would
+ * make machine 2, which knows of no collection, look older than the snapshot. Machine 0 answers
+ * the audit late. The seeds vary the order of the node ids. */
+Test(forget, a_member_that_has_joined_since_the_reset_can_tell)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
         kvi_sim_fs *snapshot = begin_pair(seed);
@@ -231,17 +230,20 @@ Test(forget, no_deleted_key_returns_if_the_old_ring_document_is_gone)
         o.seeds = (const char *const[]){"m0"};
         o.seed_count = 1;
         OK(kv_sim_open(sim, MACHINES, &o, &newest));
-        kv_sim_run(sim, 30 * SECOND);
+        while (!newest->store->node->cluster.ring)
+            kv_sim_run(sim, MILLISECOND / 100);
+        OK(kv_sim_crash(sim, MACHINES, KV_SIM_POWER_LOSS));
+        OK(kv_sim_open(sim, MACHINES, &o, &newest));
         isolate_machine(1);
         open_machine(1);
         restart(1, 20); /* gossip cannot tell its age by the incarnation any more */
         kv_sim_run(sim, 60 * SECOND);
-        cr_assert_not(has_stopped(1));
+        cr_assert(has_stopped(1), "seed %u", (unsigned)seed);
         restart(1, 1);
         kv_sim_heal(sim);
+        kv_sim_cut(sim, 0, 1, true);
         kv_sim_run(sim, 30 * SECOND);
-        cr_assert(has_stopped(1));
-        restart(1, 1);
+        kv_sim_heal(sim);
         kv_sim_run(sim, 300 * SECOND);
         cr_assert_eq(count_edition(0, KEYS, 1), 0, "seed %u", (unsigned)seed);
         OK(kv_close(newest));

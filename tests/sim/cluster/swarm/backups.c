@@ -305,23 +305,6 @@ static bool may_forget(c1_backups *b)
            (hints == 0 && c1_changes_settled(b->changes, why, sizeof why) && repair(c));
 }
 
-/* Returns true if a member remembers no watermark from before the present session of `n`. */
-static bool has_unaware_member(const c1_backups *b, const kvi_node *n)
-{
-    for (unsigned i = 0; i < cluster_of(b)->plan->machines; i++) {
-        const kvi_node *other = node_of(b, i);
-        const kvi_peer *peer = other ? kvi_peers_find(&other->peers, n->cluster.self) : NULL;
-        const kvi_wire_watermark *known;
-
-        if (!peer || other == n || !kvi_ring_member_of(n->cluster.ring, other->cluster.self))
-            continue;
-        known = &kvi_watermarks_of(&other->watermarks, peer)->known;
-        if (known->seq == 0 || known->session_id == n->cluster.session_id)
-            return true;
-    }
-    return false;
-}
-
 /* Returns true if a ring document, which may be NULL, is newer than the backup. The run then
  * fails. */
 static bool is_too_new(c1_backups *b, unsigned machine, const kvi_ring *ring, const char *verb)
@@ -350,8 +333,7 @@ bool c1_backups_watch(c1_backups *b)
                            i);
             return false;
         }
-        if (n->cluster.ring && !has_unaware_member(b, n) &&
-            is_too_new(b, i, n->cluster.ring, "adopted"))
+        if (is_too_new(b, i, n->cluster.ring, "adopted"))
             return false;
         c->judged[C1_COUNT_RESETS_NOTICED]++;
         c1_cluster_kill(c, i, true);

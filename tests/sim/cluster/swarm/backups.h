@@ -14,9 +14,8 @@
  * 5. A node that stops because of its directory is opened again, and joins as a new node. The swarm
  *    then declares the former one lost (changes.h). Some get their own disk back instead.
  * 6. In every mode of the swarm, no other node may stop because of its directory.
- * 7. A node that stops joins with the ring document of its backup, which decides which of its data
- *    may be kept (identity/copied_audit.h). It has not even adopted another one, unless a member
- *    has no watermark to warn it with, such as one that has joined since the reset.
+ * 7. A node that stops has adopted no ring document since its reset, and joins with that of its
+ *    backup. That document decides which of its data may be kept (identity/copied_audit.h).
  */
 #ifndef KVT_SIM_C1_BACKUPS_H
 #define KVT_SIM_C1_BACKUPS_H
