@@ -167,6 +167,33 @@ static bool open_again(c1_backups *b)
     return true;
 }
 
+/* Starts the node that has forgotten where it reaches only a member that has just joined. That one
+ * dies before it has data, and is declared lost later (changes.h). */
+static bool open_beside_newcomer(c1_backups *b)
+{
+    c1_cluster *c = cluster_of(b);
+    unsigned machine = c1_plan_all_machines(c->plan) - 1;
+    kv_options o = KV_OPTIONS_INIT;
+    bool opened;
+    kv *db;
+    int err;
+
+    o.listen = "anything";
+    o.seeds = (const char *const[]){c->machines[other_than(b, b->machine)].address};
+    o.seed_count = 1;
+    err = kv_sim_open(c->sim, machine, &o, &db);
+    KVI_ASSERT(err == KV_OK);
+    kv_sim_run(c->sim, SPREAD_NS);
+    isolate(b, machine);
+    kv_sim_cut(c->sim, machine, b->machine, false);
+    kv_sim_cut(c->sim, b->machine, machine, false);
+    opened = open_again(b);
+    kv_sim_run(c->sim, 2 * SPREAD_NS);
+    err = kv_sim_crash(c->sim, machine, KV_SIM_POWER_LOSS) || kv_sim_wipe(c->sim, machine);
+    KVI_ASSERT(!err);
+    return opened;
+}
+
 /* Starts the node that has forgotten, at first perhaps without a member that it can reach. Then
  * cuts off another one. */
 static bool come_back(c1_backups *b)
@@ -175,9 +202,11 @@ static bool come_back(c1_backups *b)
 
     kv_sim_heal(c->sim);
     if (c1_chance(&b->rng, 25)) {
+        bool logged = c->plan->durability != KV_MEMORY;
+
         isolate(b, b->machine);
-        c->machines[b->machine].unwarned = c->plan->durability != KV_MEMORY;
-        if (!open_again(b))
+        c->machines[b->machine].unwarned = logged;
+        if (!(logged && c1_chance(&b->rng, 40) ? open_beside_newcomer(b) : open_again(b)))
             return false;
         traffic(b, c1_between(&b->rng, 500, 3000) * C1_MS);
         kv_sim_heal(c->sim);

@@ -6,7 +6,8 @@
  *    disk, which keeps the birth mark, or as a copy of the files.
  * 2. Later a node is reset to its backup. Before that, keys may be deleted and their tombstones
  *    collected, and another node misses writes. The backup may be opened several times first,
- *    without a network or while no member is reachable. The other nodes may restart meanwhile.
+ *    without a network or while no member is reachable. The other nodes may restart meanwhile,
+ *    or a new one may join, which is at first the only member that the node reaches.
  *    Afterwards a third node is cut off, so that a majority may consist of two that lack writes.
  * 3. In a cluster without logs, a node crashes instead, after another one has missed writes.
  * 4. One node forgets at a time, and only after all others have heard from it since the backup.

@@ -217,8 +217,8 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
     for (uint32_t i = 0; i < count; i++) {
         if (is_dead(x, &m[i]) && is_left_to_voters(x, ring, &m[i]))
             continue;
-        if (is_dead(x, &m[i]))
-            dead = &m[i];
+        if (is_dead(x, &m[i])) /* one that is not yet lost blocks the plan for any other */
+            dead = dead && !dead->lost ? dead : &m[i];
         else if (m[i].weight == 0 && !m[i].missed && !is_guest(x, &m[i]))
             fresh = &m[i];
     }

@@ -364,7 +364,7 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
     for (unsigned i = 0; i < plan->machines; i++)
         (void)snprintf(c->machines[i].address, sizeof c->machines[i].address, "m%u", i);
     o.seed = plan->seed;
-    o.machines = plan->machines + (plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0);
+    o.machines = c1_plan_all_machines(plan);
     if (plan->copies)
         o.machines = C1_COPIES_FIRST + C1_COPIES_NODES + 1;
     o.machines += plan->watches;

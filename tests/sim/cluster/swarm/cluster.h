@@ -63,6 +63,13 @@ typedef struct c1_cluster {
     void *before_kill_user;
 } c1_cluster;
 
+/** Counts the machines of the nodes, of the guests, and then of the newcomer of backups.h. */
+static inline unsigned c1_plan_all_machines(const c1_plan *plan)
+{
+    return plan->machines + (plan->backups || plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0) +
+           plan->backups;
+}
+
 /** Returns false on failure; then c->why has the reason. */
 bool c1_cluster_init(c1_cluster *c, const c1_plan *plan);
 /** Crashes the machines that are still up. */

@@ -22,9 +22,7 @@ enum { STEP_READ, STEP_DELETE, STEP_AGE };
 
 static void age(c1_cluster *c, int64_t ms)
 {
-    unsigned guests = c->plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0;
-
-    for (unsigned i = 0; i < c->plan->machines + guests; i++)
+    for (unsigned i = 0; i < c1_plan_all_machines(c->plan); i++)
         kv_sim_clock_jump(c->sim, i, ms);
     c->aged_ms += ms;
 }
