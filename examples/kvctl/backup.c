@@ -162,8 +162,8 @@ static const struct {
 } PURPOSES[] = {
     [KVCTL_FOR_UNKNOWN] =
         {NULL,
-         "without --for, kvctl serve makes this copy join the LIVE cluster, whatever its seeds "
-         "are; writes to it then change live data",
+         "without --for, kvctl serve makes this copy join the LIVE cluster, if it has the old "
+         "address or a live seed; writes to it then change live data",
          "for a drill, restore with --for drill instead (or serve once with --new-cluster); if "
          "most nodes are lost, with --for cluster (or serve once with --restored)"},
     [KVCTL_FOR_NODE] =
@@ -289,8 +289,9 @@ const kvctl_command kvctl_restore_command = {
         "Then start it with the usual kvctl serve, or its service.\n"
         "\n"
         "--for node: one disk is lost, and most nodes run. The copy joins the LIVE cluster,\n"
-        "whatever its seeds are, as it does without --for. When kvctl status shows the old node\n"
-        "as dead, run kvctl lose ADDRESS. An empty directory works, too, if other replicas exist.\n"
+        "as it does without --for. At a new address it needs a running node among its seeds.\n"
+        "When kvctl status shows the old node as dead, run kvctl lose ADDRESS. An empty\n"
+        "directory works, too, if other replicas exist.\n"
         "A keyspace with one replica loses this node's writes and deletes since the backup.\n"
         "\n"
         "--for cluster: half of the disks or more are lost, such as two or three of three.\n"
