@@ -3,19 +3,7 @@
 # As the top project, it builds the static and the shared library, the simulator, the tools and the tests, and installs.
 # As a part of another project, by add_subdirectory() or FetchContent, it only defines the targets that find_package(kv)
 # defines. kv::kv is then the static library.
-cmake_minimum_required(VERSION 3.14...3.25)
-
-string(COMPARE EQUAL "${CMAKE_SOURCE_DIR}" "${CMAKE_CURRENT_SOURCE_DIR}" kv_is_top)
-if(kv_is_top)
-  cmake_minimum_required(VERSION 3.18...3.25)
-  if(CMAKE_SOURCE_DIR STREQUAL CMAKE_BINARY_DIR)
-    message(FATAL_ERROR "A build among the sources would overwrite the Makefile. "
-                        "Remove CMakeCache.txt and CMakeFiles, and run: cmake -B build/cmake")
-  endif()
-  if(NOT DEFINED ENV{CMAKE_BUILD_TYPE})
-    set(CMAKE_BUILD_TYPE Release CACHE STRING "Release, RelWithDebInfo, MinSizeRel or Debug")
-  endif()
-endif()
+cmake_minimum_required(VERSION 4.4)
 
 file(STRINGS include/kv.h kv_version REGEX "^#define KV_VERSION_(MAJOR|MINOR|PATCH) ")
 list(TRANSFORM kv_version REPLACE "^[^0-9]+([0-9]+).*" "\\1")
@@ -30,7 +18,14 @@ if(NOT DEFINED KV_ENCRYPTION)
   set(KV_ENCRYPTION AUTO CACHE STRING "Build encryption at rest, which needs OpenSSL: ON, OFF, or AUTO if TLS is built")
 endif()
 
-if(kv_is_top)
+if(PROJECT_IS_TOP_LEVEL)
+  if(PROJECT_SOURCE_DIR PATH_EQUAL PROJECT_BINARY_DIR)
+    message(FATAL_ERROR "A build among the sources would overwrite the Makefile. "
+                        "Remove CMakeCache.txt and CMakeFiles, and run: cmake -B build/cmake")
+  endif()
+  if(DEFINED CACHE{CMAKE_BUILD_TYPE} AND NOT CMAKE_BUILD_TYPE)
+    set_property(CACHE CMAKE_BUILD_TYPE PROPERTY VALUE Release)
+  endif()
   option(BUILD_TESTING "Build the tests for ctest" ON)
   set(KV_WARNINGS "" CACHE STRING "Further compiler options for all C sources except those of the tests")
   separate_arguments(kv_warnings NATIVE_COMMAND "${KV_WARNINGS}")
@@ -38,11 +33,20 @@ if(kv_is_top)
   # Windows finds a DLL beside the program.
   set(CMAKE_RUNTIME_OUTPUT_DIRECTORY "${PROJECT_BINARY_DIR}/bin")
 endif()
-set(CMAKE_C_STANDARD 11)
 if(WIN32)
   set(kv_system windows)
 else()
   set(kv_system posix)
+endif()
+
+# ---- the compiler ----
+
+set(CMAKE_C_STANDARD 23)
+try_compile(kv_compiler_fits SOURCE_FROM_CONTENT compiler.c
+            "#include \"${PROJECT_SOURCE_DIR}/lib/system/base/compiler.h\"\nint main(void) {}\n" NO_CACHE)
+if(NOT kv_compiler_fits OR MSVC)
+  message(FATAL_ERROR "libkv needs GCC 16 or clang 19, or newer, but not clang-cl. ${CMAKE_C_COMPILER} is "
+    "${CMAKE_C_COMPILER_ID} ${CMAKE_C_COMPILER_VERSION}. Choose another one by: cmake --fresh -DCMAKE_C_COMPILER=...")
 endif()
 
 # ---- dependencies ----
@@ -73,7 +77,7 @@ if(kv_missing)
   message(FATAL_ERROR "libkv needs these libraries with their headers: ${kv_missing}\n"
     "  Debian, Ubuntu: make -C ${PROJECT_SOURCE_DIR} deps\n"
     "  Homebrew:       brew install zstd xxhash libuv openssl@3\n"
-    "  vcpkg:          vcpkg install zstd xxhash libuv openssl\n"
+    "  MSYS2:          pacboy -S zstd:p xxhash:p libuv:p openssl:p\n"
     "OpenSSL must be version 3 or newer. CMAKE_PREFIX_PATH names other directories.")
 endif()
 list(TRANSFORM kv_dependencies PREPEND kv::lib OUTPUT_VARIABLE kv_dependency_targets)
@@ -81,7 +85,6 @@ list(TRANSFORM kv_dependencies PREPEND kv::lib OUTPUT_VARIABLE kv_dependency_tar
 if(WIN32)
   # The libraries after the first three are for a static libuv and a static OpenSSL.
   set(kv_system_libraries advapi32 bcrypt ws2_32 crypt32 dbghelp iphlpapi ole32 psapi userenv)
-  target_compile_options(kv_needs INTERFACE "$<$<C_COMPILER_ID:MSVC>:/experimental:c11atomics;/utf-8>")
 else()
   find_package(Threads REQUIRED)
   set(kv_system_libraries ${CMAKE_THREAD_LIBS_INIT} ${CMAKE_DL_LIBS})
@@ -138,7 +141,7 @@ add_library(kv::static ALIAS kv)
 
 kv_static_library(kvsim ${kv_sim_sources})
 add_library(kv::sim ALIAS kvsim)
-if(kv_is_top)
+if(PROJECT_IS_TOP_LEVEL)
   # The installed libkvsim replaces libkv, so it has all objects.
   target_sources(kvsim PRIVATE $<TARGET_OBJECTS:kv>)
   add_dependencies(kvsim kv)
@@ -147,10 +150,10 @@ else()
   set_target_properties(kvsim PROPERTIES EXCLUDE_FROM_ALL ON)
 endif()
 
-if(kv_is_top OR WIN32)
+if(PROJECT_IS_TOP_LEVEL OR WIN32)
   include(build-aux/cmake/shared.cmake)
 endif()
-if(kv_is_top)
+if(PROJECT_IS_TOP_LEVEL)
   if(NOT WIN32)
     include(build-aux/cmake/tools.cmake)
   endif()

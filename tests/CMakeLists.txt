@@ -1,11 +1,11 @@
-# The tests that ctest runs. Those of this file use only the public headers, so every compiler builds them.
+# The tests that ctest runs. Those of this file use only the public headers.
 
 set(top "${PROJECT_SOURCE_DIR}")
 set(has_all_tests OFF)
-if(KV_CLUSTER AND KV_TCP AND KV_TLS AND (UNIX OR MINGW))
+if(KV_CLUSTER AND KV_TCP AND KV_TLS)
   set(has_all_tests ON)
 else()
-  message(STATUS "ctest runs only whole programs: the unit tests need gcc or clang, KV_CLUSTER, KV_TCP and KV_TLS")
+  message(STATUS "ctest runs only whole programs: the unit tests need KV_CLUSTER, KV_TCP and KV_TLS")
 endif()
 
 function(add_program name library)
@@ -43,9 +43,7 @@ set_directory_properties(PROPERTIES COMPILE_OPTIONS "")
 if(MINGW)
   add_link_options(-static) # so that the tests need no DLL of the compiler
 endif()
-if(NOT MSVC)
-  add_compile_options(-O0) # optimizing the tests would take longer than running them
-endif()
+add_compile_options(-O0) # optimizing the tests would take longer than running them
 
 # ---- C++, if there is a compiler ----
 
@@ -53,23 +51,20 @@ include(CheckLanguage)
 check_language(CXX)
 if(CMAKE_CXX_COMPILER)
   enable_language(CXX)
-  set(CMAKE_CXX_STANDARD 17)
+  set(CMAKE_CXX_STANDARD 23)
+  set(CMAKE_CXX_SCAN_FOR_MODULES OFF)
   find_package(Threads REQUIRED)
   add_program(cpp_example "kv::shared;Threads::Threads" bindings/cpp/example.cpp)
   add_run(cpp_example "^7/gold = 120" cpp_example)
 endif()
-if(CMAKE_CXX_COMPILER AND KV_CLUSTER AND KV_TCP AND KV_TLS)
-  add_program(cpp_tests "kv::shared;kv_needs" bindings/cpp/tests/main.cpp bindings/cpp/tests/paths_test.cpp)
+if(CMAKE_CXX_COMPILER AND has_all_tests)
+  add_library(cpp_plugin SHARED "${top}/bindings/cpp/tests/plugin.cpp")
+  set_target_properties(cpp_plugin PROPERTIES CXX_VISIBILITY_PRESET hidden)
+  target_link_libraries(cpp_plugin kv::shared Threads::Threads)
+  file(GLOB sources CONFIGURE_DEPENDS RELATIVE "${top}" "${top}/bindings/cpp/tests/*_test.cpp")
+  add_program(cpp_tests "kv::shared;kv_needs;cpp_plugin" bindings/cpp/tests/main.cpp ${sources})
   set_target_properties(cpp_tests PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 0) # the headers take most of the time
   add_run(cpp " passed" cpp_tests)
-  if(has_all_tests)
-    add_library(cpp_plugin SHARED "${top}/bindings/cpp/tests/plugin.cpp")
-    set_target_properties(cpp_plugin PROPERTIES CXX_VISIBILITY_PRESET hidden)
-    target_link_libraries(cpp_plugin kv::shared Threads::Threads)
-    file(GLOB sources CONFIGURE_DEPENDS "${top}/bindings/cpp/tests/*_test.cpp")
-    target_sources(cpp_tests PRIVATE ${sources})
-    target_link_libraries(cpp_tests cpp_plugin)
-  endif()
   if(MINGW)
     target_compile_options(cpp_tests PRIVATE -Wa,-mbig-obj)
   endif()

@@ -1,5 +1,5 @@
 # The tests for ctest that use the library's internal headers: the unit tests, the model test, and those of real stores.
-# They need gcc or clang, and run with support/plain instead of Criterion. `make test` has more, for Linux.
+# They run with support/plain instead of Criterion. `make test` has more, for Linux.
 
 set(KV_TEST_WARNINGS "" CACHE STRING "Further compiler options for the C sources of the tests")
 separate_arguments(warnings NATIVE_COMMAND "${KV_TEST_WARNINGS}")

@@ -55,8 +55,8 @@ function(kv_link_options variable)
   list(APPEND options ${kv_dependencies} ${kv_system_libraries})
   list(TRANSFORM options PREPEND -l REGEX "^[^-]")
   list(REMOVE_DUPLICATES options)
-  list(JOIN options " " options)
-  set(${variable} "${options}" PARENT_SCOPE)
+  list(JOIN options " " ${variable})
+  return(PROPAGATE ${variable})
 endfunction()
 
 function(kv_install_pc name description libs private_libs)
@@ -81,7 +81,7 @@ kv_install_pc(kv "Embeddable key-value store, for one machine or for a cluster" 
 
 # Installs a page in mdoc, and a reference to it for each other name in its section NAME.
 function(kv_install_page page)
-  get_filename_component(title "${page}" NAME_WE)
+  cmake_path(GET page STEM title)
   string(REGEX MATCH ".$" section "${page}")
   file(READ "${page}" text)
   string(REGEX MATCH "[.]Sh NAME(\r?\n[.]Nm [^\n]+)+" text "${text}")

@@ -2,7 +2,7 @@
 #
 # A library's own imported target is preferred, because it knows the files for Debug and Release, and the libraries that
 # they need in turn. KV_<name>_INCLUDE_DIR and KV_<name>_LIBRARY override the search.
-cmake_policy(VERSION 3.10...3.25)
+cmake_policy(VERSION 4.4)
 
 # Sets the variable to the first of the targets that exists, or to nothing.
 function(kv_first_target variable)
@@ -23,7 +23,7 @@ function(kv_package_target variable include_dir package)
       find_package(OpenSSL 3 QUIET)
     elseif(include_dir)
       # A package of the system must not displace a library in CMAKE_PREFIX_PATH that has no package.
-      get_filename_component(prefix "${include_dir}" DIRECTORY)
+      cmake_path(GET include_dir PARENT_PATH prefix)
       find_package(${package} CONFIG QUIET PATHS "${prefix}" NO_DEFAULT_PATH NO_CMAKE_FIND_ROOT_PATH)
     else()
       find_package(${package} CONFIG QUIET)
@@ -43,7 +43,7 @@ function(kv_find_library name header)
   endif()
   if(target)
     add_library(kv::lib${name} INTERFACE IMPORTED)
-    set_target_properties(kv::lib${name} PROPERTIES INTERFACE_LINK_LIBRARIES ${target})
+    target_link_libraries(kv::lib${name} INTERFACE ${target})
   else()
     find_library(KV_${name}_LIBRARY NAMES ${name} lib${name})
     if(NOT KV_${name}_INCLUDE_DIR OR NOT KV_${name}_LIBRARY)
@@ -76,6 +76,6 @@ function(kv_find_dependencies variable)
       list(APPEND missing lib${name})
     endif()
   endforeach()
-  string(REPLACE ";" ", " missing "${missing}")
-  set(${variable} "${missing}" PARENT_SCOPE)
+  list(JOIN missing ", " ${variable})
+  return(PROPAGATE ${variable})
 endfunction()

@@ -3,7 +3,7 @@
 add_library(kvshared SHARED $<TARGET_OBJECTS:kv>)
 add_library(kv::shared ALIAS kvshared)
 add_dependencies(kvshared kv)
-set_target_properties(kvshared PROPERTIES LINKER_LANGUAGE C)
+set_target_properties(kvshared PROPERTIES LINKER_LANGUAGE C OUTPUT_NAME kv)
 target_include_directories(kvshared INTERFACE ${kv_public_path})
 target_link_libraries(kvshared PRIVATE kv_needs)
 
@@ -14,11 +14,9 @@ if(WIN32)
   list(JOIN kv_exports "\n" kv_exports)
   file(GENERATE OUTPUT "${PROJECT_BINARY_DIR}/kv.def" CONTENT "EXPORTS\n${kv_exports}\n")
   target_sources(kvshared PRIVATE "${PROJECT_BINARY_DIR}/kv.def")
-  # With MSVC, kv.lib is the static library, and libkv.lib the import library.
-  set_target_properties(kvshared PROPERTIES OUTPUT_NAME libkv PREFIX "" IMPORT_PREFIX "")
-  target_link_libraries(kvshared PRIVATE $<$<C_COMPILER_ID:GNU>:-static-libgcc>)
+  target_link_options(kvshared PRIVATE -static-libgcc)
 else()
-  set_target_properties(kvshared PROPERTIES OUTPUT_NAME kv VERSION ${PROJECT_VERSION} SOVERSION 0)
+  set_target_properties(kvshared PROPERTIES VERSION ${PROJECT_VERSION} SOVERSION 0)
   if(NOT APPLE)
     # Programs that were linked with the Makefile's library ask for these symbol versions.
     target_link_options(kvshared PRIVATE "LINKER:--version-script,${PROJECT_SOURCE_DIR}/lib/kv.map")

@@ -1,5 +1,5 @@
 # Runs the COMMANDS of a test in the empty directory WORK. See add_run() in tests/CMakeLists.txt.
-cmake_minimum_required(VERSION 3.18...3.25)
+cmake_minimum_required(VERSION 4.4)
 
 file(REMOVE_RECURSE "${WORK}")
 file(MAKE_DIRECTORY "${WORK}")

@@ -1,5 +1,5 @@
 # A project that uses libkv in one of three ways. -DKV_URL= and -DKV_TAG= fetch it, -DKV_SOURCE= names a directory.
-cmake_minimum_required(VERSION 3.14...3.25)
+cmake_minimum_required(VERSION 4.4)
 project(consumer LANGUAGES C)
 
 if(KV_URL)

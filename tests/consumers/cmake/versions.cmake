@@ -1,4 +1,4 @@
-# Asks the package that find_package() has found for versions and ranges of versions. Ranges need CMake 3.19.
+# Asks the package that find_package() has found for versions and ranges of versions.
 set(installed "${kv_DIR}")
 set(this "${kv_VERSION}")
 
