@@ -2,8 +2,7 @@
 # libraries. The Makefile builds the tests, and installs.
 project('kv', 'c',
   version: run_command('sh', 'build-aux/version', check: true).stdout().strip(),
-  meson_version: '>= 0.56',
-  default_options: ['c_std=c11'])
+  meson_version: '>= 0.56')
 
 needs = [
   dependency('libzstd'),
@@ -43,7 +42,7 @@ foreach name : [get_option('cluster') ? 'kv' : 'small', 'sim']
     include_directories: [public, private],
     dependencies: needs,
     gnu_symbol_visibility: 'hidden',
-    override_options: ['c_std=c11', 'unity=off'],
+    override_options: ['c_std=c2x', 'unity=off'], # Meson before 1.4 knows C23 only by this name
     pic: true,
     build_by_default: false)] + parts
   meson.override_dependency(package, declare_dependency(link_with: parts, include_directories: public))
