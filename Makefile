@@ -210,9 +210,9 @@ $(RELEASE)/options: FORCE
 
 # ---- packages of the system ---------------------------------------------------------------
 
-.PHONY: deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages deps-node
+.PHONY: deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-cross deps-windows deps-newest deps-languages deps-node
 deps:  ## install what the library and its tests need; deps-ci, deps-recipes, deps-bench, deps-site: what those need, too
-deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-compilers deps-cross deps-windows deps-newest deps-languages deps-node:
+deps deps-ci deps-recipes deps-bench deps-migration deps-site deps-systems deps-cross deps-windows deps-newest deps-languages deps-node:
 	@CC='$(CC)' TCP='$(or $(SMALL),$(TCP))' TLS='$(TLS)' ENCRYPTION='$(ENCRYPTION)' FETCHED='$(FETCHED)' PEERS='$(PEERS)' sh .ci/deps $@
 
 # ---- install ------------------------------------------------------------------------------
