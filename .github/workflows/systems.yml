@@ -19,9 +19,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        os: [ubuntu-24.04, ubuntu-24.04-arm]
+        os: [ubuntu-26.04, ubuntu-26.04-arm]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
+    env:
+      CC: gcc-16
     steps:
       - uses: actions/checkout@v5
         with:
@@ -39,12 +41,14 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {name: linux, os: ubuntu-24.04, shell: bash}
-          - {name: macos, os: macos-15, shell: bash}
-          - {name: msvc, os: windows-2025, shell: bash}
-          - {name: mingw, os: windows-2025, shell: 'msys2 {0}'}
+          - {name: linux, os: ubuntu-26.04, shell: bash, cc: gcc-16, cxx: g++-16}
+          - {name: macos, os: macos-15, shell: bash, cc: /opt/homebrew/opt/llvm/bin/clang, cxx: c++}
+          - {name: mingw, os: windows-2025, shell: 'msys2 {0}', cc: gcc, cxx: g++}
     runs-on: ${{ matrix.os }}
     timeout-minutes: 90
+    env:
+      CC: ${{ matrix.cc }}
+      CXX: ${{ matrix.cxx }}
     defaults:
       run:
         shell: ${{ matrix.shell }}
@@ -53,25 +57,25 @@ jobs:
         with:
           persist-credentials: false
       - if: matrix.name == 'linux'
-        run: make deps
-      - if: matrix.name == 'macos'
-        run: brew install zstd xxhash libuv openssl@3 jansson libcsv libmicrohttpd
-      - if: matrix.name == 'msvc'
         run: |
-          vcpkg install --triplet x64-windows zstd xxhash libuv openssl
-          echo "CMAKE_TOOLCHAIN_FILE=$VCPKG_INSTALLATION_ROOT/scripts/buildsystems/vcpkg.cmake" >>"$GITHUB_ENV"
-          echo "$VCPKG_INSTALLATION_ROOT/installed/x64-windows/bin" >>"$GITHUB_PATH"
+          make deps
+          sudo apt-get install -y g++-16
+          pipx install 'cmake>=4.4'
+          pipx environment --value PIPX_BIN_DIR >>"$GITHUB_PATH"
+      - if: matrix.name == 'macos'
+        run: brew update && brew install llvm cmake zstd xxhash libuv openssl@3 jansson libcsv libmicrohttpd
       - if: matrix.name == 'mingw'
         uses: msys2/setup-msys2@v2
         with:
           msystem: UCRT64
+          update: true
           pacboy: gcc:p cmake:p ninja:p zstd:p xxhash:p libuv:p openssl:p
       - run: cmake -B build/cmake
-      - run: cmake --build build/cmake --config Release -j 4
-      - run: ctest --test-dir build/cmake -C Release -j 4 --no-tests=error --output-on-failure
-      - run: cmake --install build/cmake --config Release --prefix "$PWD/build/usr"
+      - run: cmake --build build/cmake -j 4
+      - run: ctest --test-dir build/cmake -j 4 --no-tests=error --output-on-failure
+      - run: cmake --install build/cmake --prefix "$PWD/build/usr"
       - name: Build and run programs with the installed package
         run: |
           cmake -S tests/consumers/cmake -B build/app -DCMAKE_PREFIX_PATH="$PWD/build/usr"
-          cmake --build build/app --config Release
-          PATH="$PWD/build/usr/bin:$PATH" ctest --test-dir build/app -C Release --no-tests=error --output-on-failure
+          cmake --build build/app
+          PATH="$PWD/build/usr/bin:$PATH" ctest --test-dir build/app --no-tests=error --output-on-failure
