@@ -87,7 +87,9 @@ static const struct {
     ON_SOCKET(close),
     ON_SOCKET(fcntl),
     ON_SOCKET(ioctl),
+#ifdef SYS_accept
     ON_SOCKET(accept),
+#endif
     ON_SOCKET(accept4),
     ON_SOCKET(connect),
     ON_SOCKET(shutdown),
