@@ -263,8 +263,11 @@ static uint64_t counted(size_t figure)
 {
     uint64_t sum = 0;
 
-    for (size_t i = 0; i < KVI_EPOCH_SLOTS; i++)
-        sum += atomic_load((_Atomic uint64_t *)((char *)&f.l->reads[i] + figure));
+    for (size_t i = 0; i < KVI_EPOCH_SLOTS; i++) {
+        _Atomic uint64_t *count = (void *)((char *)&f.l->reads[i] + figure);
+
+        sum += atomic_load(count);
+    }
     return sum;
 }
 
