@@ -61,7 +61,8 @@ static void judge(view *v)
     for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
-        if (m->state == KV_MEMBER_ALIVE || ++away > NAMED_MAX)
+        /* A member that is refused for its release seems dead. The health has the reason. */
+        if (m->state == KV_MEMBER_ALIVE || (m->problems & KV_HEALTH_UNKNOWN) || ++away > NAMED_MAX)
             continue;
         add_problem(v, "node " KVCTL_ID " at %s is %s%s", m->node, m->address,
                     kvctl_state_name(m->state), remedy_for(v, m));

@@ -114,6 +114,9 @@ struct kvi_decisions {
         uint64_t node;
         char address[KVI_RING_ADDRESS_MAX + 1], error[KVI_ERROR_DETAIL_MAX];
     } refused_join; /* the last join that was refused */
+    struct {
+        uint64_t node, until_ns;
+    } too_old; /* the last member to be removed for its release, and until when it may not join */
     kvi_proposal proposal;
     kvi_list votes; /* Paxos requests held until this node has adopted the epoch before theirs */
     /** The number of vote requests in progress, and how many of them are waiting for the disk. */
@@ -285,6 +288,8 @@ extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
 bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
+/** Checks the members at once, because one was refused for its release. */
+void kvi_client_members_refused(kvi_decisions *d);
 extern const kvi_timer kvi_client_members_timer;
 
 #endif

@@ -7,7 +7,6 @@
 
 #include "cluster/ring/policy.h"
 #include "system/base/bytes.h"
-#include "system/base/error.h"
 #include "system/base/hash.h"
 
 #define PROOF_SEED  UINT64_C(0x70726f6f66) /* "proof" in ASCII */
@@ -55,13 +54,5 @@ int kvi_join_check(enum kvi_join_level level, uint64_t proof, uint64_t sent)
 {
     if (sent == proof)
         return KV_OK;
-    if (sent != kvi_join_challenge(level, proof).proof)
-        return KV_ENOTFOUND;
-    return kvi_error_set(KV_ENOTSUP,
-                         "the cluster %s, which the node's version of libkv does not support: "
-                         "upgrade it",
-                         level == KVI_JOIN_POLICY ? "has a keyspace whose policy was changed"
-                         : level == KVI_JOIN_SPLIT
-                             ? "needs more partitions than it was created with"
-                             : "has strong keyspaces (KV_STRONG)");
+    return sent == kvi_join_challenge(level, proof).proof ? KV_ENOTSUP : KV_ENOTFOUND;
 }

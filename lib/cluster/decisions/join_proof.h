@@ -45,7 +45,7 @@ kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proo
 uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge);
 
 /** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,
- *  so its version is too old. KV_ENOTFOUND, without a detail: the proof is not for this level. */
+ *  so its version is too old. KV_ENOTFOUND: the proof is not for this level. Sets no detail. */
 int kvi_join_check(enum kvi_join_level level, uint64_t proof, uint64_t sent) KVI_NODISCARD;
 
 #endif

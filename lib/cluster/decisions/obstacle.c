@@ -17,6 +17,7 @@
 #include <stdio.h>
 
 #include "cluster/decisions/impl.h"
+#include "cluster/peers/features.h"
 #include "system/base/error.h"
 
 typedef struct text {
@@ -118,6 +119,10 @@ static uint64_t tell_silent(text *t, uint64_t node)
     const kvi_ring_member *member = kvi_ring_member_of(ring, node);
 
     add_node(t, node);
+    if (kvi_features_is_too_old(d->local, node)) {
+        add(t, " " KVI_TOO_OLD);
+        return node;
+    }
     add(t, " cannot be reached from %s: start it",
         d->local->only_connects ? "this client"
                                 : kvi_gossip_address(d->local->gossip, d->cluster->self));

@@ -3,6 +3,7 @@
  * has to wait for. advance.c asks for the reports.
  */
 #include "cluster/decisions/impl.h"
+#include "cluster/peers/features.h"
 
 static void own_report(const kvi_decisions *d, kvi_report *out)
 {
@@ -63,6 +64,13 @@ static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member
             (report->store_err && kvi_ring_is_newcomer(ring, member)));
 }
 
+/** Returns true if a new plan could give data to a member whose release is not known yet. */
+static bool may_be_too_old(const kvi_decisions *d, const kvi_ring_member *member)
+{
+    return member->weight == 0 && !kvi_ring_target(d->cluster->ring) &&
+           !kvi_features_has(d->local, member->node_id, KVI_FEATURES);
+}
+
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out)
 {
@@ -78,7 +86,7 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
             continue;
         kvi_progress_report_of(d, member->node_id, &report);
         blocker.progress = report.progress;
-        if (blocker.progress.epoch != kvi_ring_epoch(ring))
+        if (blocker.progress.epoch != kvi_ring_epoch(ring) || may_be_too_old(d, member))
             blocker.why = KVI_BLOCKER_OUTDATED;
         else if (kvi_ring_target(ring) &&
                  (!blocker.progress.complete || is_unfit_owner(d, member, &report)))

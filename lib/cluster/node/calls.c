@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cluster/node/impl.h"
+#include "cluster/peers/features.h"
 #include "system/base/hash.h"
 
 kvi_coordinator *kvi_node_coordinator(kvi_node *n)
@@ -26,6 +27,11 @@ const kvi_ring *kvi_node_ring(const kvi_node *n)
 const char *kvi_node_handshake_failure(const kvi_node *n)
 {
     return n->cluster.refusal ? n->cluster.refusal + strlen("; ") : NULL;
+}
+
+bool kvi_node_refuses(const kvi_node *n, uint64_t node)
+{
+    return kvi_features_is_too_old(&n->local, node);
 }
 
 uint64_t kvi_node_id(const kvi_node *n)

@@ -48,6 +48,7 @@ typedef struct kvi_membership_port {
     uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
+    /** A peer has announced its features, or was refused for its release. */
     void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 

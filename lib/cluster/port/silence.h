@@ -1,6 +1,7 @@
 /*
- * Members that refuse the handshake, or have become another cluster, look like members that are
- * down. So the detail of a request that fails for lack of answers gets the cause, if one is known.
+ * Members that refuse the handshake, are too old, or have become another cluster, look like members
+ * that are down. So the detail of a request that fails for lack of answers gets the cause, if one
+ * is known.
  *
  * Runs on the node's owner thread.
  */
@@ -13,7 +14,11 @@
  *  begins with "; ", or is empty. */
 static inline const char *kvi_silence_cause(const kvi_cluster *c)
 {
-    return c->wrong_cluster_advice ? c->wrong_cluster_advice : c->refusal ? c->refusal : "";
+    const char *cause = c->wrong_cluster_advice;
+
+    if (!cause && c->too_old)
+        cause = c->too_old(c->user);
+    return cause ? cause : c->refusal ? c->refusal : "";
 }
 
 #endif

@@ -3,6 +3,7 @@
  */
 #include "cluster/remote/status.h"
 
+#include "cluster/peers/features.h"
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
 #include "system/base/bytes.h"
@@ -124,6 +125,7 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
         ends != 0 && c->wall_ms > 0 && (uint64_t)c->wall_ms / 1000 >= ends;
     numbers[KVI_WIRE_STATUS_EPOCH] = c->ring ? kvi_ring_epoch(c->ring) : 0;
     numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
+    (void)kvi_features_list_too_old(local, &numbers[KVI_WIRE_STATUS_TOO_OLD], KVI_WIRE_TOO_OLD_MAX);
     numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
     numbers[KVI_WIRE_STATUS_MEETS] = c->status == KVI_STATUS_MEETING;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;

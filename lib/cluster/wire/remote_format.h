@@ -27,6 +27,7 @@ enum {
 };
 
 #define KVI_WIRE_UNREACHED_MAX 64u
+#define KVI_WIRE_TOO_OLD_MAX   8u
 
 /** A *loss* is the loss of all replicas of some partitions. For each replication factor n, a status
  *  describes the last loss by a group of numbers with these indexes. All numbers of the group are 0
@@ -86,7 +87,9 @@ enum {
     /* A bitmap of the keyspaces that a loss has spared, although its LOSSES_SPARED mask does not
      * say so, because they share their bit in that mask with an affected keyspace. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
-    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8
+    /* The first KVI_WIRE_TOO_OLD_MAX members that the node refuses as too old, then zeros. */
+    KVI_WIRE_STATUS_TOO_OLD = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8,
+    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX
 };
 
 /** Returns the bit which says that the loss for the replication factor n has spared the keyspace

@@ -10,11 +10,13 @@
 #include "api/check.h"
 #include "api/placed/admin/checkup.h"
 #include "cluster/identity/identity.h"
+#include "cluster/peers/features.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
 /* Problems of a member that have a sentence of their own, beside the KV_HEALTH_… bits. */
 #define DISK_HANGS (UINT32_C(1) << 31)
+#define TOO_OLD    (UINT32_C(1) << 30)
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
@@ -39,6 +41,8 @@ static uint32_t problems_of(const kvi_checkup *c, size_t i)
 
     if (m->state == KV_MEMBER_LOST)
         return m->partitions > 0 ? KV_HEALTH_REPLICAS : 0;
+    if (c->statuses[i].too_old)
+        return TOO_OLD;
     if (!m->answered)
         return c->statuses[i].runs ? KV_HEALTH_UNKNOWN : KV_HEALTH_UNREACHABLE;
     return (n[KVI_WIRE_STATUS_DISK_HANGS] ? DISK_HANGS
@@ -68,6 +72,7 @@ static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicat
 {
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
     uint32_t bit = problem == DISK_HANGS           ? KV_HEALTH_DISK
+                   : problem == TOO_OLD            ? KV_HEALTH_UNKNOWN
                    : problem == KV_HEALTH_REQUESTS ? problem | KV_HEALTH_STARTING
                                                    : problem;
     const kv_member *first = NULL, *other;
@@ -154,6 +159,7 @@ static void judge(kvi_checkup *c, bool has_network)
 {
     judge_cluster(c);
     judge_forks(c);
+    judge_members(c, TOO_OLD, KVI_TOO_OLD);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
     if (c->handshake[0] && (c->health.problems & KV_HEALTH_UNREACHABLE))
         add_problem(&c->health, KV_HEALTH_HANDSHAKE, c->handshake);
@@ -168,7 +174,7 @@ static void judge(kvi_checkup *c, bool has_network)
     judge_members(c, KV_HEALTH_CLOCK, "has a clock that differs from the others");
     judge_members(c, KV_HEALTH_CERTIFICATE,
                   "has a certificate that has ended, so it cannot connect");
-    judge_members(c, KV_HEALTH_UNKNOWN, "runs, but gives no report; its libkv may be older");
+    judge_members(c, KV_HEALTH_UNKNOWN, "runs, but gives no report");
     judge_requests(c, has_network);
 }
 

@@ -26,7 +26,8 @@
 /** What a member has answered. */
 typedef struct kvi_member_status {
     uint64_t node;
-    bool runs; /* the member has answered, if only with an error */
+    bool runs;    /* the member has answered, if only with an error */
+    bool too_old; /* it has not answered, and some store refuses it for its release */
     uint64_t numbers[KVI_WIRE_STATUS_NUMBERS];
 } kvi_member_status;
 
