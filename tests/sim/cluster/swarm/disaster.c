@@ -80,6 +80,7 @@ bool disaster_lock(kv *db)
     int err;
 
     policy.mode = KV_STRONG;
+    policy.n = 3; /* so that two victims leave a replica, whatever the other keyspaces have */
     op.condition = KV_IF_ABSENT;
     if (kv_space(db, "locks", &policy, &locks))
         return false;
