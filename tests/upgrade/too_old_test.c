@@ -53,7 +53,7 @@ static bool has_members(metal *m, void *count)
     return metal_members(m, 0, members) == *(size_t *)count;
 }
 
-TEST(too_old_newcomer_and_client_get_no_data)
+TEST(too_old_newcomer_is_removed_and_client_refused)
 {
     metal_request like = metal_in_time();
     metal *m = form(5, NULL);
@@ -68,9 +68,12 @@ TEST(too_old_newcomer_and_client_get_no_data)
     m->nodes[4].setup.durability = KV_DEFAULT;
     m->nodes[4].setup.client = true;
     restart(m, 4, TOO_OLD);
+    /* A node learns the release one round trip after the client's first message. */
+    (void)metal_get(m, 4, "absent", &(metal_request){.r = KV_ALL, .timeout_ms = 500}, &a);
+    for (unsigned i = 0; i < 3; i++)
+        await_refusal(m, i, 4);
     cr_assert_eq(metal_get(m, 4, metal_key_of(0), &like, &a), KV_EUNAVAILABLE);
     cr_assert_neq(metal_put(m, 4, metal_key_of(0), "old", &like, &a), KV_OK);
-    await_refusal(m, 0, 4);
     metal_close(m, 4);
 
     restart(m, 3, NULL);
