@@ -22,6 +22,9 @@ const standalone = (options) => new KvLevel(newLocation(), { memory: MEMORY, ...
 lacksOnly(standalone, []);
 suite({ test, factory: standalone });
 
+// The suite leaves more clients open than OpenSSL allows in a process, so old ones are closed.
+const CLIENTS_MAX = 200;
+const clients = [];
 let cluster;
 test("three nodes start", async () => {
     cluster = await startCluster();
@@ -29,7 +32,12 @@ test("three nodes start", async () => {
 // The suite reads the manifest of a database while it defines its tests, before the cluster runs.
 function client(options) {
     if (cluster) {
-        return cluster.client(options);
+        clients.push(cluster.client(options));
+        const old = clients.length > CLIENTS_MAX ? clients.shift() : undefined;
+        if (old?.status === "open") {
+            old._close(); // close() would run the listeners and hooks that its test has left.
+        }
+        return clients.at(-1);
     }
     const unopened = new KvLevel(null, { cluster: {} });
     unopened.close();
