@@ -23,7 +23,7 @@
 #define VIEWS_PER_LIFE 8u   /* of the writer */
 
 typedef struct scene {
-    char dir[256], data[300], file[300], worker[300];
+    char dir[256], data[300], file[300], worker[320];
     char library[300]; /* directory of a released libkv.so; "": none */
     s2_shared *shared;
     kvt_rng rng;
