@@ -283,7 +283,7 @@ Test(lost_history, a_client_returns_too)
     run_seeds(101, true);
 }
 
-/* Nodes of older versions have no era, and give the id of a lost keyspace to the next one. */
+/* Restored nodes that know of no era give the id of a lost keyspace to the next one. */
 Test(lost_history, a_running_client_refuses_an_id_that_is_used_again)
 {
     history h = {.seed = 1};

@@ -100,8 +100,7 @@ Test(membership_seeds, first_node_creates_the_cluster_before_its_seeds_have_star
     nodes_end(n);
 }
 
-/* The seed is no voter, and the only voter is dead. A founder of an older version has only the
- * answer to its JOIN, too. */
+/* The seed is no voter, and the only voter is dead. */
 Test(membership_seeds, member_without_a_voter_tells_a_joining_node_of_its_cluster)
 {
     static const char *const seed = "m1";

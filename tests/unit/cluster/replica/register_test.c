@@ -122,9 +122,9 @@ REGISTER_TEST(the_longest_history_can_be_stored)
     cr_assert_eq(keep((kvi_paxos_ballot){last + 1, 8}, (kvi_paxos_ballot){last + 9, 7}), 2);
 }
 
-/* --- beside nodes of version 0.1.0 ------------------------------------------------------------ */
+/* --- histories that 0.1.0 has stored ---------------------------------------------------------- */
 
-/* Writes as such a node does. */
+/* Writes as that release did. */
 static void store_as_older(const kvi_sibling *s)
 {
     kvi_dot *entries;

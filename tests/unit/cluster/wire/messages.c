@@ -338,7 +338,7 @@ static kvi_wire_write_id any_write(kvt_messages *d)
 
 static kvi_wire_items any_offered(kvt_messages *d)
 {
-    uint32_t count = (uint32_t)below(d, 4); /* 0: from an older version */
+    uint32_t count = (uint32_t)below(d, 4);
 
     kvi_buf_clear(&d->offered);
     for (uint32_t i = 0; i < count; i++) {

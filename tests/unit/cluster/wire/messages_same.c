@@ -89,7 +89,7 @@ static bool same_digests(const kvi_wire_digests *a, const kvi_wire_digests *b)
            SAME(limit);
 }
 
-/* Compares messages of the kinds that 0.1.0a lacks. */
+/* Compares messages of the remaining kinds. */
 static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
 {
     switch ((int)a->kind) {
