@@ -198,11 +198,20 @@ static bool is_advancing(const kvi_turn *t)
     return t->job.cluster->now_ns - first->started_ns < kvi_turn_patience_ns(t);
 }
 
+/* Returns when the wait of t ends. A wait for the node's start may take all of the timeout. */
+static uint64_t limit_ns(const kvi_turn *t)
+{
+    const kvi_request *r = t->request;
+
+    return t->unserved ? r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2)
+                       : kvi_admission_limit_ns(t->job.jobs, r);
+}
+
 /* Returns when a turn that waits is due again, unless its obstacles go earlier. */
 static uint64_t next_ns(const kvi_turn *t)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
-    uint64_t next = kvi_admission_limit_ns(t->job.jobs, t->request);
+    uint64_t next = limit_ns(t);
 
     if (t->blocker && now_ns < patient_ns)
         next = kvi_min_u64(next, patient_ns);
@@ -214,17 +223,16 @@ static void due(kvi_job *job)
     kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job);
     kvi_key_order *o = order_of(t);
     kvi_request *r = t->request;
-    bool serves = kvi_cluster_serves(job->cluster);
     int err;
 
     if (t->is_replaced && !job->canceled)
         return;
     kvi_turn_pass_pages(t);
-    if ((t->unserved && serves) ||
-        (job->cluster->now_ns >= kvi_admission_limit_ns(o->turns.jobs, r) && is_advancing(t)))
+    t->unserved |= !kvi_cluster_serves(job->cluster);
+    if (job->cluster->now_ns >= limit_ns(t) && is_advancing(t))
         r->begun_ns = job->cluster->now_ns;
-    t->unserved = !serves;
-    err = kvi_admission_refusal(job, r);
+    err = job->canceled || job->cluster->now_ns >= limit_ns(t) ? kvi_admission_refusal(job, r)
+                                                               : KV_OK;
     if (err) {
         end_wait(t);
         kvi_request_finish(o->turns.jobs, r, err);
