@@ -290,7 +290,8 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
-void kvi_startup_skip_seed(kvi_membership *m, const char *address);
+/** Reports that the transport cannot reach an address, which may be a seed. */
+void kvi_startup_seed_failed(kvi_membership *m, const char *address);
 /** Makes requests wait until the live members are known (KVI_STATUS_MEETING). */
 void kvi_meeting_begin(kvi_membership *m);
 /** Ends the startup check. Depending on the epochs that were reported, the node goes on to find the

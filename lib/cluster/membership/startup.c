@@ -47,11 +47,23 @@ void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *
     memcpy(m->startup.address, address, strlen(address) + 1);
 }
 
-void kvi_startup_skip_seed(kvi_membership *m, const char *address)
+static void skip_seed(kvi_membership *m, const char *address)
 {
     for (uint32_t i = 0; m->startup.seeds != 0 && i < m->local->join.seed_count; i++)
         if (strcmp(m->local->join.seeds[i], address) == 0)
             m->startup.seeds &= ~(UINT64_C(1) << i);
+}
+
+/* A connection that fails late has timed out, so its seed may only be slow. Only seeds can tell an
+ * only member that it is old, so such a node goes on waiting. */
+void kvi_startup_seed_failed(kvi_membership *m, const char *address)
+{
+    uint32_t members = 0;
+
+    if (m->startup.seeds != 0 && m->startup.seeds_until_ns != 0)
+        (void)kvi_ring_members(m->ring, &members);
+    if (members != 1)
+        skip_seed(m, address);
 }
 
 /** Sets the deadline for the seeds' answers, and stops waiting for seeds that are members, which
@@ -65,7 +77,7 @@ static void keep_only_pending_seeds(kvi_membership *m)
     m->startup.seeds_until_ns =
         m->cluster->now_ns + (backup && reports ? BACKUP_SEEDS_NS : SEEDS_NS);
     KVI_MAP_EACH(i, &peers->map)
-        kvi_startup_skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
+        skip_seed(m, ((const kvi_peer *)kvi_map_at(&peers->map, i)->value)->address);
 }
 
 static bool awaits_seeds(kvi_membership *m, bool send, bool late)

@@ -4,6 +4,8 @@
  */
 #define MACHINES 4
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "sim/cluster/simulation.h"
 #include "unit/api/machines.h"
 
@@ -131,7 +133,12 @@ static void restore_beside_slow_seeds(unsigned variant)
         OK(kv_sim_crash(sim, 0, KV_SIM_PROCESS_END));
         start_as(0, how, 1, 0);
     }
-    kv_sim_run(sim, (is_known && variant & REPORTS ? 20 : 3) * SECOND);
+    kv_sim_run(sim, 3 * SECOND);
+    if (is_known && variant & REPORTS) { /* TCP gives a silent peer up after five seconds */
+        OK(kv_unreachable(&machines[0]->store->node->mailbox.base, "m1"));
+        OK(kv_unreachable(&machines[0]->store->node->mailbox.base, "m2"));
+        kv_sim_run(sim, 17 * SECOND);
+    }
     brief.timeout_ms = 250;
     cr_assert_eq(kv_get(machines[0], "key", 3, &brief, NULL), KV_EUNAVAILABLE, "%u", variant);
     cr_assert_not_null(strstr(kv_error_detail(), "seeds"), "%u: %s", variant, kv_error_detail());
