@@ -65,20 +65,11 @@ public:
     }
 
     /** Releases this handle. The last one drops the writes that are not committed. */
-    void close() noexcept
-    {
-        batch_.reset();
-    }
-    [[nodiscard]] kv_batch *handle() const noexcept
-    {
-        return batch_.get();
-    }
+    void close() noexcept { batch_.reset(); }
+    [[nodiscard]] kv_batch *handle() const noexcept { return batch_.get(); }
 
 private:
-    [[nodiscard]] kv_batch *open() const
-    {
-        return detail::require(handle(), "batch");
-    }
+    [[nodiscard]] kv_batch *open() const { return detail::require(handle(), "batch"); }
 
     std::shared_ptr<kv_batch> batch_;
     detail::submitter submitter_;

@@ -245,14 +245,8 @@ public:
     {
     }
 
-    [[nodiscard]] iterator begin() const
-    {
-        return iterator(*this);
-    }
-    static sentinel end() noexcept
-    {
-        return {};
-    }
+    [[nodiscard]] iterator begin() const { return iterator(*this); }
+    static sentinel end() noexcept { return {}; }
 
     /** Returns the same entries as copies, which any algorithm may keep. */
     [[nodiscard]] inline owned_entries owned() const;
@@ -267,14 +261,8 @@ public:
     }
 
     /** These move by one entry: next() in the direction of a loop, and prev() against it. */
-    std::optional<entry> next()
-    {
-        return detail::step<entry>(use(), backwards_);
-    }
-    std::optional<entry> prev()
-    {
-        return detail::step<entry>(use(), !backwards_);
-    }
+    std::optional<entry> next() { return detail::step<entry>(use(), backwards_); }
+    std::optional<entry> prev() { return detail::step<entry>(use(), !backwards_); }
 
     /** These fetch up to limit entries in the direction of a loop; 0: a whole page. Until
      *  done begins, other calls fail with KV_EBUSY. The cursor may be destroyed meanwhile. */
@@ -291,26 +279,14 @@ public:
         return open_->requests.submit(request, nullptr, std::move(done));
     }
 
-    void seek(std::string_view key)
-    {
-        check(kv_iter_seek(use(), key.data(), key.size()));
-    }
-    void seek_last()
-    {
-        check(kv_iter_seek_last(use()));
-    }
+    void seek(std::string_view key) { check(kv_iter_seek(use(), key.data(), key.size())); }
+    void seek_last() { check(kv_iter_seek_last(use())); }
 
     /** Starts again in the current state of the store, or in the same snapshot or transaction. */
-    void renew()
-    {
-        check(kv_iter_renew(use(), nullptr));
-    }
+    void renew() { check(kv_iter_renew(use(), nullptr)); }
 
     /** The same with another range. */
-    void renew(const range &keys)
-    {
-        renew(keys, open_ ? open_->at : nullptr);
-    }
+    void renew(const range &keys) { renew(keys, open_ ? open_->at : nullptr); }
 
     /** The same in another snapshot, or with nullptr in the current state. */
     void renew(const range &keys, snapshot at)
@@ -323,23 +299,14 @@ public:
     }
 
     /** Releases this handle. */
-    void close() noexcept
-    {
-        open_.reset();
-    }
-    [[nodiscard]] kv_iter *handle() const noexcept
-    {
-        return open_ ? open_->iter.get() : nullptr;
-    }
+    void close() noexcept { open_.reset(); }
+    [[nodiscard]] kv_iter *handle() const noexcept { return open_ ? open_->iter.get() : nullptr; }
 
 private:
     template <class, class> friend class detail::cursor_iterator;
     friend class owned_entries;
 
-    [[nodiscard]] kv_iter *use() const
-    {
-        return detail::iter_of(open_);
-    }
+    [[nodiscard]] kv_iter *use() const { return detail::iter_of(open_); }
 
     std::shared_ptr<detail::open_cursor> open_;
     bool backwards_ = false;

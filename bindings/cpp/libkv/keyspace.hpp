@@ -174,14 +174,8 @@ public:
         whole->callbacks().rethrow();
     }
 
-    [[nodiscard]] bool is_open() const noexcept
-    {
-        return handle() != nullptr;
-    }
-    [[nodiscard]] kv *handle() const noexcept
-    {
-        return db_.get();
-    }
+    [[nodiscard]] bool is_open() const noexcept { return handle() != nullptr; }
+    [[nodiscard]] kv *handle() const noexcept { return db_.get(); }
 
 private:
     friend class store;
@@ -217,10 +211,7 @@ private:
     }
 
     /** Like shared(), but throws if the store is closed. */
-    [[nodiscard]] std::shared_ptr<kv> held() const
-    {
-        return {shared(), use()};
-    }
+    [[nodiscard]] std::shared_ptr<kv> held() const { return {shared(), use()}; }
 
     /** Returns a handle that keeps the store open, and does not prevent a drop of this keyspace. */
     [[nodiscard]] detail::store_handle root() const
