@@ -134,9 +134,9 @@ static cluster_system *make_system(const comparison *c, enum who who)
     case REDIS:
         return cluster_redis_new();
     case ETCD:
-        return cluster_etcd_new();
+        break;
     }
-    return NULL;
+    return cluster_etcd_new();
 }
 
 static bool make_systems(comparison *c)
