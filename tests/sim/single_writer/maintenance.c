@@ -8,6 +8,8 @@
 
 #include "sim/single_writer/impl.h"
 
+#define REPLICAS 3u /* kv_explain() lists the primaries first */
+
 int kvt_program_open_space(kv *db, const kv_policy *policy, kv **out)
 {
     return kv_space(db, "second", policy, out);
@@ -24,6 +26,23 @@ static size_t count_values(const kvt_program *p, const kvt_span *s)
     return count;
 }
 
+/** Returns false if the writer is a node that has a replica of no key of the span. */
+static bool stores_any(const kvt_program *p, const kvt_span *s)
+{
+    for (size_t slot = s->low; p->stage->address && slot < s->high; slot++) {
+        kv_replica replicas[REPLICAS] = {KV_REPLICA_INIT, KV_REPLICA_INIT, KV_REPLICA_INIT};
+        kv_slice key = kvt_key_of(p, slot);
+        size_t count = REPLICAS;
+
+        if (kv_explain(kvt_space_of(p, slot), key.data, key.len, NULL, replicas, &count))
+            return true;
+        for (size_t i = 0; i < REPLICAS && kvt_map_get(p, slot, p->h.writes); i++)
+            if (strcmp(replicas[i].address, p->stage->address) == 0)
+                return true;
+    }
+    return !p->stage->address;
+}
+
 /* Estimates are not exact, and a node has only its replicas. But a keyspace that has half of its
  * keys is not empty. */
 static void estimate(kvt_program *p, const kvt_span *s, enum kvt_row row)
@@ -32,7 +51,8 @@ static void estimate(kvt_program *p, const kvt_span *s, enum kvt_row row)
     kv_size_estimate e = KV_SIZE_ESTIMATE_INIT;
     int err = kv_range_size(p->spaces[s->space], &s->range, &e);
 
-    if (!err && row == KVT_ROW_WHOLE_KEYSPACE && count_values(p, s) >= KVT_KEYS / 2 && e.bytes == 0)
+    if (!err && row == KVT_ROW_WHOLE_KEYSPACE && count_values(p, s) >= KVT_KEYS / 2 &&
+        e.bytes == 0 && stores_any(p, s))
         kvt_program_fail(p, c, "it has found no data");
     (void)kvt_call_end(p, c, err, NULL);
 }

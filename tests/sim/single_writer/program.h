@@ -28,9 +28,10 @@ typedef struct kvt_stage {
     kv *db; /* empty, and with the policy of kvt_policy_of(kind) */
     enum kvt_column kind;
     bool client;
-    const char *mode; /* for reports */
-    int64_t now_ms;   /* the wall clock of the store at the start */
-    const char *dir;  /* the path of each checkpoint begins with this */
+    const char *mode;    /* for reports */
+    int64_t now_ms;      /* the wall clock of the store at the start */
+    const char *dir;     /* the path of each checkpoint begins with this */
+    const char *address; /* of the writer, if it is a node that may lack keys; otherwise NULL */
     void *user;
     /** Lets the store and its callbacks run for a moment. NULL: it has its own thread for that. */
     void (*step)(void *user);

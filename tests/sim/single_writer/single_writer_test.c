@@ -91,6 +91,7 @@ static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
                        .user = &w,
                        .step = step,
                        .open_copy = open_copy};
+    char address[16];
     unsigned nodes;
     bool passed;
 
@@ -103,6 +104,8 @@ static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
         open_store(&w, i, &stage);
     kv_sim_run(w.sim, 5 * KVI_SECOND_NS);
     stage.db = w.stores[w.writer];
+    (void)snprintf(address, sizeof address, "m%u", w.writer);
+    stage.address = nodes > 3 ? address : NULL;
     passed = kvt_program_run(&stage, seed, CALLS);
     for (unsigned i = w.spare; i-- > 0;)
         OK(kv_close(w.stores[i]));
