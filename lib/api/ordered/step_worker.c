@@ -172,8 +172,13 @@ void kvi_api_runner_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_acc
 
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
-    int64_t due = is_at_worker(&s->runner) || s->runner.owned ? -1 : runner_deadline(s);
+    int64_t due = -1;
 
+    /* Only the owner may read the runner's state, and a follower can become that at any time. */
+    if (!is_at_worker(&s->runner) && try_to_own(&s->runner)) {
+        due = runner_deadline(s);
+        give_up(s);
+    }
     if (due == 0 || kvi_api_may_overtake(s))
         return 0;
     return s->offloads ? kvi_api_earlier(due, watches_deadline(s, true)) : due;
