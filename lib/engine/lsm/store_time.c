@@ -426,5 +426,6 @@ void kvi_store_time_note_failed(kvi_store_time *t)
 {
     kvi_os_mutex_lock(&t->lock);
     t->wrote_expiry = true; /* which makes the next note due after a pause, and at the close */
+    t->noted_guard_ms = 0;  /* the guard on disk is unknown, so one that matters is urgent again */
     kvi_os_mutex_unlock(&t->lock);
 }

@@ -196,6 +196,30 @@ TIME_TEST(a_power_loss_does_not_make_downtime_count_for_later_values)
     cr_assert(has("token"));
 }
 
+TIME_TEST(a_failed_note_that_protects_later_values_is_repeated_after_a_second)
+{
+    const kvi_sim_fs_faults faults = {
+        .fail_call = KVI_SIM_CALL_WRITE, .from_then_on = true, .fail_with = KV_EIO};
+
+    put("old", 7 * DAY);
+    shut_down(DAY);
+    boot_in_1970();
+    put("first", MINUTE);
+    run(SECOND); /* ends with a note, so the next one has to wait */
+    put("token", HOUR);
+    run(SECOND - 1);
+    kvi_sim_fs_set_faults(t.env.fs, &faults);
+    run(1);
+    cr_assert_gt(kvi_sim_fs_get_counts(t.env.fs)->failed, 0);
+    kvi_sim_fs_set_faults(t.env.fs, NULL);
+    run(SECOND);
+    lose_power();
+    set_clock(0);
+    boot();
+    run(HOUR - MINUTE);
+    cr_assert(has("token"));
+}
+
 TIME_TEST(a_store_that_was_created_in_1970_loses_no_value_to_the_date)
 {
     OK(kv_close(t.db));
