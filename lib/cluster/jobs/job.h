@@ -110,6 +110,8 @@ struct kvi_jobs {
     size_t answer_bytes;    /* the usual size of the object that a get returns */
     size_t touched_bytes;   /* the usual size of the value that kv_touch() rewrites */
     uint64_t stuck_poll_ns; /* the earliest time to search again for stuck requests */
+    /* The requests that began before this time have waited while the cluster served none. */
+    uint64_t unserved_until_ns;
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
     kvi_request_stats stats;

@@ -55,7 +55,7 @@ static void end_wait(kvi_turn *t)
     if (!t->waiting)
         return;
     t->waiting = false;
-    t->blocker = NULL;
+    t->blocker = t->replacer = NULL;
     order_of(t)->blocked -= kvi_turn_is_blocking(t);
     t->request->state = NULL;
     kvi_list_remove(&t->wait_link);
@@ -95,7 +95,7 @@ static void end_replaced(kvi_turn *t)
         kvi_turn *put = KVI_LIST_FIRST(&t->replaced, kvi_turn, wait_link);
 
         kvi_list_remove(&put->wait_link);
-        put->is_replaced = false;
+        put->replacer = NULL;
         put->alone = true;
         if (err == KV_OK || err == KV_EUNCERTAIN || err == KV_EUNAVAILABLE)
             share_outcome(put, t->request);
@@ -109,6 +109,7 @@ static void request_done(kvi_request *r)
     kvi_turn *t = r->ordered.turn;
     kvi_key_order *o = order_of(t);
 
+    t->unanswered = r->err == KV_EUNAVAILABLE || r->err == KV_EUNCERTAIN || r->err == KV_EBUSY;
     end_replaced(t);
     r->done = r->ordered.done;
     if (o->hurried == t)
@@ -155,10 +156,11 @@ static kvi_turn *last_put(kvi_turn *first)
     while ((next = kvi_turn_next(last)) != NULL && may_replace(next, first))
         last = next;
     for (kvi_turn *t = first; t != last; t = kvi_turn_next(t)) {
-        t->is_replaced = true;
+        t->replacer = last;
         kvi_list_push_back(&last->replaced, &t->wait_link);
     }
     last->request->begun_ns = first->request->begun_ns;
+    last->follows_unanswered = first->follows_unanswered;
     last->places->granted = true;
     last->obstacles = 0;
     return last;
@@ -185,33 +187,25 @@ static void start(kvi_turn *t)
         o->begin(o->turns.jobs, r);
 }
 
-/* Returns true if the requests before t are being answered promptly (order.h, 3). Each step of a
- * range delete has a timeout of its own, so one that runs is making progress. */
-static bool is_advancing(const kvi_turn *t)
+/* Returns true if the requests before t are being answered promptly (order.h, 3). A request that
+ * has begun because another one has timed out is no progress. Each step of a range delete has a
+ * timeout of its own, so one that runs is making progress. */
+static bool is_advancing(kvi_turn *t)
 {
-    const kvi_turn *first = t, *earlier;
+    const kvi_cluster *c = t->job.cluster;
+    const kvi_turn *head = kvi_turn_head(t);
 
-    while (!first->started && (earlier = kvi_turn_obstacle(first)) != NULL)
-        first = earlier;
-    if (!first->started || (first->is_range && first->writes))
-        return true;
-    return t->job.cluster->now_ns - first->started_ns < kvi_turn_patience_ns(t);
-}
-
-/* Returns when the wait of t ends. A wait for the node's start may take all of the timeout. */
-static uint64_t limit_ns(const kvi_turn *t)
-{
-    const kvi_request *r = t->request;
-
-    return t->unserved ? r->begun_ns + kvi_min_u64(r->timeout_ns, KVI_NEVER / 2)
-                       : kvi_admission_limit_ns(t->job.jobs, r);
+    if (!kvi_cluster_serves(c) || head->follows_unanswered)
+        return false;
+    return !head->started || (head->is_range && head->writes) ||
+           c->now_ns - head->started_ns < kvi_turn_patience_ns(t);
 }
 
 /* Returns when a turn that waits is due again, unless its obstacles go earlier. */
 static uint64_t next_ns(const kvi_turn *t)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
-    uint64_t next = limit_ns(t);
+    uint64_t next = kvi_admission_limit_ns(t->job.jobs, t->request);
 
     if (t->blocker && now_ns < patient_ns)
         next = kvi_min_u64(next, patient_ns);
@@ -225,14 +219,12 @@ static void due(kvi_job *job)
     kvi_request *r = t->request;
     int err;
 
-    if (t->is_replaced && !job->canceled)
+    if (t->replacer && !job->canceled)
         return;
     kvi_turn_pass_pages(t);
-    t->unserved |= !kvi_cluster_serves(job->cluster);
-    if (job->cluster->now_ns >= limit_ns(t) && is_advancing(t))
+    if (job->cluster->now_ns >= kvi_admission_limit_ns(job->jobs, r) && is_advancing(t))
         r->begun_ns = job->cluster->now_ns;
-    err = job->canceled || job->cluster->now_ns >= limit_ns(t) ? kvi_admission_refusal(job, r)
-                                                               : KV_OK;
+    err = kvi_admission_refusal(job, r);
     if (err) {
         end_wait(t);
         kvi_request_finish(o->turns.jobs, r, err);

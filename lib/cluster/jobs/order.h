@@ -12,6 +12,7 @@
  * 3. The wait counts towards the timeout, and ends like one for admission (admission.h, 3). But if
  *    the earlier requests are still being answered promptly then, the timeout begins again. So the
  *    calls of a program do not fail on a healthy cluster only because they depend on each other.
+ *    No timeout begins again behind requests that time out, or while the cluster serves none.
  * 4. A blocking call may keep its thread from consuming results. So while one waits, the requests
  *    that others wait for run although results are full, one at a time, up to twice that limit.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It

@@ -7,8 +7,9 @@
 
 typedef kvi_turn_place place;
 
-static void remove_obstacle(kvi_turn *t)
+static void remove_obstacle(kvi_turn *t, const kvi_turn *obstacle)
 {
+    t->follows_unanswered |= obstacle->unanswered;
     if (--t->obstacles == 0 && t->waiting)
         kvi_job_wake(&t->job, t->job.cluster->now_ns);
 }
@@ -36,11 +37,12 @@ static bool may_grant(const kvi_turns *all, const place *p)
     return t->writes ? other->proposed : !other->writes && before->granted;
 }
 
-static void grant_from(kvi_turns *all, place *p)
+/* Grants the places from p on that have waited only for `earlier`. */
+static void grant_from(const kvi_turn *earlier, place *p)
 {
-    for (; p && !p->granted && may_grant(all, p); p = next_place(all, p)) {
+    for (; p && !p->granted && may_grant(earlier->all, p); p = next_place(earlier->all, p)) {
         p->granted = true;
-        remove_obstacle(p->key.owner);
+        remove_obstacle(p->key.owner, earlier);
     }
 }
 
@@ -126,7 +128,7 @@ static void pass_blocker(kvi_turn *t)
     t->blocker = NULL;
     kvi_list_remove(&t->wait_link);
     if (!depend(t, passed))
-        remove_obstacle(t);
+        remove_obstacle(t, passed);
 }
 
 void kvi_turn_pass_pages(kvi_turn *t)
@@ -211,7 +213,7 @@ void kvi_turn_leave(kvi_turn *t)
 
         (void)kvi_key_queue_leave(&all->keys, &p->key);
         if (next)
-            grant_from(all, next);
+            grant_from(t, next);
     }
     while (!kvi_list_empty(&t->dependents))
         pass_blocker(KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link));
@@ -226,7 +228,7 @@ void kvi_turn_leave(kvi_turn *t)
 void kvi_turn_note_proposed(kvi_turn *t)
 {
     t->proposed = true;
-    grant_from(t->all, next_place(t->all, t->places));
+    grant_from(t, next_place(t->all, t->places));
 }
 
 bool kvi_turn_is_awaited(const kvi_turn *t)
@@ -238,12 +240,22 @@ bool kvi_turn_is_awaited(const kvi_turn *t)
     return !kvi_list_empty(&t->dependents);
 }
 
-const kvi_turn *kvi_turn_obstacle(const kvi_turn *t)
+/* Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
+static kvi_turn *obstacle_of(const kvi_turn *t)
 {
+    if (t->replacer)
+        return t->replacer;
     for (const place *p = t->places; p < t->places + t->count; p++)
         if (!p->granted)
             return ((const kvi_key_place *)kvi_map_find(&t->all->keys, p->key.hash))->owner;
     return t->blocker;
+}
+
+kvi_turn *kvi_turn_head(kvi_turn *t)
+{
+    for (kvi_turn *earlier; !t->started && (earlier = obstacle_of(t)) != NULL;)
+        t = earlier;
+    return t;
 }
 
 kvi_turn *kvi_turn_next(const kvi_turn *t)

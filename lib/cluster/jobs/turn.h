@@ -41,15 +41,16 @@ struct kvi_turn {
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
     kvi_turn *blocker;               /* the turn of which this one is a dependent, or NULL */
+    kvi_turn *replacer;              /* the later put that is being sent in its place, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
     uint32_t obstacles;              /* places that are not granted, plus 1 as a dependent */
     uint32_t space;
     kvi_slice prefix; /* of a range */
     bool writes, is_range, is_barrier, waiting, started;
-    bool proposed;    /* the write is at the proposer of its strong key */
-    bool is_replaced; /* a later put is being sent in its place */
-    bool unserved;    /* it has waited while the cluster served no requests */
-    bool alone;       /* the put that was to replace this one has failed */
+    bool proposed;           /* the write is at the proposer of its strong key */
+    bool unanswered;         /* the request has ended without an answer of the cluster */
+    bool follows_unanswered; /* that is true of a turn that this one has waited for */
+    bool alone;              /* the put that was to replace this one has failed */
     uint32_t count;
     kvi_turn_place places[];
 };
@@ -69,8 +70,9 @@ void kvi_turn_pass_pages(kvi_turn *t);
 
 /** Returns whether another turn waits for t. */
 bool kvi_turn_is_awaited(const kvi_turn *t);
-/** Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
-const kvi_turn *kvi_turn_obstacle(const kvi_turn *t);
+/** Returns a turn that t waits for, directly or through others, and that itself waits for none.
+ *  That is t if it has no obstacle. */
+kvi_turn *kvi_turn_head(kvi_turn *t);
 /** Returns the turn after t in the queue of its only key, or NULL. */
 kvi_turn *kvi_turn_next(const kvi_turn *t);
 

@@ -16,6 +16,7 @@
 static kv_sim *sim;
 static kv *stores[NODES + 1], *db;
 static int codes[MANY + 1];
+static uint64_t submitted_ns[MANY + 1], took_ns[MANY + 1];
 static unsigned pending;
 
 static void begin_with(uint8_t mode, uint8_t r)
@@ -55,8 +56,11 @@ static void end(void)
 
 static void note_code(void *code, uint64_t ticket, int err, const kv_result *r)
 {
+    ptrdiff_t i = (int *)code - codes;
+
     (void)ticket, (void)r;
     *(int *)code = err;
+    took_ns[i] = kv_sim_now(sim) - submitted_ns[i];
     pending--;
 }
 
@@ -69,6 +73,7 @@ static uint64_t submit(uint8_t call, unsigned i, const kv_op *op)
     q.delta = call == KV_REQUEST_ADD;
     q.value = kvi_slice_of(&i, call == KV_REQUEST_PUT ? sizeof i : 0);
     codes[i] = RUNNING;
+    submitted_ns[i] = kv_sim_now(sim);
     pending++;
     OK(kv_submit(db, &q, note_code, &codes[i], &ticket));
     return ticket;
@@ -131,10 +136,10 @@ Test(cluster_order, a_long_chain_on_one_key_does_not_time_out)
     end();
 }
 
-Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)
+/** Replaces the client by one that cannot start while machine 0 is paused. */
+static void begin_without_seed(void)
 {
     static const char *const SEED = "m0";
-    const kv_op patient = {.size = sizeof patient, .timeout_ms = 10000};
     const kv_options o = {
         .size = sizeof o, .start = KV_JOIN, .seeds = &SEED, .seed_count = 1, .flags = KV_CLIENT};
 
@@ -143,6 +148,13 @@ Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)
     OK(kv_sim_wipe(sim, CLIENT));
     kv_sim_pause(sim, 0, 1);
     OK(kv_sim_open(sim, CLIENT, &o, &db));
+}
+
+Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)
+{
+    const kv_op patient = {.size = sizeof patient, .timeout_ms = 10000};
+
+    begin_without_seed();
     for (unsigned i = 0; i < 4; i++)
         (void)submit(i % 2 ? KV_REQUEST_GET : KV_REQUEST_PUT, i, &patient);
     kv_sim_run(sim, 6 * KVI_SECOND_NS);
@@ -151,6 +163,50 @@ Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)
     for (unsigned i = 0; i < 4; i++)
         OK(codes[i]);
     end();
+}
+
+/** Submits requests that cannot succeed, at a steady rate. In each `period`, the last is a delete
+ *  and the others are puts. Each must fail within its timeout. */
+static void check_failing_chain(unsigned pause_ms, unsigned period)
+{
+    static const uint32_t TIMEOUTS_MS[] = {800, 800, 1700, 800, 3100};
+    kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY, .w = NODES};
+    const unsigned count = 60;
+
+    for (unsigned i = 1; i <= count; i++) {
+        op.timeout_ms = TIMEOUTS_MS[i % 5];
+        (void)submit(i % period ? KV_REQUEST_PUT : KV_REQUEST_DELETE, i, &op);
+        kv_sim_run(sim, pause_ms * KVI_MS_NS);
+    }
+    (void)await_all();
+    for (unsigned i = 1; i <= count; i++) {
+        cr_assert_neq(codes[i], KV_OK);
+        cr_assert_leq(took_ns[i], (TIMEOUTS_MS[i % 5] + 10) * KVI_MS_NS, "request %u took %u ms", i,
+                      (unsigned)(took_ns[i] / KVI_MS_NS));
+    }
+}
+
+Test(cluster_order, no_timeout_begins_again_while_the_node_starts)
+{
+    for (unsigned pause_ms = 10; pause_ms < 400; pause_ms *= 3) {
+        begin_without_seed();
+        check_failing_chain(pause_ms, 2);
+        kv_sim_pause(sim, 0, 0);
+        end();
+    }
+}
+
+Test(cluster_order, no_timeout_begins_again_behind_requests_that_time_out)
+{
+    for (unsigned pause_ms = 10; pause_ms < 400; pause_ms *= 3) {
+        for (unsigned period = 2; period < 200; period *= 8) {
+            begin(KV_AP);
+            kv_sim_pause(sim, 2, 1);
+            check_failing_chain(pause_ms, period);
+            kv_sim_pause(sim, 2, 0);
+            end();
+        }
+    }
 }
 
 Test(cluster_order, a_canceled_put_replaces_no_other)
