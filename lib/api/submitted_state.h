@@ -41,6 +41,8 @@ typedef struct kvi_api_submitted_state {
     /** The thread that runs callbacks of this store now (kvi_thread_id()); 0: none. At most
      *  one thread does. */
     _Atomic uintptr_t inside;
+    /** The last thread that has called kv_step() on a threaded store; 0: none has. */
+    _Atomic uintptr_t stepper;
     /** Set while kv_step() has work. kv_pollfd() shows it, except in a stepped placed store, whose
      *  node has its own. Any thread. */
     kvi_os_notifier wake;

@@ -74,6 +74,8 @@ int kv_step(kv *db, uint64_t budget_ns)
         end = kvi_os_mono_ns(s->env.clock) + kvi_min_u64(budget_ns, INT64_MAX);
     if (s->stepped) /* otherwise the node's own thread owns the recycler */
         kvi_mem_enter(s->env.mem);
+    else
+        atomic_store_explicit(&s->calls.stepper, kvi_thread_id(), memory_order_relaxed);
     set_stepping_thread(s, kvi_thread_id());
     for (unsigned rounds = 0; rounds < ROUNDS_MAX; rounds++) {
         kvi_api_step_round_once(s, end);

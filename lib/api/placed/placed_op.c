@@ -9,6 +9,7 @@
 #include "api/result.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
+#include "system/base/thread_id.h"
 
 /* --- blocking requests ------------------------------------------------------------------------ */
 
@@ -77,8 +78,9 @@ typedef struct waited {
     /* Used by the owner thread only: */
     kvi_list ended;
     size_t running;
-    bool posted; /* the caller waits */
-    bool eager;  /* the caller takes requests that have ended while others still run */
+    bool posted;         /* the caller waits */
+    bool eager;          /* the caller takes requests that have ended while others still run */
+    bool blocks_results; /* see kvi_request.blocks_results; set by the caller */
 } waited;
 
 /* Hands the requests that have ended to the waiting caller, if that is due. w may be invalid
@@ -120,6 +122,7 @@ static void waited_begin(kvi_post *post, kvi_node *n)
         kvi_list_remove(&q->link);
         q->done = waited_done;
         q->user = w;
+        q->blocks_results = w->blocks_results;
         w->running++;
         kvi_node_begin(n, q);
     }
@@ -143,6 +146,14 @@ static bool is_in_time(kvi_request *q, uint64_t waited_ns)
     return false;
 }
 
+/* Returns true if the calling thread runs the callbacks, as far as that is known. */
+static bool runs_callbacks(const kvi_api_store *s)
+{
+    uintptr_t stepper = atomic_load_explicit(&s->calls.stepper, memory_order_relaxed);
+
+    return s->callbacks_in_step && (stepper == 0 || stepper == kvi_thread_id());
+}
+
 static void run_all(kvi_api_store *s, kvi_request *q, size_t count, window *win)
 {
     uint64_t begun_ns = win ? kvi_os_mono_ns(s->env.clock) : 0;
@@ -152,6 +163,7 @@ static void run_all(kvi_api_store *s, kvi_request *q, size_t count, window *win)
     w.window = win;
     w.running = 0;
     w.posted = false;
+    w.blocks_results = runs_callbacks(s);
     kvi_list_init(&w.due);
     kvi_list_init(&w.handed);
     kvi_list_init(&w.ended);

@@ -3,6 +3,8 @@
  */
 #include "cluster/jobs/order.h"
 
+#include <stdio.h>
+
 #include "cluster/jobs/admission.h"
 #include "cluster/jobs/context.h"
 #include "system/base/error.h"
@@ -14,11 +16,12 @@ void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs
     *o = (kvi_key_order){.begin = begin};
     kvi_turns_init(&o->turns, jobs);
     kvi_list_init(&o->unlisted);
+    kvi_list_init(&o->blocked);
 }
 
 void kvi_key_order_deinit(kvi_key_order *o)
 {
-    KVI_ASSERT(o->blocked == 0 && kvi_list_empty(&o->unlisted));
+    KVI_ASSERT(kvi_list_empty(&o->blocked) && kvi_list_empty(&o->unlisted));
     kvi_turns_deinit(&o->turns);
 }
 
@@ -29,23 +32,55 @@ static kvi_key_order *order_of(const kvi_turn *t)
 
 /* --- results that are full -------------------------------------------------------------------- */
 
-/* Lets one request that others wait for begin although results are full (order.h, 4). */
+static size_t results_max(const kvi_key_order *o)
+{
+    return o->turns.jobs->budget->limit / KVI_RESULTS_BUDGET_DIVISOR;
+}
+
+static int exhausted_error(const kvi_key_order *o)
+{
+    return kvi_error_set(KV_EBUSY,
+                         "cannot keep the value: a later blocking call must follow this request, "
+                         "and undelivered results have reached their limit of %zu bytes; nothing "
+                         "was written; await the reads first, or raise kv_options.memory",
+                         2 * results_max(o));
+}
+
+/* Ends the wait for space of one request that a blocking call waits for (order.h, 4). */
 KVI_COLD static void hurry_one(kvi_key_order *o)
 {
+    kvi_jobs *jobs = o->turns.jobs;
     ptrdiff_t space = o->result_space ? *o->result_space : 1;
+    bool exhausted = space <= -(ptrdiff_t)results_max(o);
 
-    if (o->hurried || space > 0 ||
-        (size_t)-space >= o->turns.jobs->budget->limit / KVI_RESULTS_BUDGET_DIVISOR)
+    if (o->hurried || space > 0)
         return;
-    KVI_LIST_EACH(n, &o->turns.submitted) {
-        kvi_turn *t = KVI_CONTAINER_OF(n, kvi_turn, link);
+    KVI_LIST_EACH(n, &o->blocked) {
+        kvi_turn *call = KVI_CONTAINER_OF(n, kvi_turn, blocked_link), *head = kvi_turn_head(call);
 
-        if (t->request && kvi_turn_is_awaited(t) &&
-            kvi_admission_hurry(o->turns.jobs, t->request)) {
-            o->hurried = t;
-            return;
-        }
+        if ((exhausted && !call->request->blocks_results) || !head->request ||
+            !kvi_admission_may_hurry(head->request))
+            continue;
+        o->hurried = head;
+        o->hurried_without_space = exhausted;
+        head->started_ns = jobs->cluster->now_ns;
+        if (exhausted && !head->writes)
+            kvi_admission_refuse(head->request, exhausted_error(o));
+        else
+            kvi_admission_hurry(jobs, head->request);
+        return;
     }
+}
+
+/* Drops the value that the hurried request has returned, if there is no space for it. */
+KVI_COLD static void end_hurried(kvi_key_order *o, kvi_request *r)
+{
+    o->hurried = NULL;
+    if (!o->hurried_without_space || r->err != KV_ECONFLICT || r->object.len == 0)
+        return;
+    kvi_buf_deinit(&r->object);
+    r->err = exhausted_error(o);
+    (void)snprintf(r->detail, sizeof r->detail, "%s", kvi_error_detail());
 }
 
 /* --- the end of a turn ------------------------------------------------------------------------ */
@@ -56,7 +91,8 @@ static void end_wait(kvi_turn *t)
         return;
     t->waiting = false;
     t->blocker = t->replacer = NULL;
-    order_of(t)->blocked -= kvi_turn_is_blocking(t);
+    if (kvi_turn_is_blocking(t))
+        kvi_list_remove(&t->blocked_link);
     t->request->state = NULL;
     kvi_list_remove(&t->wait_link);
     kvi_job_end(&t->job);
@@ -109,11 +145,12 @@ static void request_done(kvi_request *r)
     kvi_turn *t = r->ordered.turn;
     kvi_key_order *o = order_of(t);
 
-    t->unanswered = r->err == KV_EUNAVAILABLE || r->err == KV_EUNCERTAIN || r->err == KV_EBUSY;
+    t->unanswered = r->err == KV_EUNAVAILABLE || r->err == KV_EUNCERTAIN ||
+                    (r->err == KV_EBUSY && o->hurried != t);
     end_replaced(t);
     r->done = r->ordered.done;
     if (o->hurried == t)
-        o->hurried = NULL;
+        end_hurried(o, r);
     if (r->kept_turn && t->obstacles == 0) {
         t->request = NULL;
         *r->kept_turn = t;
@@ -121,7 +158,7 @@ static void request_done(kvi_request *r)
         kvi_turn_leave(t);
     }
     r->done(r);
-    if (KVI_UNLIKELY(o->blocked > 0))
+    if (KVI_UNLIKELY(!kvi_list_empty(&o->blocked)))
         hurry_one(o);
 }
 
@@ -233,7 +270,7 @@ static void due(kvi_job *job)
     } else {
         kvi_job_wake(job, next_ns(t));
     }
-    if (o->blocked > 0)
+    if (!kvi_list_empty(&o->blocked))
         hurry_one(o);
 }
 
@@ -250,7 +287,8 @@ KVI_NOINLINE static void begin_wait(kvi_turn *t)
         return;
     }
     t->waiting = true;
-    order_of(t)->blocked += kvi_turn_is_blocking(t);
+    if (kvi_turn_is_blocking(t))
+        kvi_list_push_back(&order_of(t)->blocked, &t->blocked_link);
     t->request->state = &t->job;
 }
 
@@ -309,7 +347,8 @@ static void unlisted_done(kvi_request *r)
 
 static bool may_stay_unlisted(const kvi_key_order *o, const kvi_request *r)
 {
-    if (r->order != KVI_ORDER_SUBMITTED || !kvi_list_empty(&o->turns.submitted) || o->blocked > 0)
+    if (r->order != KVI_ORDER_SUBMITTED || !kvi_list_empty(&o->turns.submitted) ||
+        !kvi_list_empty(&o->blocked))
         return false;
     return kvi_list_empty(&o->unlisted) ||
            (r->call == KVI_REQUEST_GET &&

@@ -13,8 +13,11 @@
  *    the earlier requests are still being answered promptly then, the timeout begins again. So the
  *    calls of a program do not fail on a healthy cluster only because they depend on each other.
  *    No timeout begins again behind requests that time out, or while the cluster serves none.
- * 4. A blocking call may keep its thread from consuming results. So while one waits, the requests
- *    that others wait for run although results are full, one at a time, up to twice that limit.
+ * 4. A blocking call may keep its thread from consuming results. So the requests that it waits for
+ *    run although results are full, one at a time, until these are *exhausted*: at twice their
+ *    limit. A cluster has no snapshots, so a further read cannot keep its value anywhere. If no
+ *    result can be consumed before the call returns, such a get fails at once with KV_EBUSY. A
+ *    write still runs, and fails likewise in place of returning the current value.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
  *
@@ -29,9 +32,10 @@ typedef struct kvi_key_order {
     kvi_turns turns;
     void (*begin)(kvi_jobs *jobs, kvi_request *request); /* starts a request in its turn */
     kvi_list unlisted;                     /* kvi_request.ordered.link, the oldest first */
-    uint32_t blocked;                      /* number of blocking calls that wait */
+    kvi_list blocked;                      /* the turns of the blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
     const kvi_turn *hurried;               /* the request that runs although results are full */
+    bool hurried_without_space;            /* results were exhausted, so it must return no value */
 } kvi_key_order;
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *));

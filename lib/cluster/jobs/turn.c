@@ -231,15 +231,6 @@ void kvi_turn_note_proposed(kvi_turn *t)
     grant_from(t, next_place(t->all, t->places));
 }
 
-bool kvi_turn_is_awaited(const kvi_turn *t)
-{
-    for (const place *p = t->places; p < t->places + t->count; p++)
-        for (const place *next = p; (next = next_place(t->all, next)) != NULL;)
-            if (!next->granted)
-                return true;
-    return !kvi_list_empty(&t->dependents);
-}
-
 /* Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
 static kvi_turn *obstacle_of(const kvi_turn *t)
 {

@@ -40,6 +40,7 @@ struct kvi_turn {
     kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
+    kvi_list blocked_link;           /* in kvi_key_order.blocked, while a blocking call waits */
     kvi_turn *blocker;               /* the turn of which this one is a dependent, or NULL */
     kvi_turn *replacer;              /* the later put that is being sent in its place, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
@@ -68,8 +69,6 @@ void kvi_turn_note_proposed(kvi_turn *t);
 /** Makes t stop waiting for the pages that have used up its patience (2). */
 void kvi_turn_pass_pages(kvi_turn *t);
 
-/** Returns whether another turn waits for t. */
-bool kvi_turn_is_awaited(const kvi_turn *t);
 /** Returns a turn that t waits for, directly or through others, and that itself waits for none.
  *  That is t if it has no obstacle. */
 kvi_turn *kvi_turn_head(kvi_turn *t);

@@ -15,9 +15,9 @@
 
 static kv_sim *sim;
 static kv *stores[NODES + 1], *db;
-static int codes[MANY + 1];
-static uint64_t submitted_ns[MANY + 1], took_ns[MANY + 1];
-static unsigned pending;
+static int codes[MANY + 2];
+static uint64_t submitted_ns[MANY + 2], took_ns[MANY + 2];
+static unsigned pending, refused; /* `refused` counts the errors that name the memory option */
 
 static void begin_with(uint8_t mode, uint8_t r)
 {
@@ -60,6 +60,7 @@ static void note_code(void *code, uint64_t ticket, int err, const kv_result *r)
 
     (void)ticket, (void)r;
     *(int *)code = err;
+    refused += err == KV_EBUSY && strstr(kv_error_detail(), "raise kv_options.memory");
     took_ns[i] = kv_sim_now(sim) - submitted_ns[i];
     pending--;
 }
@@ -282,6 +283,69 @@ Test(cluster_order, a_blocking_write_follows_a_get_that_waits_for_space)
     OK(kv_delete(db, "hot", 3, NULL, NULL));
     (void)await_all();
     for (unsigned i = 0; i <= 100; i++)
+        OK(codes[i]);
+    end();
+}
+
+#define LARGE 60000u
+
+/** Submits requests 1 to MANY on the key "large", each of which returns its value. */
+static void submit_large_reads(uint8_t call)
+{
+    static char large[LARGE];
+    const kv_op if_absent = {
+        .size = sizeof if_absent, .flags = KV_RETURN_CURRENT, .condition = KV_IF_ABSENT};
+    const kv_request q = {.size = sizeof q,
+                          .call = call,
+                          .key = {"large", 5},
+                          .op = call == KV_REQUEST_PUT ? &if_absent : NULL};
+
+    OK(kv_put(db, "large", 5, large, sizeof large, NULL, NULL));
+    for (unsigned i = 1; i <= MANY; i++, pending++)
+        OK(kv_submit(db, &q, note_code, &codes[i], NULL));
+}
+
+static void check_refusal_of_reads(uint8_t mode, uint8_t call, int answer)
+{
+    unsigned answered = 0;
+    uint64_t begun_ns;
+
+    begin(mode);
+    refused = 0;
+    submit_large_reads(call);
+    begun_ns = kv_sim_now(sim);
+    OK(kv_delete(db, "large", 5, NULL, NULL));
+    cr_assert_lt(kv_sim_now(sim) - begun_ns, (call == KV_REQUEST_GET ? 500 : 2000) * KVI_MS_NS);
+    (void)await_all();
+    for (unsigned i = 1; i <= MANY; i++)
+        answered += codes[i] == answer;
+    cr_assert_geq(answered, MEMORY / 4 / LARGE);
+    /* Admission does not know that writes will return values, so more of them are in flight. */
+    cr_assert_leq(answered, call == KV_REQUEST_GET ? MEMORY / 4 / LARGE + 1 : MEMORY / 2 / LARGE);
+    cr_assert_eq(answered + refused, MANY);
+    end();
+}
+
+Test(cluster_order, reads_beyond_the_space_for_results_give_way_to_a_blocking_write)
+{
+    check_refusal_of_reads(KV_AP, KV_REQUEST_GET, KV_OK);
+    check_refusal_of_reads(KV_STRONG, KV_REQUEST_GET, KV_OK);
+    check_refusal_of_reads(KV_STRONG, KV_REQUEST_PUT, KV_ECONFLICT);
+}
+
+Test(cluster_order, a_blocking_write_spends_no_space_on_reads_that_it_need_not_follow)
+{
+    const kv_request erase = {.size = sizeof erase, .call = KV_REQUEST_DELETE, .key = {"large", 5}};
+
+    begin(KV_AP);
+    OK(kv_put(db, "hot", 3, "", 0, NULL, NULL));
+    submit_large_reads(KV_REQUEST_GET);
+    pending++;
+    OK(kv_submit(db, &erase, note_code, &codes[MANY + 1], NULL));
+    (void)submit(KV_REQUEST_GET, 0, NULL);
+    OK(kv_delete(db, "hot", 3, NULL, NULL));
+    (void)await_all();
+    for (unsigned i = 0; i <= MANY + 1; i++)
         OK(codes[i]);
     end();
 }
