@@ -121,6 +121,8 @@ static void judge(kvt_program *p, kvt_call *c)
 
     if (c->cursor && c->expected == KV_OK && (a->err == KV_OK || a->err == KV_ENOTFOUND))
         kvt_cursor_judge(p, c);
+    else if (c->may_be_refused)
+        KVI_ASSERT(a->count == 0);
     else if (a->err != c->expected)
         kvt_program_fail(p, c, "it has returned \"%s\" (%s), not \"%s\"", kv_strerror(a->err),
                          a->detail, kv_strerror(c->expected));
@@ -149,7 +151,7 @@ kvt_call *kvt_call_begin(kvt_program *p, int expected, const char *format, ...)
     while (c->number != 0)
         c++;
     KVI_ASSERT(c < p->calls + KVT_COUNT(p->calls));
-    *c = (kvt_call){.number = ++p->made, .expected = expected, .state = p->h.writes};
+    *c = (kvt_call){.number = ++p->made, .expected = expected, .state = p->h.writes, .program = p};
     len = snprintf(c->text, sizeof c->text, "%llu ", (unsigned long long)c->number);
     va_start(args, format);
     (void)vsnprintf(c->text + len, sizeof c->text - (size_t)len, format, args);
@@ -162,6 +164,7 @@ kvt_call *kvt_call_begin(kvt_program *p, int expected, const char *format, ...)
 
 bool kvt_call_end(kvt_program *p, kvt_call *c, int err, const kv_result *r)
 {
+    kvt_results_note_blocking(p, c);
     keep_result(&c->answer, err, r);
     judge(p, c);
     return err == KV_OK;
@@ -178,6 +181,7 @@ bool kvt_program_end_last(kvt_program *p, int err)
 
 void kvt_call_end_move(kvt_program *p, kvt_call *c, int err, const kv_entry *e)
 {
+    kvt_results_note_blocking(p, c);
     keep_code(&c->answer, err, err == KV_OK);
     if (err == KV_OK)
         keep_entry(&c->answer, 0, *e);
@@ -192,6 +196,7 @@ static void on_done(void *user, uint64_t ticket, int err, const kv_result *resul
 
     KVI_ASSERT(ticket != 0 && !c->ended);
     keep_result(&c->answer, err, result);
+    kvt_results_note_delivered(c->program, c);
     c->ended = true;
     kvi_os_event_set(&c->event, KV_OK);
 }

@@ -85,6 +85,13 @@ typedef struct kvt_call {
     int64_t sum;
     uint64_t state;     /* directly after the call */
     kvt_cursor *cursor; /* the position of this iterator decides instead */
+    /* For the limit of results (results.c). */
+    bool on_key, only_reads; /* it has only the key of `slot`; it writes nothing */
+    bool returns_current;    /* it is a get, or a write that fails and returns the current value */
+    bool is_followed;        /* a blocking call has had to wait for it */
+    size_t delivered_before; /* kvt_program.delivered at the first such call */
+    bool may_be_refused;     /* set by the callback */
+    struct kvt_program *program;
     /* Written by the callback. */
     kvt_answer answer;
     bool ended;
@@ -112,6 +119,7 @@ typedef struct kvt_program {
     size_t recent[4];        /* slots of the last calls */
     kvt_call calls[KVT_PENDING_MAX + 1];
     uint64_t made, values; /* numbers of calls, and of values that were drawn */
+    size_t delivered;      /* the memory that the results of all callbacks so far may have taken */
     kvt_known known[KVT_SLOTS];
     kvt_cursor cursors[KVT_CURSORS];
     kvt_snapshot snapshots[KVT_SNAPSHOTS];
@@ -198,6 +206,13 @@ bool kvt_program_is_value(const kv_value *value, const kvt_version *v, size_t sl
 #define KVT_CALL(p, expected, call, ...) \
     (kvt_call_begin((p), (expected), __VA_ARGS__), kvt_program_end_last((p), (call)))
 bool kvt_program_end_last(kvt_program *p, int err);
+
+/* --- results.c ------------------------------------------------------------------------- */
+
+/** Notes which requests a blocking call has had to wait for. */
+void kvt_results_note_blocking(kvt_program *p, const kvt_call *c);
+/** Counts the answer of a request in its callback, and sets c->may_be_refused. */
+void kvt_results_note_delivered(kvt_program *p, kvt_call *c);
 
 /* --- keys.c ---------------------------------------------------------------------------- */
 

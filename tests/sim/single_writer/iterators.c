@@ -91,6 +91,7 @@ static kvt_call *begin_move(kvt_program *p, kvt_cursor *w, bool reverse, const c
 
     c->cursor = w;
     c->object = w;
+    c->only_reads = true;
     if (c->expected)
         return c;
     if (!kvt_is_cluster(p) || w->in_copy)

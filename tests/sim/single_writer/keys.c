@@ -111,6 +111,7 @@ static void apply_write(kvt_program *p, key_call *k, kvt_call *c)
     if (c->expected == KV_ECONFLICT && k->op.flags) {
         kvt_call_expect_value(c, k->slot, old);
         c->has_context = !k->op.txn;
+        c->returns_current = true;
     }
     if (c->expected)
         return;
@@ -131,6 +132,7 @@ static void expect_get(kvt_program *p, kvt_call *c, size_t slot, bool in_txn,
     kvt_call_expect_value(c, slot, read_slot(p, slot, in_txn, snapshot));
     c->expected = c->shows ? KV_OK : KV_ENOTFOUND;
     c->has_context = !in_txn;
+    c->only_reads = c->returns_current = true;
     if (snapshot)
         c->state = snapshot->state;
 }
@@ -168,6 +170,8 @@ static kvt_call *begin(kvt_program *p, const key_call *k, bool blocking)
         k->op.txn ? ", in the transaction" : "");
 
     c->slot = k->slot;
+    c->on_key = true;
+    c->only_reads = k->q.call == KV_REQUEST_GET;
     c->object = k->op.txn ? (const void *)k->op.txn : k->op.snapshot;
     return c;
 }
@@ -226,10 +230,11 @@ void kvt_program_get_many(kvt_program *p, bool in_txn)
     }
     if (in_txn)
         kvt_program_await(p, op.txn);
-    read = KVT_CALL(p, p->codes[KVT_ROW_KEY],
-                    kv_get_many(kvt_space_of(p, first), keys, count, &op, results, codes),
-                    "get of %zu keys%s%s", count, snapshot ? ", at a snapshot" : "",
-                    in_txn ? ", in the transaction" : "");
+    kvt_call_begin(p, p->codes[KVT_ROW_KEY], "get of %zu keys%s%s", count,
+                   snapshot ? ", at a snapshot" : "", in_txn ? ", in the transaction" : "")
+        ->only_reads = true;
+    read = kvt_program_end_last(
+        p, kv_get_many(kvt_space_of(p, first), keys, count, &op, results, codes));
     for (size_t i = 0; i < count; i++) {
         if (read) {
             kvt_call *c = kvt_call_begin(p, KV_OK, "its result for slot %zu", slots[i]);

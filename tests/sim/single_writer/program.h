@@ -5,7 +5,8 @@
  *
  * 1. A call changes the map when it is made. Its answer must be that of the map at this moment,
  *    whenever it arrives.
- * 2. A call is refused if, and only if, the table "Where calls work" of kv(7) says so.
+ * 2. A call is refused if, and only if, the table "Where calls work" of kv(7) says so. The one
+ *    exception is a cluster's limit of undelivered results (results.c).
  * 3. A cluster's iterator is no snapshot. It may show each key as it was at any moment from its
  *    first move in this direction to the current one, but from no later moment.
  * 4. The seed alone decides which calls are made, because answers are judged only when the program
