@@ -13,6 +13,8 @@
 #include "cluster/vclock/object.h"
 #include "system/base/check.h"
 
+#define REMOVAL_MAX_NS (KVI_GC_RESEND_NS << KVI_GC_SENDS) /* a leader has given up by then */
+
 typedef struct look {
     c1_cluster *cluster;
     unsigned differences;
@@ -165,11 +167,29 @@ bool c4_is_stripping(c1_cluster *c)
     return look_at_all(c).stripped > 0;
 }
 
+static bool is_removing(const c1_cluster *c)
+{
+    for (unsigned i = 0; i < c->plan->machines; i++) {
+        const kv *db = c->machines[i].db;
+
+        if (db && kvi_node_replication(db->store->node)->gc.state == KVI_GC_REMOVING)
+            return true;
+    }
+    return false;
+}
+
+void c4_await_removals(c1_cluster *c)
+{
+    for (uint64_t ns = 0; ns < REMOVAL_MAX_NS && is_removing(c); ns += C1_MS)
+        kv_sim_run(c->sim, C1_MS);
+}
+
 bool c4_equal(c1_cluster *c, char *why, size_t size)
 {
     look l = {.cluster = c, .why = why, .size = size};
     uint64_t hints = 0;
 
+    c4_await_removals(c);
     for (unsigned i = 0; i < c->plan->machines; i++)
         look_at_machine(&l, i);
     for (unsigned a = 0; a < c->plan->machines; a++)

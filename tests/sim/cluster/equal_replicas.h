@@ -1,6 +1,6 @@
 /*
  * C4: checks whether the replicas of a cluster have converged. It reads the engines and the Merkle
- * trees of the machines between the steps of their stores, and changes nothing.
+ * trees of the machines between the steps of their stores, and makes no request.
  */
 #ifndef KVT_SIM_C4_EQUAL_H
 #define KVT_SIM_C4_EQUAL_H
@@ -11,10 +11,14 @@
 /** Simulated time in which each pair of nodes runs anti-entropy three times. */
 #define C4_ROUNDS_NS (3 * KVI_EXCHANGE_PERIOD_NS + KVI_EXCHANGE_RECENT_MS * C1_MS)
 
-/** Requires that all machines are up. Returns true if every object of every machine is byte for
- *  byte the same at all primaries of its key, if the Merkle trees of any two machines agree about
- *  the data that they share, and if no hints are left. Otherwise writes the first difference to
- *  why, which has size bytes. */
+/** Runs the simulation while a collection removes tombstones or prunes version vectors. That can
+ *  begin at any moment, and changes one replica after the other (tombstones/gc.h). */
+void c4_await_removals(c1_cluster *c);
+
+/** Requires that all machines are up. Calls c4_await_removals(). Returns true if every object of
+ *  every machine is then byte for byte the same at all primaries of its key, if the Merkle trees of
+ *  any two machines agree about the data that they share, and if no hints are left. Otherwise
+ *  writes the first difference to why, which has size bytes. */
 bool c4_equal(c1_cluster *c, char *why, size_t size);
 
 /** Returns the number of objects that differ between the primaries of their key. */

@@ -282,31 +282,6 @@ static bool calm(run *r)
     return true;
 }
 
-/* Returns true if any node has pruned version vectors. */
-static bool prunes(const c1_cluster *c)
-{
-    kv_statistics s = KV_STATISTICS_INIT;
-    uint64_t pruned = 0;
-
-    for (unsigned i = 0; i < c->plan->machines; i++)
-        if (c->machines[i].db && kv_stats(c->machines[i].db, &s) == KV_OK)
-            pruned += s.keys_folded;
-    return pruned > 0;
-}
-
-/* Returns true if a leader has told the replicas to prune, and has not counted that yet. */
-static bool is_pruning(const c1_cluster *c)
-{
-    for (unsigned i = 0; i < c->plan->machines; i++) {
-        const kv *db = c->machines[i].db;
-        const kvi_gc *gc = db ? &db->store->node->replication->gc : NULL;
-
-        if (gc && gc->state == KVI_GC_REMOVING && gc->prune_count > 0)
-            return true;
-    }
-    return false;
-}
-
 /* Sets when the next round of anti-entropy begins, in seeds that check `spread` (oracle.h). An
  * earlier round would deliver the writes that their coordinators have failed to deliver. */
 static void set_next_round(run *r, uint64_t at_ns)
@@ -328,10 +303,8 @@ static void converge(run *r)
     kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
     if (!settle(r)) /* a late message may have left an object on a node that does not own it */
         broken(r);
-    /* Writes with a clock that was ahead become recent once more when their time comes. After many
-     * restarts, version vectors are pruned (tombstones/gc_scan.h), on one replica after the
-     * other. */
-    if ((r->plan.days || prunes(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
+    /* Writes with a clock that was ahead become recent once more when their time comes. */
+    if (r->plan.days && !c4_equal(&r->cluster, why, sizeof why))
         kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
     if (c4_equal(&r->cluster, why, sizeof why))
         return;
@@ -343,8 +316,6 @@ static void converge(run *r)
 
 static void play(run *r)
 {
-    char why[256];
-
     if (!c1_cluster_form(&r->cluster)) {
         broken(r);
         return;
@@ -377,9 +348,7 @@ static void play(run *r)
     c1_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
     c1_clients_read_all(&r->clients, true);
-    /* A version vector may be pruned at this moment, on one replica after the other. */
-    if ((prunes(&r->cluster) || is_pruning(&r->cluster)) && !c4_equal(&r->cluster, why, sizeof why))
-        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    c4_await_removals(&r->cluster);
     c1_splits_check(&r->splits, &r->oracle);
     c1_oracle_final(&r->oracle);
     c1_guests_judge(&r->days.guests, &r->oracle);
