@@ -18,7 +18,7 @@ void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, kvi_watermarks
                          .silent_ns = KVI_ABANDON_SILENT_NS,
                          .advance_at = UINT64_MAX,
                          .check_reports_at = UINT64_MAX,
-                         .client_members_at = UINT64_MAX};
+                         .gone_members_at = UINT64_MAX};
     d->reports = kvi_peers_add_part(d->local->peers, sizeof(kvi_peer_reports));
     kvi_list_init(&d->changes);
     kvi_list_init(&d->votes);

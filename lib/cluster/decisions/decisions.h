@@ -9,7 +9,7 @@
  * Other changes have no requester. The driver queues them when they are due; the voters take turns
  * at that role (voters.c). They advance a plan (advance.c), abandon a plan whose new owners have
  * failed (abandon.c), record a new address (addresses.c), readmit a replaced member that has
- * returned (missed.c), or remove a client (client_members.c).
+ * returned (missed.c), or remove a client (gone_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. They run on
  * the node's owner thread.
@@ -150,10 +150,10 @@ struct kvi_decisions {
     uint64_t turned_plan; /* id of the plan in progress if it has ever cut over; otherwise 0 */
 
     /* When each regular check of the members is next due; UINT64_MAX: there is nothing to check. */
-    uint64_t client_members_at; /* next check of the members without data */
-    uint64_t addresses_at;      /* next check for members with new addresses */
-    uint64_t missed_at;         /* next check whether replaced members have returned */
-    uint64_t voters_at;         /* next check of how the voters are spread over the zones */
+    uint64_t gone_members_at; /* next check of the members without data */
+    uint64_t addresses_at;    /* next check for members with new addresses */
+    uint64_t missed_at;       /* next check whether replaced members have returned */
+    uint64_t voters_at;       /* next check of how the voters are spread over the zones */
     /** The earliest time for the next ping to an unknown node that has a newer document. The ping
      *  makes that node send the document (missed.c). */
     uint64_t introduce_at;
@@ -287,9 +287,9 @@ bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, c
 extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
-bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
+bool kvi_gone_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
 /** Checks the members at once, because one was refused for its release. */
-void kvi_client_members_refused(kvi_decisions *d);
-extern const kvi_timer kvi_client_members_timer;
+void kvi_gone_members_refused(kvi_decisions *d);
+extern const kvi_timer kvi_gone_members_timer;
 
 #endif

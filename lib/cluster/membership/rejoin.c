@@ -1,6 +1,6 @@
 /*
  * Lets a member without data join again after the voters have removed it, because they did not
- * reach it (decisions/client_members.c).
+ * reach it (decisions/gone_members.c).
  *
  * 1. The node is told that it was removed (leave.c). It then asks for admission again, under the
  *    same node id, and its requests continue meanwhile. Its writes in flight are not retried at
@@ -53,7 +53,7 @@ bool kvi_rejoin_begin(kvi_membership *m)
     const kvi_ring_member *self = kvi_ring_member_of(m->ring, m->cluster->self);
     kvi_rejoin *r = &m->rejoin;
 
-    if (r->state == KVI_REJOIN_NEVER || !self || !kvi_client_members_is_client(m->ring, self) ||
+    if (r->state == KVI_REJOIN_NEVER || !self || !kvi_gone_members_is_client(m->ring, self) ||
         kvi_plans_is_leaving(m))
         return false;
     if (r->state == KVI_REJOIN_NONE) {

@@ -1,5 +1,5 @@
 /*
- * lib/cluster/decisions/client_members.c: a member without data is removed if it ends without
+ * lib/cluster/decisions/gone_members.c: a member without data is removed if it ends without
  * kv_leave(). A member that was only disconnected may join again.
  */
 #include "unit/cluster/membership/plans.h"
@@ -21,7 +21,7 @@ static void begin_with_client(unsigned count)
     cr_assert(has(0, 3));
 }
 
-Test(decisions_client_members, crashed_client_is_removed_and_blocks_no_newcomer)
+Test(decisions_gone_members, crashed_client_is_removed_and_blocks_no_newcomer)
 {
     begin_with_client(5);
     crash(3);
@@ -36,7 +36,7 @@ Test(decisions_client_members, crashed_client_is_removed_and_blocks_no_newcomer)
     end();
 }
 
-Test(decisions_client_members, a_newcomer_that_waits_for_data_stays)
+Test(decisions_gone_members, a_newcomer_that_waits_for_data_stays)
 {
     begin(4);
     crash(2); /* the plan that would move data to the newcomer waits for this node */
@@ -49,7 +49,7 @@ Test(decisions_client_members, a_newcomer_that_waits_for_data_stays)
     end();
 }
 
-Test(decisions_client_members, another_at_the_address_takes_the_place)
+Test(decisions_gone_members, another_at_the_address_takes_the_place)
 {
     uint32_t members;
 
@@ -65,7 +65,7 @@ Test(decisions_client_members, another_at_the_address_takes_the_place)
     end();
 }
 
-Test(decisions_client_members, partitioned_client_is_admitted_again)
+Test(decisions_gone_members, partitioned_client_is_admitted_again)
 {
     begin_with_client(4);
     cut_node(3, true);
@@ -82,7 +82,7 @@ Test(decisions_client_members, partitioned_client_is_admitted_again)
 
 /* While the client is disconnected, all members that it knows leave the ring. New nodes start at
  * the addresses of two of them. */
-Test(decisions_client_members, client_that_knows_no_current_member_is_admitted_again)
+Test(decisions_gone_members, client_that_knows_no_current_member_is_admitted_again)
 {
     begin_with_client(5);
     cut_node(3, true);
@@ -118,7 +118,7 @@ Test(decisions_client_members, client_that_knows_no_current_member_is_admitted_a
 
 /* All voters are disconnected from each other and from the client. Without a majority, no voter may
  * remove the client. */
-Test(decisions_client_members, minority_removes_no_client)
+Test(decisions_gone_members, minority_removes_no_client)
 {
     uint64_t epoch;
 
@@ -141,7 +141,7 @@ Test(decisions_client_members, minority_removes_no_client)
 
 /* The node has data. Some of those keys may have been deleted meanwhile, and their tombstones
  * collected, so its old versions must not return. */
-Test(decisions_client_members, one_that_has_data_does_not_return)
+Test(decisions_gone_members, one_that_has_data_does_not_return)
 {
     static const uint8_t key[] = {KVI_KEYSPACE_DEFAULT, 1, 2, 3};
 
@@ -156,7 +156,7 @@ Test(decisions_client_members, one_that_has_data_does_not_return)
     end();
 }
 
-Test(decisions_client_members, one_that_leaves_is_out)
+Test(decisions_gone_members, one_that_leaves_is_out)
 {
     kvi_wire_step self;
     planning p;
@@ -194,7 +194,7 @@ static void open_in_memory(unsigned i)
 }
 
 /* Node 4 restarts while a plan still moves data to node 3, which has restarted before. */
-Test(decisions_client_members, one_in_memory_that_restarts_during_a_plan_does_not_block_it)
+Test(decisions_gone_members, one_in_memory_that_restarts_during_a_plan_does_not_block_it)
 {
     uint32_t members;
 

@@ -3,7 +3,7 @@
  * (KV_CLIENT) as such members. Ring changes and tombstone collection would wait for them forever,
  * and they would use up the limited number of members.
  *
- * 1. A voter removes such a member when it has been silent for KVI_CLIENT_MEMBERS_SILENT_NS, or at
+ * 1. A voter removes such a member when it has been silent for KVI_GONE_MEMBERS_SILENT_NS, or at
  *    once if another living member has its address. Time in which the voter was suspended, or did
  *    not reach a majority of the voters, does not count.
  * 2. A member that was only disconnected is told that it was removed, and joins again
@@ -32,7 +32,7 @@ static bool owns_nothing(const kvi_ring *ring, const kvi_ring_member *member)
     return member->weight == 0 && (!planned || planned->weight == 0);
 }
 
-bool kvi_client_members_is_client(const kvi_ring *ring, const kvi_ring_member *member)
+bool kvi_gone_members_is_client(const kvi_ring *ring, const kvi_ring_member *member)
 {
     return !member->lost && !member->missed && member->wanted == 0 && owns_nothing(ring, member);
 }
@@ -75,10 +75,10 @@ static bool is_gone(const kvi_decisions *d, const kvi_ring_member *member)
 
     if (is_lost_for_good(d->cluster->ring, member) || is_too_old(d, member))
         return true;
-    if (!peer || !kvi_client_members_is_client(d->cluster->ring, member) ||
+    if (!peer || !kvi_gone_members_is_client(d->cluster->ring, member) ||
         may_be_alive(d, member->node_id))
         return false;
-    return d->cluster->now_ns - kvi_reports_of(d, peer)->alive_at >= KVI_CLIENT_MEMBERS_SILENT_NS ||
+    return d->cluster->now_ns - kvi_reports_of(d, peer)->alive_at >= KVI_GONE_MEMBERS_SILENT_NS ||
            is_replaced(d, member);
 }
 
@@ -133,7 +133,7 @@ static const kvi_ring_member *find_ended(const kvi_decisions *d)
         bool replaceable = member->weight > 0 && !kvi_ring_target(d->cluster->ring);
 
         if (!member->lost && !replaceable &&
-            !kvi_client_members_is_client(d->cluster->ring, member) &&
+            !kvi_gone_members_is_client(d->cluster->ring, member) &&
             kvi_local_knows_dead(d->local, member->node_id) &&
             kvi_features_has(d->local, member->node_id, KVI_FEATURE_IN_MEMORY) &&
             is_replaced(d, member))
@@ -172,7 +172,7 @@ static bool note_clients(kvi_decisions *d, bool blind)
             d->too_old.node = member->node_id;
             d->too_old.until_ns = d->cluster->now_ns + KVI_MINUTE_NS;
         }
-        if (!peer || !kvi_client_members_is_client(d->cluster->ring, member))
+        if (!peer || !kvi_gone_members_is_client(d->cluster->ring, member))
             continue;
         any = true;
         if (blind || kvi_reports_of(d, peer)->alive_at == 0 || may_be_alive(d, member->node_id))
@@ -185,7 +185,7 @@ static uint64_t due_ns(const void *module)
 {
     const kvi_decisions *d = module;
 
-    return d->client_members_at;
+    return d->gone_members_at;
 }
 
 static void tick(void *module)
@@ -193,13 +193,13 @@ static void tick(void *module)
     kvi_decisions *d = module;
 
     kvi_ring_step steps[KVI_RING_STEPS_MAX];
-    bool slept = d->cluster->now_ns - d->client_members_at > KVI_CLIENT_MEMBERS_PERIOD_NS;
+    bool slept = d->cluster->now_ns - d->gone_members_at > KVI_GONE_MEMBERS_PERIOD_NS;
 
-    d->client_members_at = UINT64_MAX;
+    d->gone_members_at = UINT64_MAX;
     if (!d->cluster->ring || kvi_local_is_out(d->local) || !kvi_local_is_voter(d->local) ||
         !note_clients(d, slept || !kvi_voters_reach_majority(d)))
         return;
-    d->client_members_at = d->cluster->now_ns + KVI_CLIENT_MEMBERS_PERIOD_NS;
+    d->gone_members_at = d->cluster->now_ns + KVI_GONE_MEMBERS_PERIOD_NS;
     if (!kvi_voters_is_driver(d))
         return;
     if ((find_gone(d, steps) > 0 && kvi_changes_queue_own(d, decide)) ||
@@ -208,9 +208,9 @@ static void tick(void *module)
                       kvi_log_text("error", kvi_error_detail()));
 }
 
-void kvi_client_members_refused(kvi_decisions *d)
+void kvi_gone_members_refused(kvi_decisions *d)
 {
-    d->client_members_at = d->cluster->now_ns;
+    d->gone_members_at = d->cluster->now_ns;
 }
 
-const kvi_timer kvi_client_members_timer = {.due_ns = due_ns, .run = tick};
+const kvi_timer kvi_gone_members_timer = {.due_ns = due_ns, .run = tick};
