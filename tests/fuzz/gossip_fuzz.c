@@ -129,7 +129,9 @@ static void on_persist(void *user, uint32_t incarnation)
 {
     recorder *r = user;
 
-    KVI_ASSERT(incarnation > kvi_gossip_incarnation(r->g));
+    /* An odd incarnation is announced at once, and an even one only when it is durable. */
+    KVI_ASSERT(incarnation % 2 ? incarnation == kvi_gossip_incarnation(r->g)
+                               : incarnation > kvi_gossip_incarnation(r->g));
     r->persist = incarnation;
 }
 

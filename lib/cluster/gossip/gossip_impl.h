@@ -129,7 +129,8 @@ struct kvi_gossip {
     uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
-    bool failed;     /* `wanted` could not be made durable */
+    /** If `wanted` is not announced yet, this node waits for the disk until this time. */
+    uint64_t wanted_until_ns;
     char *address;
     size_t address_len;
     uint64_t period_ns;

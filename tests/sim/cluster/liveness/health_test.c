@@ -163,8 +163,6 @@ static void judge_requests(trial *t)
 
         if (!(t->stopped >> node & 1))
             failed = try_without(t, node);
-        if (t->failed >> node & 1)
-            break; /* it cannot store a refutation, so it stays dead: the next would be a second */
     }
     WARD_ASSERT(w, h->tolerated_failures <= 0 || failed == 0,
                 "health hides that one more failure stops %u requests (%s): %s", failed, w->error,
