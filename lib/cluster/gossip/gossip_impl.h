@@ -206,7 +206,7 @@ enum kvi_gossip_merge_result {
 };
 
 /** Merges a record. second_hand: it comes from a comparison of digests and may be old, so DEAD is
- *  taken as SUSPECT. */
+ *  taken as SUSPECT even for a distant member (gossip.h, 11). */
 enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
                                               bool second_hand, const kvi_gossip_port *port);
 

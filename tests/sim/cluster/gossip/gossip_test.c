@@ -2,7 +2,8 @@
  * C5: membership despite lost messages. Clusters of 5, 64 and 1,000 gossip nodes run on a network
  * that loses a tenth of all messages and delays the others at random. They agree on the members
  * within 3 log2(n) + 10 rounds after a join, after deaths and after returns. A node that sleeps
- * declares no other node dead. A network partition heals. The bytes that a node sends are bounded.
+ * declares no other node dead. A network partition heals, and the nodes that return from it spread
+ * no false deaths. The bytes that a node sends are bounded.
  *
  * SEED: the first seed. SEEDS / 500 runs of the small networks (sim/scale.h). NODES: the size of
  * the network in which nodes have neighbours.
@@ -145,6 +146,34 @@ static void partition(uint32_t count, uint64_t seed)
     c5_net_deinit(&net);
 }
 
+/* A minority is cut off for ever longer times, in which it declares the others dead. It may also
+ * sleep before it returns, so that these verdicts are still to be sent. */
+static void returning(uint32_t count, uint32_t minority, uint64_t seed)
+{
+    c5_net net;
+
+    c5_net_init(&net, count, false, seed);
+    must_agree(&net, 0, seed, "join");
+    run(&net, SETTLE_ROUNDS);
+    net.false_verdicts = 0;
+    for (uint32_t rounds = 10 + (uint32_t)(seed % 4); rounds < PARTITION_ROUNDS; rounds *= 2) {
+        for (uint32_t i = 0; i < minority; i++)
+            c5_net_cut(&net, i, 1);
+        run(&net, rounds);
+        for (uint32_t i = 0; i < minority; i++) {
+            if (seed % 2)
+                c5_net_sleep(&net, i, SLEEP_NS);
+            c5_net_cut(&net, i, 0);
+        }
+        /* Three nodes send so few probes that all of one interval may get lost. */
+        must_agree(&net, (uint32_t)(SLEEP_NS / C5_ROUND_NS) + 2 * NOTICE_ROUNDS, seed,
+                   "return from a minority");
+        run(&net, NOTICE_ROUNDS + SETTLE_ROUNDS);
+        must_be_just(&net, seed, "return from a minority");
+    }
+    c5_net_deinit(&net);
+}
+
 #define EACH_SEED(seed)                                                               \
     for (uint64_t seed = kvt_env_u64("SEED", 1),                                      \
                   last = seed + kvt_seeds(WORTH, getenv("SEED") ? 1 : SEEDS_DEFAULT); \
@@ -174,6 +203,8 @@ Test(c5, with_neighbours)
     life(count, false, seed);
     sleepers(count, seed);
     partition(count, seed);
+    returning(count, 1, seed);
+    returning(count, count / 4, seed);
 }
 
 Test(c5, thousand_by_list, TAGS(slow))
@@ -205,5 +236,16 @@ Test(c5, partition)
     EACH_SEED(seed) {
         partition(5, seed);
         partition(64, seed);
+    }
+}
+
+Test(c5, returning)
+{
+    EACH_SEED(seed) {
+        returning(3, 1, seed);
+        returning(5, 1, seed);
+        returning(5, 2, seed);
+        returning(64, 1, seed);
+        returning(64, 16, seed);
     }
 }

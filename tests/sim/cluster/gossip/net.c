@@ -75,7 +75,7 @@ static void port_changed(void *user, uint64_t node, enum kvi_gossip_state state)
     c5_net *net = judge->net;
     c5_node *accused;
 
-    if (state != KVI_GOSSIP_DEAD)
+    if (state != KVI_GOSSIP_DEAD || judge->side != 0 || judge->misled_ns > net->now_ns)
         return;
     accused = node_of(net, node);
     if (!accused->g || accused->side != judge->side || accused->excused_ns > net->now_ns)
@@ -248,6 +248,7 @@ void c5_net_sleep(c5_net *net, uint32_t i, uint64_t ns)
 void c5_net_cut(c5_net *net, uint32_t i, uint32_t side)
 {
     excuse(net, &net->nodes[i], net->now_ns + EXCUSED_NS);
+    net->nodes[i].misled_ns = net->now_ns + EXCUSED_NS;
     net->nodes[i].side = side;
 }
 

@@ -10,7 +10,7 @@
  *    incarnation.
  * 4. A verdict is false if a node believes that another one is DEAD that was neither down, nor
  *    asleep, nor cut off for a while. The delay is needed because news of a correct verdict still
- *    spreads.
+ *    spreads. A node that was cut off lately may hold such a belief, but no other may adopt it.
  * 5. If more than 64 nodes know all addresses, each has 32 neighbours, as in a ring of that size.
  * One thread.
  */
@@ -40,6 +40,7 @@ typedef struct c5_node {
     uint64_t id, session_id;
     uint64_t wakes_ns;   /* asleep until then; 0: awake */
     uint64_t excused_ns; /* until then, verdicts against the node are not false */
+    uint64_t misled_ns;  /* until then, its own verdicts are not false, because it was cut off */
     uint64_t bytes;      /* sent in this round */
     uint32_t incarnation;
     uint32_t side; /* side of the network partition */

@@ -99,6 +99,11 @@ Test(gossip_neighbours, only_they_get_messages)
 
     n->down[DISTANT] = true;
     hear(n, DISTANT, KVI_GOSSIP_DEAD);
+    hear(n, DISTANT, KVI_GOSSIP_DEAD);
+    cr_assert_eq(state_of(n, DISTANT), KVI_GOSSIP_SUSPECT, "it had no time to refute");
+    run(n, KVI_GOSSIP_SUSPICION_PERIODS);
+    hear(n, DISTANT, KVI_GOSSIP_DEAD);
+    cr_assert_eq(state_of(n, DISTANT), KVI_GOSSIP_DEAD);
     kvi_gossip_ping_all(n->r.g, n->r.now, &n->r.port);
     run(n, 1000);
     for (unsigned node = 0; node <= LAST; node++)
