@@ -427,6 +427,7 @@ static void resume(kvi_gc *c)
     kvi_gc_scan_follow(&c->garbage);
     if (!kvi_gc_scan_may_find(&c->garbage))
         return;
+    kvi_sweep_watch_disk(&c->sweep);
     if (!is_ready(c)) {
         rest(c, KVI_GC_RETRY_NS);
         return;

@@ -76,7 +76,7 @@ static kvi_sweep_range *need_range(kvi_sweep *s, uint32_t space, uint32_t partit
     if (!range)
         return NULL;
     *range = (kvi_sweep_range){
-        .space = space, .partition = partition, .ripe_ms = INT64_MAX, .sibling_ms = INT64_MAX};
+        .space = space, .partition = partition, .expires_ms = INT64_MAX, .sibling_ms = INT64_MAX};
     if (kvi_map_insert(&s->ranges, range_id(space, partition), range)) {
         kvi_mem_free(s->replica->mem, range);
         return NULL;
@@ -86,15 +86,21 @@ static kvi_sweep_range *need_range(kvi_sweep *s, uint32_t space, uint32_t partit
     return range;
 }
 
-/* Returns the earliest time at which a value of o may be stripped; INT64_MAX: none expires. */
-static int64_t first_ripe_ms(const kvi_object *o)
+/* Returns the latest expiry of the values that may be stripped now. */
+static int64_t ripe_ms(const kvi_sweep *s)
 {
-    int64_t first = INT64_MAX - KVI_GC_GRACE_MS;
+    return s->replica->cluster->wall_ms - (s->urgent ? 0 : KVI_GC_GRACE_MS);
+}
+
+/* Returns when the first value of o expires; INT64_MAX: none does. */
+static int64_t first_expires_ms(const kvi_object *o)
+{
+    int64_t first = INT64_MAX;
 
     for (uint32_t i = 0; i < o->count; i++)
         if (o->siblings[i].expires_ms > 0 && o->siblings[i].expires_ms < first)
             first = o->siblings[i].expires_ms;
-    return first + KVI_GC_GRACE_MS;
+    return first;
 }
 
 static bool has_siblings(const kvi_sweep *s, uint32_t space, const kvi_object *o)
@@ -102,14 +108,14 @@ static bool has_siblings(const kvi_sweep *s, uint32_t space, const kvi_object *o
     return o->count > 1 && !kvi_cluster_is_strong(s->replica->cluster, space);
 }
 
-static void note_ripe(kvi_sweep *s, uint32_t space, uint32_t partition, int64_t ripe, bool sibling)
+static void note_expiry(kvi_sweep *s, uint32_t space, uint32_t partition, int64_t ms, bool sibling)
 {
-    kvi_sweep_range *range = ripe < INT64_MAX ? need_range(s, space, partition) : NULL;
+    kvi_sweep_range *range = ms < INT64_MAX ? need_range(s, space, partition) : NULL;
 
-    if (range && ripe < range->ripe_ms)
-        range->ripe_ms = ripe;
-    if (range && sibling && ripe < range->sibling_ms)
-        range->sibling_ms = ripe;
+    if (range && ms < range->expires_ms)
+        range->expires_ms = ms;
+    if (range && sibling && ms < range->sibling_ms)
+        range->sibling_ms = ms;
 }
 
 void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o)
@@ -117,7 +123,7 @@ void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_
     bool sibling = has_siblings(s, space, o);
 
     if (s->follows || sibling)
-        note_ripe(s, space, partition, first_ripe_ms(o), sibling);
+        note_expiry(s, space, partition, first_expires_ms(o), sibling);
 }
 
 static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
@@ -180,10 +186,33 @@ KVI_NOINLINE static void note_update(kvi_sweep *s, const kvi_update *u)
     }
 }
 
+static bool is_urgent(const kvi_cluster *c)
+{
+    uint32_t members = 0;
+
+    if (c->ring && !kvi_ring_target(c->ring))
+        (void)kvi_ring_members(c->ring, &members);
+    return members == 1 && c->disk_is_half_used && c->disk_is_half_used(c->user);
+}
+
+KVI_NOINLINE void kvi_sweep_watch_disk(kvi_sweep *s)
+{
+    kvi_cluster *c = s->replica->cluster;
+
+    s->watch_ns = c->now_ns + KVI_SWEEP_URGENT_NS;
+    if (!is_urgent(c))
+        return;
+    s->urgent = true;
+    s->poll_ns = c->now_ns;
+    kvi_timers_invalidate(c);
+}
+
 static void sweep_updated(void *user, const kvi_update *u)
 {
     kvi_sweep *s = user;
 
+    if (KVI_UNLIKELY(s->replica->cluster->now_ns >= s->watch_ns))
+        kvi_sweep_watch_disk(s);
     if (s->follows || u->count > 1 || u->items->object.count > 1)
         note_update(s, u);
 }
@@ -194,16 +223,16 @@ typedef struct stripping {
     uint8_t key[];
 } stripping;
 
-static bool strip(const kvi_cluster *c, kvi_object *o)
+static bool strip(const kvi_sweep *s, kvi_object *o)
 {
-    return kvi_object_strip(o, c->wall_ms - KVI_GC_GRACE_MS, kvi_cluster_sure_lifetime_ms(c));
+    return kvi_object_strip(o, ripe_ms(s), kvi_cluster_sure_lifetime_ms(s->replica->cluster));
 }
 
 static int strip_decide(kvi_update *u)
 {
     const stripping *job = u->user;
 
-    u->items[0].changed = strip(job->sweep->replica->cluster, &u->items[0].object);
+    u->items[0].changed = strip(job->sweep, &u->items[0].object);
     return KV_OK;
 }
 
@@ -250,25 +279,25 @@ static void sweep_object(kvi_sweep *s, kvi_object *o, uint64_t token, kvi_slice 
     const kvi_cluster *c = s->replica->cluster;
     uint32_t partition = kvi_ring_partition(c->ring, token);
     bool sibling = has_siblings(s, s->space, o);
-    int64_t ripe = first_ripe_ms(o);
+    int64_t expires_ms = first_expires_ms(o);
 
     if (s->counts && !kvi_gc_has_value(o))
         add_tombstone(s, s->space, partition);
-    if (ripe > c->wall_ms || (!s->held && !sibling)) {
+    if (expires_ms > ripe_ms(s) || (!s->held && !sibling)) {
         kvi_sweep_note(s, s->space, partition, o);
     } else if (kvi_cluster_is_strong(c, s->space)) {
         const kvi_sweep_range *range = need_range(s, s->space, partition);
 
         if (range && range->acts)
             kvi_expiry_add(&s->garbage->expiry, s->space, key, bytes);
-        note_ripe(s, s->space, partition, ripe, false);
-    } else if (strip(c, o)) {
+        note_expiry(s, s->space, partition, expires_ms, false);
+    } else if (strip(s, o)) {
         begin_stripping(s, token, key);
         /* Keep the range due, because the update may fail. */
-        note_ripe(s, s->space, partition, ripe, sibling);
+        note_expiry(s, s->space, partition, expires_ms, sibling);
     } else {
         /* A wrong clock could have caused the expiry, so keep the value and check again later. */
-        note_ripe(s, s->space, partition, c->wall_ms + KVI_GC_GRACE_MS, sibling);
+        note_expiry(s, s->space, partition, c->wall_ms, sibling);
     }
 }
 
@@ -368,21 +397,24 @@ static void begin_scan(kvi_sweep *s, uint32_t space, kvi_sweep_range *range)
         set_tombstones(s, range, 0, range->acts);
     range->unread = false;
     /* Reset both times. The scan and concurrent updates set them from the values that remain. */
-    range->ripe_ms = range->sibling_ms = INT64_MAX;
+    range->expires_ms = range->sibling_ms = INT64_MAX;
 }
 
 static void end_scan(kvi_sweep *s)
 {
     kvi_sweep_range *range = kvi_map_find(&s->ranges, range_id(s->space, s->partition));
+    uint64_t now_ns = s->replica->cluster->now_ns;
+    bool wasteful;
 
     s->walking = false;
     if (s->whole)
         s->first_space = s->space + 1;
     if (s->whole || !range)
         return;
-    (void)kvi_gc_scan_pause(&range->rescan, s->replica->cluster->now_ns,
-                            kvi_scan_weight(s->seen, s->seen_bytes),
-                            range->freed_bytes >= s->seen_bytes / KVI_GC_SCAN_WORTH_FACTOR);
+    wasteful = kvi_gc_scan_pause(&range->rescan, now_ns, kvi_scan_weight(s->seen, s->seen_bytes),
+                                 range->freed_bytes >= s->seen_bytes / KVI_GC_SCAN_WORTH_FACTOR);
+    if (s->urgent && !wasteful)
+        range->rescan.due_ns = now_ns + KVI_SWEEP_URGENT_NS / 2; /* before the next check */
     range->freed_bytes = 0;
 }
 
@@ -403,7 +435,7 @@ static void choose_scan(kvi_sweep *s)
     }
     for (uint32_t i = 0; i < count; i++) {
         kvi_sweep_range *range = kvi_map_at(&s->ranges, (s->next + i) % count)->value;
-        bool ripe = (s->held ? range->ripe_ms : range->sibling_ms) <= c->wall_ms;
+        bool ripe = (s->held ? range->expires_ms : range->sibling_ms) <= ripe_ms(s);
 
         if (!(ripe || (s->held && range->unread)) || !kvi_gc_scan_has_paused(&range->rescan, c) ||
             kvi_gc_scan_is_pending(s->garbage, range->space, range->partition, ripe))
@@ -466,12 +498,13 @@ static void check_held(kvi_sweep *s)
         s->held_ns = 0;
     else if (s->held_ns == 0)
         s->held_ns = c->now_ns;
-    s->held = s->held_ns != 0 && c->now_ns - s->held_ns >= KVI_SWEEP_HELD_NS;
+    s->urgent = is_urgent(c);
+    s->held = s->urgent || (s->held_ns != 0 && c->now_ns - s->held_ns >= KVI_SWEEP_HELD_NS);
     KVI_MAP_EACH_BACK(i, &s->ranges) {
         kvi_sweep_range *range = kvi_map_at(&s->ranges, i)->value;
 
         if (!kvi_ring_space_of(c->ring, range->space) ||
-            (range->tombstones == 0 && range->ripe_ms == INT64_MAX && !range->unread &&
+            (range->tombstones == 0 && range->expires_ms == INT64_MAX && !range->unread &&
              !s->walking))
             remove_range(s, range);
         else if (s->held)
@@ -490,7 +523,9 @@ static uint64_t sweep_due_ns(const void *module)
     if (s->walking)
         return kvi_max_u64(s->resume_ns, kvi_scan_budget_due_ns(c, KVI_SCAN_GARBAGE));
     (void)kvi_ring_members(c->ring, &members);
-    return members > 1 || kvi_map_count(&s->ranges) > 0 ? s->poll_ns : UINT64_MAX;
+    if (members > 1 || (s->urgent && !s->first_done) || kvi_map_count(&s->ranges) > 0)
+        return s->poll_ns;
+    return UINT64_MAX;
 }
 
 static void sweep_tick(void *module)

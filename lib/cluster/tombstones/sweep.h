@@ -6,8 +6,8 @@
  * a tombstone (expiry.h).
  *
  * 1. A value is stripped KVI_GC_GRACE_MS after it has expired, when a collection could have removed
- *    it. The stripped object replaces the whole one in every merge, also at nodes of older
- *    versions. So replicas become equal again, and the value cannot return.
+ *    it. The stripped object replaces the whole one in every merge. So replicas become equal
+ *    again, and the value cannot return.
  * 2. Because the stripped object wins every merge, one wrong clock could destroy a value on all
  *    nodes. So expiry must be beyond doubt (kvi_cluster.sure_lifetime_ms).
  * 3. Collections are *held up* while a member is away or blocks them, while a plan runs, and while
@@ -21,6 +21,10 @@
  * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and
  *    expires the values of strong keyspaces. So each partition counts once, even if its owner is
  *    away.
+ * 6. The only member of a ring has no other clock to wait for. Once it has used half of its disk
+ *    space, its sweep is *urgent*: it runs as if collections were held up, strips values as soon as
+ *    they expire, and pauses only for KVI_SWEEP_URGENT_NS while the node writes. With more space,
+ *    a value waits for its collection, which saves a write.
  *
  * Runs on the node's owner thread.
  */
@@ -31,6 +35,7 @@
 
 #define KVI_SWEEP_POLL_NS   (30 * KVI_SECOND_NS) /* pause between checks for work */
 #define KVI_SWEEP_HELD_NS   KVI_MINUTE_NS
+#define KVI_SWEEP_URGENT_NS KVI_SECOND_NS
 #define KVI_SWEEP_PAGE_KEYS 256u /* also the most updates that run at once */
 
 /** A partition of a keyspace that has tombstones, or values that expire. */
@@ -41,8 +46,8 @@ typedef struct kvi_sweep_range {
     bool unread;          /* the initial scan skipped this range: its Merkle tree was not ready */
     uint64_t tombstones;  /* objects without a value; an estimate */
     uint64_t freed_bytes; /* bytes that updates have freed since the last scan ended */
-    int64_t ripe_ms;      /* no expired value can be freed before this time */
-    int64_t sibling_ms;   /* no expired value that has siblings can be freed before this time */
+    int64_t expires_ms;   /* no value expires before this time */
+    int64_t sibling_ms;   /* no value that has siblings expires before this time */
     kvi_retry rescan;
 } kvi_sweep_range;
 
@@ -55,10 +60,12 @@ typedef struct kvi_sweep {
     uint64_t epoch, owners; /* epoch of the ring that `ranges` is for, and digest of its owners */
     unsigned bits;          /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
-    uint64_t held_ns; /* since when collections have been blocked; 0: they are not */
-    bool held;        /* `held_ns` is at least KVI_SWEEP_HELD_NS ago, so the sweep runs */
-    uint64_t away;    /* a member that is away; 0: none */
-    uint64_t waiting; /* tombstones in the ranges whose first reachable primary is this node */
+    uint64_t held_ns;  /* since when collections have been blocked; 0: they are not */
+    bool held;         /* the sweep runs: `held_ns` is KVI_SWEEP_HELD_NS ago, or it is urgent */
+    bool urgent;       /* see 6 */
+    uint64_t watch_ns; /* when an update next calls kvi_sweep_watch_disk() */
+    uint64_t away;     /* a member that is away; 0: none */
+    uint64_t waiting;  /* tombstones in the ranges whose first reachable primary is this node */
 
     /* The initial scan reads all objects that may become garbage, and has finished the keyspace ids
      * below first_space. `follows` is set when it begins: from then on, updates are tracked. */
@@ -85,6 +92,10 @@ void kvi_sweep_deinit(kvi_sweep *s);
 
 /** Starts and continues the sweep. Its module is the kvi_sweep. */
 extern const kvi_timer kvi_sweep_timer;
+
+/** Makes the sweep check for work now if it is urgent (6). Its timer does not watch the disk, so
+ *  that an idle node does not wake up for it. */
+void kvi_sweep_watch_disk(kvi_sweep *s);
 
 /** Records when the values of a stored object expire, so that its partition is swept then. */
 void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_object *o);

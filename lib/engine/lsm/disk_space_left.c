@@ -99,6 +99,13 @@ bool kvi_lsm_disk_space_is_low(const kvi_lsm *l)
     return atomic_load_explicit(&l->disk_space.low, memory_order_relaxed);
 }
 
+bool kvi_lsm_disk_space_is_half_used(const kvi_lsm *l)
+{
+    return kvi_lsm_disk_space_is_low(l) ||
+           atomic_load(&l->disk_space.left) <
+               atomic_load(&l->disk_space.reserve) + kvi_lsm_disk_space_files(l);
+}
+
 bool kvi_lsm_disk_space_lacks_files(const kvi_lsm *l)
 {
     return atomic_load(&l->disk_space.lacks) == KVI_LSM_LACKS_FILES;
