@@ -1,0 +1,102 @@
+/*
+ * All that the oracle excuses, each with the reason why no design avoids it; see matrix.h.
+ *
+ * Two further limits of sloppy quorums need no excuse here. Reads may be stale during a network
+ * partition with w nodes on each side, and a put may become a sibling of one that no reachable node
+ * has. But a cell cuts off only single nodes, and one primary receives every write (invariant 1).
+ */
+#include "sim/cluster/matrix/matrix.h"
+
+#define UNNOTICED_NS (2500 * C11_MS) /* a node notices only a longer silence of the members */
+#define HANDOFF_NS   (500 * C11_MS)  /* for the hints of such a short absence */
+#define NEWS_NS      (5 * C11_S)     /* until all machines have noticed a fault or a repair */
+
+static bool overlaps(const c11_call *call, uint64_t from_ns, uint64_t until_ns)
+{
+    return call->ended_ns >= from_ns && call->begun_ns <= until_ns;
+}
+
+/* Returns whether a fault was in effect during a call, or its repair was still news. */
+static bool affects(const c11_run *r, unsigned fault, const c11_call *call)
+{
+    return overlaps(call, r->spans[fault].from_ns, r->spans[fault].until_ns + NEWS_NS);
+}
+
+/* An uncertain write may be on a single replica, which later writes need not ask. So its value may
+ * appear beside theirs, or after a delete. It still must not replace a later write. */
+bool c11_is_uncertain(const c11_write *w)
+{
+    return w->call.err == KV_EUNCERTAIN || w->call.err == KV_EIO;
+}
+
+/* An absence too short to notice. Fallback replicas have replaced two primaries, and one of these
+ * does not know that it was cut off. The two form a quorum until their hints arrive. A write that
+ * reads from them leaves the value that they lack. */
+bool c11_may_miss(const c11_run *r, const c11_call *call)
+{
+    if (r->cell.fault_count < 2 || r->cell.nodes == C11_PRIMARIES)
+        return false;
+    for (unsigned i = 0; i < 2; i++) {
+        const c11_span *s = &r->spans[i];
+
+        if (r->cell.faults[i].kind == C11_CUT_OFF && s->until_ns - s->from_ns < UNNOTICED_NS &&
+            overlaps(call, s->until_ns, s->until_ns + HANDOFF_NS))
+            return true;
+    }
+    return false;
+}
+
+/* Returns whether the first primary that answers may change during a call. */
+static bool is_order_in_doubt(const c11_run *r, const c11_call *call)
+{
+    for (unsigned i = 0; i < r->cell.fault_count; i++) {
+        const c11_span *s = &r->spans[i];
+        unsigned place = r->cell.faults[i].place, other = 1 - i;
+        bool is_first = place == 0 || (place == 1 && r->cell.fault_count == 2 &&
+                                       r->cell.faults[other].place == 0 && affects(r, other, call));
+
+        if (is_first && (overlaps(call, s->from_ns, s->from_ns + NEWS_NS) ||
+                         overlaps(call, s->until_ns, s->until_ns + NEWS_NS)))
+            return true;
+    }
+    return false;
+}
+
+/* The first primary that answers orders overlapping plain puts. When a fault of it begins or ends,
+ * two origins can take different nodes for that one, and only consensus could prevent it. */
+bool c11_may_race(const c11_run *r, const c11_write *a, const c11_write *b)
+{
+    return c11_is_uncertain(a) || c11_is_uncertain(b) || is_order_in_doubt(r, &a->call) ||
+           is_order_in_doubt(r, &b->call);
+}
+
+/* Returns whether the origin ran, and was connected to w healthy nodes, during the whole call. A
+ * slow disk is healthy, and the origin needs no disk of its own. */
+static bool has_quorum(const c11_run *r, const c11_call *call)
+{
+    unsigned healthy = r->cell.nodes;
+
+    for (unsigned i = 0; i < r->cell.fault_count; i++) {
+        const c11_fault *f = &r->cell.faults[i];
+
+        if (f->kind == C11_SLOW || !affects(r, i, call))
+            continue;
+        if (r->machine_at[f->place] == call->machine &&
+            (f->kind == C11_CUT_OFF || f->kind == C11_FROZEN))
+            return false;
+        healthy--;
+    }
+    return !call->abandoned && healthy >= C11_W;
+}
+
+/* Without a quorum, any call may fail. With one, a call that reads may still fail after two
+ * primaries were away: if only replicas that may have missed writes answer for the key, the
+ * alternative to KV_EUNAVAILABLE is a stale value. */
+bool c11_may_fail(const c11_run *r, const c11_call *call, bool reads)
+{
+    if (!has_quorum(r, call))
+        return true;
+    return reads && call->err == KV_EUNAVAILABLE && r->cell.fault_count == 2 &&
+           call->ended_ns >= r->spans[0].from_ns && call->ended_ns >= r->spans[1].from_ns &&
+           (affects(r, 0, call) || affects(r, 1, call));
+}
