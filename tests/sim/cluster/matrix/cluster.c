@@ -13,6 +13,7 @@
 #define RING_BITS     6u
 #define FORM_NS       (4 * C11_S)
 #define SETTLE_NS     (70 * C11_S)
+#define MEMORY        (64u << 20) /* the default of kv_open(); that of the simulator is smaller */
 #define QUOTA         (384u << 10)
 #define FILLER_LEN    8192u
 #define LARGE_FILLERS 60u /* these exceed QUOTA; small ones take the space that is left */
@@ -95,6 +96,7 @@ static void open_store(c11_run *r, unsigned machine, uint8_t start, uint64_t quo
     o.listen = is_node ? "anything" : NULL;
     o.seeds = SEEDS;
     o.seed_count = start == KV_CREATE ? 0 : sizeof SEEDS / sizeof *SEEDS;
+    o.memory = MEMORY;
     o.disk = quota;
     MUST(r, kv_sim_open(r->sim, machine, &o, &r->db[machine]));
 }
