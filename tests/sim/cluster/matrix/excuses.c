@@ -46,7 +46,16 @@ bool c11_may_miss(const c11_run *r, const c11_call *call)
     return false;
 }
 
-/* Returns whether the first primary that answers may change during a call. */
+/* Returns whether a fault separates its machine from all others. */
+static bool isolates(const c11_run *r, unsigned fault, unsigned machine)
+{
+    const c11_fault *f = &r->cell.faults[fault];
+
+    return r->machine_at[f->place] == machine && (f->kind == C11_CUT_OFF || f->kind == C11_FROZEN);
+}
+
+/* Returns whether the first primary that answers the origin may change during a call. To an origin
+ * that is isolated, its own fault looks like one of the first primary. */
 static bool is_order_in_doubt(const c11_run *r, const c11_call *call)
 {
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
@@ -55,8 +64,9 @@ static bool is_order_in_doubt(const c11_run *r, const c11_call *call)
         bool is_first = place == 0 || (place == 1 && r->cell.fault_count == 2 &&
                                        r->cell.faults[other].place == 0 && affects(r, other, call));
 
-        if (is_first && (overlaps(call, s->from_ns, s->from_ns + NEWS_NS) ||
-                         overlaps(call, s->until_ns, s->until_ns + NEWS_NS)))
+        if ((is_first || isolates(r, i, call->machine)) &&
+            (overlaps(call, s->from_ns, s->from_ns + NEWS_NS) ||
+             overlaps(call, s->until_ns, s->until_ns + NEWS_NS)))
             return true;
     }
     return false;
@@ -77,12 +87,9 @@ static bool has_quorum(const c11_run *r, const c11_call *call)
     unsigned healthy = r->cell.nodes;
 
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
-        const c11_fault *f = &r->cell.faults[i];
-
-        if (f->kind == C11_SLOW || !affects(r, i, call))
+        if (r->cell.faults[i].kind == C11_SLOW || !affects(r, i, call))
             continue;
-        if (r->machine_at[f->place] == call->machine &&
-            (f->kind == C11_CUT_OFF || f->kind == C11_FROZEN))
+        if (isolates(r, i, call->machine))
             return false;
         healthy--;
     }
