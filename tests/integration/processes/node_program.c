@@ -320,6 +320,7 @@ static void answer(const metal_request *q)
         break;
     case METAL_STORED:
     case METAL_SWEEP:
+    case METAL_DISK:
         inspect(q);
         break;
     case METAL_CLOSE:

@@ -3,6 +3,7 @@
  * and then serves the test's requests (protocol.h). Programs differ in how they open a store:
  *
  *   node_worker.c               today's kv.h and library, also with a wrong clock
+ *   disk_worker.c               the same, with a disk that is full, fails or hangs
  *   upgrade/released_worker.c   the kv.h and the shared library of a release
  *
  * Gets, puts and deletes are submitted, so any number can be in progress. Their callbacks send the
@@ -19,7 +20,7 @@ typedef struct metal_node_kind {
      *  have. */
     int (*open)(const metal_setup *setup, const char *path, kv_options *o, kv **out);
     void (*closed)(void); /* called when the store is closed or did not open; may be NULL */
-    /** Answers METAL_STORED and METAL_SWEEP. May be NULL. */
+    /** Answers METAL_STORED, METAL_SWEEP and METAL_DISK. May be NULL. */
     void (*inspect)(kv *db, const metal_request *q, metal_answer *a);
 } metal_node_kind;
 

@@ -215,7 +215,8 @@ void metal_start(metal *m, unsigned node)
 
     cr_assert(bin, "KVT_BIN_DIR is set by the Makefile");
     cr_assert(n->pid == 0 && node < m->count);
-    (void)snprintf(program, sizeof program, "%s/node_worker", bin);
+    (void)snprintf(program, sizeof program, "%s/%s_worker", bin,
+                   n->has_faulty_disk ? "disk" : "node");
     if (n->release) {
         (void)snprintf(program, sizeof program, "%s/../../../released/%s/node", bin, n->release);
         (void)snprintf(library, sizeof library, "%s/../../../released/%s", bin,

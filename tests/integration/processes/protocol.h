@@ -65,14 +65,18 @@ enum {
     METAL_REPAIR = 15,
     /* Only at nodes of today: */
     METAL_STORED = 16, /* counts the stored values of a key, including expired ones */
-    METAL_SWEEP = 17   /* METAL_STORED, and ends the wait before a sweep (tombstones/sweep.h) */
+    METAL_SWEEP = 17,  /* METAL_STORED, and ends the wait before a sweep (tombstones/sweep.h) */
+    METAL_DISK = 18    /* only at disk_worker.c: sets the state of the disk */
 };
+
+enum { METAL_DISK_WORKS, METAL_DISK_FULL, METAL_DISK_FAILS, METAL_DISK_HANGS };
 
 typedef struct metal_request {
     uint32_t id; /* not 0 */
     uint8_t call, r, w, durability;
     uint8_t condition;
-    bool strong; /* a get, put or delete in METAL_STRONG */
+    uint8_t disk; /* METAL_DISK: METAL_DISK_WORKS … */
+    bool strong;  /* a get, put or delete in METAL_STRONG */
     uint32_t flags, timeout_ms, ttl_ms;
     uint32_t value_len; /* 0: the text and its NUL */
     uint16_t key_len, context_len;
@@ -108,6 +112,7 @@ typedef struct metal_answer {
         uint64_t walked; /* number of entries */
         kv_repair_report repair;
         uint32_t stored; /* number of values */
+        uint32_t struck; /* METAL_DISK: system calls that have failed or hung so far */
         /* Larger than today's structs of kv.h, which may grow. */
         uint64_t storage[METAL_ANSWER_MAX / sizeof(uint64_t)];
     } u;
