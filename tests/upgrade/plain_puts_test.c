@@ -1,0 +1,89 @@
+/*
+ * A rolling upgrade from the last release under concurrent plain puts of shared keys, from nodes
+ * and clients of both versions (processes/plain_load.h). No acknowledged put is lost at any time.
+ * Between the restarts no request fails, and no siblings appear.
+ *
+ * The keys have different first primaries, so each mixed phase has keys whose puts a node of the
+ * release orders, and keys whose puts a node of today orders.
+ */
+#include <criterion/criterion.h>
+
+#include "integration/processes/plain_load.h"
+#include "support/tags.h"
+#include "upgrade/releases.h"
+
+#define NODES      3u
+#define OLD_CLIENT NODES
+#define NEW_CLIENT (NODES + 1)
+#define WRITERS    3u
+#define PUTS       100u /* of each key, between two restarts */
+#define FEW_PUTS   20u  /* of each key, while a node is down, and after its return */
+
+/* For a moment after a node's return, origins disagree about the first primary, also if all run the
+ * release. No call shows when that ends. */
+#define RETURN_MS (KVT_SLOW * 2500u)
+
+static metal *form(void)
+{
+    metal *m = metal_new(NEW_CLIENT + 1);
+
+    for (unsigned i = 0; i < NODES; i++) {
+        m->nodes[i].release = LAST;
+        metal_open(m, i);
+    }
+    metal_meet(m, NODES);
+    m->nodes[OLD_CLIENT].release = LAST;
+    for (unsigned i = OLD_CLIENT; i <= NEW_CLIENT; i++) {
+        metal_setup *s = &m->nodes[i].setup;
+
+        *s->dir = '\0';
+        s->durability = KV_DEFAULT;
+        s->client = true;
+        memcpy(s->seeds[s->seed_count++], m->nodes[1].setup.listen, METAL_ADDRESS_MAX);
+        metal_open(m, i);
+    }
+    for (unsigned i = 0; i < m->count; i++) {
+        const metal_request all = {.w = KV_ALL, .flags = KV_OVERWRITE};
+
+        metal_await_put(m, i, "first", "text", &all);
+    }
+    return m;
+}
+
+/* The node closes with requests in progress. */
+static void restart(metal *m, plain_load *load, unsigned node, const char *release)
+{
+    uint64_t until_ms;
+
+    plain_load_set_lenient(load, true);
+    plain_load_avoid(load, node);
+    metal_close(m, node);
+    plain_load_run(load, FEW_PUTS);
+    m->nodes[node].release = release;
+    metal_open(m, node);
+    plain_load_avoid(load, METAL_NODES_MAX);
+    for (unsigned i = 0; i < m->count; i++)
+        for (unsigned k = 0; k < NODES; k++)
+            metal_sees(m, i, k, KV_MEMBER_ALIVE);
+    until_ms = metal_now_ms() + RETURN_MS;
+    while (metal_now_ms() < until_ms)
+        plain_load_run(load, FEW_PUTS);
+    plain_load_set_lenient(load, false);
+    plain_load_run(load, PUTS);
+}
+
+/* Node 1 goes back to the release in between. */
+TEST(concurrent_plain_puts_beside_the_last_release)
+{
+    metal *m = form();
+    plain_load *load = plain_load_start(m, WRITERS, METAL_NODES_MAX);
+
+    plain_load_run(load, PUTS);
+    restart(m, load, 1, NULL);
+    restart(m, load, 0, NULL);
+    restart(m, load, 1, LAST);
+    restart(m, load, 2, NULL);
+    restart(m, load, 1, NULL);
+    plain_load_stop(load);
+    metal_free(m);
+}
