@@ -72,12 +72,18 @@ static void enter_queues(kvi_turn *t)
 
 /* --- ranges ----------------------------------------------------------------------------------- */
 
-static bool has_tag(kvi_slice prefix)
+static bool covers_batch(const kvi_turn *range, kvi_wire_items items)
 {
-    return kvi_ring_hash_tag(prefix).len < prefix.len;
+    kvi_wire_items_iter it;
+    kvi_wire_op op;
+
+    for (kvi_wire_items_begin(&it, items); kvi_wire_ops_next(&it, &op);)
+        if (op.space == range->space && kvi_slice_has_prefix(op.key, range->prefix))
+            return true;
+    return false;
 }
 
-/* Returns true if t may have a key within the range. A batch counts as its whole hash tag. */
+/* Returns true if t may have a key within the range. */
 static bool covers(const kvi_turn *range, const kvi_turn *t)
 {
     kvi_slice key = t->is_range ? t->prefix : t->request->key;
@@ -85,8 +91,7 @@ static bool covers(const kvi_turn *range, const kvi_turn *t)
     if (range->is_barrier)
         return true;
     if (!t->is_range && t->request->call == KVI_REQUEST_BATCH)
-        return !has_tag(range->prefix) ||
-               kvi_slice_eq(kvi_ring_hash_tag(range->prefix), kvi_ring_hash_tag(key));
+        return covers_batch(range, t->request->items);
     return range->space == t->space && (kvi_slice_has_prefix(key, range->prefix) ||
                                         (t->is_range && kvi_slice_has_prefix(range->prefix, key)));
 }
