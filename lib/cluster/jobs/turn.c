@@ -130,6 +130,7 @@ static void pass_blocker(kvi_turn *t)
 {
     const kvi_turn *passed = t->blocker;
 
+    KVI_ASSERT(passed);
     t->blocker = NULL;
     kvi_list_remove(&t->wait_link);
     if (!depend(t, passed))
