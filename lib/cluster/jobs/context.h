@@ -7,6 +7,13 @@
 #include "cluster/jobs/job.h"
 #include "cluster/vclock/object.h"
 
+/* A context that is passed from write to write, or that of a key whose writes never pause for a
+ * pruning, would gain actors with each restart of a node. But once a quorum of the primaries has an
+ * object, its context needs only the actors that have siblings. A context with more actors than
+ * these limits is cut down to those. */
+#define KVI_CONTEXT_PUT_ACTORS 16u
+#define KVI_CONTEXT_GET_ACTORS 256u
+
 /** Encodes the context for a client, bound to its key. kvi_seal() takes the version vector, and
  *  kvi_seal_object() takes it from o. Both require a ring. After KV_ENOMEM, out is empty. */
 int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *seen, kvi_buf *out)

@@ -117,18 +117,32 @@ void kvi_job_count(kvi_job *job)
     job->counted = true;
 }
 
-int kvi_job_renew_id(kvi_job *job)
+int kvi_job_add_id(kvi_job *job, uint64_t *id)
 {
     kvi_jobs *jobs = job->jobs;
-    uint64_t id = (jobs->last_id + 1) | (job->background ? KVI_BACKGROUND_ID : 0);
-    int err = kvi_map_insert(&jobs->by_id, id, job);
+    uint64_t next = (jobs->last_id + 1) | (job->background ? KVI_BACKGROUND_ID : 0);
+    int err = kvi_map_insert(&jobs->by_id, next, job);
 
     if (err)
         return err;
-    (void)kvi_map_remove(&jobs->by_id, job->id);
-    job->id = id;
     jobs->last_id++;
+    *id = next;
     return KV_OK;
+}
+
+void kvi_job_drop_id(kvi_job *job, uint64_t id)
+{
+    (void)kvi_map_remove(&job->jobs->by_id, id);
+}
+
+int kvi_job_renew_id(kvi_job *job)
+{
+    uint64_t old_id = job->id;
+    int err = kvi_job_add_id(job, &job->id);
+
+    if (!err)
+        kvi_job_drop_id(job, old_id);
+    return err;
 }
 
 void kvi_jobs_wake_all(kvi_jobs *jobs)
@@ -137,8 +151,8 @@ void kvi_jobs_wake_all(kvi_jobs *jobs)
         kvi_job_wake(KVI_CONTAINER_OF(n, kvi_job, link), jobs->cluster->now_ns);
 }
 
-/* Returns true if a request has used up its timeout, or the slightly shorter timeout that its
- * coordinator was given. */
+/* Returns true if a request has used up its timeout, or the slightly shorter timeout that another
+ * node was given for it. */
 static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
 {
     uint64_t spent = jobs->cluster->now_ns - request->begun_ns;

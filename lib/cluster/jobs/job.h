@@ -20,7 +20,6 @@
 #include "cluster/jobs/request.h"
 #include "cluster/port/story.h"
 #include "cluster/replica/replica.h"
-#include "cluster/tombstones/gc.h"
 #include "system/base/check.h"
 #include "system/base/heap.h"
 #include "system/base/map.h"
@@ -84,7 +83,6 @@ struct kvi_jobs {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_replica *replica; /* this node's replica */
-    kvi_gc *gc;           /* keeps tombstone collection away from keys with unstored versions */
     kvi_budget *budget;   /* limits the memory of the backlog */
     /** Starts a request that has waited, or that a job has created or handed back unfinished. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
@@ -101,6 +99,7 @@ struct kvi_jobs {
     kvi_list finished; /* requests whose done is to be called */
     kvi_list untimed;  /* finished requests, held until the wall clock is checked at startup */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
+    uint32_t marked;   /* number of peers with marks */
     kvi_lane lane;
     /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
      * with result_space, and one for the others. */
@@ -146,7 +145,7 @@ static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
 {
     return c->now_ns < c->load.queued_until_ns;
 }
-/** Estimates the memory that requests take at their coordinator: the structs of their jobs, and the
+/** Estimates the memory that requests take at their origin: the structs of their jobs, and the
  *  copies of their values. bytes: the size of all these requests. */
 static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
@@ -188,6 +187,9 @@ static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 void kvi_job_count(kvi_job *job);
 /** Gives a job that receives messages a new id. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
+/** Gives a job a further id for messages, which it must drop before it ends. KV_ENOMEM. */
+int kvi_job_add_id(kvi_job *job, uint64_t *id) KVI_NODISCARD;
+void kvi_job_drop_id(kvi_job *job, uint64_t id);
 /** Returns the job's id without KVI_BACKGROUND_ID. A later id gives a higher result. */
 static inline uint64_t kvi_job_order(const kvi_job *job)
 {

@@ -1,8 +1,8 @@
 /*
  * The preference list of a key, and the number of replicas that a request needs; see the header.
  *
- * While the ring changes there are two documents, the current one and its target. Reads, and the
- * choice of a coordinator, use one of them (kvi_ring_for_reads). Writes go to the primaries of
+ * While the ring changes there are two documents, the current one and its target. Reads
+ * use one of them (kvi_ring_for_reads). Writes go to the primaries of
  * both.
  *
  * KV_QUORUM and KV_ALL refer to the replicas that exist; a ring may have fewer members than a
@@ -55,6 +55,7 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
     if ((r | w) != 0 && (check_number(ring, s, r, "r") || check_number(ring, s, w, "w")))
         return KV_EINVAL;
     out->epoch = kvi_ring_epoch(ring);
+    out->returned_ns = cluster->returned_ns;
     out->token = 0;
     out->other_n = out->other_w = 0;
     if (KVI_UNLIKELY(other != NULL)) {
@@ -171,71 +172,40 @@ void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *prefli
     drop_lost(cluster, preflist);
 }
 
-unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                                     unsigned from)
-{
-    while (from < preflist->count && !kvi_node_reachable(cluster, preflist->nodes[from]))
-        from++;
-    return from;
-}
-
 /* --- whether a quorum is possible ------------------------------------------------------------- */
 
-#define LISTS 2u
-
-typedef struct census {
-    unsigned primaries[LISTS];
-    unsigned others;
-    unsigned away; /* nodes that fail take_census()'s test, and are primaries in both rings */
-} census;
-
-static census take_census(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                          kvi_node_test *test)
+bool kvi_preflist_is_quorum(const kvi_preflist *preflist, uint32_t nodes)
 {
-    census c = {0};
+    unsigned lacks = preflist->w, other_lacks = preflist->other_w, shared = 0;
 
-    for (unsigned i = 0; i < preflist->count; i++) {
-        unsigned lists = i < preflist->holders ? preflist->lists[i] : 0;
+    for (unsigned i = 0; i < preflist->holders; i++) {
+        unsigned lists = preflist->lists[i];
 
-        if (!test(cluster, preflist->nodes[i])) {
-            c.away += lists == (KVI_PREFLIST_READS | KVI_PREFLIST_OTHER);
-            continue;
+        if (nodes >> i & 1) {
+            lacks -= lacks > 0 && lists & KVI_PREFLIST_READS;
+            other_lacks -= other_lacks > 0 && lists & KVI_PREFLIST_OTHER;
+        } else {
+            shared += lists == (KVI_PREFLIST_READS | KVI_PREFLIST_OTHER);
         }
-        c.others += lists == 0;
-        for (unsigned l = 0; l < LISTS; l++)
-            c.primaries[l] += lists >> l & 1;
     }
-    return c;
+    if (lacks + other_lacks == 0)
+        return true;
+    /* A fallback replica counts for both quorums if it replaces a node that is both an old and a
+     * new primary. */
+    return preflist->w <= preflist->n && preflist->other_w <= preflist->other_n &&
+           lacks + other_lacks <= kvi_count_bits(nodes >> preflist->holders) +
+                                      kvi_min_size(shared, kvi_min_size(lacks, other_lacks));
 }
 
-bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                            bool fallbacks, unsigned more, kvi_node_test *test)
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist)
 {
-    const unsigned wanted[LISTS] = {preflist->w, preflist->other_w};
-    census c = take_census(cluster, preflist, test);
-    unsigned lacks[LISTS];
+    uint32_t living = 0;
 
-    if (preflist->w > preflist->n || preflist->other_w > preflist->other_n)
-        return false;
-    c.others = fallbacks ? c.others + more : 0;
-    for (unsigned l = 0; l < LISTS; l++)
-        lacks[l] = wanted[l] > c.primaries[l] ? wanted[l] - c.primaries[l] : 0;
-    /* A ring change needs a quorum of the old primaries and one of the new. A fallback replica
-     * counts for both quorums if it replaces a node that is both an old and a new primary. */
-    return lacks[0] + lacks[1] <= c.others + kvi_min_size(c.away, kvi_min_size(lacks[0], lacks[1]));
-}
-
-static bool may_live(const kvi_cluster *cluster, uint64_t node)
-{
-    return !kvi_node_dead(cluster, node);
-}
-
-int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                                 uint32_t flags)
-{
+    for (unsigned i = 0; i < preflist->count; i++)
+        living |= (uint32_t)!kvi_node_dead(cluster, preflist->nodes[i]) << i;
     /* If the ring has fewer members than w, do not fail: the write waits for members to join. */
     if (preflist->w > preflist->n || preflist->other_w > preflist->other_n ||
-        kvi_preflist_is_enough(cluster, preflist, !(flags & KV_PRIMARIES_ONLY), 0, may_live))
+        kvi_preflist_is_quorum(preflist, living))
         return KV_OK;
     return kvi_preflist_unavailable_error(
         cluster, preflist, "w", preflist->w > preflist->other_w ? preflist->w : preflist->other_w);

@@ -14,7 +14,8 @@ enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 /** The preference list of a key: its primaries, then the fallback replicas, with the quorums.
  *  During a ring change, the list is computed from the ring (old or new) that reads use. */
 typedef struct kvi_preflist {
-    uint64_t epoch; /* epoch of the ring */
+    uint64_t epoch;       /* epoch of the ring */
+    uint64_t returned_ns; /* kvi_cluster.returned_ns when the list was made */
     uint64_t token;
     uint8_t r, w;  /* the read and write quorums, as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
@@ -38,14 +39,17 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
  *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
+/** Returns true if this member has returned from an absence since the list was made. An answer of
+ *  its own replica may be from the time before it knew that it was behind. */
+static inline bool kvi_preflist_spans_absence(const kvi_cluster *cluster, const kvi_preflist *list)
+{
+    return KVI_UNLIKELY(list->returned_ns != cluster->returned_ns) && !cluster->outside;
+}
 /** Extends the list for a write. During a ring change, writes go to the old and the new primaries,
  *  and to no fallback replica that is leaving. Primaries that were declared lost are removed, as
  *  long as w primaries remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
-/** Returns the index of the first reachable node, starting at `from`; preflist->count: none. */
-unsigned kvi_preflist_next_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                                     unsigned from);
 /** Returns the index of a node; preflist->count: it is not in the list. */
 static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
 {
@@ -56,17 +60,14 @@ static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t
     return i;
 }
 
-typedef bool kvi_node_test(const kvi_cluster *cluster, uint64_t node);
+/** Returns true if these nodes can form a write quorum: during a ring change, both the old and the
+ *  new one. `nodes` has a bit for each index in the list. */
+bool kvi_preflist_is_quorum(const kvi_preflist *preflist, uint32_t nodes);
 
-/** Returns true if the nodes that pass `test` form a write quorum: during a ring change, both the
- *  old and the new one. If `fallbacks` is set, fallback replicas count too. `more` is the number of
- *  further fallback replicas that are not in the list. */
-bool kvi_preflist_is_enough(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                            bool fallbacks, unsigned more, kvi_node_test *test);
 /** Returns KV_EUNAVAILABLE if too few nodes are alive for the write quorum. The list must have been
  *  extended by kvi_preflist_add_fallbacks(). */
-int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist,
-                                 uint32_t flags) KVI_NODISCARD;
+int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist)
+    KVI_NODISCARD;
 /** Returns KV_EUNAVAILABLE, and asks gossip to ping the dead replicas. The detail says how many are
  *  dead, and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
 int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,

@@ -3,8 +3,7 @@
  * reach it (decisions/gone_members.c).
  *
  * 1. The node is told that it was removed (leave.c). It then asks for admission again, under the
- *    same node id, and its requests continue meanwhile. Its writes in flight are not retried at
- *    other coordinators, because the witnesses may have forgotten them.
+ *    same node id, and its requests continue meanwhile.
  * 2. Only a node without any data returns in this way. Otherwise it could bring back keys whose
  *    tombstones were collected in the meantime.
  * 3. A member that is leaving, or was declared lost, does not return.
@@ -56,10 +55,8 @@ bool kvi_rejoin_begin(kvi_membership *m)
     if (r->state == KVI_REJOIN_NEVER || !self || !kvi_gone_members_is_client(m->ring, self) ||
         kvi_plans_is_leaving(m))
         return false;
-    if (r->state == KVI_REJOIN_NONE) {
-        m->local->port->forgotten(m->local->user);
+    if (r->state == KVI_REJOIN_NONE)
         search_data(m, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES);
-    }
     return true;
 }
 

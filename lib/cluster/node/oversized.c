@@ -2,7 +2,7 @@
  * Handles messages that are too long to be sent, or longer than their receiver accepts
  * (peers/peers.h). A refusal is logged if the message is the shortest that the receiver's session
  * has refused so far. A request that waits for the message fails at once, instead of resending it
- * until the timeout. Only an OFFER and a REGISTER are left to time out, because their writes were
+ * until the timeout. Only a PREPARE and a REGISTER are left to time out, because their writes were
  * checked before (jobs/value_limits.h).
  *
  * Runs on the owner thread.
@@ -50,6 +50,8 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
     if (m.kind == KVI_WIRE_READ_ANSWER) {
         m.u.read_answer.id = u->label.id;
         m.u.read_answer.err = KV_ETOOBIG;
+    } else if (m.kind == KVI_WIRE_PREPARED) {
+        m.u.prepared = (kvi_wire_prepared){.id = u->label.id, .err = KV_ETOOBIG};
     } else if (m.kind == KVI_WIRE_SURVEY_ANSWER) {
         m.u.survey_answer = (kvi_wire_survey_answer){.id = u->label.id, .err = KV_ETOOBIG};
     } else if (m.kind == KVI_WIRE_PROXY_ANSWER) {
@@ -76,11 +78,11 @@ void kvi_node_report_oversized(kvi_node *n)
                                       "memory as the others (kv_options.memory)"));
         if (u.label.kind == KVI_WIRE_APPLY)
             refuse_apply(n, &u);
-        else if (u.label.kind == KVI_WIRE_FORWARD || u.label.kind == KVI_WIRE_FORWARD_WITNESSED)
+        else if (u.label.kind == KVI_WIRE_FORWARD)
             refuse_forward(n, &u);
         else if (u.label.kind == KVI_WIRE_READ_ANSWER || u.label.kind == KVI_WIRE_SCAN_ANSWER ||
                  u.label.kind == KVI_WIRE_SURVEY_ANSWER || u.label.kind == KVI_WIRE_PROXY_ANSWER ||
-                 u.label.kind == KVI_WIRE_REGISTER_ANSWER)
+                 u.label.kind == KVI_WIRE_REGISTER_ANSWER || u.label.kind == KVI_WIRE_PREPARED)
             answer(n, &u);
     }
 }

@@ -37,7 +37,7 @@
 typedef struct kvi_membership_counters {
     uint64_t received, received_bytes; /* transport messages */
     uint64_t malformed, foreign, strangers, misdirected, denied;
-    uint64_t reads_served, proposals_served;
+    uint64_t reads_served, proposals_served, forwards_served;
     uint64_t joins_refused;
     uint64_t suspicions, deaths, returns; /* state changes of other members */
     uint64_t accusations;                 /* suspicions of this node by others */

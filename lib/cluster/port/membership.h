@@ -22,9 +22,6 @@ typedef struct kvi_membership_port {
     void (*adopted)(void *user);
     /** Ends all requests, because this node has left the cluster, or is a duplicate of another. */
     void (*cancel)(void *user);
-    /** Tells a rejoining client that the members had removed it. They may no longer know which of
-     *  its writes they have accepted (replica/witness.h). */
-    void (*forgotten)(void *user);
     /** Tells the node that a startup wait is over: for the check whether its directory is an old
      *  copy, or for a newer ring document. */
     void (*directory_checked)(void *user);

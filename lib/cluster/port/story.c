@@ -114,19 +114,3 @@ const char *kvi_story_name(const kvi_cluster *cluster, uint64_t node)
         return "this node";
     return member ? member->address : "a client";
 }
-
-const char *kvi_story_verdict(uint8_t verdict)
-{
-    switch (verdict) {
-    case KVI_WIRE_VERDICT_TAKEN:
-        return "has taken it";
-    case KVI_WIRE_VERDICT_NEVER:
-        return "will never take it";
-    case KVI_WIRE_VERDICT_NOT_COVERED:
-        return "has a version that it does not cover";
-    case KVI_WIRE_VERDICT_OUTDATED:
-        return "wants it in a later generation";
-    default:
-        return "does not know whether it has taken it";
-    }
-}

@@ -2,7 +2,7 @@
  * The story of a request: a log line for each decision about it, on each node that takes part, if
  * the store was opened with KV_LOG_REQUESTS.
  *
- *     request id=0c1f… at=m1 role=coordinator key=k step="offer to m2, m3"
+ *     request id=0c1f… at=m1 role=writer key=k step="prepare at m2"
  *
  * 1. Without the flag a line costs one test. Its arguments are not evaluated, and nothing is
  *    called.
@@ -61,8 +61,5 @@ KVI_COLD void kvi_story_tell_nodes(kvi_story_subject_fn *subject, const void *of
 /** Returns the address of a member, "this node", or "a client" if the ring does not have the node.
  *  Valid until the ring changes. */
 KVI_COLD const char *kvi_story_name(const kvi_cluster *cluster, uint64_t node);
-
-/** Returns the trace text for a witness's enum kvi_wire_verdict, such as "has taken it". */
-KVI_COLD const char *kvi_story_verdict(uint8_t verdict);
 
 #endif

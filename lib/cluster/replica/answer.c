@@ -3,8 +3,8 @@
  * unreadable object is never left out silently.
  */
 #include "cluster/port/story.h"
+#include "cluster/replica/behind.h"
 #include "cluster/replica/cut_off.h"
-#include "cluster/replica/incomplete.h"
 #include "cluster/replica/key.h"
 #include "cluster/replica/page_request.h"
 #include "system/base/check.h"
@@ -96,8 +96,8 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Warns the reader that the following READ_ANSWER may be stale, because this node refuses puts
- * (coordinator/read/read.h, 7). */
+/* Warns the reader that the following READ_ANSWER may be stale, because this replica is behind
+ * (behind.h). */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
@@ -118,7 +118,7 @@ static void read_done(kvi_store_read *read)
     } else if (!err && found.len == 0) {
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
-    if (!err && kvi_replica_is_incomplete(job->replica->cluster, job->space))
+    if (!err && kvi_replica_is_behind(job->replica->cluster, job->space))
         warn_reader(job);
     answer_read(job->replica, job->from, job->id, err, job->digest, job->generation, found,
                 found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token));

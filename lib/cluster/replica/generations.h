@@ -11,7 +11,7 @@
  * 1. An object is sent with the generation that its store had when the object was read, or an
  *    earlier one. A merged object gets the least generation of its sources. So an object keeps its
  *    age, however long a message or a request holds it. A node never sends objects that are older
- *    than its own generation. It either gives up or reads them again from its store, which has the
+ *    than its own generation. It either gives up or reads them again from a store that has the
  *    write or a newer one (coordinator/write/write_renew.c).
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
  *    generation with the floor under the lock of its keys.

@@ -3,8 +3,8 @@
  */
 #include "cluster/replica/survey.h"
 
+#include "cluster/replica/behind.h"
 #include "cluster/replica/cut_off.h"
-#include "cluster/replica/incomplete.h"
 #include "cluster/replica/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -312,7 +312,7 @@ void kvi_survey_begin(kvi_survey *s)
 
     s->answer.incomplete = has_flag(s, KVI_WIRE_SURVEY_REGISTERS)
                                ? c->restored
-                               : kvi_replica_is_incomplete(c, s->ask.space);
+                               : kvi_replica_is_behind(c, s->ask.space);
     s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,

@@ -476,13 +476,13 @@ static int decide(kvi_update *u)
 {
     int err = check_generation(u);
 
-    for (uint32_t i = 0; !err && !u->decodes && i < u->count; i++)
+    for (uint32_t i = 0; !err && i < u->count; i++)
         err = kvi_update_decode(&u->items[i]);
     if (!err)
         err = u->decide(u);
     if (!err)
         err = check_placement(u);
-    return err ? err : encode(u);
+    return err || u->unlocked ? err : encode(u);
 }
 
 KVI_FLATTEN static void item_read(kvi_store_read *r)
@@ -501,10 +501,14 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
         u->err = r->err;
     else if (!r->err && item->found.len == 0 && !u->err)
         u->err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
-    KVI_ASSERT(u->locked && u->reads_left > 0);
+    KVI_ASSERT(u->locked != u->unlocked && u->reads_left > 0);
     if (--u->reads_left > 0)
         return;
     err = u->err ? u->err : decide(u);
+    if (u->unlocked) {
+        end(u, err);
+        return;
+    }
     if (!err && changes_hints(u))
         err = begin_hints(u);
     if (err != KVI_PENDING)
@@ -515,7 +519,7 @@ static void start(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
 
-    u->locked = true;
+    u->locked = !u->unlocked;
     u->err = kvi_update_make_keys(u);
     if (u->err) {
         defer(u);
@@ -528,7 +532,6 @@ static void start(kvi_update *u)
         item->read.key = kvi_buf_slice(&item->physical);
         item->read.value = &item->found;
         item->read.for_client = u->for_client;
-        item->read.repeatable |= u->repeatable;
         item->read.done = item_read;
         e->ops->read(e, &item->read);
     }
@@ -548,7 +551,10 @@ void kvi_update_begin(kvi_updates *all, kvi_update *u)
     KVI_ASSERT(u->items && u->decide && u->done && !u->owner);
     u->owner = all;
     all->in_flight++;
-    lock_and_start(u);
+    if (u->unlocked)
+        start(u);
+    else
+        lock_and_start(u);
 }
 
 /* --- reserved tokens ------------------------------------------------------------------------ */

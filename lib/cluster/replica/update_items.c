@@ -65,27 +65,6 @@ int kvi_update_init(kvi_update *u, const kvi_mem *mem, uint32_t count)
     return KV_OK;
 }
 
-void kvi_update_repeat(kvi_update *u)
-{
-    kvi_update_item *items = u->items;
-    uint64_t token = u->token;
-    uint32_t count = u->count;
-
-    KVI_ASSERT(u->repeatable && u->write.count == 0 && !u->marks && u->puts == puts_of_items(u));
-    reset(u, u->mem);
-    u->token = token;
-    u->items = items;
-    u->count = count;
-    u->puts = puts_of_items(u);
-    for (kvi_update_item *item = items; item < items + count; item++) {
-        KVI_ASSERT(!item->changed && !item->drop && item->found.len == 0);
-        kvi_object_clear(&item->object);
-        kvi_buf_swap(&item->found, &item->bytes);
-        kvi_buf_deinit(&item->physical);
-        item->received = kvi_slice_of(NULL, 0);
-    }
-}
-
 void kvi_update_release(kvi_update *u, const kvi_mem *mem)
 {
     if (!u->items)
@@ -129,17 +108,6 @@ int kvi_update_decode(kvi_update_item *item)
 {
     return item->found.len > 0 ? kvi_object_decode(&item->object, kvi_buf_slice(&item->found))
                                : KV_OK;
-}
-
-int kvi_update_replace(kvi_update_item *item, kvi_slice encoded)
-{
-    int err = kvi_object_decode(&item->object, encoded);
-
-    if (err)
-        return err;
-    item->changed = true;
-    item->received = encoded;
-    return KV_OK;
 }
 
 int kvi_update_merge(kvi_update_item *item, const kvi_object *from, kvi_slice encoded,

@@ -81,24 +81,10 @@ KVI_NOINLINE static void read_from_disk(kvi_storage *s, kvi_store_read *r)
                               s->offloads && s->disk_reads > 1 ? &j->hint : &j->base.job);
 }
 
-/** Returns true if the key of a repeatable read has not changed since its last result. Otherwise
- *  records the engine's current state in r->mark for the next repetition. */
-static bool keeps_result(kvi_storage *s, kvi_store_read *r)
-{
-    r->unchanged = r->marked && (r->err == KV_OK || r->err == KV_ENOTFOUND) &&
-                   kvi_lsm_is_unchanged(s->lsm, r->key, r->mark);
-    if (!r->unchanged)
-        r->mark = kvi_lsm_read_mark_now(s->lsm);
-    r->marked = true;
-    return r->unchanged;
-}
-
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r)
 {
     if (s->closing)
         r->err = KV_ECANCELED;
-    else if (r->repeatable && keeps_result(s, r))
-        s->spared_reads++;
     else
         r->err = read_key(s->lsm, r, true);
     if (r->err == KVI_AGAIN)

@@ -72,7 +72,6 @@ typedef struct kvi_storage {
     uint64_t sync_began_at;
     uint32_t disk_reads;      /* reads that wait for the disk */
     uint64_t read_at;         /* when a disk read last returned, or the first pending one began */
-    uint64_t spared_reads;    /* repeated reads skipped because the key was unchanged */
     kvi_store_ingest *ingest; /* the ingestion in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
     bool ingest_ended;           /* the ingestion's `done` is due */

@@ -32,8 +32,7 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_buf_init(&c->items, r->mem);
     kvi_list_init(&c->checks);
     kvi_map_init(&c->answers, r->mem);
-    kvi_map_init(&c->held, r->mem);
-    kvi_reports_init(&c->reports, r, &c->held);
+    kvi_reports_init(&c->reports, r);
     kvi_handover_init(&c->handover, r);
     kvi_sweep_init(&c->sweep, r, &c->garbage, &c->blocked_by);
     c->garbage.gathered = gathered;
@@ -46,7 +45,6 @@ void kvi_gc_deinit(kvi_gc *c)
     kvi_gc_forget_answers(c);
     kvi_handover_deinit(&c->handover);
     kvi_reports_deinit(&c->reports);
-    kvi_map_deinit(&c->held);
     kvi_sweep_deinit(&c->sweep);
     kvi_gc_scan_deinit(&c->garbage);
     kvi_mem_free(c->replica->mem, c->members);

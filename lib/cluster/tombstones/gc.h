@@ -32,11 +32,9 @@
  *    written since. So no store and no message of g or later ever has them again. This holds by
  *    induction, because every member has reached g in this way.
  * 2. An old message, hint or request has an earlier generation, and is refused, however late it
- *    arrives. A put that was based on the deleted object, and is not sent yet, is in its
- *    coordinator's store. The coordinator then reports a different object, which prevents the
- *    removal. If the put is decided after that check, it still covers the versions that the deleted
- *    object had replaced. A put that is offered to witnesses first is in no store yet. It holds its
- *    key instead (kvi_gc_hold_begin()), which also counts as a different object.
+ *    arrives. A write gets its generation from the replicas in its first phase. Its
+ *    version has no value but its own, which no collection of that generation can have seen. It
+ *    enters a later one only by the rules of coordinator/write/write_renew.c.
  * 3. A member that has learnt g from another message, without a check, answers KV_ECONFLICT. Then
  *    this generation collects nothing, and the next one is tried.
  * 4. If the leader crashes, some members may still have keys that others have removed. Anti-entropy
@@ -51,14 +49,13 @@
  *    receiver refuses that object, because it either may not store the key (replica/placement.h),
  *    or was told the current generation (handover.h).
  * 6. Versions that clients have seen may come back with their contexts, however late. No dot that a
- *    context covers is issued again (kvi_object_next_dot_from()).
+ *    context covers is issued again (replica/dots.h, 5).
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
  *    must not be combined. The coordinator detects that by their generations
  *    (coordinator/read/read.h, scan.h).
  * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
- *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each node writes that
- *    time with the generation, as a bound of its stamps. After a restart it stamps above the bound
- *    until other nodes have confirmed its clock (node/cluster_time.h, 3).
+ *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. A node stamps no write
+ *    before it has checked its clock, and a store's time does not go back (node/cluster_time.h).
  * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
  *    its answer gave the leader its watermark, and each member persists the watermarks that it
  *    knows before it removes a key. Other members learn them within seconds. The outdated member
@@ -72,8 +69,8 @@
  * If collections are blocked, the sweep still frees the space of expired values (sweep.h).
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
- * them. A new generation costs each write in flight in its partitions another round trip, after the
- * write is on its coordinator's disk. A strong write has to restart, which takes longer than a
+ * them. A new generation costs each write in flight in its partitions at least
+ * two more round trips. A strong write has to restart, which takes longer than a
  * batch. So the leader pauses after a batch that has interrupted a strong write.
  *
  * gc.c is the leader's side, gc_member.c that of every member. Runs on the node's owner thread, and
@@ -149,7 +146,6 @@ typedef struct kvi_gc {
     kvi_list checks; /* checks in progress */
     uint32_t check_count;
     kvi_map answers; /* node -> the last answer sent to it, in case it repeats the request */
-    kvi_map held;    /* token -> number of kvi_gc_hold_begin() calls not yet ended */
 } kvi_gc;
 
 /** Statistics of the tombstone collections that this node leads. */
@@ -189,12 +185,5 @@ void kvi_gc_answered(kvi_gc *c, uint64_t from, const kvi_wire_collect_answer *m)
 void kvi_gc_asked(kvi_gc *c, uint64_t from, const kvi_wire_collect *m);
 /** Forgets the answers that were sent. No check may be in progress. */
 void kvi_gc_forget_answers(kvi_gc *c);
-
-/** Keeps all nodes from collecting a key, given by kvi_key_hash(), while a new version of it is in
- *  no store yet. Call it under the key's lock when the version is decided; end the hold when the
- *  version is readable here, or abandoned. The version may then be sent with the latest generation.
- *  KV_EBUSY: this node may not store the key (replica/placement.h). KV_ENOMEM. */
-int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash) KVI_NODISCARD;
-void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash);
 
 #endif

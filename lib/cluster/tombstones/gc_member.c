@@ -97,32 +97,6 @@ void kvi_gc_forget_answers(kvi_gc *c)
     kvi_map_deinit(&c->answers);
 }
 
-int kvi_gc_hold_begin(kvi_gc *c, uint64_t token, uint64_t hash)
-{
-    int err = kvi_placement_check(c->replica->updates, token);
-
-    if (!err)
-        err = kvi_map_count_up(&c->held, token);
-    if (err)
-        return err;
-    err = kvi_map_count_up(&c->replica->held, hash);
-    if (err)
-        kvi_map_count_down(&c->held, token);
-    return err;
-}
-
-void kvi_gc_hold_end(kvi_gc *c, uint64_t token, uint64_t hash)
-{
-    kvi_map_count_down(&c->held, token);
-    kvi_map_count_down(&c->replica->held, hash);
-}
-
-static bool is_held(const kvi_gc *c, const kvi_update *u)
-{
-    return kvi_map_find(&c->replica->held,
-                        kvi_key_hash(u->items[0].space, u->token, u->items[0].key)) != NULL;
-}
-
 static void free_check(key_check *l)
 {
     kvi_gc *c = l->collect;
@@ -246,8 +220,6 @@ static int key_decide(kvi_update *u)
         k->has = KVI_WIRE_HAS_IT;
     else
         k->has = KVI_WIRE_HAS_OTHER;
-    if (!k->key_check->remove && is_held(k->key_check->collect, u))
-        k->has = KVI_WIRE_HAS_OTHER;
     if (k->has == KVI_WIRE_HAS_IT && !note_removal(k->key_check, u))
         k->has = KVI_WIRE_HAS_OTHER;
     if (!k->key_check->remove || k->has != KVI_WIRE_HAS_IT)
@@ -280,8 +252,7 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
     if (!is_of_ring(c->replica, m->epoch))
         return kvi_error_set(KV_EBUSY,
                              "this node's ring is not of the requested epoch, or is being changed");
-    /* The node saves its time with the generation, and stamps writes above that time after a
-     * restart. So other clocks must have confirmed the time first (gc.h, 8). */
+    /* The age of a tombstone is judged by a time that other clocks have confirmed (gc.h, 8). */
     if (c->replica->cluster->now_ns < c->replica->cluster->time_ns)
         return kvi_error_set(KV_EBUSY, "this node is checking its clock");
     if (c->check_count >= KVI_GC_CHECKS_MAX)

@@ -19,9 +19,9 @@ static const kvi_cluster *cluster_of(const kvi_reports *s)
     return s->replica->cluster;
 }
 
-void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held)
+void kvi_reports_init(kvi_reports *s, kvi_replica *r)
 {
-    *s = (kvi_reports){.replica = r, .held = held};
+    *s = (kvi_reports){.replica = r};
     kvi_holders_init(&s->holders, r->mem, r->cluster);
     kvi_pager_init(&s->pager, r->mem);
     kvi_buf_init(&s->record, r->mem);
@@ -249,7 +249,7 @@ static void begin_scan(kvi_reports *s)
 {
     const kvi_cluster *c = cluster_of(s);
 
-    if (!are_listed(c, &s->replica->updates->holders) || !are_listed(c, s->held) ||
+    if (!are_listed(c, &s->replica->updates->holders) ||
         set_prefix(&s->pager.from, KVI_KEYSPACE_DEFAULT) ||
         set_prefix(&s->pager.to, KVI_KEYSPACE_COPIES)) {
         pause_scan(s);

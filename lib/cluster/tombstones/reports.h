@@ -6,7 +6,7 @@
  *
  *   PAUSED -> SCANNING (for an object of another partition) -> SYNCING -> report
  *
- * 1. The scan waits until all updates and held versions (gc.h) in partitions that do not list this
+ * 1. The scan waits until all updates in partitions that do not list this
  *    node have ended. None can begin later (replica/placement.h). Hinted handoff and
  *    rebalance/orphans.h delete the objects that the scan finds. The scan repeats until it finds
  *    none.
@@ -45,9 +45,8 @@ enum kvi_reports_state { KVI_REPORTS_PAUSED, KVI_REPORTS_SCANNING, KVI_REPORTS_S
 typedef struct kvi_reports {
     kvi_replica *replica;
     kvi_holders holders;
-    const kvi_map *held; /* borrowed: tokens of writes not stored yet (kvi_gc_hold_begin()) */
-    bool busy;           /* a read, scan, write or sync is in progress */
-    bool loaded;         /* the record was read */
+    bool busy;   /* a read, scan, write or sync is in progress */
+    bool loaded; /* the record was read */
 
     enum kvi_reports_state state;
     uint64_t epoch;   /* epoch of the document that the scan is for */
@@ -67,7 +66,7 @@ typedef struct kvi_reports {
     kvi_store_sync sync;
 } kvi_reports;
 
-void kvi_reports_init(kvi_reports *s, kvi_replica *r, const kvi_map *held);
+void kvi_reports_init(kvi_reports *s, kvi_replica *r);
 /** Frees the memory of s. No effect may be pending. */
 void kvi_reports_deinit(kvi_reports *s);
 

@@ -3,7 +3,6 @@
  */
 #include "cluster/vclock/hlc.h"
 
-#include "system/base/check.h"
 #include "system/base/error.h"
 
 /* Returns the first stamp of a millisecond. Times outside of the valid range are clamped. */
@@ -21,48 +20,18 @@ static int64_t ahead_of(uint64_t stamp, int64_t wall_ms)
     return kvi_hlc_ms(stamp) - kvi_hlc_ms(stamp_of(wall_ms));
 }
 
-void kvi_hlc_init(kvi_hlc *h, uint64_t bound)
-{
-    h->last = h->bound = bound;
-}
-
 bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms)
 {
     if (ahead_of(h->last, wall_ms) <= KVI_HLC_DRIFT_MAX_MS)
         return false;
-    /* Clearing the bound forces a lower one to be persisted, from which a restart continues. */
-    h->last = h->bound = 0;
+    h->last = 0;
     return true;
 }
 
-int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp)
+uint64_t kvi_hlc_next(kvi_hlc *h, int64_t wall_ms)
 {
-    uint64_t next = kvi_max_u64(h->last + 1, stamp_of(wall_ms));
-
-    if (next > h->bound)
-        return KVI_AGAIN;
-    h->last = next;
-    *stamp = next;
-    return KV_OK;
-}
-
-uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms)
-{
-    int64_t wall = kvi_hlc_ms(stamp_of(wall_ms));
-    /* If h->last is already KVI_HLC_AHEAD_MS ahead of the wall clock, as after a restart, the new
-     * bound is only one millisecond above it. A restart continues from the bound, so a larger step
-     * would move the clock further ahead with each crash. */
-    int64_t ms = kvi_hlc_ms(h->last) + 1;
-
-    if (ms < wall + KVI_HLC_AHEAD_MS)
-        ms = wall + KVI_HLC_AHEAD_MS;
-    return kvi_max_u64(h->bound, ((uint64_t)(ms + 1) << KVI_HLC_LOGICAL_BITS) - 1);
-}
-
-void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound)
-{
-    KVI_ASSERT(bound >= h->bound);
-    h->bound = bound;
+    h->last = kvi_max_u64(h->last + 1, stamp_of(wall_ms));
+    return h->last;
 }
 
 bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms)

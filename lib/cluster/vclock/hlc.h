@@ -6,8 +6,7 @@
  *
  * 1. A stamp consists of 48 bits of milliseconds since 1970 and a 16-bit counter. If the counter
  *    overflows, the milliseconds increase. 0 is not a valid stamp.
- * 2. No stamp above `bound` is issued, and a bound is durable before it is set. After a crash the
- *    clock starts at the persisted bound, so no stamp is issued twice.
+ * 2. Nothing is persisted. A stamp may be issued again after a restart, but with another actor.
  * 3. The clock ignores stamps that are more than KVI_HLC_DRIFT_MAX_MS ahead of the wall clock, so
  *    one wrong clock does not advance the others. A write to a key with such a stamp uses the next
  *    higher stamp (kvi_hlc_stamp_after()), for this key only.
@@ -22,10 +21,6 @@
 
 #include "system/base/base.h"
 
-/* The persisted upper bound of the stamps is set this far ahead of the wall clock, so that it
- * rarely has to be written. */
-#define KVI_HLC_AHEAD_MS (10 * KVI_SECOND_MS)
-
 /* Maximum distance of an accepted stamp from the wall clock. */
 #define KVI_HLC_DRIFT_MAX_MS KVI_MINUTE_MS
 
@@ -36,9 +31,9 @@
  * a write can always win over a stamp from any clock. */
 #define KVI_HLC_WALL_MAX_MS (KVI_HLC_MS_MAX / 2)
 
+/** A zeroed clock has issued no stamp. */
 typedef struct kvi_hlc {
-    uint64_t last;  /* the greatest stamp that was issued or observed */
-    uint64_t bound; /* durable; no stamp above it is issued */
+    uint64_t last; /* the greatest stamp that was issued or observed */
 } kvi_hlc;
 
 static inline int64_t kvi_hlc_ms(uint64_t stamp)
@@ -46,23 +41,14 @@ static inline int64_t kvi_hlc_ms(uint64_t stamp)
     return (int64_t)(stamp >> KVI_HLC_LOGICAL_BITS);
 }
 
-/** Initializes the clock. bound is the last persisted one, or 0 for a new store. */
-void kvi_hlc_init(kvi_hlc *h, uint64_t bound);
-
 /** Sets the clock back if it is too far ahead of wall_ms, and returns whether it did. Stamps can
  *  then repeat, so the writer must switch to an unused actor id. If the current time is uncertain,
  *  wall_ms is the latest possible one. Call this before kvi_hlc_next(). */
 bool kvi_hlc_reset_if_ahead(kvi_hlc *h, int64_t wall_ms);
 
 /** Issues the next stamp. If the current time is uncertain, wall_ms is the earliest possible one.
- *  While the clock is ahead of wall_ms, only the counter increases. KVI_AGAIN: nothing has changed;
- *  persist kvi_hlc_next_bound() first. */
-int kvi_hlc_next(kvi_hlc *h, int64_t wall_ms, uint64_t *stamp) KVI_NODISCARD;
-
-/** Returns the next upper bound of the stamps. Persist it, then call kvi_hlc_set_bound(). */
-uint64_t kvi_hlc_next_bound(const kvi_hlc *h, int64_t wall_ms);
-
-void kvi_hlc_set_bound(kvi_hlc *h, uint64_t bound);
+ *  While the clock is ahead of wall_ms, only the counter increases. */
+uint64_t kvi_hlc_next(kvi_hlc *h, int64_t wall_ms);
 
 /** Makes the next stamp greater than a received one. Returns false and changes nothing if the stamp
  *  is more than KVI_HLC_DRIFT_MAX_MS ahead of wall_ms. The caller counts such stamps. A write that

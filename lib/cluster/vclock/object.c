@@ -41,61 +41,11 @@ int kvi_object_grow(kvi_object *o, size_t count)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/* Returns true if o has a value of this actor that a put with this context does not replace. */
-static bool keeps_value_of(const kvi_object *o, const kvi_vv *context, const kvi_actor *actor)
-{
-    for (uint32_t i = 0; context != &o->seen && i < o->count; i++) {
-        const kvi_sibling *s = &o->siblings[i];
-
-        if (kvi_actor_eq(&s->dot.actor, actor) && !(s->flags & KVI_SIBLING_TOMBSTONE) &&
-            !(context && kvi_vv_covers(context, &s->dot)))
-            return true;
-    }
-    return false;
-}
-
-static bool own_actor(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
-                      uint64_t min_birth, kvi_actor *actor)
-{
-    for (uint32_t i = o->seen.count; i > 0; i--) {
-        const kvi_actor *a = &o->seen.entries[i - 1].actor;
-
-        if (a->session_id == session_id && a->birth >= min_birth &&
-            (!keeps_value_of(o, context, a) || o->seen.count >= KVI_OBJECT_ACTORS_SHARED)) {
-            *actor = *a;
-            return true;
-        }
-    }
-    return false;
-}
-
 static uint64_t greatest(const kvi_vv *seen, const kvi_vv *context, const kvi_actor *actor)
 {
     uint64_t counter = kvi_vv_get(seen, actor);
 
     return context && context != seen ? kvi_max_u64(counter, kvi_vv_get(context, actor)) : counter;
-}
-
-kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
-                                 uint64_t min_birth, uint64_t *next_birth)
-{
-    kvi_dot dot = {{session_id, 0}, UINT64_MAX};
-    bool known;
-
-    KVI_ASSERT(!o->lww || kvi_object_empty(o));
-    known = own_actor(o, context, session_id, min_birth, &dot.actor);
-    if (known)
-        dot.counter = kvi_max_u64(greatest(&o->seen, context, &dot.actor), *next_birth);
-    /* Start a new actor if this session has none to use, or its counter is exhausted. */
-    while (dot.counter == UINT64_MAX) {
-        KVI_ASSERT(*next_birth < UINT64_MAX);
-        known = false;
-        dot.actor.birth = ++*next_birth;
-        dot.counter = greatest(&o->seen, context, &dot.actor);
-    }
-    *next_birth += known;
-    dot.counter++;
-    return dot;
 }
 
 uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context)
@@ -138,25 +88,26 @@ static void replace(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
     o->count = kept + 1;
 }
 
-/* Makes space for the result of a put. is_new: no version vector has the actor of its dot. */
-static int reserve_for_put(kvi_object *o, const kvi_vv *context, bool is_new)
-{
-    size_t actors = o->seen.count, kept = kvi_object_count_uncovered(o, context);
-    int err;
-
-    if (context && context != &o->seen)
-        actors = kvi_vv_count_both(&o->seen, context);
-    err = kvi_vv_reserve(&o->seen, actors + is_new);
-    return err ? err : kvi_object_reserve(o, kept + 1);
-}
-
-uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context)
+/* Returns the number of siblings that a put with this context keeps. */
+static uint32_t count_uncovered(const kvi_object *o, const kvi_vv *context)
 {
     uint32_t count = 0;
 
     for (uint32_t i = 0; context != &o->seen && i < o->count; i++)
         count += !context || !kvi_vv_covers(context, &o->siblings[i].dot);
     return count;
+}
+
+/* Makes space for the result of a put. is_new: no version vector has the actor of its dot. */
+static int reserve_for_put(kvi_object *o, const kvi_vv *context, bool is_new)
+{
+    size_t actors = o->seen.count, kept = count_uncovered(o, context);
+    int err;
+
+    if (context && context != &o->seen)
+        actors = kvi_vv_count_both(&o->seen, context);
+    err = kvi_vv_reserve(&o->seen, actors + is_new);
+    return err ? err : kvi_object_reserve(o, kept + 1);
 }
 
 int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
@@ -249,27 +200,6 @@ int kvi_object_context(const kvi_object *o, kvi_vv *context)
     const kvi_vv seen = kvi_object_borrow_context(o);
 
     return kvi_vv_copy(context, &seen);
-}
-
-/* Returns true if a context that covers this dot would cover another value of its actor. */
-static bool shares_actor(const kvi_object *o, const kvi_dot *dot)
-{
-    for (uint32_t i = 0; i < o->count; i++) {
-        const kvi_sibling *s = &o->siblings[i];
-
-        if (!(s->flags & KVI_SIBLING_TOMBSTONE) && kvi_actor_eq(&s->dot.actor, &dot->actor) &&
-            s->dot.counter < dot->counter)
-            return true;
-    }
-    return false;
-}
-
-int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
-                              kvi_vv *out)
-{
-    int err = kvi_vv_copy(out, context);
-
-    return err || shares_actor(o, dot) ? err : kvi_vv_add_dot(out, dot);
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */

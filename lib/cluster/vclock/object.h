@@ -26,17 +26,12 @@
 #include "cluster/vclock/object_format.h"
 #include "cluster/vclock/version_vector.h"
 
-/* The coordinator rejects a client's put that would create more siblings than this. Merging
+/* A client's put is refused if it would create more live siblings than this. Merging
  * replicas may exceed it. */
 #define KVI_OBJECT_SIBLINGS_CLIENT_MAX 64u
 
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
-
-/* Once a key has this many actors, concurrent puts share their coordinator's actor instead of
- * getting new ones. That may leave extra siblings, but keeps the version vector below
- * KVI_VV_ACTORS_MAX, at which the key could no longer be written. */
-#define KVI_OBJECT_ACTORS_SHARED (KVI_VV_ACTORS_MAX / 4)
 
 /* Set in the actor's `birth` of a last-write-wins dot, if the version is the tombstone that has
  * replaced an expired value (kvi_object_strip()). No real birth number reaches this bit. */
@@ -46,7 +41,7 @@ typedef struct kvi_sibling {
     kvi_dot dot;
     uint8_t flags;      /* enum kvi_sibling_flag */
     int64_t expires_ms; /* wall clock; 0: never; not negative */
-    /* The coordinator's wall clock; used only for display and for tombstone collection. */
+    /* The wall clock of the write's origin; used only for display and for tombstone collection. */
     int64_t written_ms;
     kvi_slice value; /* borrowed; empty for a tombstone */
 } kvi_sibling;
@@ -158,54 +153,16 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/** Returns the dot for a put to o, which is not last-write-wins, at the node with session id
- *  session_id. context is the version vector that the client has seen, or NULL. Neither o nor
- *  context covers the dot.
- *
- *  Actor: the put reuses this session's youngest actor in o->seen that has a birth of at least
- *  min_birth and keeps no value after the put. Otherwise it gets a new actor, with birth
- *  ++*next_birth. The reason is that covering a dot covers all earlier dots of its actor: the
- *  client's next write would replace a kept value unseen. A session needs at most one actor more
- *  than the number of siblings that a put keeps.
- *
- *  Counter: a reused actor's counter is at least *next_birth, which rises with each put to any key.
- *  So no dot is issued twice, even if kvi_object_prune_actors() has removed an actor and an old
- *  context restores it with a lower counter.
- *
- *  Dropped objects: a peer may send back an old state of an object that this session has dropped,
- *  and its actors would then repeat dots. So on a drop, the caller sets the key's min_birth to
- *  *next_birth + 1. Keys may share a min_birth; all of them then get new actors. Nothing has to be
- *  persisted, because session ids are never reused. */
-kvi_dot kvi_object_next_dot_from(const kvi_object *o, const kvi_vv *context, uint64_t session_id,
-                                 uint64_t min_birth, uint64_t *next_birth);
-
-/** Like kvi_object_next_dot_from(), for a node that has dropped no object during this session. */
-static inline kvi_dot kvi_object_next_dot(const kvi_object *o, const kvi_vv *context,
-                                          uint64_t session_id, uint64_t *next_birth)
-{
-    return kvi_object_next_dot_from(o, context, session_id, 0, next_birth);
-}
-
 /** Returns the greatest stamp in o and context, or 0 if there is none. o is last-write-wins or
  *  empty; context may be NULL. The node's kvi_hlc must observe the result before it stamps a
  *  put. */
 uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context);
-
-static inline kvi_dot kvi_object_lww_dot(uint64_t session_id, uint64_t stamp)
-{
-    kvi_dot dot = {{session_id, 0}, stamp};
-
-    return dot;
-}
 
 /** Adds the sibling *s and removes those that context covers. context may be NULL (removes none) or
  *  &o->seen (removes all). Neither o nor context covers the dot of s. In a last-write-wins object,
  *  s replaces the current version regardless of context, and its dot must be greater. o borrows the
  *  value. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s) KVI_NODISCARD;
-
-/** Returns the number of siblings that a put with this context keeps. o is not last-write-wins. */
-uint32_t kvi_object_count_uncovered(const kvi_object *o, const kvi_vv *context);
 
 /** Returns the number of actors in o->seen that have no sibling left. */
 uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
@@ -233,13 +190,6 @@ static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
 
 /** Copies kvi_object_borrow_context() to `context`, which must be initialized. KV_ENOMEM. */
 int kvi_object_context(const kvi_object *o, kvi_vv *context) KVI_NODISCARD;
-
-/** Sets `out` to the context that a put returns: the put's own `context`, plus its dot. o is the
- *  result of the put, and is not last-write-wins. The dot is left out if o has an earlier value of
- *  the same actor (KVI_OBJECT_ACTORS_SHARED), because the client's next write would replace that
- *  value unseen. `out` may be `context`. KV_ENOMEM, KV_ETOOBIG. */
-int kvi_object_context_of_put(const kvi_object *o, const kvi_vv *context, const kvi_dot *dot,
-                              kvi_vv *out) KVI_NODISCARD;
 
 /* --- reading ---------------------------------------------------------------------------------- */
 

@@ -2,7 +2,7 @@
  * Dots and version vectors.
  *
  * An actor is a writer of a key: one session of one node, or a part of it (kvi_actor). A dot
- * identifies one write: the actor that coordinated it, and a counter that increases with each write
+ * identifies one write: the actor that issued it, and a counter that increases with each write
  * of this actor. A version vector (kvi_vv) is a set of dots. For each of its actors it contains
  * all dots up to some counter, so it describes which writes have been seen. It covers a dot that it
  * contains.

@@ -101,17 +101,6 @@ KVI_WIRE_CODEC code_step(kvi_wire_io io, kvi_wire_step *step)
     return NULL;
 }
 
-KVI_WIRE_CODEC code_offered(kvi_wire_io io, kvi_wire_offered *offered)
-{
-    const char *why = kvi_wire_code_write_id(io, &offered->write);
-
-    kvi_wire_u64(io, &offered->dot_session_id);
-    kvi_wire_varint64(io, &offered->dot_birth);
-    kvi_wire_varint64(io, &offered->dot_counter);
-    kvi_wire_bytes(io, &offered->context, KVI_WIRE_CONTEXT_MAX);
-    return why || offered->dot_counter > 0 ? why : "an offered write has no dot";
-}
-
 KVI_WIRE_CODEC code_contact(kvi_wire_io io, kvi_wire_contact *contact)
 {
     kvi_wire_u64(io, &contact->node);
@@ -232,8 +221,6 @@ LIST(kvi_wire_sum, code_sum, kvi_wire_sums_put, kvi_wire_sums_next, kvi_wire_sum
 LIST(kvi_wire_digest, code_digest, kvi_wire_digests_put, kvi_wire_digests_next,
      kvi_wire_digests_valid)
 LIST(kvi_wire_step, code_step, kvi_wire_steps_put, kvi_wire_steps_next, kvi_wire_steps_valid)
-LIST(kvi_wire_offered, code_offered, kvi_wire_offered_put, kvi_wire_offered_next,
-     kvi_wire_offered_valid)
 LIST(kvi_wire_contact, code_contact, kvi_wire_contacts_put, kvi_wire_contacts_next,
      kvi_wire_contacts_valid)
 LIST(kvi_wire_cell, code_cell, kvi_wire_cells_put, kvi_wire_cells_next, kvi_wire_cells_valid)

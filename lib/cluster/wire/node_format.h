@@ -118,7 +118,7 @@ typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
     uint64_t known;    /* id of the member list that the client has received last; 0: none */
-    uint64_t next;     /* lower bound for the number of the client's next write with witnesses */
+    uint64_t next;     /* not 0; only nodes of 0.5.0 use it, for the writes of their clients */
 } kvi_wire_session;
 
 KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)

@@ -7,16 +7,9 @@
 #include "system/base/error.h"
 #include "system/base/hash_parts.h"
 
-static kvi_wire_apply *apply_of(kvi_wire_message *m)
-{
-    if (m->kind == KVI_WIRE_APPLY)
-        return &m->u.apply;
-    return m->kind == KVI_WIRE_OFFER ? &m->u.offer.apply : NULL;
-}
-
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope)
 {
-    kvi_wire_apply *apply = apply_of(m);
+    kvi_wire_apply *apply = m->kind == KVI_WIRE_APPLY ? &m->u.apply : NULL;
 
     if (!apply || apply->items.bytes.len <= envelope->buf.len / 2)
         return;
@@ -32,8 +25,6 @@ static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
 
     if (m->kind == KVI_WIRE_APPLY)
         (void)kvi_wire_code_apply(KVI_WIRE_WRITING(&w), &m->u.apply);
-    else if (m->kind == KVI_WIRE_OFFER)
-        (void)kvi_wire_code_offer(KVI_WIRE_WRITING(&w), &m->u.offer);
     else
         (void)kvi_wire_code_fragment(KVI_WIRE_WRITING(&w), &m->u.fragment);
     KVI_ASSERT(w.p && w.p[-1] == 0); /* the length of the empty tail */
@@ -53,7 +44,7 @@ static size_t body_len(size_t len)
 int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message)
 {
     kvi_wire_message m = *message;
-    kvi_wire_apply *apply = apply_of(&m);
+    kvi_wire_apply *apply = m.kind == KVI_WIRE_APPLY ? &m.u.apply : NULL;
     kvi_slice *tail = apply ? &apply->items.bytes : &m.u.fragment.bytes;
     size_t len = kvi_wire_message_len(message), tail_len = tail->len;
     uint32_t count = kvi_wire_count(b);

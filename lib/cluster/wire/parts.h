@@ -1,5 +1,5 @@
 /*
- * Envelopes in parts. The last field of an APPLY, an OFFER or a FRAGMENT may be long. Such a
+ * Envelopes in parts. The last field of an APPLY or a FRAGMENT may be long. Such a
  * message can end an envelope without a copy of that field, the *tail*:
  *
  *     kvi_wire_begin(&b, &header);
@@ -25,25 +25,20 @@ typedef struct kvi_wire_tail {
     kvi_slice bytes;
 } kvi_wire_tail;
 
-/** Returns the objects of an APPLY or an OFFER if they are in a shared buffer. Takes no
- *  reference. */
+/** Returns the objects of an APPLY if they are in a shared buffer. Takes no reference. */
 static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
 {
-    const kvi_wire_apply *apply = m->kind == KVI_WIRE_APPLY   ? &m->u.apply
-                                  : m->kind == KVI_WIRE_OFFER ? &m->u.offer.apply
-                                                              : NULL;
-
-    if (!apply || !apply->shared)
+    if (m->kind != KVI_WIRE_APPLY || !m->u.apply.shared)
         return (kvi_wire_tail){NULL, {NULL, 0}};
-    return (kvi_wire_tail){apply->shared, apply->items.bytes};
+    return (kvi_wire_tail){m->u.apply.shared, m->u.apply.items.bytes};
 }
 
-/** Lets the handler of a decoded APPLY or OFFER keep the envelope instead of a copy of the objects.
+/** Lets the handler of a decoded APPLY keep the envelope instead of a copy of the objects.
  *  Does nothing unless the objects fill more than half of the envelope, so that a short message
  *  does not pin a long envelope in memory. */
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
 
-/** Like kvi_wire_add() for an APPLY, an OFFER or a FRAGMENT, but leaves out the bytes of the tail.
+/** Like kvi_wire_add() for an APPLY or a FRAGMENT, but leaves out the bytes of the tail.
  *  No further message may be added. It does not read the tail of a FRAGMENT. */
 int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
 

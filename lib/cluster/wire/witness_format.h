@@ -1,5 +1,7 @@
 /*
- * The messages that let a write survive its coordinator (replica/witness.h).
+ * The messages with which 0.5.0 lets a write survive its coordinator, the node that makes and
+ * stores its version. That node first offers the version to one or two other replicas, the
+ * *witnesses*. Later releases only answer these messages (coordinator/upgrade/upgrade.h).
  * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
  * apply.
  */
@@ -60,10 +62,9 @@ typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
     uint64_t witness_session_id; /* only this session of the witness handles the offer */
     bool strict; /* accept only if the objects cover all versions that the witness stores */
-    /* The offer is for a direct write (coordinator/origin/origin_direct.c), and the receiver is its
-     * first witness, the arbiter. It implies `strict`. */
+    /* The sender is the write's origin, and the receiver the first primary. It implies `strict`. */
     bool direct;
-    /* The writes that the offer contains, a list of kvi_wire_offered. */
+    /* The writes that the offer contains, which later releases do not decode. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 
@@ -87,9 +88,6 @@ KVI_WIRE_CODEC kvi_wire_code_offer(kvi_wire_io io, kvi_wire_offer *m)
         return "an offer has flags or a hint";
     if (m->direct && (!m->strict || m->offered.count == 0))
         return "a direct offer is not strict, or names no write";
-    if (m->offered.count > KVI_WIRE_OFFERED_MAX ||
-        !(io.trusts_lists || kvi_wire_offered_valid(m->offered)))
-        return "the writes of an offer are malformed or too many";
     return why;
 }
 

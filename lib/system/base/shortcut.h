@@ -14,14 +14,13 @@
 
 #include "system/base/base.h"
 
-#define KVI_SHORTCUT_TABLE(X)                                   \
-    X(ASCENDING_KEYS)    /* memtable/memtable_list.c */         \
-    X(STEP_IN_BLOCK)     /* lsm/iter/iter_span.h */             \
-    X(STORE_AS_RECEIVED) /* replica/update_items.c */           \
-    X(SHOW_AS_STORED)    /* replica/vote.c */                   \
-    X(STORE_AS_PROPOSED) /* replica/vote.c */                   \
-    X(STORE_UNCHANGED)   /* coordinator/write/write_update.c */ \
-    X(NO_TURN)           /* jobs/order.c */                     \
+#define KVI_SHORTCUT_TABLE(X)                           \
+    X(ASCENDING_KEYS)    /* memtable/memtable_list.c */ \
+    X(STEP_IN_BLOCK)     /* lsm/iter/iter_span.h */     \
+    X(STORE_AS_RECEIVED) /* replica/update_items.c */   \
+    X(SHOW_AS_STORED)    /* replica/vote.c */           \
+    X(STORE_AS_PROPOSED) /* replica/vote.c */           \
+    X(NO_TURN)           /* jobs/order.c */             \
     X(RESUME_SEARCH)     /* memtable/memtable_list.c */
 
 #define KVI_SHORTCUT_ENUMERATOR(name) KVI_SHORTCUT_##name,

@@ -124,7 +124,7 @@ static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint
 static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
                       const replicas *r, needs need)
 {
-    int readers = 0, voters = 0, fallbacks = 0, taken = 0, full, surplus = (int)all->count;
+    int readers = 0, voters = 0, fallbacks = 0, taken = 0, surplus = (int)all->count;
 
     for (unsigned i = 0; i < r->count; i++) {
         const kvi_member_status *s = &all->at[kvi_api_status_index(all, r->nodes[i])];
@@ -142,14 +142,11 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
             taken += !accepts;
         }
     }
-    full = readers - voters;
-    fallbacks -= least(fallbacks, full + taken);
-    if (need.w == 1 && full > 0)
-        need.w = 2;
+    fallbacks -= least(fallbacks, taken);
     if (need.r > 0)
         surplus = least(surplus, readers - need.r);
     if (need.w > 0)
-        surplus = least(surplus, (int)r->n - full < need.w ? -1 : voters + fallbacks - need.w);
+        surplus = least(surplus, (int)r->n < need.w ? -1 : voters + fallbacks - need.w);
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
 }
 

@@ -6,9 +6,7 @@
  * hang, and neither it nor the origin reports the other as unreached.
  *
  * 1. A get needs r primaries. A fallback replica's "not found" does not count.
- * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that is away.
- *    A primary that refuses writes takes a fallback replica, too, but that one does not count.
- *    Beside such a primary a put needs at least two nodes, because one may have to be its witness.
+ * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that does not.
  * 3. In a strong keyspace, both need a majority of primaries that accept writes.
  * 4. While the ring changes, puts need that in both documents. A primary of the other document
  *    is no fallback replica, and takes one if it is away. A node that leaves is none either.

@@ -225,8 +225,10 @@ static void run_asking(kvi_iteration *it)
 {
     int err;
 
-    if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring)) {
-        repeat_round(it); /* the ring has changed: the asked nodes may have dropped keys */
+    /* After a ring change, the asked nodes may have dropped keys. */
+    if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring) ||
+        kvi_preflist_spans_absence(it->job.cluster, &it->preflist)) {
+        repeat_round(it);
         return;
     }
     err = kvi_iteration_gather(it);

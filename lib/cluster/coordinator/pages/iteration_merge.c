@@ -10,10 +10,9 @@
 typedef struct cell_answers {
     kvi_ask *asks[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    uint64_t last;  /* the last token of the partition */
-    bool unsure;    /* an answer may show Paxos state that is not durable */
-    bool fallbacks; /* some answers come from fallback replicas */
-    bool cut;       /* the answers are complete only up to `end` */
+    uint64_t last; /* the last token of the partition */
+    bool unsure;   /* an answer may show Paxos state that is not durable */
+    bool cut;      /* the answers are complete only up to `end` */
     kvi_position end;
 } cell_answers;
 
@@ -49,7 +48,6 @@ static void find_answers(const kvi_iteration *it, uint32_t cell, cell_answers *o
             continue;
         out->asks[out->count++] = a;
         out->unsure = out->unsure || a->unsure;
-        out->fallbacks = out->fallbacks || a->fallback;
         if (a->more && a->end.token <= out->last &&
             (!out->cut || kvi_iteration_cmp(it, a->end, out->end) < 0)) {
             out->cut = true;
@@ -124,14 +122,14 @@ void kvi_iteration_skip(kvi_iteration *it, int err, const char *detail)
     (void)snprintf(r->detail, sizeof r->detail, "%s", detail);
 }
 
-static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_finding *f)
+static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
 {
     const kvi_request *r = it->request;
     kvi_dispute d = {
         .token = f->token, .before = it->at, .offset = r->entries.len, .index = r->entry_count};
 
     d.get.key = f->key;
-    d.get.flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : c->fallbacks ? 0 : KV_PRIMARIES_ONLY;
+    d.get.flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : it->request->flags & KV_PRIMARIES_ONLY;
     kvi_buf_init(&d.get.object, it->job.jobs->mem);
     kvi_buf_init(&d.get.sealed, it->job.jobs->mem);
     kvi_buf_init(&d.get.entries, it->job.jobs->mem);
@@ -142,7 +140,7 @@ static int add_dispute(kvi_iteration *it, const cell_answers *c, const kvi_wire_
 /* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
  * object, the key is recorded for a get. A position marker, or a deletion on which all agree, adds
  * nothing. */
-static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict *v)
+static int take_key(kvi_iteration *it, const key_verdict *v)
 {
     const kvi_wire_finding *f = &v->found;
     kvi_request *r = it->request;
@@ -154,7 +152,7 @@ static int take_key(kvi_iteration *it, const cell_answers *c, const key_verdict 
         !kvi_slice_has_prefix(f->key, r->scan.prefix))
         return KV_OK;
     if (!v->agreed || f->object.len == 0)
-        return add_dispute(it, c, f);
+        return add_dispute(it, f);
     err = kvi_wire_entries_put(&r->entries, &(kvi_wire_entry){f->token, f->key, f->object});
     r->entry_count += !err;
     return err;
@@ -192,7 +190,7 @@ static int merge_cell(kvi_iteration *it, const cell_answers *c)
             return KV_OK;
         if (is_page_full(it))
             return KVI_PENDING;
-        err = v.gaps_differ ? KVI_AGAIN : take_key(it, c, &v);
+        err = v.gaps_differ ? KVI_AGAIN : take_key(it, &v);
         if (err)
             return err;
         it->at = head_position(least);

@@ -37,6 +37,22 @@ KVI_COLD static void log_answer(const kvi_cluster *cluster, const kvi_request *r
         kvi_story_tell(subject, request, 0, "answer %s", kvi_error_name(err));
 }
 
+/* Seals only the actors that have siblings (jobs/context.h). */
+KVI_COLD static int seal_short(kvi_request *request, const kvi_read_result *result)
+{
+    kvi_object o;
+    int err;
+
+    kvi_object_init(&o, result->jobs->mem);
+    err = kvi_object_copy(&o, result->merged);
+    if (!err) {
+        kvi_object_prune_actors(&o);
+        err = kvi_seal_at(result->jobs, result->physical, &o.seen, &request->sealed);
+    }
+    kvi_object_deinit(&o);
+    return err;
+}
+
 static int take_object(kvi_request *request, const kvi_read_result *result)
 {
     const kvi_vv seen = kvi_object_borrow_context(result->merged);
@@ -46,6 +62,8 @@ static int take_object(kvi_request *request, const kvi_read_result *result)
         err = kvi_buf_set(&request->object, result->encoded.data, result->encoded.len);
     else if (!kvi_object_empty(result->merged))
         err = kvi_object_encode(result->merged, &request->object);
+    if (!err && KVI_UNLIKELY(seen.count > KVI_CONTEXT_GET_ACTORS) && result->recorded)
+        return seal_short(request, result);
     return err ? err : kvi_seal_at(result->jobs, result->physical, &seen, &request->sealed);
 }
 
@@ -77,7 +95,6 @@ int kvi_get_begin(kvi_coordinator *c, kvi_request *request)
                               .flags = request->flags,
                               .deadline_ns = c->jobs.cluster->now_ns +
                                              kvi_min_u64(request->timeout_ns, KVI_NEVER / 2),
-                              .counted = true,
                               .on_result = on_result,
                               .user = request};
     kvi_job *job = NULL;

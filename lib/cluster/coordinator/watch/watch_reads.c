@@ -173,7 +173,6 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q = &read->request;
     q->call = call;
     q->space = w->range.space;
-    q->flags = KV_PRIMARIES_ONLY; /* fallback replicas send no notices */
     if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
         /* The write that caused the notice may still be in progress: avoid interrupting it. */
         q->flags |= KVI_STRONG_PATIENT;

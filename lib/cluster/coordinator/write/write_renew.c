@@ -1,141 +1,157 @@
 /*
- * Renews a write that is being replicated when a tombstone collection begins
- * (replica/generations.h). Replicas then refuse its object, which was read in the old generation.
- * This node's replica holds the version, or a later one that has replaced it, so the object is read
- * and sent again. If this node's store has refused a version that a witness has taken, its keys are
- * still pinned (kvi_gc_hold_begin()), and it is sent unchanged.
+ * Renews a version that replicas refuse because a tombstone collection has begun since its first
+ * phase (replica/generations.h). The version cannot simply get the new generation: a replica may
+ * have stored it, a client deleted it, and the collection removed that tombstone. So the origin
+ * asks the nodes that were sent the version for their objects, until one of two rules applies.
  *
- * A part of the write may be gone from this node: a fallback replica drops its copy once it has
- * delivered the hint to the primary. The remaining part must not be acknowledged as the whole
- * write, so replication stops. The other replicas get the write from that primary, through
- * anti-entropy.
+ * 1. If a node of a newer generation has the version, or a later one that has replaced it, the
+ *    origin replicates that node's objects, with that node's generation. It adds what the write
+ *    replaces, which a later dot of the same issuer need not have seen.
+ * 2. If every copy was refused, and each of these nodes has left the version's generation without
+ *    it, no node can ever store it. The write then begins again, with a new dot.
+ *
+ * Neither rule depends on a clock. If neither applies in time, the write is uncertain. The second
+ * one could be wrong only if the network duplicated a copy, lost its acknowledgement, and delivered
+ * the duplicate after the version was replaced and collected, all within the request's timeout.
  */
-#include "cluster/coordinator/write/write_replicate.h"
-#include "system/base/error.h"
+#include "cluster/coordinator/write/write.h"
 
-/* Checks the stored objects, and changes nothing. KV_ENOTFOUND: for some key, this node has neither
- * the version nor a later one. */
-static int check_stored(kvi_update *u)
+static const kvi_backoff POLL = {.first_ns = 10 * KVI_MS_NS, .max_ns = KVI_REQUEST_RESEND_NS};
+
+/* Returns true if an object has seen the write, or with last-write-wins beats it. */
+static bool covers(const kvi_writer *w, const kvi_object *o)
 {
-    kvi_replicator *r = u->user;
-    kvi_wire_items_iter it;
-    kvi_wire_object from;
-    int err = KV_OK;
+    const kvi_dot *newest = o->lww && o->count > 0 ? &o->siblings[0].dot : NULL;
 
-    kvi_wire_items_begin(&it, kvi_write_objects_items(&r->version));
-    for (uint32_t i = 0; !err && kvi_wire_objects_next(&it, &from); i++) {
-        unsigned merged = 0;
-        kvi_object sent;
+    if (!newest)
+        return kvi_vv_covers(&o->seen, &w->dot);
+    return newest->counter != w->dot.counter ? newest->counter > w->dot.counter
+                                             : kvi_actor_cmp(&newest->actor, &w->dot.actor) >= 0;
+}
 
-        kvi_object_init(&sent, r->job->jobs->mem);
-        err = kvi_object_decode(&sent, from.object);
-        if (!err)
-            err = kvi_object_merge(&sent, &u->items[i].object, &merged);
-        if (!err && (merged & KVI_MERGE_AHEAD))
-            err = kvi_error_set(KV_ENOTFOUND, "a fallback replica has already delivered its copy");
-        if (sent.lww && (merged & KVI_MERGE_GAINED))
-            r->decision->superseded = true;
-        kvi_object_deinit(&sent);
-    }
+/* Appends a node's object, without the versions that the write has replaced. */
+static int add_renewed(const kvi_writer *w, const kvi_write_item *item, kvi_wire_object from,
+                       kvi_object *o, kvi_buf *out)
+{
+    uint32_t kept = 0;
+    uint8_t *at = NULL;
+    int err;
+
+    for (uint32_t i = 0; i < o->count; i++)
+        if (kvi_dot_eq(&o->siblings[i].dot, &w->dot) ||
+            !kvi_vv_covers(&item->object.seen, &o->siblings[i].dot))
+            o->siblings[kept++] = o->siblings[i];
+    o->count = kept;
+    err = kvi_vv_merge(&o->seen, &item->object.seen);
+    if (!err)
+        err = kvi_wire_objects_put_later(out, from.space, from.key, kvi_object_bytes(o), &at);
+    if (!err)
+        (void)kvi_object_write(o, at);
     return err;
 }
 
-static void give_up_rest(kvi_replicator *r)
+/* Appends those objects of a node that cover the write, and counts them. */
+static int find_covering(const kvi_writer *w, kvi_wire_items objects, kvi_buf *out, uint32_t *count)
 {
-    r->fallbacks_used = UINT32_MAX;
-    for (unsigned i = 0; i < r->slot_count; i++) {
-        kvi_slot *s = &r->slots[i];
+    const kvi_write_item *item = w->items;
+    kvi_wire_items_iter keys, theirs;
+    kvi_wire_object from = {0};
+    kvi_wire_op key;
+    kvi_object o;
+    bool more;
+    int err = KV_OK;
 
-        if (&s->primary != r->own && s->primary.state != KVI_HOLDER_HELD)
-            s->primary.state = KVI_HOLDER_FAILED;
-        if (&s->fallback != r->own && s->fallback.state != KVI_HOLDER_HELD)
-            s->fallback.state = KVI_HOLDER_FAILED;
-        if (s->hint == KVI_WRITE_HINT_NONE)
-            s->hint = KVI_WRITE_HINT_FAILED;
+    kvi_object_init(&o, w->job.jobs->mem);
+    kvi_wire_items_begin(&keys, (kvi_wire_items){w->count, kvi_buf_slice(&w->keys)});
+    kvi_wire_items_begin(&theirs, objects);
+    more = kvi_wire_objects_next(&theirs, &from);
+    for (; !err && more && kvi_wire_ops_next(&keys, &key); item++) {
+        if (from.space != key.space || !kvi_slice_eq(from.key, key.key))
+            continue;
+        err = kvi_object_decode(&o, from.object);
+        if (!err && item->object.count > 0 && o.lww == w->lww && covers(w, &o)) {
+            err = add_renewed(w, item, from, &o, out);
+            ++*count;
+        }
+        more = kvi_wire_objects_next(&theirs, &from);
+    }
+    kvi_object_deinit(&o);
+    return err;
+}
+
+static void take_objects(kvi_writer *w, kvi_buf *objects, uint64_t generation)
+{
+    uint32_t count = w->objects;
+
+    KVI_WRITE_STORY(w, "a tombstone collection has begun: go on with a replica's objects");
+    kvi_write_drop_version(w);
+    kvi_buf_swap(&w->version, objects);
+    w->objects = count;
+    w->generation = generation;
+    w->may_be_stored = w->untracked = true;
+    kvi_write_share_version(w);
+    kvi_retry_reset(&w->renewal);
+    for (kvi_slot *s = w->slots; s < w->slots + w->slot_count; s++) {
+        s->primary.outdated = s->keeper.outdated = false;
+        if (s->primary.state == KVI_HOLDER_OPEN)
+            kvi_retry_reset(&s->primary.resend);
+        if (s->keeper.state == KVI_HOLDER_OPEN)
+            kvi_retry_reset(&s->keeper.resend);
     }
 }
 
-static size_t bytes_of(const kvi_update *u)
+void kvi_renew_take(kvi_writer *w, uint64_t from, const kvi_wire_prepared *m)
 {
-    size_t bytes = 0;
+    uint32_t covering = 0;
+    kvi_buf objects;
 
-    for (uint32_t i = 0; i < u->count; i++)
-        bytes += u->items[i].key.len + u->items[i].bytes.len + KVI_WRITE_OBJECT_EXTRA;
-    return bytes;
+    kvi_buf_init(&objects, w->job.jobs->mem);
+    if (m->flags & KVI_WIRE_PREPARE_WHOLE &&
+        find_covering(w, m->objects, &objects, &covering) == KV_OK) {
+        if (covering == w->objects && m->generation > w->generation)
+            take_objects(w, &objects, m->generation);
+        else if (covering < w->objects && m->floor > w->generation)
+            w->passed |= UINT32_C(1) << kvi_preflist_index(&w->list, from);
+    }
+    kvi_buf_deinit(&objects);
 }
 
-void kvi_replicator_take_version(kvi_replicator *r, const kvi_update *u)
+/* Returns the nodes that were sent the version. Sets *refused if they have refused every copy. */
+static uint32_t find_sent(const kvi_writer *w, bool *refused)
 {
-    kvi_write_objects_clear(&r->version);
-    r->version.generation = u->generation;
-    for (uint32_t i = 0; i < r->request->count; i++) {
-        const kvi_update_item *item = &u->items[i];
-        kvi_wire_object object = {item->space, item->key, kvi_buf_slice(&item->bytes)};
-        int err = kvi_wire_objects_put(&r->version.bytes, &object);
+    uint32_t sent = 0;
 
-        KVI_ASSERT(err == KV_OK);
-        r->version.count++;
+    *refused = !w->untracked;
+    for (unsigned i = 0; i < 2u * w->slot_count; i++) {
+        const kvi_holder *h = i % 2 ? &w->slots[i / 2].keeper : &w->slots[i / 2].primary;
+
+        if (h->resend.tries > 0)
+            sent |= UINT32_C(1) << kvi_preflist_index(&w->list, h->node);
+        *refused = *refused && h->unanswered == 0;
     }
+    return sent;
 }
 
-static void send_again(kvi_replicator *r)
+bool kvi_renew_step(kvi_writer *w)
 {
-    for (unsigned i = 0; i < r->slot_count; i++) {
-        kvi_holder *both[2] = {&r->slots[i].primary, &r->slots[i].fallback};
+    const kvi_cluster *c = w->job.cluster;
+    bool refused;
+    uint32_t sent = find_sent(w, &refused);
 
-        for (unsigned k = 0; k < 2; k++)
-            if (both[k] != r->own && both[k]->state == KVI_HOLDER_SENT)
-                both[k]->resend.due_ns = r->job->cluster->now_ns;
-    }
-}
-
-static void renewed(kvi_update *u, int err)
-{
-    kvi_replicator *r = u->user;
-
-    r->updating = false;
-    if (!err)
-        err = kvi_replicator_reserve(r, bytes_of(u));
-    if (!err)
-        kvi_replicator_take_version(r, u);
-    kvi_update_release(u, r->job->jobs->mem);
-    if (err && err != KV_ENOTFOUND && ++r->renewals_failed < KVI_REPLICATOR_UPDATE_TRIES) {
-        kvi_job_wake(r->job, r->job->cluster->now_ns + KVI_REQUEST_RESEND_NS);
-        return;
-    }
-    if (err)
-        give_up_rest(r);
-    else
-        send_again(r);
-    kvi_job_run(r->job);
-}
-
-bool kvi_replicator_renews(kvi_replicator *r)
-{
-    kvi_jobs *jobs = r->job->jobs;
-    uint64_t generation = kvi_write_request_generation(r->request);
-    kvi_update *u = &r->update;
-
-    if (r->updating)
-        return r->hinted == NULL;
-    if (r->offer->held > 0 && r->version.generation < generation) {
-        r->version.generation = generation;
-        send_again(r);
-    }
-    if (r->version.generation >= generation || r->renewals_failed >= KVI_REPLICATOR_UPDATE_TRIES ||
-        kvi_replicator_is_settled(r))
-        return false;
-    if (kvi_write_request_init_update(r->request, u)) {
-        r->renewals_failed++;
+    if (w->request && refused && (sent & ~w->passed) == 0)
         return true;
+    if (kvi_retry_is_due(&w->renewal, c->now_ns)) {
+        uint64_t answer_ns = c->now_ns;
+
+        for (; sent != 0; sent &= sent - 1) {
+            uint64_t node = w->list.nodes[kvi_trailing_zeros(sent)];
+
+            answer_ns = kvi_max_u64(answer_ns, kvi_resend_answer_ns(c, node));
+            if (kvi_node_reachable(c, node))
+                kvi_prepare_send(w, node, KVI_WIRE_PREPARE_WHOLE);
+        }
+        kvi_retry_tried(&w->renewal, POLL, answer_ns);
     }
-    u->durability = KV_MEMORY;
-    u->decide = check_stored;
-    u->done = renewed;
-    u->user = r;
-    r->updating = true;
-    r->hinted = NULL;
-    KVI_WRITE_STORY(r->request, "a tombstone collection has begun: read it again");
-    kvi_update_begin(jobs->replica->updates, u);
-    return true;
+    kvi_job_wake(&w->job, w->renewal.due_ns);
+    return false;
 }

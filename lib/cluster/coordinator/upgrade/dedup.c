@@ -4,7 +4,7 @@
  * by last use. The answers are in a list by age, which is searched linearly, because only
  * repetitions need it.
  */
-#include "cluster/coordinator/dedup.h"
+#include "cluster/coordinator/upgrade/dedup.h"
 
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -24,8 +24,9 @@ typedef struct scoreboard {
 
 typedef struct answer {
     kvi_list link; /* in kvi_dedup.answers, the oldest first */
-    uint64_t origin, session_id, seq;
-    size_t len; /* length of the answer, which follows this struct */
+    uint64_t origin, session_id;
+    kvi_wire_forward_answer given;
+    size_t len; /* of the slices of `given`, whose bytes follow this struct */
 } answer;
 
 struct kvi_dedup {
@@ -183,38 +184,39 @@ enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t s
     return KVI_DEDUP_NEW;
 }
 
-void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
-                           kvi_slice bytes)
+void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id,
+                           const kvi_wire_forward_answer *given)
 {
+    size_t len = given->context.len + given->object.len + given->detail.len;
+    uint8_t *at;
     answer *a;
 
-    KVI_ASSERT(bytes.len > 0);
-    if (bytes.len > KVI_DEDUP_BYTES)
+    if (len > KVI_DEDUP_BYTES)
         return;
     while (r->answer_count >= KVI_DEDUP_ANSWERS ||
-           (r->answer_count > 0 && r->answer_bytes + bytes.len > KVI_DEDUP_BYTES))
+           (r->answer_count > 0 && r->answer_bytes + len > KVI_DEDUP_BYTES))
         drop_answer(r);
-    a = kvi_mem_alloc(r->mem, sizeof *a + bytes.len);
+    a = kvi_mem_alloc(r->mem, sizeof *a + len);
     if (!a)
         return;
-    a->origin = origin;
-    a->session_id = session_id;
-    a->seq = seq;
-    a->len = bytes.len;
-    memcpy(a + 1, bytes.data, bytes.len);
+    *a = (answer){.origin = origin, .session_id = session_id, .given = *given, .len = len};
+    at = (uint8_t *)(a + 1);
+    a->given.context = kvi_dedup_copy(&at, given->context);
+    a->given.object = kvi_dedup_copy(&at, given->object);
+    a->given.detail = kvi_dedup_copy(&at, given->detail);
     kvi_list_push_back(&r->answers, &a->link);
     r->answer_count++;
-    r->answer_bytes += bytes.len;
+    r->answer_bytes += len;
 }
 
 bool kvi_dedup_find_answer(const kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
-                           kvi_slice *bytes)
+                           kvi_wire_forward_answer *given)
 {
     KVI_LIST_EACH(n, &r->answers) {
         const answer *a = KVI_CONTAINER_OF(n, answer, link);
 
-        if (a->seq == seq && a->origin == origin && a->session_id == session_id) {
-            *bytes = kvi_slice_of(a + 1, a->len);
+        if (a->given.seq == seq && a->origin == origin && a->session_id == session_id) {
+            *given = a->given;
             return true;
         }
     }

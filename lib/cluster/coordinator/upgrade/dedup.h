@@ -1,7 +1,7 @@
 /*
- * Deduplicates writes that other nodes forward to this one. For each session of each origin it has
- * a scoreboard of sequence numbers, and the answers that were given. So a repeated FORWARD gets the
- * same answer and is not executed again.
+ * Deduplicates writes that nodes of 0.5.0 forward to this one. For each session of each origin it
+ * has a scoreboard of sequence numbers, and the answers that were given. So a repeated FORWARD gets
+ * the same answer and is not executed again.
  *
  * 1. A sequence number is NEW once: when it is first checked while within the scoreboard, whose top
  *    is the highest number checked so far. After that it is SEEN.
@@ -19,7 +19,7 @@
 #ifndef KVI_COORDINATOR_DEDUP_H
 #define KVI_COORDINATOR_DEDUP_H
 
-#include "system/base/buf.h"
+#include "cluster/wire/message.h"
 
 #define KVI_DEDUP_NUMBERS  16384u /* size of one origin's scoreboard */
 #define KVI_DEDUP_ANSWERS  1024u  /* stored answers, of all origins together */
@@ -40,14 +40,23 @@ void kvi_dedup_free(kvi_dedup *r);
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 
-/** Stores a copy of an answer, in a format that the caller chooses. Does nothing if there is no
- *  memory. */
-void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
-                           kvi_slice answer);
+/** Copies a slice to *at, and advances that. Returns the copy. */
+static inline kvi_slice kvi_dedup_copy(uint8_t **at, kvi_slice from)
+{
+    kvi_slice copy = {*at, from.len};
 
-/** Finds the stored answer. Returns false if none was given yet, or it was dropped. Borrowed until
- *  the next call. */
+    if (from.len > 0)
+        memcpy(*at, from.data, from.len);
+    *at += from.len;
+    return copy;
+}
+
+/** Stores a copy of an answer. Does nothing if there is no memory. */
+void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id,
+                           const kvi_wire_forward_answer *given);
+/** Finds the stored answer. Returns false if none was given yet, or it was dropped. Its slices are
+ *  borrowed until the next call. */
 bool kvi_dedup_find_answer(const kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
-                           kvi_slice *answer);
+                           kvi_wire_forward_answer *given);
 
 #endif

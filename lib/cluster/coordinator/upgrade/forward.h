@@ -1,0 +1,22 @@
+/*
+ * Forwards the writes of this node to a primary of 0.5.0 (upgrade.h, 1).
+ *
+ * 1. A FORWARD is repeated only to the same session of the same node, which executes each sequence
+ *    number at most once. So fewer than KVI_DEDUP_NUMBERS numbers may be in use.
+ * 2. If that node answers that it has done nothing and never will, the request begins again without
+ *    it, unless the write itself is the cause.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_UPGRADE_FORWARD_H
+#define KVI_UPGRADE_FORWARD_H
+
+#include "cluster/coordinator/upgrade/upgrade.h"
+
+/** Implements kvi_coordinator.divert. */
+bool kvi_upgrade_forward(kvi_coordinator *c, kvi_request *request, const kvi_preflist *list,
+                         uint64_t deadline_ns);
+void kvi_upgrade_take_answer(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                             const kvi_wire_forward_answer *answer);
+
+#endif

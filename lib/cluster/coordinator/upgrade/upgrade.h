@@ -1,0 +1,42 @@
+/*
+ * The writes of a cluster that still has nodes or clients of 0.5.0. That release does not know
+ * PREPARE: its origins forward a whole write to a primary, which makes the version. Only
+ * dispatch/coordinator.c calls this folder, which goes when 0.5.0 need not be upgraded from.
+ *
+ * 1. While a reachable primary of a key runs 0.5.0, the first such primary makes all versions of
+ *    the key, so that concurrent puts still replace each other. This node forwards its writes there
+ *    (forward.c). No other node takes over such a write, so it is uncertain if that primary fails.
+ * 2. A write that 0.5.0 forwards to this node runs here like one of this node's own, at most once
+ *    (serve.c). If its origin has reserved the right to retry it elsewhere, it must first give
+ *    that up.
+ * 3. This node overrules the offer of a primary that would bypass it, which then forwards its
+ *    write. It takes other offers, because their sender would else make concurrent puts siblings.
+ *    Only the APPLY_ACK confirms such a version.
+ * 4. This node does not remember offers. So it never lets an origin retry a write elsewhere.
+ *
+ * The functions never block, and run on the node's owner thread.
+ */
+#ifndef KVI_COORDINATOR_UPGRADE_H
+#define KVI_COORDINATOR_UPGRADE_H
+
+#include "cluster/coordinator/impl.h"
+#include "cluster/coordinator/upgrade/dedup.h"
+
+typedef struct kvi_upgrade {
+    void (*begin)(kvi_coordinator *c, kvi_request *request);
+    kvi_dedup *dedup;
+    size_t served_bytes; /* the memory of the writes that run for other nodes */
+    kvi_map forwards;    /* sequence number -> the kvi_job that waits for the answer */
+    uint64_t next_seq;   /* 0: nothing was forwarded yet */
+    uint64_t least_seq;  /* no lower number is in `forwards` */
+} kvi_upgrade;
+
+/** Sets c->upgrade and c->divert. `begin` starts a forwarded write. KV_ENOMEM. */
+int kvi_upgrade_open(kvi_coordinator *c, const kvi_mem *mem,
+                     void (*begin)(kvi_coordinator *c, kvi_request *request)) KVI_NODISCARD;
+void kvi_upgrade_close(kvi_coordinator *c);
+/** Handles a message, and returns true, if only 0.5.0 gives rise to it. */
+bool kvi_upgrade_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
+                         const kvi_wire_message *m);
+
+#endif

@@ -1,0 +1,74 @@
+/*
+ * Decides whether the answers of some replicas show every acknowledged write of a key. Gets, the
+ * pages of iterators and the first phase of writes all use this rule.
+ *
+ * Fallback replicas acknowledge a write only if every primary that lacks it is away
+ * (coordinator/write/write.h). Such a primary says afterwards that it is *behind*
+ * (replica/behind.h). A primary that is not behind is *current*.
+ *
+ * 1. The answers of r primaries suffice if one of them is current.
+ * 2. They also suffice if fewer than w nodes of the list have not answered.
+ * 3. Otherwise every node is asked, and awaited until it is silent (peer.h).
+ * 4. A fallback replica drops its copy when the primary has it, which may happen between their
+ *    answers. So if no primary is current, the primaries are asked again after the others.
+ * 5. If then only primaries that are behind have the key, and another primary is missing, the
+ *    answers are *doubtful*. In all other cases they are the best that the origin can get: the
+ *    missing nodes may be beyond a partition, or have crashed without a write.
+ *
+ * Pure: any thread.
+ */
+#ifndef KVI_JOBS_CERTAINTY_H
+#define KVI_JOBS_CERTAINTY_H
+
+#include "system/base/base.h"
+#include "system/base/compiler.h"
+
+/** Sets of nodes, with a bit for each index in the preference list. */
+typedef struct kvi_answers {
+    uint32_t all, primaries; /* `all` has no fallback replicas if the request must not use them */
+    uint32_t answered;       /* these nodes have told what they store */
+    uint32_t behind;
+    uint32_t copies; /* the fallback replicas that have the key */
+    uint32_t open;   /* these nodes have not answered, but may still do so */
+} kvi_answers;
+
+enum kvi_certainty { KVI_ANSWERS_OPEN, KVI_ANSWERS_DOUBTFUL, KVI_ANSWERS_SUFFICE };
+
+static inline uint32_t kvi_answers_current(const kvi_answers *a)
+{
+    return a->answered & a->primaries & ~a->behind;
+}
+
+/** Returns true if rule 1 holds for these nodes, once they have answered. */
+static inline bool kvi_answers_are_quorum(const kvi_answers *a, uint32_t nodes, unsigned r)
+{
+    return kvi_count_bits(nodes & a->primaries) >= r && (nodes & a->primaries & ~a->behind) != 0;
+}
+
+/** Returns true if rule 1 or 2 holds. */
+static inline bool kvi_answers_are_certain(const kvi_answers *a, unsigned r, unsigned w)
+{
+    return kvi_answers_are_quorum(a, a->answered, r) || kvi_count_bits(a->all & ~a->answered) < w;
+}
+
+static inline enum kvi_certainty kvi_answers_judge(const kvi_answers *a, unsigned r, unsigned w)
+{
+    if (kvi_answers_are_certain(a, r, w))
+        return KVI_ANSWERS_SUFFICE;
+    if (a->open & a->all)
+        return KVI_ANSWERS_OPEN;
+    /* Quorums that need not overlap promise no current value, so their reads never fail for it. */
+    return kvi_answers_current(a) || a->copies || !(a->primaries & ~a->answered) ||
+                   a->all == a->primaries || r + w <= kvi_count_bits(a->primaries)
+               ? KVI_ANSWERS_SUFFICE
+               : KVI_ANSWERS_DOUBTFUL;
+}
+
+/** Returns the primaries that rule 4 asks again. */
+static inline uint32_t kvi_answers_to_repeat(const kvi_answers *a)
+{
+    return kvi_answers_current(a) || !(a->answered & ~a->primaries) ? 0
+                                                                    : a->answered & a->primaries;
+}
+
+#endif

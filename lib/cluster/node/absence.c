@@ -1,0 +1,54 @@
+/*
+ * Notices that this node may have been out of contact with the other members. That has two
+ * consequences. Its replica may lack writes (replica/behind.h). And the node must not take the
+ * others for silent only because it has not heard them meanwhile (jobs/peer.h).
+ *
+ * Runs on the owner thread.
+ */
+#include "cluster/node/impl.h"
+#include "cluster/replica/behind.h"
+
+/* Gossip makes a member hear from another one in each period. A node that has heard none for this
+ * time was suspended, or is cut off. */
+#define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
+
+static void note_return(kvi_node *n)
+{
+    kvi_replica_note_absence(&n->cluster);
+    n->cluster.returned_ns = n->cluster.now_ns;
+}
+
+void kvi_node_check_absence(kvi_node *n)
+{
+    kvi_cluster *c = &n->cluster;
+
+    if (KVI_UNLIKELY(c->now_ns >= n->isolated_ns) || kvi_cluster_is_stalled(c))
+        kvi_replica_note_absence(c);
+    /* A cluster that is still forming has had no write. */
+    if (KVI_UNLIKELY(c->now_ns < c->behind_until_ns) && c->ring &&
+        kvi_ring_stage(c->ring) != KVI_RING_SERVING)
+        c->behind_until_ns = 0;
+}
+
+void kvi_node_note_contact(kvi_node *n)
+{
+    if (KVI_UNLIKELY(n->cluster.now_ns >= n->isolated_ns))
+        note_return(n);
+    n->isolated_ns = n->cluster.now_ns + ISOLATED_NS;
+}
+
+void kvi_node_note_member_alive(kvi_node *n)
+{
+    uint32_t count = 0, away = 1; /* the member that is alive again */
+    const kvi_ring_member *members =
+        n->cluster.ring ? kvi_ring_members(n->cluster.ring, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++) {
+        enum kvi_gossip_state state = kvi_gossip_state(n->gossip, members[i].node_id);
+
+        away += members[i].node_id != n->cluster.self && !members[i].lost &&
+                (state == KVI_GOSSIP_SUSPECT || state == KVI_GOSSIP_DEAD);
+    }
+    if (away > 1 && 2 * away >= count)
+        note_return(n);
+}

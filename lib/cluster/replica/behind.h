@@ -1,0 +1,48 @@
+/*
+ * Decides whether this replica is *behind*: it may lack writes that fallback replicas have
+ * acknowledged in its place. Its answers say so, and are then not believed alone
+ * (jobs/certainty.h).
+ *
+ * 1. Origins use fallback replicas for a primary that refuses writes, is unreachable, or stays
+ *    silent for longer than KVI_DISK_STALLED_NS. The replica records each event that can cause that
+ *    as an *absence*: a start, a refused write, a stalled disk, a suspicion, a time without
+ *    messages, and the return from a minority (node/absence.c).
+ * 2. After an absence the replica is behind until the hints have had time to arrive. A backlog of
+ *    hints counts as another absence.
+ * 3. A replica whose disk is full or has failed is always behind, because it cannot take hints.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_REPLICA_BEHIND_H
+#define KVI_REPLICA_BEHIND_H
+
+#include "cluster/port/cluster.h"
+
+/* The time for the hints to arrive. It must exceed KVI_HANDOFF_PAUSE_MAX_NS. */
+#define KVI_BEHIND_NS KVI_MINUTE_NS
+
+/** Returns true if other nodes can take the place of a primary in the writes of this keyspace. */
+static inline bool kvi_behind_has_fallbacks(const kvi_cluster *c, uint32_t space_id)
+{
+    const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, space_id) : NULL;
+    uint32_t members = 0;
+
+    if (!space || space->policy.mode == KV_STRONG)
+        return false;
+    (void)kvi_ring_members(c->ring, &members);
+    return members > space->policy.n;
+}
+
+static inline void kvi_replica_note_absence(kvi_cluster *c)
+{
+    c->behind_until_ns = c->now_ns + KVI_BEHIND_NS;
+}
+
+/** Returns true if this replica may lack acknowledged writes of a keyspace. */
+static inline bool kvi_replica_is_behind(const kvi_cluster *c, uint32_t space)
+{
+    return (c->now_ns < c->behind_until_ns && kvi_behind_has_fallbacks(c, space)) ||
+           kvi_cluster_refuses_puts(c);
+}
+
+#endif
