@@ -82,11 +82,12 @@ static void check_merge(const kvi_object *a, kvi_slice a_bytes, const kvi_object
 static void check_put(kvi_object *a, const kvi_object *b)
 {
     kvi_sibling s = {.flags = 0, .expires_ms = 5, .value = {"v", 1}};
-    uint64_t births = 0, session_id = a->seen.count > 0 ? a->seen.entries[0].actor.session_id : 1;
+    kvi_actor actor = a->seen.count > 0 ? a->seen.entries[0].actor : (kvi_actor){1, 1};
+    uint64_t last = kvi_max_u64(kvi_vv_get(&a->seen, &actor), kvi_vv_get(&b->seen, &actor));
 
-    if (a->lww || b->lww)
+    if (a->lww || b->lww || last == UINT64_MAX)
         return;
-    s.dot = kvi_object_next_dot(a, &b->seen, session_id, &births);
+    s.dot = (kvi_dot){actor, last + 1};
     if (kvi_object_put(a, &b->seen, &s) != KV_OK)
         return;
     KVI_ASSERT(kvi_object_find(a, &s.dot) && kvi_vv_covers(&a->seen, &s.dot));

@@ -19,25 +19,42 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static void walk_ops(kvi_wire_items items)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_op op;
+    uint32_t seen = 0;
+
+    for (kvi_wire_items_begin(&it, items); kvi_wire_ops_next(&it, &op); seen++)
+        KVI_ASSERT(op.key.len > 0);
+    KVI_ASSERT(seen == items.count);
+}
+
+static void walk_objects(kvi_wire_items items)
+{
+    kvi_wire_items_iter it;
+    kvi_wire_object object;
+    uint32_t seen = 0;
+
+    for (kvi_wire_items_begin(&it, items); kvi_wire_objects_next(&it, &object); seen++)
+        KVI_ASSERT(object.key.len > 0 && object.object.len > 0);
+    KVI_ASSERT(seen == items.count);
+}
+
 static void walk_items(const kvi_wire_message *m)
 {
     kvi_wire_items_iter it;
     uint32_t seen = 0;
 
     if (m->kind == KVI_WIRE_FORWARD) {
-        kvi_wire_op op;
-
-        kvi_wire_items_begin(&it, m->u.forward.items);
-        for (; kvi_wire_ops_next(&it, &op); seen++)
-            KVI_ASSERT(op.key.len > 0);
-        KVI_ASSERT(seen == m->u.forward.items.count);
+        walk_ops(m->u.forward.items);
+    } else if (m->kind == KVI_WIRE_PREPARE) {
+        KVI_ASSERT(m->u.prepare.keys.count == 1 || m->u.prepare.context.len == 0);
+        walk_ops(m->u.prepare.keys);
+    } else if (m->kind == KVI_WIRE_PREPARED) {
+        walk_objects(m->u.prepared.objects);
     } else if (m->kind == KVI_WIRE_APPLY) {
-        kvi_wire_object object;
-
-        kvi_wire_items_begin(&it, m->u.apply.items);
-        for (; kvi_wire_objects_next(&it, &object); seen++)
-            KVI_ASSERT(object.key.len > 0 && object.object.len > 0);
-        KVI_ASSERT(seen == m->u.apply.items.count);
+        walk_objects(m->u.apply.items);
     } else if (m->kind == KVI_WIRE_SCAN_ANSWER) {
         kvi_wire_entry entry;
 
@@ -73,13 +90,6 @@ static void walk_items(const kvi_wire_message *m)
         for (; kvi_wire_digests_next(&it, &digest); seen++)
             KVI_ASSERT(digest.key.len > 0);
         KVI_ASSERT(seen == m->u.digests_answer.items.count);
-    } else if (m->kind == KVI_WIRE_OFFER) {
-        kvi_wire_offered offered;
-
-        kvi_wire_items_begin(&it, m->u.offer.offered);
-        for (; kvi_wire_offered_next(&it, &offered); seen++)
-            KVI_ASSERT(offered.write.number > 0 && offered.dot_counter > 0);
-        KVI_ASSERT(seen == m->u.offer.offered.count);
     } else if (m->kind == KVI_WIRE_COLLECT) {
         kvi_wire_digest digest;
 

@@ -8,7 +8,7 @@ documents, which the voters publish in order, and which each node adopts when it
 
 The network is the worst possible one. Once a node has had the value at some generation, the value
 with that generation may arrive at any node, at any later time, any number of times. That stands for
-writes, hints, offers to witnesses, read repair by any node, and anti-entropy. A leader knows all
+writes, hints, read repair by any node, and anti-entropy. A leader knows all
 reports at once; one that knows fewer asks more members. A node that is offline takes no step.
 
 The check of one member is a single step here. tests/unit/cluster/tombstones/gc_test.c has the

@@ -36,20 +36,9 @@ static uint64_t cl_open_id_of(void *user, uint64_t node)
     return node >= 1 && node <= n->cluster->count ? n->known_session_ids[node - 1] : 0;
 }
 
-void cl_hide_witnesses(kvt_cluster *cl, unsigned origin, const unsigned *nodes)
-{
-    cl->nodes[origin].known_session_ids[nodes[1]] = 0;
-    cl->nodes[origin].known_session_ids[nodes[2]] = 0;
-}
-
 static void cl_want_serving(void *user)
 {
     ((cl_node *)user)->cluster->wanted++;
-}
-
-static void cl_persist(void *user, uint64_t bound)
-{
-    ((cl_node *)user)->persisting = bound;
 }
 
 static void cl_raise_ballot_bound(void *user, uint32_t bound)
@@ -143,13 +132,11 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     kvi_coordinator_config cc = {0};
 
     n->fx.cluster.session_id = 1000 + ++cl->opens;
-    n->fx.cluster.incarnation = (uint32_t)cl->opens;
     kvi_rng_init(&n->fx.cluster.rng, kvt_rng_next(&cl->rng));
     n->fx.cluster.next_birth = 0;
     memset(n->fx.cluster.min_births, 0, sizeof n->fx.cluster.min_births);
     n->fx.cluster.ballots.own = n->fx.cluster.ballots.highest = n->fx.cluster.ballots.bound;
     n->fx.cluster.raise_ballot_bound = cl_raise_ballot_bound;
-    n->persisting = 0;
     rc.mem = &cl->mem;
     rc.effects = &n->fx.port;
     rc.cluster = &n->fx.cluster;
@@ -160,11 +147,7 @@ static void cl_open(kvt_cluster *cl, unsigned node)
     cc.effects = &n->fx.port;
     cc.cluster = &n->fx.cluster;
     cc.replica = &n->r->replica;
-    cc.gc = &n->r->gc;
     cc.budget = &n->budget;
-    cc.hlc_bound = n->hlc_bound;
-    cc.persist_hlc = cl_persist;
-    cc.user = n;
     KVI_ASSERT(kvi_coordinator_new(&cc, &n->c) == KV_OK);
     n->up = true;
     n->known_session_ids[node] = n->fx.cluster.session_id;

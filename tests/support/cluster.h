@@ -44,7 +44,6 @@ typedef struct cl_node {
     kvi_replication *r;
     kvi_budget budget; /* of the coordinator; unlimited, unless a test lowers its limit */
     bool up, dying;
-    uint64_t hlc_bound, persisting;
     bool believes[CL_NODES_MAX];
     uint64_t known_session_ids[CL_NODES_MAX];
     bool dead[CL_NODES_MAX]; /* declared dead by gossip: cl_declare_dead() */
@@ -115,6 +114,9 @@ bool cl_step(kvt_cluster *cl, uint64_t until_ns);
 bool kvt_cluster_step(kvt_cluster *cl);
 void kvt_cluster_run_ns(kvt_cluster *cl, uint64_t ns);
 
+/** Runs events until a message of this kind is in flight, and returns the first such one. */
+cl_parcel *cl_run_until_sent(kvt_cluster *cl, enum kvi_wire_kind kind);
+
 /** Puts the messages that a node has sent on the network. */
 void cl_post(kvt_cluster *cl, unsigned from);
 
@@ -151,6 +153,9 @@ void cl_empty_context(kvt_cluster *cl, cl_request *q);
 /** Starts a request. q must not move until it is done. */
 void kvt_cluster_begin(kvt_cluster *cl, unsigned node, cl_request *q);
 
+/** Runs events until the request is done. Returns its error. */
+int cl_await(kvt_cluster *cl, cl_request *q);
+
 /** Starts the request and runs events until it is done. */
 int kvt_cluster_call(kvt_cluster *cl, unsigned node, cl_request *q);
 
@@ -165,9 +170,6 @@ unsigned cl_copies(const kvi_object *o, const char *value);
 
 /** Returns how many nodes have a sibling with this value in their store. */
 unsigned cl_holders(kvt_cluster *cl, uint32_t space, kvi_slice key, const char *value);
-/** Makes the origin forget the sessions of the second and third node of a preference list, so that
- *  its writes find no witness. */
-void cl_hide_witnesses(kvt_cluster *cl, unsigned origin, const unsigned *nodes);
 
 /** Writes the indexes of the key's nodes, primaries first. Returns their number. */
 unsigned cl_preflist(const kvt_cluster *cl, const char *key, unsigned n, unsigned *nodes);

@@ -49,8 +49,7 @@ static bool for_replica(const kvt_cluster *cl, const kvi_wire_message *m)
 {
     switch ((int)m->kind) {
     case KVI_WIRE_APPLY:
-    case KVI_WIRE_OFFER:
-    case KVI_WIRE_CLAIM:
+    case KVI_WIRE_PREPARE:
     case KVI_WIRE_REGISTER:
     case KVI_WIRE_READ:
     case KVI_WIRE_SCAN:
@@ -136,13 +135,7 @@ static bool cl_step_node(kvt_cluster *cl, cl_node *n)
         return false;
     if (cl_tick(cl, n))
         return true;
-    if (n->persisting && kvt_rng_below(&cl->rng, 3) == 0) {
-        n->hlc_bound = n->persisting;
-        n->persisting = 0;
-        kvi_coordinator_hlc_bounded(n->c, n->hlc_bound);
-        return true;
-    }
-    return kvt_effects_step(&n->fx) || n->persisting;
+    return kvt_effects_step(&n->fx);
 }
 
 static uint64_t cl_next_ns(kvt_cluster *cl)
@@ -200,4 +193,14 @@ void kvt_cluster_run_ns(kvt_cluster *cl, uint64_t ns)
 
     for (size_t i = 0; cl->now_ns < end && cl_step(cl, end); i++)
         KVI_ASSERT(i < 10000000);
+}
+
+cl_parcel *cl_run_until_sent(kvt_cluster *cl, enum kvi_wire_kind kind)
+{
+    for (size_t steps = 0;; steps++) {
+        for (size_t i = 0; i < cl->parcel_count; i++)
+            if (cl->parcels[i].sent.m.kind == kind)
+                return &cl->parcels[i];
+        KVI_ASSERT(kvt_cluster_step(cl) && steps < 100000);
+    }
 }

@@ -76,12 +76,17 @@ void kvt_cluster_begin(kvt_cluster *cl, unsigned node, cl_request *q)
     cl_post(cl, node);
 }
 
-int kvt_cluster_call(kvt_cluster *cl, unsigned node, cl_request *q)
+int cl_await(kvt_cluster *cl, cl_request *q)
 {
-    kvt_cluster_begin(cl, node, q);
     for (size_t i = 0; q->dones == 0; i++)
         cr_assert(kvt_cluster_step(cl) && i < 1000000, "the request never ends");
     return q->r.err;
+}
+
+int kvt_cluster_call(kvt_cluster *cl, unsigned node, cl_request *q)
+{
+    kvt_cluster_begin(cl, node, q);
+    return cl_await(cl, q);
 }
 
 void cl_empty_context(kvt_cluster *cl, cl_request *q)

@@ -304,36 +304,4 @@ static inline void kvt_answer(kvt_replica *t, uint64_t from, uint64_t id, int er
     kvt_receive(t->r, from, &m);
 }
 
-/** Receives an OFFER of generation 0 from node 2. Returns the verdict. */
-static inline unsigned kvt_offer(kvt_replica *t, kvi_slice key, const kvi_buf *object,
-                                 kvi_wire_write_id write, bool direct)
-{
-    const kvi_wire_offered offered = {
-        .write = write, .dot_session_id = 7, .dot_birth = 1, .dot_counter = 1};
-    const kvi_wire_object item = {KVI_KEYSPACE_DEFAULT, key, kvi_buf_slice(object)};
-    kvi_wire_message m = {.kind = KVI_WIRE_OFFER};
-    const kvt_sent *sent;
-    kvi_buf items, writes;
-
-    kvi_buf_init(&items, &t->fx.mem);
-    kvi_buf_init(&writes, &t->fx.mem);
-    OK(kvi_wire_objects_put(&items, &item));
-    OK(kvi_wire_offered_put(&writes, &offered));
-    m.u.offer = (kvi_wire_offer){.apply = {.id = t->next_id++,
-                                           .space = KVI_KEYSPACE_DEFAULT,
-                                           .token = kvt_token(t, key),
-                                           .items = {1, kvi_buf_slice(&items)}},
-                                 .witness_session_id = t->fx.cluster.session_id,
-                                 .strict = direct,
-                                 .direct = direct,
-                                 .offered = {1, kvi_buf_slice(&writes)}};
-    kvt_receive(t->r, 2, &m);
-    kvt_effects_run(&t->fx);
-    kvi_buf_deinit(&items);
-    kvi_buf_deinit(&writes);
-    sent = kvt_effects_last(&t->fx, 2, KVI_WIRE_OFFER_ANSWER);
-    cr_assert(sent && sent->m.u.offer_answer.id == m.u.offer.apply.id);
-    return sent->m.u.offer_answer.said;
-}
-
 #endif

@@ -187,6 +187,11 @@ static void repair_within(asked *a, uint64_t ns)
 
 /* --- cost ------------------------------------------------------------------------------------- */
 
+static void ignore_answer(void *user, const kvi_wire_message *answer)
+{
+    (void)user, (void)answer;
+}
+
 /* d differences among n keys cost O(d log n) bytes. Without differences there is a single
  * request. */
 SYNC_TEST(bytes_follow_differences_not_keys)
@@ -204,6 +209,7 @@ SYNC_TEST(bytes_follow_differences_not_keys)
     repair_within(&a, KVT_SECOND);
     cr_assert(a.repair.err == KV_OK && a.repair.nodes_done == 1 && messages == 2);
     cr_assert_lt(bytes, 250);
+    side[1].r->replica.proposer.answered = ignore_answer; /* node 2 applies its own writes */
     for (size_t d = 1; d <= 1000; d *= 10) {
         for (size_t i = 0; i < d; i++) { /* evenly spread; node 2 has the newer version */
             char key[16];

@@ -64,12 +64,16 @@ static void put_beside(enum kvt_stage stage, enum kvt_stage silent, enum kvt_sta
             both++ == 0)
             coordinator = i;
     cr_assert_eq(both, 2);
+    cl_request_init(c.cl, &q, KVI_REQUEST_PUT, key, "value");
+    q.r.flags = KV_PRIMARIES_ONLY;
+    kvt_cluster_begin(c.cl, coordinator, &q);
+    cl_run_until_sent(c.cl, KVI_WIRE_APPLY);
     for (unsigned i = 0; i < 5; i++)
         if (i != coordinator && kvt_change_owns(&c, silent, key, i))
             c.cl->cut[coordinator][i] = true; /* no node notices */
-    cr_assert_eq(kvt_change_put(&c, coordinator, key, "value", KV_PRIMARIES_ONLY, &q),
-                 KV_EUNCERTAIN);
+    cr_assert_eq(cl_await(c.cl, &q), KV_EUNCERTAIN);
     cr_assert(q.r.acks == 1 && q.r.primaries == 1);
+    cl_request_deinit(&q);
     kvt_change_end(&c);
 }
 

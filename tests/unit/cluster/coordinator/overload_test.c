@@ -56,67 +56,10 @@ static void see_queues(kvi_cluster *c, bool waiting)
 
 /* --- busy nodes ------------------------------------------------------------------------------- */
 
-OVERLOAD_TEST(busy_coordinator_keeps_its_write_for_half_of_the_time)
-{
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
-    cl->cut[nodes[3]][nodes[0]] = true;
-    cr_assert_geq(time_of_call(nodes[3]), q.r.timeout_ns / 3);
-}
-
-OVERLOAD_TEST(idle_origin_gives_time_to_a_crowded_coordinator)
-{
-    kvi_cluster *c = &cl->nodes[nodes[3]].fx.cluster;
-    uint64_t took_ns;
-
-    c->responds = always;
-    c->load.crowded_until_ns = KVI_NEVER;
-    cl->cut[nodes[3]][nodes[0]] = true;
-    took_ns = time_of_call(nodes[3]);
-    cr_assert(took_ns > 200 * MS && took_ns < 400 * MS);
-}
-
-OVERLOAD_TEST(long_write_gets_time_for_its_bytes)
-{
-    static const char VALUE[8000];
-
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, false);
-    q.r.value = kvi_slice_of(VALUE, sizeof VALUE);
-    cl->cut[nodes[0]][nodes[3]] = true;
-    kvt_cluster_begin(cl, nodes[3], &q);
-    kvt_cluster_run_ns(cl, 500 * MS);
-    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
-    kvt_cluster_run_ns(cl, 1500 * MS);
-    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert(q.dones == 1 && q.r.err == KV_OK);
-}
-
-static uint64_t narrow(void *user, uint64_t node, size_t bytes)
-{
-    (void)user, (void)node;
-    return bytes * 12000;
-}
-
-OVERLOAD_TEST(burst_gets_the_time_of_all_its_bytes)
-{
-    static cl_request burst[20];
-
-    cl->nodes[nodes[3]].fx.cluster.link_ns = narrow;
-    cl->cut[nodes[3]][nodes[0]] = true;
-    for (unsigned i = 0; i < 20; i++) {
-        cl_request_init(cl, &burst[i], KVI_REQUEST_PUT, "key", "value");
-        kvt_cluster_begin(cl, nodes[3], &burst[i]);
-    }
-    kvt_cluster_run_ns(cl, 200 * MS);
-    cr_assert_eq(cl->delivered[KVI_WIRE_CLAIM], 0);
-    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
-    cr_assert_gt(cl->delivered[KVI_WIRE_CLAIM], 0);
-    for (unsigned i = 0; i < 20; i++)
-        cl_request_deinit(&burst[i]);
-}
-
 OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
 {
+    unsigned asked;
+
     (void)time_of_call(nodes[0]);
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
     cl_request_deinit(&q);
@@ -126,8 +69,10 @@ OVERLOAD_TEST(get_asks_for_no_second_object_for_half_of_the_time)
     for (unsigned i = 0; i < 3; i++)
         cl->cut[nodes[i]][nodes[3]] = true;
     kvt_cluster_begin(cl, nodes[3], &q);
-    kvt_cluster_run_ns(cl, KVI_REQUEST_RESEND_NS - MS);
-    cr_assert_eq(cl->delivered[KVI_WIRE_READ], 1);
+    asked = cl_run_until_sent(cl, KVI_WIRE_READ)->to;
+    while (cl_step(cl, q.r.begun_ns + KVI_REQUEST_RESEND_NS - MS))
+        for (const cl_parcel *p = cl->parcels; p < cl->parcels + cl->parcel_count; p++)
+            cr_assert(p->sent.m.kind != KVI_WIRE_READ || p->to == asked);
     for (unsigned i = 0; i < 3; i++)
         cl->cut[nodes[i]][nodes[3]] = false;
     kvt_cluster_run_ns(cl, KVI_SECOND_NS);
@@ -140,8 +85,8 @@ static uint64_t stale_sending_ns(void *user, uint64_t node, size_t bytes)
     return KVI_MINUTE_NS;
 }
 
-/* A node drops a long offer if it has no space for its fragments. */
-OVERLOAD_TEST(dropped_offer_is_sent_again_although_the_link_seems_slow)
+/* A node drops a long message if it has no space for its fragments. */
+OVERLOAD_TEST(dropped_request_is_sent_again_although_the_link_seems_slow)
 {
     cl->nodes[nodes[0]].fx.cluster.sending_ns = stale_sending_ns;
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true;
@@ -149,7 +94,7 @@ OVERLOAD_TEST(dropped_offer_is_sent_again_although_the_link_seems_slow)
     kvt_cluster_run_ns(cl, 10 * MS);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
     kvt_cluster_run_ns(cl, 1500 * MS);
-    cr_assert(q.dones == 1 && q.r.err == KV_OK, "the offer was not sent again");
+    cr_assert(q.dones == 1 && q.r.err == KV_OK, "the request was not sent again");
 }
 
 /* --- jammed links ----------------------------------------------------------------------------- */
@@ -194,17 +139,9 @@ OVERLOAD_TEST(write_does_not_wait_for_a_narrow_link)
     cr_assert_lt(time_of_call(nodes[0]), 100 * MS);
 }
 
-OVERLOAD_TEST(write_that_is_kept_back_is_not_forwarded_again)
-{
-    jam_third_primary(100000);
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
-    cr_assert_gt(time_of_call(nodes[3]), 500 * MS);
-    cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD] + cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 1);
-}
-
 /* --- changes of the ring ---------------------------------------------------------------------- */
 
-Test(coordinator_overload, primaries_do_not_forward_while_the_ring_changes)
+Test(coordinator_overload, writes_reach_both_lists_while_the_ring_changes)
 {
     char key[16];
     kvt_change c;
@@ -221,40 +158,10 @@ Test(coordinator_overload, primaries_do_not_forward_while_the_ring_changes)
         cr_assert_geq(kvt_change_count(&c, KVT_BEFORE, key, "value"), 2);
         cr_assert_geq(kvt_change_count(&c, KVT_AFTER, key, "value"), 2);
     }
-    cr_assert_gt(c.cl->delivered[KVI_WIRE_OFFER], 0);
-    cr_assert_eq(c.cl->delivered[KVI_WIRE_FORWARD_WITNESSED], 0);
     kvt_change_end(&c);
 }
 
 /* --- waiting ---------------------------------------------------------------------------------- */
-
-static void set_running_bytes(size_t bytes)
-{
-    for (unsigned i = 0; i < 3; i++)
-        cl->nodes[nodes[i]].c->forwarded.running_bytes = bytes;
-}
-
-OVERLOAD_TEST(forwarded_write_waits_for_memory)
-{
-    set_running_bytes(SIZE_MAX);
-    kvt_cluster_begin(cl, nodes[3], &q);
-    kvt_cluster_run_ns(cl, 10 * MS);
-    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
-    set_running_bytes(0);
-    kvt_cluster_run_ns(cl, 100 * MS);
-    cr_assert(q.dones == 1 && q.r.err == KV_OK);
-}
-
-OVERLOAD_TEST(forwarded_write_that_waits_too_long_is_refused)
-{
-    set_running_bytes(SIZE_MAX);
-    see_queues(&cl->nodes[nodes[3]].fx.cluster, true);
-    q.r.flags = KV_PRIMARIES_ONLY; /* or the origin coordinates it in the end */
-    cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_EBUSY, "%s", q.r.detail);
-    set_running_bytes(0);
-    kvt_cluster_run_ns(cl, 5 * KVI_SECOND_NS);
-    cr_assert_eq(cl_holders(cl, q.r.space, q.r.key, "value"), 0);
-}
 
 /* No request is answered, so the first ones fill the window. */
 OVERLOAD_TEST(a_few_gets_pass_the_writes_that_wait)

@@ -36,30 +36,22 @@ static int get(kvt_cluster *cl, unsigned node, uint8_t r)
     return err;
 }
 
-Test(coordinator_stats, forwards_and_their_copies)
+Test(coordinator_stats, writes_with_the_dot_of_another_node)
 {
     kvt_cluster *cl = kvt_cluster_new(41, 5, 3, NULL);
-    kvi_wire_message m = {.kind = KVI_WIRE_FORWARD};
     unsigned nodes[16];
 
+    cl->delay_max_ns = 10000;
     cl_preflist(cl, "key", 3, nodes);
     cr_assert_eq(put(cl, nodes[0], "a"), KV_OK);
-    cr_assert_eq(of(cl, nodes[0])->forwards, 0, "it coordinates by itself");
+    cr_assert_eq(of(cl, nodes[0])->forwards, 0, "it is the issuer itself");
     cr_assert_eq(put(cl, nodes[3], "b"), KV_OK);
     cr_assert_eq(of(cl, nodes[3])->forwards, 1);
-    cr_assert_eq(of(cl, nodes[0])->forwards_served, 1);
-    cr_assert_eq(of(cl, nodes[0])->forwards_repeated, 0);
-    cl->double_ppm = 1000000;
+    cr_assert_eq(of(cl, nodes[3])->forwards_moved, 0);
+    cl->cut[nodes[3]][nodes[0]] = true; /* no node notices */
     cr_assert_eq(put(cl, nodes[3], "c"), KV_OK);
-    kvt_cluster_run_ns(cl, (cl->delay_max_ns + 1000) * 300 * 20); /* the longest delay of a copy */
     cr_assert_eq(of(cl, nodes[3])->forwards, 2);
-    cr_assert_eq(of(cl, nodes[0])->forwards_served, 2);
-    cr_assert_gt(of(cl, nodes[0])->forwards_repeated, 0);
-    cr_assert_eq(of(cl, nodes[0])->forwards_refused, 0);
-    m.u.forward.seq = 1; /* far below those used so far */
-    kvi_coordinator_receive(cl->nodes[nodes[0]].c, nodes[3] + 1,
-                            cl->nodes[nodes[0]].known_session_ids[nodes[3]], &m);
-    cr_assert_eq(of(cl, nodes[0])->forwards_refused, 1);
+    cr_assert_eq(of(cl, nodes[3])->forwards_moved, 1);
     kvt_cluster_free(cl);
 }
 
@@ -69,32 +61,9 @@ Test(coordinator_stats, time_outs)
     unsigned nodes[16];
 
     cl_preflist(cl, "key", 3, nodes);
-    cl_hide_witnesses(cl, nodes[3], nodes);
-    cl_hide_witnesses(cl, nodes[0], nodes);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = cl->cut[nodes[0]][nodes[3]] = true;
-    cr_assert_eq(put(cl, nodes[0], "a"), KV_EUNCERTAIN, "nobody confirms");
+    cr_assert_eq(put(cl, nodes[0], "a"), KV_EUNAVAILABLE, "no other replica answers");
     cr_assert_eq(of(cl, nodes[0])->timeouts, 1);
-    cl->cut[nodes[3]][nodes[0]] = true;
-    cr_assert_eq(put(cl, nodes[3], "a"), KV_EUNCERTAIN, "who coordinates does not answer");
-    cr_assert_eq(of(cl, nodes[3])->timeouts, 1);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_stats, a_coordinator_that_ran_out_of_time_answers_for_it)
-{
-    kvt_cluster *cl = kvt_cluster_new(43, 4, 3, NULL);
-    unsigned nodes[16];
-
-    cl_preflist(cl, "key", 3, nodes);
-    cl_hide_witnesses(cl, nodes[3], nodes);
-    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true;
-    for (unsigned i = 1; i < 3; i++)
-        cl->cut[nodes[i]][nodes[0]] = true;
-    cl_set_view(&cl->nodes[nodes[0]], nodes[3], false,
-                0); /* so there is no fallback replica either */
-    (void)put(cl, nodes[3], "a");
-    cr_assert_eq(of(cl, nodes[3])->timeouts, 1,
-                 "it came back before the client's own time was over");
     kvt_cluster_free(cl);
 }
 

@@ -307,9 +307,9 @@ Test(node_stats, lifecycle_of_a_node_is_logged)
     nodes_end(n);
 }
 
-/* The coordinator counts these writes, which coordinator/origin/takeover_test.c tests. This test
+/* The coordinator counts these writes, which coordinator/stats_test.c tests. This test
  * checks only that the node publishes the counter. */
-Test(node_stats, writes_that_another_coordinator_finished)
+Test(node_stats, writes_that_went_on_without_a_late_replica)
 {
     nodes *n = begin();
     kvi_node *node = n->m[0].node;

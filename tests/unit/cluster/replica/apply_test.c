@@ -298,3 +298,31 @@ APPLY_TEST(fewer_objects_are_taken_while_the_budget_is_used_up)
         cr_assert(taken > 0 && 3 * taken <= usual, "the replica takes %u of %u", taken, usual);
     }
 }
+
+/* Ring changes wait for members, but not for clients. */
+APPLY_TEST(a_client_gets_no_acknowledgement_across_a_ring_change)
+{
+    enum { CLIENT = 99 };
+    char text[16];
+    kvi_slice key = kvt_key_where(&t, true, 2, 0, text);
+    kvi_buf object = kvt_object(&t, false, 7, 1, "value"), items = {.mem = &t.fx.mem};
+    kvi_wire_apply m = {.id = 100, .space = KVI_KEYSPACE_DEFAULT, .token = kvt_token(&t, key)};
+    uint64_t of_member;
+
+    OK(kvi_wire_objects_put(&items, &(kvi_wire_object){m.space, key, kvi_buf_slice(&object)}));
+    m.items = (kvi_wire_items){1, kvi_buf_slice(&items)};
+    kvi_apply_receive(&t.r->replica, CLIENT, &m);
+    of_member = kvt_apply(&t, key, &object, 0, 0, KV_DISK);
+    kvt_begin_plan(&t);
+    kvt_effects_run(&t.fx);
+    cr_assert(kvt_holds(&t, key, &object));
+    OK(kvt_ack(&t, of_member)->err);
+    cr_assert_eq(kvt_ack(&t, m.id)->err, KV_EBUSY);
+    cr_assert_eq(kvt_ack(&t, m.id)->durability, KV_DISK, "the client must know that it is stored");
+    m.id++;
+    kvi_apply_receive(&t.r->replica, CLIENT, &m);
+    kvt_effects_run(&t.fx);
+    OK(kvt_ack(&t, m.id)->err);
+    kvi_buf_deinit(&items);
+    kvi_buf_deinit(&object);
+}

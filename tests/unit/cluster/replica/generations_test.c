@@ -159,25 +159,6 @@ GENERATIONS_TEST(answers_say_how_old_they_may_be)
     cr_assert_eq(sent->m.u.read_answer.generation, 5);
 }
 
-static unsigned offer(kvi_slice key, const kvi_buf *object)
-{
-    const kvi_wire_write_id write = {.origin = 3, .session_id = 103, .number = 1};
-
-    return kvt_offer(&t, key, object, write, false);
-}
-
-GENERATIONS_TEST(an_offer_of_an_earlier_generation_is_outdated)
-{
-    char text[16];
-    kvi_slice key = kvt_key_where(&t, true, 2, 0, text);
-    kvi_buf object = kvt_object(&t, false, 7, 1, "value");
-
-    hear(key, 5);
-    kvt_effects_run(&t.fx);
-    cr_assert_eq(offer(key, &object), KVI_WIRE_VERDICT_OUTDATED);
-    kvi_buf_deinit(&object);
-}
-
 /* Splits the partitions. Each half has the generation of the whole, and then one of its own. */
 GENERATIONS_TEST(it_never_falls_when_partitions_are_split)
 {

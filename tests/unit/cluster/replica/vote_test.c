@@ -486,7 +486,7 @@ VOTE_TEST(a_regained_register_accepts_nothing_that_it_may_have_promised)
     uint64_t later = kvi_register_first_of(1) + 5;
     kvi_wire_message m = {.kind = KVI_WIRE_GENERATION, .u.generation = {0, 1}};
     bool granted = false;
-    const kvi_replica_proposer proposer = {.voted = voted, .user = &granted};
+    const kvi_replica_proposer proposer = {.answered = voted, .user = &granted};
 
     shows(prepare(9, 4), 0, NULL);
     kvt_effects_fail(&t.fx, KVT_READ, 0, 2, KV_ECORRUPT);

@@ -18,7 +18,7 @@ static bool ripe(bool lww, int64_t stamp_ms, int64_t at_ms)
     kvi_mem_init(&mem, NULL);
     kvi_object_init(&o, &mem);
     o.lww = lww;
-    s.dot = kvi_object_lww_dot(1, lww ? (uint64_t)stamp_ms << KVI_HLC_LOGICAL_BITS : 1);
+    s.dot = (kvi_dot){{1, 0}, lww ? (uint64_t)stamp_ms << KVI_HLC_LOGICAL_BITS : 1};
     cr_assert_eq(kvi_object_put(&o, NULL, &s), KV_OK);
     is = kvi_gc_is_removable(&o, at_ms);
     kvi_object_deinit(&o);

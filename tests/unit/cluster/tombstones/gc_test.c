@@ -525,29 +525,6 @@ COLLECT_TEST(member_answers_when_the_checked_objects_are_durable)
     kvi_buf_deinit(&dead);
 }
 
-/* A put was decided on the basis of the deleted object, and is not in this node's store yet. */
-COLLECT_TEST(a_member_that_holds_a_version_has_something_else)
-{
-    char a[16], b[16];
-    kvi_slice key = kvt_key_where(&t, true, 2, 0, a), other = kvt_key_where(&t, true, 2, 1, b);
-    kvi_buf dead = tombstone(1, 2 * KVI_GC_GRACE_MS);
-    uint64_t token = kvt_token(&t, key), hash = kvi_key_hash(KVI_KEYSPACE_DEFAULT, token, key);
-
-    OK(kvt_applied(&t, key, &dead, 0)->err);
-    OK(kvt_applied(&t, other, &dead, 0)->err);
-    OK(kvi_gc_hold_begin(&t.r->gc, token, hash));
-    OK(kvi_gc_hold_begin(&t.r->gc, token, hash));
-    cr_assert_eq(ask_about(1, 1, false, key, &dead), KVI_WIRE_HAS_OTHER);
-    cr_assert_eq(ask_about(2, 2, false, other, &dead), KVI_WIRE_HAS_IT);
-    kvi_gc_hold_end(&t.r->gc, token, hash);
-    cr_assert_eq(ask_about(3, 3, false, key, &dead), KVI_WIRE_HAS_OTHER);
-    kvi_gc_hold_end(&t.r->gc, token, hash);
-    OK(kvi_gc_hold_begin(&t.r->gc, token, hash + 1)); /* another key of the same hash tag */
-    cr_assert_eq(ask_about(4, 4, false, key, &dead), KVI_WIRE_HAS_IT);
-    kvi_gc_hold_end(&t.r->gc, token, hash + 1);
-    kvi_buf_deinit(&dead);
-}
-
 /* The member may have sent objects to a new member in the meantime, which does not know the
  * generation. */
 COLLECT_TEST(member_that_learns_of_another_during_its_check_refuses)

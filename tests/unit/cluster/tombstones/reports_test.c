@@ -56,7 +56,6 @@ REPORTS_TEST(only_listed_nodes_store_a_key)
     adopt(kvi_ring_split);
     cr_assert_eq(apply_value(key, 2), KV_EBUSY, "a node stores a key whose list does not name it");
     cr_assert_not(kvt_stored(&t, key, &stored) || kvt_hinted(&t, key, 2));
-    cr_assert_eq(kvi_gc_hold_begin(&t.r->gc, kvt_token(&t, key), 1), KV_EBUSY);
     cr_assert_eq(apply_value(key_with(is_listed, text), 2), KV_OK);
 }
 
@@ -121,20 +120,6 @@ REPORTS_TEST(an_object_of_an_unknown_keyspace_prevents_the_report)
     adopt(kvi_ring_split);
     kvt_pass(&t, 10 * KVT_SECOND);
     cr_assert_not(has_reported());
-}
-
-REPORTS_TEST(a_held_version_prevents_the_report)
-{
-    char text[16];
-    uint64_t token = kvt_token(&t, key_with(is_unlisted, text));
-
-    OK(kvi_gc_hold_begin(&t.r->gc, token, 1));
-    adopt(kvi_ring_split);
-    kvt_pass(&t, 10 * KVT_SECOND);
-    cr_assert_not(has_reported(), "a node reports although it holds a version");
-    kvi_gc_hold_end(&t.r->gc, token, 1);
-    kvt_pass(&t, KVI_REPORTS_RESCAN_NS);
-    cr_assert(has_reported());
 }
 
 REPORTS_TEST(a_failed_effect_delays_the_report)

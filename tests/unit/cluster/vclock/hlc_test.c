@@ -1,6 +1,5 @@
 /*
- * The hybrid logical clock (vclock/hlc.c): timestamps increase, never exceed the durable bound, and
- * stay near the wall clock.
+ * The hybrid logical clock (vclock/hlc.c): timestamps increase, and stay near the wall clock.
  */
 #include "cluster/vclock/hlc.h"
 
@@ -13,29 +12,19 @@ static uint64_t at(int64_t ms, uint64_t logical)
     return (uint64_t)ms << KVI_HLC_LOGICAL_BITS | logical;
 }
 
-/* Returns the next timestamp. If it would exceed the bound, raises the bound first, as a node does
- * after it has made the new bound durable. */
+/* Returns the next timestamp, which must be above all earlier ones. */
 static uint64_t next(kvi_hlc *h, int64_t wall_ms)
 {
-    uint64_t stamp = 0, last = h->last;
-    int err = kvi_hlc_next(h, wall_ms, &stamp);
+    uint64_t last = h->last, stamp = kvi_hlc_next(h, wall_ms);
 
-    if (err == KVI_AGAIN) {
-        cr_assert_eq(h->last, last, "nothing changed");
-        kvi_hlc_set_bound(h, kvi_hlc_next_bound(h, wall_ms));
-        err = kvi_hlc_next(h, wall_ms, &stamp);
-    }
-    cr_assert_eq(err, KV_OK, "%d: %s", err, kvi_error_detail());
     cr_assert_gt(stamp, last);
-    cr_assert_leq(stamp, h->bound);
     return stamp;
 }
 
 Test(vclock_hlc, follows_the_wall_clock_and_counts_within_a_millisecond)
 {
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     cr_assert_eq(next(&h, NOW), at(NOW, 0));
     cr_assert_eq(next(&h, NOW), at(NOW, 1));
     cr_assert_eq(next(&h, NOW - 500), at(NOW, 2), "a clock that goes back a little");
@@ -45,59 +34,17 @@ Test(vclock_hlc, follows_the_wall_clock_and_counts_within_a_millisecond)
 
 Test(vclock_hlc, a_millisecond_that_is_full_becomes_the_next)
 {
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     next(&h, NOW);
     cr_assert(kvi_hlc_observe(&h, at(NOW, 0xffff), NOW));
     cr_assert_eq(next(&h, NOW), at(NOW + 1, 0));
 }
 
-Test(vclock_hlc, no_stamp_above_the_bound)
-{
-    uint64_t stamp = 17;
-    kvi_hlc h;
-
-    kvi_hlc_init(&h, 0);
-    cr_assert_eq(kvi_hlc_next(&h, NOW, &stamp), KVI_AGAIN);
-    kvi_hlc_set_bound(&h, kvi_hlc_next_bound(&h, NOW));
-    next(&h, NOW + KVI_HLC_AHEAD_MS);
-    cr_assert_eq(kvi_hlc_next(&h, NOW + KVI_HLC_AHEAD_MS + 1, &stamp), KVI_AGAIN);
-    cr_assert(kvi_hlc_observe(&h, at(NOW + 30000, 5), NOW)); /* above the bound */
-    cr_assert_eq(kvi_hlc_next(&h, NOW, &stamp), KVI_AGAIN);
-    cr_assert_eq(stamp, 17);
-    cr_assert_eq(next(&h, NOW), at(NOW + 30000, 6));
-}
-
-Test(vclock_hlc, after_a_crash_no_stamp_comes_twice)
-{
-    uint64_t durable = 0, greatest = 0;
-    int64_t wall_ms = NOW;
-    kvt_rng rng;
-
-    kvt_rng_init(&rng, 1);
-    for (int crash = 0; crash < 200; crash++) {
-        kvi_hlc h;
-
-        kvi_hlc_init(&h, durable);
-        for (uint64_t puts = kvt_rng_below(&rng, 50); puts > 0; puts--) {
-            uint64_t stamp = next(&h, wall_ms);
-
-            cr_assert_gt(stamp, greatest);
-            greatest = stamp;
-            durable = h.bound;
-            wall_ms += (int64_t)kvt_rng_below(&rng, 3);
-        }
-    }
-    cr_assert_lt(kvi_hlc_ms(durable), wall_ms + KVI_HLC_AHEAD_MS + 500,
-                 "crashes alone do not carry it away from the wall clock");
-}
-
 Test(vclock_hlc, follows_no_stamp_too_far_ahead)
 {
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     next(&h, NOW);
     cr_assert(kvi_hlc_observe(&h, at(NOW - 100, 0), NOW));
     cr_assert_eq(h.last, at(NOW, 0), "an old one changes nothing");
@@ -110,22 +57,19 @@ Test(vclock_hlc, follows_no_stamp_too_far_ahead)
 Test(vclock_hlc, goes_back_with_a_wall_clock_that_was_far_ahead)
 {
     const int64_t ahead = NOW + INT64_C(365) * 86400 * 1000;
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     next(&h, ahead);
     cr_assert_not(kvi_hlc_reset_if_ahead(&h, ahead - KVI_HLC_DRIFT_MAX_MS), "not far");
     cr_assert(kvi_hlc_reset_if_ahead(&h, NOW));
     cr_assert_not(kvi_hlc_reset_if_ahead(&h, NOW), "once");
     cr_assert_eq(next(&h, NOW), at(NOW, 0));
-    cr_assert_lt(h.bound, at(NOW + 2 * KVI_HLC_AHEAD_MS, 0), "nor does it begin there again");
 }
 
 Test(vclock_hlc, counts_if_the_time_may_be_an_earlier_one)
 {
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     next(&h, NOW);
     cr_assert_not(kvi_hlc_reset_if_ahead(&h, NOW));
     cr_assert_eq(next(&h, NOW - 3600000), at(NOW, 1));
@@ -134,9 +78,8 @@ Test(vclock_hlc, counts_if_the_time_may_be_an_earlier_one)
 Test(vclock_hlc, any_stamp_of_a_clock_can_be_outdone)
 {
     uint64_t stamp, above = 17;
-    kvi_hlc h;
+    kvi_hlc h = {0};
 
-    kvi_hlc_init(&h, 0);
     cr_assert_eq(next(&h, INT64_MIN), 1, "0 is no stamp");
     cr_assert_eq(next(&h, -1), 2);
     stamp = next(&h, INT64_MAX);

@@ -136,14 +136,14 @@ Test(vclock_merge, one_version_with_two_contents_is_refused, .init = setup, .fin
 Test(vclock_merge, the_greatest_stamp_wins, .init = setup, .fini = teardown)
 {
     a.lww = b.lww = true;
-    put_text(&a, NULL, kvi_object_lww_dot(9, 100), "a");
-    put_text(&b, NULL, kvi_object_lww_dot(1, 101), "b");
+    put_text(&a, NULL, dot_of(9, 0, 100), "a");
+    put_text(&b, NULL, dot_of(1, 0, 101), "b");
     cr_assert_eq(merge(&b, &a), KVI_MERGE_AHEAD);
     cr_assert_eq(merge(&a, &b), KVI_MERGE_GAINED);
     cr_assert_eq(merge(&a, &b), 0);
     cr_assert_eq(a.count, 1);
     has(&a, 0, dot_of(1, 0, 101), "b");
-    put_text(&b, NULL, kvi_object_lww_dot(2, 101), NULL); /* equal timestamps: the node decides */
+    put_text(&b, NULL, dot_of(2, 0, 101), NULL); /* equal timestamps: the node decides */
     cr_assert_eq(merge(&a, &b), KVI_MERGE_GAINED);
     has(&a, 0, dot_of(2, 0, 101), NULL);
     b.siblings[0].written_ms++;
@@ -153,7 +153,7 @@ Test(vclock_merge, the_greatest_stamp_wins, .init = setup, .fini = teardown)
 Test(vclock_merge, an_empty_object_takes_over_the_kind, .init = setup, .fini = teardown)
 {
     b.lww = true;
-    put_text(&b, NULL, kvi_object_lww_dot(1, 101), "b");
+    put_text(&b, NULL, dot_of(1, 0, 101), "b");
     cr_assert_eq(merge(&a, &b), KVI_MERGE_GAINED);
     cr_assert(a.lww);
     kvi_object_clear(&b);
@@ -229,7 +229,7 @@ Test(vclock_merge, stamps_converge, .init = setup, .fini = teardown)
         kvi_dot greatest = dot_of(0, 0, 0);
 
         for (uint64_t i = 0; i < WRITES; i++) {
-            kvi_dot dot = kvi_object_lww_dot(i * 7 % WRITES, 1 + kvt_rng_below(&rng, 3));
+            kvi_dot dot = dot_of(i * 7 % WRITES, 0, 1 + kvt_rng_below(&rng, 3));
 
             kvi_object_init(&writes[i], &mem);
             writes[i].lww = true;

@@ -7,7 +7,7 @@
  * the object must match the model, and merging must be commutative, associative and idempotent.
  *
  * Some writers never read, and pass the context of their last write. That context must cover the
- * write, and no value that the writer has not seen, unless its coordinator had replaced it already.
+ * write, and no value that the writer has not seen, unless its issuer had replaced it already.
  * So each such writer has at most one sibling in any object.
  *
  * A collected write is in `gone`: only clients still know it. A replica that does not know it may
@@ -20,6 +20,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "cluster/replica/dots.h"
 #include "cluster/vclock/object.h"
 #include "sim/scale.h"
 #include "support/rng.h"
@@ -44,7 +45,8 @@ typedef struct replica {
     kvi_object o;
     kvi_buf bytes[2]; /* o borrows from bytes[at] */
     unsigned at;
-    uint64_t session_id, births, min_birth;
+    kvi_cluster cluster; /* has the session and its births */
+    kvi_dots dots;
     set known, replaced;
     kvi_buf disk; /* an old state of the object */
     set on_disk, replaced_on_disk;
@@ -145,22 +147,15 @@ static void store(history *h, replica *r)
     check(h, &r->o, r->known, r->replaced);
 }
 
-/* Returns the number of actors that r may still use for its writes. */
-static unsigned own_actors(const replica *r)
+/* Issues the dot of a put whose context may be NULL. */
+static kvi_dot issue(replica *r, const kvi_vv *context)
 {
-    unsigned count = 0;
-
-    for (uint32_t i = 0; i < r->o.seen.count; i++) {
-        const kvi_actor *a = &r->o.seen.entries[i].actor;
-
-        count += a->session_id == r->session_id && a->birth >= r->min_birth;
-    }
-    return count;
+    return kvi_dots_for_context(&r->dots, 0, &r->o, context ? context : &(kvi_vv){0}, SIZE_MAX);
 }
 
 static void put(history *h, replica *r, const kvi_vv *context, set past)
 {
-    unsigned e = h->event_count, actors = own_actors(r);
+    unsigned e = h->event_count;
     kvi_sibling s = {.flags = 0, .expires_ms = 0, .written_ms = (int64_t)below(h, 1000) - 500};
 
     if (e == EVENTS_MAX)
@@ -169,14 +164,13 @@ static void put(history *h, replica *r, const kvi_vv *context, set past)
         s.flags = KVI_SIBLING_TOMBSTONE;
     else
         s.value = kvi_slice_of(&values[e], 1);
-    s.dot = kvi_object_next_dot_from(&r->o, context, r->session_id, r->min_birth, &r->births);
+    s.dot = issue(r, context);
     MUST(event_of(h, &s.dot) == e); /* no dot is used twice */
-    /* A new actor begins only if each of the others has a sibling that remains. */
-    MUST(kvi_vv_get(&r->o.seen, &s.dot.actor) > 0 ||
-         actors <= kvi_object_count_uncovered(&r->o, context));
     h->events[e] = (event){s.dot, s.flags == KVI_SIBLING_TOMBSTONE};
     h->event_count++;
     MUST(kvi_object_put(&r->o, context, &s) == KV_OK);
+    kvi_dots_updated(&r->dots,
+                     &(kvi_update){.items = &(kvi_update_item){.object = r->o}, .count = 1});
     r->known |= past | UINT64_C(1) << e;
     r->replaced |= past;
     store(h, r);
@@ -189,8 +183,7 @@ static void put_as_writer(history *h, replica *r, writer *w)
     put(h, r, &w->context, w->seen);
     if (made == h->event_count)
         return;
-    MUST(kvi_object_context_of_put(&r->o, &w->context, &h->events[made].dot, &w->context) == KV_OK);
-    MUST(kvi_vv_covers(&w->context, &h->events[made].dot));
+    MUST(kvi_vv_add_dot(&w->context, &h->events[made].dot) == KV_OK);
     for (unsigned e = 0; e < made; e++) {
         if (in(w->seen, e) || !kvi_vv_covers(&w->context, &h->events[e].dot))
             continue;
@@ -253,7 +246,7 @@ static void drop(replica *r)
 {
     kvi_object_clear(&r->o);
     r->known = r->replaced = 0;
-    r->min_birth = r->births + 1;
+    *kvi_cluster_min_birth(&r->cluster, 0) = r->cluster.next_birth + 1;
 }
 
 static void restore(history *h, replica *r)
@@ -267,9 +260,9 @@ static void restore(history *h, replica *r)
     }
     r->known = r->on_disk;
     r->replaced = r->replaced_on_disk;
-    r->session_id = h->next_open_id;
+    r->cluster.session_id = h->next_open_id;
     h->next_open_id = h->next_open_id * UINT64_C(6364136223846793005) + 1;
-    r->births = r->min_birth = 0;
+    r->cluster.next_birth = *kvi_cluster_min_birth(&r->cluster, 0) = 0;
 }
 
 /* Returns whether all replicas have the same object, or none. */
@@ -457,6 +450,7 @@ static void set_up(history *h)
         kvi_buf_init(&h->r[i].bytes[0], &mem);
         kvi_buf_init(&h->r[i].bytes[1], &mem);
         kvi_buf_init(&h->r[i].disk, &mem);
+        kvi_dots_init(&h->r[i].dots, &mem, &h->r[i].cluster);
         h->r[i].at = 0;
     }
     for (unsigned i = 0; i < CONTEXTS; i++)
@@ -475,6 +469,7 @@ static void tear_down(history *h)
         kvi_buf_deinit(&h->r[i].bytes[0]);
         kvi_buf_deinit(&h->r[i].bytes[1]);
         kvi_buf_deinit(&h->r[i].disk);
+        kvi_dots_deinit(&h->r[i].dots);
     }
     for (unsigned i = 0; i < CONTEXTS; i++)
         kvi_vv_deinit(&h->contexts[i]);

@@ -110,7 +110,7 @@ Test(vclock_object_codec, has_these_bytes, .init = setup, .fini = teardown)
     kvi_object_clear(&o);
     kvi_buf_clear(&out);
     o.lww = true;
-    put_text(&o, NULL, kvi_object_lww_dot(7, 1 << 16), "x");
+    put_text(&o, NULL, dot_of(7, 0, 1 << 16), "x");
     OK(kvi_object_encode(&o, &out));
     cr_assert_eq(out.len, sizeof lww);
     cr_assert_arr_eq(out.data, lww, sizeof lww);

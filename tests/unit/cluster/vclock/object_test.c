@@ -1,4 +1,4 @@
-/* Objects (vclock/object.c): new dots, puts with and without contexts, and what readers see. */
+/* Objects (vclock/object.c): puts with and without contexts, and what readers see. */
 #include "cluster/vclock/object.h"
 
 #include "unit/cluster/vclock/objects.h"
@@ -6,14 +6,12 @@
 static kvi_mem mem;
 static kvi_object o;
 static kvi_vv context;
-static uint64_t births;
 
 static void setup(void)
 {
     kvi_mem_init(&mem, NULL);
     kvi_object_init(&o, &mem);
     kvi_vv_init(&context, &mem);
-    births = 0;
 }
 
 static void teardown(void)
@@ -66,84 +64,6 @@ Test(vclock_object, outgrows_its_room_and_keeps_its_content, .init = setup, .fin
         cr_assert_eq(merged, 0, "they are equal");
     }
     kvi_object_deinit(&lodger);
-}
-
-/* --- new dots --------------------------------------------------------------------------------- */
-
-Test(vclock_object, mints_a_new_actor_if_there_is_no_object, .init = setup, .fini = teardown)
-{
-    births = 6;
-    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 7, 1));
-    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 8, 1));
-    cr_assert_eq(births, 8);
-}
-
-Test(vclock_object, mints_on_with_the_youngest_actor_of_its_own, .init = setup, .fini = teardown)
-{
-    put_text(&o, NULL, dot_of(9, 2, 4), "a");
-    put_text(&o, NULL, dot_of(9, 5, 3), "b");
-    put_text(&o, NULL, dot_of(9 + 1, 7, 8), "c");
-    put_text(&o, NULL, dot_of(9 - 1, 7, 8), "d");
-    cr_assert(minted(kvi_object_next_dot(&o, &o.seen, 9, &births), 9, 5, 4));
-    see(9, 5, 10); /* a client has seen more of its writes than this replica */
-    see(9, 2, 100);
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 5, 11));
-    births = 20; /* births of other keys */
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 5, 21));
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 77, &births), 77, 22, 1));
-}
-
-Test(vclock_object, mints_with_an_actor_whose_values_the_put_replaces, .init = setup,
-     .fini = teardown)
-{
-    births = 5;
-    put_text(&o, NULL, dot_of(9, 2, 4), "a");
-    put_text(&o, NULL, dot_of(9, 5, 3), "b");
-    see(9, 2, 4);
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 2, 6));
-    cr_assert(minted(kvi_object_next_dot_from(&o, &context, 9, 3, &births), 9, 7, 1));
-    cr_assert(minted(kvi_object_next_dot(&o, NULL, 9, &births), 9, 8, 1));
-}
-
-Test(vclock_object, writers_of_a_key_with_many_actors_share_one_and_lose_no_value, .init = setup,
-     .fini = teardown)
-{
-    kvi_dot dot;
-
-    births = 5;
-    for (uint64_t birth = 1; birth < KVI_OBJECT_ACTORS_SHARED; birth++)
-        see(8, birth, 1);
-    put_text(&o, &context, dot_of(9, 5, 3), "unseen");
-    dot = kvi_object_next_dot(&o, &context, 9, &births);
-    cr_assert(minted(dot, 9, 5, 6));
-    put_text(&o, &context, dot, "mine");
-    OK(kvi_object_context_of_put(&o, &context, &dot, &context));
-    cr_assert_eq(kvi_object_count_uncovered(&o, &context), 2);
-}
-
-Test(vclock_object, mints_a_new_actor_above_the_min_birth, .init = setup, .fini = teardown)
-{
-    births = 5;
-    put_text(&o, NULL, dot_of(9, 5, 3), "a");
-    cr_assert(minted(kvi_object_next_dot_from(&o, &o.seen, 9, 5, &births), 9, 5, 6));
-    cr_assert(minted(kvi_object_next_dot_from(&o, &o.seen, 9, 6, &births), 9, 7, 1));
-}
-
-Test(vclock_object, mints_above_the_counter_of_a_new_actor_in_the_context, .init = setup,
-     .fini = teardown)
-{
-    see(9, 1, 6);
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 1, 7));
-}
-
-Test(vclock_object, an_actor_that_has_counted_to_the_end_is_left, .init = setup, .fini = teardown)
-{
-    put_text(&o, NULL, dot_of(9, 1, UINT64_MAX), "a");
-    births = 1;
-    cr_assert(minted(kvi_object_next_dot(&o, &o.seen, 9, &births), 9, 2, 1));
-    births = 1;
-    see(9, 2, UINT64_MAX);
-    cr_assert(minted(kvi_object_next_dot(&o, &context, 9, &births), 9, 3, 1));
 }
 
 /* --- puts ------------------------------------------------------------------------------------- */
@@ -265,10 +185,10 @@ Test(vclock_object, a_stamped_put_replaces, .init = setup, .fini = teardown)
 {
     o.lww = true;
     cr_assert_eq(kvi_object_max_stamp(&o, NULL), 0);
-    put_text(&o, NULL, kvi_object_lww_dot(5, 100), "a");
+    put_text(&o, NULL, dot_of(5, 0, 100), "a");
     cr_assert_eq(kvi_object_max_stamp(&o, NULL), 100);
-    put_text(&o, NULL, kvi_object_lww_dot(6, 100), "b");
-    put_text(&o, NULL, kvi_object_lww_dot(1, 101), NULL);
+    put_text(&o, NULL, dot_of(6, 0, 100), "b");
+    put_text(&o, NULL, dot_of(1, 0, 101), NULL);
     cr_assert_eq(o.count, 1);
     has(&o, 0, dot_of(1, 0, 101), NULL);
     cr_assert_eq(o.seen.count, 0);
@@ -287,7 +207,7 @@ Test(vclock_object, its_context, .init = setup, .fini = teardown)
     cr_assert_eq(kvi_vv_compare(&context, &o.seen), KVI_VV_EQUAL);
     kvi_object_clear(&o);
     o.lww = true;
-    put_text(&o, NULL, kvi_object_lww_dot(5, 100), "a");
+    put_text(&o, NULL, dot_of(5, 0, 100), "a");
     OK(kvi_object_context(&o, &context));
     cr_assert_eq(context.count, 1);
     cr_assert(minted(context.entries[0], 5, 0, 100));

@@ -47,6 +47,15 @@ static inline void has(const kvi_object *o, uint32_t at, kvi_dot dot, const char
     cr_assert(kvi_slice_eq(o->siblings[at].value, kvi_slice_of(text, text ? strlen(text) : 0)));
 }
 
+/* Returns a dot that o has not seen: the next one of its first actor, or that of a new actor. */
+static inline kvi_dot next_dot(kvt_rng *rng, const kvi_object *o, uint64_t session_id,
+                               uint64_t *births)
+{
+    if (o->seen.count == 0 || kvt_rng_below(rng, 3) > 0)
+        return dot_of(session_id, ++*births, 1);
+    return (kvi_dot){o->seen.entries[0].actor, o->seen.entries[0].counter + ++*births};
+}
+
 /* Fills o, which must be empty, with a random object. Its values are constants. */
 static inline void put_random(kvt_rng *rng, kvi_object *o, bool lww)
 {
@@ -58,8 +67,8 @@ static inline void put_random(kvt_rng *rng, kvi_object *o, bool lww)
     for (uint64_t i = 0; i < puts; i++) {
         uint64_t session_id = kvt_rng_below(rng, 3) + (kvt_rng_below(rng, 2) ? UINT64_MAX - 5 : 0);
         uint64_t stamp = kvi_object_empty(o) || !lww ? 0 : kvi_object_max_stamp(o, NULL);
-        kvi_dot dot = lww ? kvi_object_lww_dot(session_id, stamp + 1 + kvt_rng_below(rng, 1000))
-                          : kvi_object_next_dot(o, NULL, session_id, &births);
+        kvi_dot dot = lww ? dot_of(session_id, 0, stamp + 1 + kvt_rng_below(rng, 1000))
+                          : next_dot(rng, o, session_id, &births);
         kvi_sibling s = sibling_of(dot, texts[kvt_rng_below(rng, 4)]);
 
         if (!s.flags && kvt_rng_below(rng, 3) == 0)

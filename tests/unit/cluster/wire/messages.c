@@ -251,39 +251,6 @@ static kvi_wire_fragment any_fragment(kvt_messages *d)
     return f;
 }
 
-static kvi_wire_generations any_generations(kvt_messages *d)
-{
-    kvi_wire_generations g = {.answer = below(d, 2)};
-
-    if (g.answer)
-        g.list = some(d, 0, KVI_WIRE_GENERATIONS_MAX);
-    g.list.len -= g.list.len % 12;
-    return g;
-}
-
-static kvi_wire_holders any_holders(kvt_messages *d)
-{
-    kvi_wire_holders h = {.epoch = any(d)};
-
-    h.answer = below(d, 2) == 1;
-    h.generation = any(d) % KVI_WIRE_COUNTER_MAX;
-    h.known = some(d, 0, KVI_WIRE_KNOWN_MAX);
-    h.former = some(d, 0, (size_t)KVI_WIRE_FORMER_MAX * KVI_WIRE_FORMER_LEN);
-    h.former.len -= h.former.len % KVI_WIRE_FORMER_LEN;
-    return h;
-}
-
-static kvi_wire_handover any_handover(kvt_messages *d)
-{
-    static const uint8_t ITEMS[][KVI_WIRE_GENERATION_LEN] = {
-        {0}, {1, 2, 3, 4, 5}, {255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 255, 127}};
-    kvi_wire_handover h = {.epoch = any(d)};
-
-    h.answer = below(d, 2) == 1;
-    h.list = kvi_slice_of(ITEMS, (size_t)below(d, 4) * KVI_WIRE_GENERATION_LEN);
-    return h;
-}
-
 static void draw_of_collections(kvt_messages *d, kvi_wire_message *m)
 {
     if (m->kind == KVI_WIRE_COLLECT)
@@ -291,11 +258,11 @@ static void draw_of_collections(kvt_messages *d, kvi_wire_message *m)
     else if (m->kind == KVI_WIRE_COLLECT_ANSWER)
         m->u.collect_answer = any_collect_answer(d);
     else if (m->kind == KVI_WIRE_GENERATIONS)
-        m->u.generations = any_generations(d);
+        m->u.generations = kvt_draw_generations(d);
     else if (m->kind == KVI_WIRE_HOLDERS)
-        m->u.holders = any_holders(d);
+        m->u.holders = kvt_draw_holders(d);
     else if (m->kind == KVI_WIRE_HANDOVER)
-        m->u.handover = any_handover(d);
+        m->u.handover = kvt_draw_handover(d);
     else
         m->u.generation = (kvi_wire_generation){any32(d), 1 + any(d) % KVI_WIRE_COUNTER_MAX};
 }
@@ -328,6 +295,32 @@ static kvi_wire_apply any_apply(kvt_messages *d)
                             NULL};
 }
 
+static kvi_wire_prepare any_prepare(kvt_messages *d)
+{
+    kvi_wire_prepare p = {any(d),
+                          any(d),
+                          (uint8_t)any(d),
+                          (uint8_t)any(d),
+                          any(d),
+                          {NULL, 0},
+                          any_items(d, KVI_WIRE_FORWARD, 1)};
+
+    if (p.keys.count == 1)
+        p.context = some(d, 0, KVI_WIRE_CONTEXT_MAX);
+    return p;
+}
+
+static kvi_wire_prepared any_prepared(kvt_messages *d)
+{
+    kvi_wire_prepared p = {any(d),          any_err(d),  any_err(d),
+                           (uint8_t)any(d), below(d, 2), (uint8_t)any(d),
+                           any(d),          any(d),      any(d),
+                           any(d),          any(d),      any_items(d, KVI_WIRE_APPLY, 0)};
+
+    p.counter += p.counter == 1 && p.birth == 0;
+    return p;
+}
+
 static kvi_wire_write_id any_write(kvt_messages *d)
 {
     kvi_wire_write_id w = {any(d), any(d), any32(d), 1 + any(d) / 2, 0};
@@ -336,17 +329,14 @@ static kvi_wire_write_id any_write(kvt_messages *d)
     return w;
 }
 
+/* The codec does not decode the writes of an offer. */
 static kvi_wire_items any_offered(kvt_messages *d)
 {
     uint32_t count = (uint32_t)below(d, 4);
 
     kvi_buf_clear(&d->offered);
-    for (uint32_t i = 0; i < count; i++) {
-        const kvi_wire_offered offered = {any_write(d), any(d), any(d), 1 + any(d) / 2,
-                                          some(d, 0, KVI_WIRE_CONTEXT_MAX)};
-
-        ok(kvi_wire_offered_put(&d->offered, &offered));
-    }
+    for (uint32_t i = 0; i < count; i++)
+        ok(kvi_buf_append(&d->offered, "write", 5));
     return (kvi_wire_items){count, kvi_buf_slice(&d->offered)};
 }
 
@@ -529,6 +519,12 @@ kvi_wire_message kvt_message(kvt_messages *d, enum kvi_wire_kind kind)
         break;
     case KVI_WIRE_FORWARD_ANSWER:
         m.u.forward_answer = any_forward_answer(d);
+        break;
+    case KVI_WIRE_PREPARE:
+        m.u.prepare = any_prepare(d);
+        break;
+    case KVI_WIRE_PREPARED:
+        m.u.prepared = any_prepared(d);
         break;
     case KVI_WIRE_APPLY:
         m.u.apply = any_apply(d);

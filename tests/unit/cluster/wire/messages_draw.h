@@ -36,6 +36,9 @@ static inline int32_t any_err(kvt_messages *d)
     return below(d, 2) ? KV_OK : -(int32_t)(1 + below(d, 200));
 }
 
+kvi_wire_generations kvt_draw_generations(kvt_messages *d);
+kvi_wire_holders kvt_draw_holders(kvt_messages *d);
+kvi_wire_handover kvt_draw_handover(kvt_messages *d);
 kvi_wire_register kvt_draw_register(kvt_messages *d);
 kvi_wire_register_answer kvt_draw_register_answer(kvt_messages *d);
 /** Fills in a PLAN, PROGRESS_ASK or PROGRESS. */

@@ -33,6 +33,19 @@ static bool same_apply(const kvi_wire_apply *a, const kvi_wire_apply *b)
            SAME(hint_for) && SAME(generation) && SAME_ITEMS(items);
 }
 
+static bool same_prepare(const kvi_wire_prepare *a, const kvi_wire_prepare *b)
+{
+    return SAME(id) && SAME(token) && SAME(flags) && SAME(durability) && SAME(bytes) &&
+           SAME_BYTES(context) && SAME_ITEMS(keys);
+}
+
+static bool same_prepared(const kvi_wire_prepared *a, const kvi_wire_prepared *b)
+{
+    return SAME(id) && SAME(err) && SAME(refusal) && SAME(durability) && SAME(behind) &&
+           SAME(flags) && SAME(generation) && SAME(floor) && SAME(session_id) && SAME(birth) &&
+           SAME(counter) && SAME_ITEMS(objects);
+}
+
 static bool same_collect(const kvi_wire_collect *a, const kvi_wire_collect *b)
 {
     return SAME(id) && SAME(epoch) && SAME(generation) && SAME(space) && SAME(remove) &&
@@ -233,6 +246,10 @@ bool kvt_message_same(const kvi_wire_message *a, const kvi_wire_message *b)
         return same_forward(&a->u.forward, &b->u.forward);
     case KVI_WIRE_FORWARD_ANSWER:
         return same_forward_answer(&a->u.forward_answer, &b->u.forward_answer);
+    case KVI_WIRE_PREPARE:
+        return same_prepare(&a->u.prepare, &b->u.prepare);
+    case KVI_WIRE_PREPARED:
+        return same_prepared(&a->u.prepared, &b->u.prepared);
     case KVI_WIRE_APPLY:
         return same_apply(&a->u.apply, &b->u.apply);
     case KVI_WIRE_APPLY_ACK:

@@ -45,9 +45,6 @@ Test(wire_parts, parts_have_the_bytes_of_the_whole)
         apply.items = (kvi_wire_items){1, kvi_buf_slice(&objects)};
         m.u.apply = apply;
         compare(&mem, &m, apply.items.bytes);
-        m.kind = KVI_WIRE_OFFER;
-        m.u.offer = (kvi_wire_offer){.apply = apply, .witness_session_id = 5, .strict = true};
-        compare(&mem, &m, apply.items.bytes);
         m.kind = KVI_WIRE_FRAGMENT;
         m.u.fragment = (kvi_wire_fragment){8, 1, 2, 2 * len, {value, len}};
         compare(&mem, &m, m.u.fragment.bytes);
@@ -72,7 +69,7 @@ Test(wire_parts, an_invalid_message_is_refused)
 
 Test(wire_parts, a_short_message_holds_no_long_envelope)
 {
-    kvi_wire_message m = {.kind = KVI_WIRE_OFFER};
+    kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
     kvi_shared *envelope;
     kvi_mem mem;
     kvi_buf b;
@@ -82,10 +79,10 @@ Test(wire_parts, a_short_message_holds_no_long_envelope)
     OK(kvi_buf_set(&b, value, 1000));
     envelope = kvi_shared_take(&b);
     cr_assert_not_null(envelope);
-    m.u.offer = (kvi_wire_offer){.apply = {.items = {1, {envelope->buf.data + 100, 500}}}};
+    m.u.apply = (kvi_wire_apply){.items = {1, {envelope->buf.data + 100, 500}}};
     kvi_wire_lend_tail(&m, envelope);
     cr_assert_null(kvi_wire_shared_tail(&m).owner);
-    m.u.offer.apply.items.bytes.len = 900;
+    m.u.apply.items.bytes.len = 900;
     kvi_wire_lend_tail(&m, envelope);
     cr_assert_eq(kvi_wire_shared_tail(&m).owner, envelope);
     kvi_shared_unref(envelope);

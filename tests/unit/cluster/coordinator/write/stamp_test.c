@@ -20,7 +20,7 @@ static void put(kvt_cluster *cl, cl_request *q, const char *key, const char *val
 /* Stores a value with this stamp on one node only. */
 static void plant(kvt_cluster *cl, unsigned node, const char *key, uint64_t stamp)
 {
-    kvi_sibling s = {.dot = kvi_object_lww_dot(99, stamp), .value = kvi_slice_of("planted", 7)};
+    kvi_sibling s = {.dot = {{99, 0}, stamp}, .value = kvi_slice_of("planted", 7)};
     kvi_slice name = kvi_slice_of(key, strlen(key));
     kvi_buf physical, bytes;
     kvi_object o;
@@ -55,7 +55,7 @@ static kvi_dot dot_at(kvt_cluster *cl, unsigned node, kvi_slice key)
     return dot;
 }
 
-/* The coordinator may hold the stamp itself or learn of it from the two other nodes. Two of three
+/* The origin may hold the stamp itself or learn of it from the two other nodes. Two of three
  * nodes hold it, as after an acknowledged write. */
 Test(coordinator_stamp, wins_over_a_stamp_of_a_wrong_clock_for_this_key_alone)
 {
@@ -121,10 +121,6 @@ Test(coordinator_stamp, stamps_follow_a_clock_that_is_set_right)
             cl->nodes[0].fx.cluster.wall_ms = wall_ms + (i == 0 ? YEAR_MS : 0);
             kvi_coordinator_tick(cl->nodes[0].c);
             kvt_effects_run(&cl->nodes[0].fx);
-            if (cl->nodes[0].persisting) {
-                kvi_coordinator_hlc_bounded(cl->nodes[0].c, cl->nodes[0].persisting);
-                cl->nodes[0].persisting = 0;
-            }
         }
         cr_assert_eq(q.r.err, KV_OK, "%s", q.r.detail);
         dots[i] = dot_at(cl, 0, q.r.key);
@@ -137,9 +133,9 @@ Test(coordinator_stamp, stamps_follow_a_clock_that_is_set_right)
     kvt_cluster_free(cl);
 }
 
-/* One replica holds a newer stamp. The write may have been read and deleted since a witness took
- * it, so it must not get a new stamp. */
-Test(coordinator_stamp, a_version_that_a_witness_has_taken_is_not_stamped_again)
+/* One replica holds a newer stamp. The write may have been read and deleted since another
+ * replica stored it, so it must not get a new stamp. */
+Test(coordinator_stamp, a_version_that_was_sent_is_not_stamped_again)
 {
     kvt_cluster *cl = kvt_cluster_new(18, 3, 3, NULL);
     unsigned nodes[16];

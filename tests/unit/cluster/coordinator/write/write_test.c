@@ -121,9 +121,11 @@ Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
     cl_request q;
 
     cl_preflist(cl, "key", 3, nodes);
-    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true; /* no node notices */
     put(cl, &q, "key", "value");
-    cr_assert_eq(kvt_cluster_call(cl, nodes[0], &q), KV_EUNCERTAIN);
+    kvt_cluster_begin(cl, nodes[0], &q);
+    cl_run_until_sent(cl, KVI_WIRE_APPLY);
+    cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = true; /* no node notices */
+    cr_assert_eq(cl_await(cl, &q), KV_EUNCERTAIN);
     cr_assert_eq(q.r.acks, 1);
     cr_assert_eq(q.r.primaries, 1);
     cl->cut[nodes[0]][nodes[1]] = cl->cut[nodes[0]][nodes[2]] = false;
@@ -265,8 +267,7 @@ Test(coordinator_write, batch_is_of_one_part_and_the_last_write_to_a_key_counts)
     kvt_cluster_free(cl);
 }
 
-/* A write whose stamp has lost is stamped again together with its whole batch. In a keyspace with
- * siblings that would create a second dot. */
+/* All versions of a batch have one dot, which cannot be a stamp as well. */
 Test(coordinator_write, a_batch_does_not_mix_siblings_and_last_write_wins)
 {
     kvt_cluster *cl = kvt_cluster_new(7, 5, 3, NULL);
@@ -305,60 +306,6 @@ Test(coordinator_write, waits_for_the_ring_to_serve)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_write, is_uncertain_at_once_when_its_coordinator_restarts)
-{
-    kvt_cluster *cl = kvt_cluster_new(9, 5, 3, NULL);
-    unsigned nodes[16];
-    cl_request q;
-
-    cl_preflist(cl, "key", 3, nodes);
-    cl_hide_witnesses(cl, nodes[4], nodes);
-    cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
-    put(cl, &q, "key", "value");
-    kvt_cluster_begin(cl, nodes[4], &q);
-    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
-    cr_assert_eq(q.dones, 0);
-    kvt_cluster_crash(cl, nodes[0]);
-    kvt_cluster_notice(cl, nodes[4]);
-    kvt_cluster_run_ns(cl, KVI_MS_NS);
-    cr_assert_eq(q.dones, 0, "its answer may be on its way");
-    kvt_cluster_reopen(cl, nodes[0]);
-    cl->cut[nodes[0]][nodes[4]] = false;
-    kvt_cluster_notice(cl, nodes[4]);
-    kvt_cluster_run_ns(cl, KVI_MS_NS);
-    cr_assert_eq(q.dones, 1);
-    cr_assert_eq(q.r.err, KV_EUNCERTAIN);
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, is_uncertain_soon_when_its_coordinator_is_out_of_reach_and_stays_there)
-{
-    kvt_cluster *cl = kvt_cluster_new(10, 5, 3, NULL);
-    unsigned nodes[16];
-    uint64_t session_id;
-    cl_request q;
-
-    cl_preflist(cl, "key", 3, nodes);
-    cl_hide_witnesses(cl, nodes[4], nodes);
-    cl->cut[nodes[0]][nodes[4]] = true; /* the answer is lost */
-    put(cl, &q, "key", "value");
-    kvt_cluster_begin(cl, nodes[4], &q);
-    kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
-    session_id = cl->nodes[nodes[4]].known_session_ids[nodes[0]];
-    cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
-    kvt_cluster_run_ns(cl, 40 * KVI_MS_NS);
-    cl_set_view(&cl->nodes[nodes[4]], nodes[0], true, session_id);
-    kvt_cluster_run_ns(cl, 500 * KVI_MS_NS);
-    cr_assert_eq(q.dones, 0, "it was refuted");
-    cl_set_view(&cl->nodes[nodes[4]], nodes[0], false, session_id);
-    kvt_cluster_run_ns(cl, 300 * KVI_MS_NS);
-    cr_assert_eq(q.dones, 1);
-    cr_assert_eq(q.r.err, KV_EUNCERTAIN);
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_write, canceled_before_it_was_begun_leaves_nothing_and_later_is_uncertain)
 {
     kvt_cluster *cl = kvt_cluster_new(10, 5, 3, NULL);
@@ -375,7 +322,7 @@ Test(coordinator_write, canceled_before_it_was_begun_leaves_nothing_and_later_is
     cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 0);
     kvi_coordinator_cancel(cl->nodes[nodes[0]].c, &q.r);
     kvt_cluster_begin(cl, nodes[4], &q);
-    kvi_coordinator_tick(cl->nodes[nodes[4]].c); /* sends the write */
+    cl_run_until_sent(cl, KVI_WIRE_APPLY);
     kvi_coordinator_cancel(cl->nodes[nodes[4]].c, &q.r);
     kvi_coordinator_tick(cl->nodes[nodes[4]].c);
     cr_assert_eq(q.dones, 1);
@@ -414,5 +361,62 @@ Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
     kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
     cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, is_stored_once_although_its_messages_are_duplicated)
+{
+    kvt_cluster *cl = kvt_cluster_new(31, 5, 3, NULL);
+    unsigned nodes[16];
+    kvi_object o;
+    cl_request q;
+
+    cl->double_ppm = 1000000;
+    cl_preflist(cl, "key", 3, nodes);
+    for (unsigned i = 0; i < 20; i++) {
+        char value[8];
+
+        snprintf(value, sizeof value, "v%u", i);
+        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", value);
+        cl_empty_context(cl, &q);
+        cr_assert_eq(kvt_cluster_call(cl, nodes[3 + i % 2], &q), KV_OK);
+        cl_request_deinit(&q);
+    }
+    kvt_cluster_run_ns(cl, 10 * KVI_SECOND_NS);
+    kvi_object_init(&o, &cl->mem);
+    cr_assert(cl_object(cl, nodes[0], 1, kvi_slice_of("key", 3), &o));
+    cr_assert_eq(o.count, 20, "%u siblings of 20 writes", o.count);
+    kvi_object_deinit(&o);
+    kvt_cluster_free(cl);
+}
+
+Test(coordinator_write, dot_dropped_by_a_fallback_replica_is_not_minted_again)
+{
+    kvt_cluster *cl = kvt_cluster_new(32, 4, 3, NULL);
+    unsigned nodes[16];
+    kvi_object o;
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    for (unsigned round = 0; round < 2; round++) {
+        for (unsigned i = 0; i < 3; i++)
+            cl_isolate(cl, nodes[i], true);
+        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", round ? "b" : "a");
+        cl_empty_context(cl, &q);
+        q.r.w = 1;
+        cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_OK, "%s", q.r.detail);
+        cr_assert_eq(q.r.fallbacks, 1);
+        kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
+        for (unsigned i = 0; i < 3; i++)
+            cl_isolate(cl, nodes[i], false);
+        kvt_cluster_run_ns(cl, 100 * KVI_SECOND_NS);
+        cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0,
+                     "hints do not come home: a dot was minted twice");
+        cl_request_deinit(&q);
+    }
+    kvi_object_init(&o, &cl->mem);
+    cr_assert(cl_object(cl, nodes[0], 1, kvi_slice_of("key", 3), &o));
+    cr_assert_eq(o.count, 2, "a dot was minted twice: %u siblings of 2 writes", o.count);
+    kvi_object_deinit(&o);
     kvt_cluster_free(cl);
 }

@@ -1,7 +1,6 @@
 /*
- * The queues of keys (coordinator/write/write_queue.c): many concurrent puts and overlapping
- * batches under one hash tag. Writes wait only for those that share keys with them, and these keep
- * their order.
+ * Many concurrent puts and overlapping batches under one hash tag. Writes of different keys do not
+ * wait for each other, and those that share keys have one order.
  */
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -40,6 +39,7 @@ static void begin_write(unsigned i, unsigned node, unsigned first, unsigned more
     (void)snprintf(value, sizeof value, "%u", i);
     cl_request_init(cl, &w->q, more ? KVI_REQUEST_BATCH : KVI_REQUEST_PUT, name_of(first, key),
                     value);
+    w->q.r.order = KVI_ORDER_SUBMITTED;
     kvi_buf_init(&w->ops, &cl->mem);
     w->keys = first < KEYS ? more | 1u << first : 0;
     for (unsigned k = 0; more && k < KEYS; k++)
@@ -96,11 +96,11 @@ static void open_windows(void)
     }
 }
 
-/* Each node is the origin in turn: the first primary, the two others, and one that forwards. */
-Test(coordinator_queue, writes_of_different_keys_of_a_tag_do_not_wait)
+/* Each node is the origin in turn: the first primary, the two others, and a node that is none. */
+Test(coordinator_concurrent, writes_of_different_keys_of_a_tag_do_not_wait)
 {
     for (unsigned mix = 0; mix <= 4; mix++) {
-        unsigned nodes[CL_NODES_MAX], forwards = 0, done = 0;
+        unsigned nodes[CL_NODES_MAX], done = 0;
 
         cl = kvt_cluster_new(mix, 4, 3, NULL);
         cl->delay_max_ns = DELAY_NS;
@@ -114,13 +114,6 @@ Test(coordinator_queue, writes_of_different_keys_of_a_tag_do_not_wait)
             done += writes[i].q.dones;
         cr_assert_geq(done, WRITES * 3 / 4, "writes have waited for each other");
         await_all(mix);
-        for (unsigned i = 0; i < WRITES; i++) {
-            unsigned node = writes[i].q.node;
-
-            forwards += node != nodes[0] && node != nodes[1] && node != nodes[2];
-        }
-        cr_assert_eq(cl->delivered[KVI_WIRE_FORWARD_WITNESSED], forwards,
-                     "direct writes have given way to writes of other keys");
         end();
     }
 }
@@ -189,7 +182,7 @@ static void run_overlapping(uint64_t seed)
     end();
 }
 
-Test(coordinator_queue, overlapping_batches_and_puts_keep_one_order)
+Test(coordinator_concurrent, overlapping_batches_and_puts_keep_one_order)
 {
     for (uint64_t i = 0; i < kvt_seeds(1, 24); i++)
         run_overlapping(kvt_env_u64("SEED", 1) + i);
