@@ -101,14 +101,6 @@ static bool may_use_fallbacks(const c1_calm_judge *j, const c1_calm_op *op)
     return op->machine != j->absent && op->begin <= j->back_at;
 }
 
-/* Returns true for the one uncertain last-write-wins write that a run with restarts may have. */
-static bool has_lost_its_witness(c1_calm_judge *j, const c1_calm_op *op)
-{
-    return j->restarts && op->err == KV_EUNCERTAIN && op->kind == C1_CALM_LWW &&
-           may_use_fallbacks(j, op) && strstr(kv_error_detail(), "have confirmed the write") &&
-           j->uncertain++ == 0;
-}
-
 void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result)
 {
     static const char *const CALLS[] = {"", "get", "put", "delete"};
@@ -124,8 +116,7 @@ void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *re
         c1_calm_fail(j,
                      "fallback: request %u (%s) of key %u at machine %u counts a fallback replica",
                      number, CALLS[op->call], op->key, op->machine);
-    if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)) &&
-        !has_lost_its_witness(j, op))
+    if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)))
         c1_calm_fail(j, "without a fault, request %u (%s, %s) at machine %u is %s: %s", number,
                      CALLS[op->call], KINDS[op->kind], op->machine, kv_strerror(err),
                      kv_error_detail());
@@ -193,8 +184,7 @@ static void check_values(c1_calm_judge *j, uint32_t number)
         uint32_t v = read->values[i];
         const c1_calm_op *put = v > 0 && v <= j->count ? &j->ops[v] : NULL;
 
-        if (!put || !(has_written(put, read->key) || put->err == KV_EUNCERTAIN) ||
-            put->key != read->key || put->begin > read->end)
+        if (!put || !has_written(put, read->key) || put->key != read->key || put->begin > read->end)
             c1_calm_fail(j, "read %u returns the value %u, which was not written", number, v);
         else if (put->gone_at && put->gone_at < read->begin)
             c1_calm_fail(j, "read %u returns the value %u, which was replaced", number, v);

@@ -13,9 +13,6 @@
  * 4. In a run with restarts (restarts.h), no two writes of a key in those keyspaces are concurrent.
  *    So no request has earned KV_ESIBLINGS. A receipt counts a fallback replica only if the write
  *    began at another machine before an absent node was known to be back.
- * 5. One such write of a run may be uncertain if it is last-write-wins (kv_put(3)). Its timestamp
- *    may be older than a value that its coordinator had not yet received. The node that has closed
- *    may have stored it, so a new timestamp could apply it twice.
  *
  * Times are the numbers of the calls of this file.
  */
@@ -46,10 +43,9 @@ typedef struct c1_calm_judge {
     uint32_t count, cap;
     uint64_t now;
     bool far;
-    bool restarts;      /* the run has planned restarts, and must have no siblings */
-    unsigned absent;    /* the machine of the node that was closed last */
-    unsigned uncertain; /* last-write-wins writes that a restart has made uncertain */
-    uint64_t back_at;   /* when all knew that `absent` was back; UINT64_MAX: not yet */
+    bool restarts;    /* the run has planned restarts, and must have no siblings */
+    unsigned absent;  /* the machine of the node that was closed last */
+    uint64_t back_at; /* when all knew that `absent` was back; UINT64_MAX: not yet */
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
 } c1_calm_judge;

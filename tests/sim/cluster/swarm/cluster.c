@@ -106,6 +106,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
             return failed(c, machine, "make a directory", err);
     }
     c1_keys_set(c->sim, machine, &o);
+    o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
     err = kvi_sim_open_sized(c->sim, machine, &o,
                              c->plan->large          ? &ROOMY
                              : c1_plan_tiny(c->plan) ? &c1_tiny
@@ -177,7 +178,6 @@ void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t ju
     judged[C1_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
     judged[C1_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
     judged[C1_COUNT_INGESTED] += r->replica.intake.ingested;
-    judged[C1_COUNT_SPARED_READS] += db->store->node->storage.spared_reads;
 }
 
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
@@ -348,7 +348,7 @@ static void print_event(void *user, int level, const char *line)
 {
     const c1_cluster *c = user;
 
-    if (level <= KV_LOG_INFO)
+    if (level <= KV_LOG_INFO || kvt_env_u64("LOG", 0) > 1)
         fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
 }
 

@@ -6,7 +6,8 @@
  * 2. Crashes and pauses are recorded, so that the oracle knows which machines could not answer.
  * 3. A caller announces a blocking call with c1_cluster_blocking(), because callbacks are delayed
  *    meanwhile.
- * 4. With LOG=1 in the environment, the logs of all machines are printed.
+ * 4. With LOG=1 in the environment, the logs of all machines are printed. LOG=2 adds the
+ *    decisions about each request.
  */
 #ifndef KVT_SIM_C1_CLUSTER_H
 #define KVT_SIM_C1_CLUSTER_H
@@ -83,7 +84,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine);
 void c1_cluster_open_strong(c1_cluster *c);
 /** Wipes the disk of a machine that is down, and starts it as a new node. */
 bool c1_cluster_renew(c1_cluster *c, unsigned machine);
-/** Adds what a machine has counted in its current session: moved keys, and spared reads. */
+/** Adds what a machine has counted in its current session: the moved keys. */
 void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS]);
 /** Ends a machine's store: closes it, or simulates a power loss or the end of its process. */
 void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes);

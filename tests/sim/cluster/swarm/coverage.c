@@ -81,8 +81,6 @@ static const count_minimum MINIMUMS[C1_COUNTS] = {
     [C1_COUNT_COLLECTED_SINCE_BACKUP] = {"tombstones removed since a backup", 1, 25, resets_disks},
     [C1_COUNT_CRASHES_WITHOUT_LOG] = {"crashes of nodes without a log", 1, 75, has_no_logs},
     [C1_COUNT_INGESTED] = {"objects that went straight into tables", 1, 30, moves_with_logs},
-    [C1_COUNT_SPARED_READS] = {"keys that a coordinator has stored without a second read", 5, 60,
-                               has_siblings},
     [C1_COUNT_DRILLS] = {"restore drills", 1, 95, has_copies},
     [C1_COUNT_DRILL_PUTS] = {"puts that a drill has acknowledged", 10, 80, has_copies},
     [C1_COUNT_CLONES] = {"clones", 1, 95, has_copies},

@@ -209,7 +209,7 @@ static void ended(c1_oracle *o, c1_op *op, int err)
     o->outcomes[-err < (int)C1_OUTCOMES ? -err : 0]++;
     o->digest = kvi_mix64(o->digest ^ (uint64_t)(int64_t)err) + op->end_ns;
     op->forbidden = is_refusal(op, err);
-    if (op->forbidden && op->dot_known)
+    if (op->forbidden && op->stored)
         c1_oracle_report(o, "truth 2: request %u (put %s) ended as %s, and its value was seen",
                          op->id, c1_key_name(op->key), kv_strerror(err));
 }
@@ -309,7 +309,7 @@ static void check_after(c1_oracle *o, const c1_op *get, const c1_op *write, cons
         if (s->ops[i]->dot_known && kvi_vv_covers(&write->given, &s->ops[i]->dot))
             c1_oracle_report(o, "truth 5: get %u of %s shows request %u, which request %u replaced",
                              get->id, c1_key_name(get->key), s->ops[i]->id, write->id);
-    /* `made` covers the versions that the delete has read, or that its coordinator knew. */
+    /* `made` covers the versions that the delete has read, or that it has found. */
     for (unsigned i = 0; is_blind_delete(write) && i < s->count; i++)
         if (s->ops[i]->dot_known && kvi_vv_covers(&write->made, &s->ops[i]->dot))
             c1_oracle_report(o, "deleted: get %u of %s shows request %u, which delete %u has seen",
@@ -387,11 +387,6 @@ static void check_delete(c1_oracle *o, const c1_op *op)
                 c1_key_name(op->key), o->ops[i].id);
 }
 
-bool c1_oracle_has_receipt(const c1_oracle *o, int err)
-{
-    return err == KV_OK || (err == KV_EUNCERTAIN && !o->cluster->plan->lww);
-}
-
 void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
 {
     ended(o, op, err);
@@ -421,7 +416,7 @@ void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result)
         check_made(o, op);
         check_delete(o, op);
     }
-    if (c1_oracle_has_receipt(o, err) && !op->judged) {
+    if (err == KV_OK || err == KV_EUNCERTAIN) {
         c1_receipt r = {op->key,     &op->made,     op->dot_known ? &op->dot : NULL,
                         op->acks,    op->primaries, op->fallbacks,
                         op->begin_ns};

@@ -7,14 +7,13 @@
  * engines the oracle learns which dot belongs to which request.
  *
  * For all keys:
- *   twice    A request has one dot: if it were executed twice, it would have two. (A
- *            last-write-wins put may be stamped again.) A dot has one value.
+ *   twice    A request has one dot that is ever stored: if it were executed twice, it would have
+ *            two. A dot has one value.
  *   truth 1  When a write returns KV_OK, the number of machines in its receipt is at least w, and
  *            as many hold an object that includes the receipt's context and the write. This is
- *            checked when the coordinator answers. A machine may lack the object if it went down,
+ *            checked at the answer. A machine may lack the object if it went down,
  *            has a failing disk, or has delivered its copy to the owner since the request began.
- *            The counts of KV_EUNCERTAIN must be true as well, but may be below w. They are not
- *            checked for last write wins, where a write may end between two stamps.
+ *            The counts of KV_EUNCERTAIN must be true as well, but may be below w.
  *   fallback A write with KV_PRIMARIES_ONLY counts no fallback replica.
  *   truth 2  The value of a request that was refused, canceled or timed out before it was executed
  *            never appears anywhere.
@@ -26,12 +25,7 @@
  *            time in which the machine was paused or blocked.
  *   the end  All primaries hold the same bytes, and there are no hints.
  *   spread   If no machine went down and no disk was full, the primaries are equal without read or
- *            anti-entropy: a write continues until each has it, acknowledged or not. A primary
- *            may lack only two kinds of version. The first stays with a witness: its request ended
- *            as KV_EUNCERTAIN, and no coordinator has sent it to the replicas. It does not count if
- *            another write carries it along, but has offered its witnesses an object without it.
- *            The second cannot be renewed: its coordinator was a fallback replica and has delivered
- *            its copy, and a new generation has begun since (coordinator/write/write_renew.c).
+ *            anti-entropy: a write continues until each has it, acknowledged or not.
  *
  * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
@@ -45,11 +39,11 @@
  *            final state covers another one there.
  *
  * Keys of C1_BLIND and C1_NEVER_DELETED are written without contexts. A put replaces the versions
- * that its coordinator holds, which the client does not learn.
+ * that its first phase finds, which the client does not learn.
  *   truth 3  If an acknowledged put is missing at the end, there is a write to its key that did not
  *            end before it began.
  *   unseen   A put without KV_OVERWRITE replaces at most one value. The object with the put shows
- *            what its coordinator held: if the put's value is the only one, the coordinator had
+ *            what its origin knew: if the put's value is the only one, the origin had
  *            seen everything in that object except the put. Objects that have seen the same have
  *            the same siblings. So if any object was found in that state with several values, the
  *            put has replaced them all, which is a violation. States that were never found are not
@@ -111,12 +105,6 @@ typedef struct c1_op {
     uint64_t ticket;
     uint64_t begin_ns, end_ns; /* end_ns 0: in progress */
     uint64_t idle_ns, downs;   /* of its machine, at the start of the request */
-    bool forwarded;            /* a message that forwards it was seen */
-    uint64_t seq;              /* the sequence number of that message */
-    uint64_t number;           /* its number for witnesses; 0: it has none */
-    uint64_t finish_seq;       /* sequence number of the message that tells a witness to finish
-                                  it */
-    bool judged;               /* truth 1 was checked */
     bool has_given;            /* the request had a context */
     kvi_vv given, made;        /* the context of the request, and that of its result */
     int err;
@@ -124,18 +112,15 @@ typedef struct c1_op {
     bool forbidden;     /* truth 2: its value must never appear */
     uint64_t buried_ns; /* when a collection has agreed that its value is replaced; 0: never */
     bool dot_known;
-    kvi_dot dot; /* last write wins: the latest one */
+    bool stored; /* its value was seen elsewhere than in the messages of its origin */
+    kvi_dot dot; /* the latest one */
 } c1_op;
 
 /** The value that a dot stands for. */
 typedef struct c1_content {
     kvi_dot dot;
-    uint32_t id;     /* of the request; 0: a tombstone */
-    bool replicated; /* a coordinator has sent it to a replica */
-    /* Only if it is replicated: */
-    unsigned coordinator; /* the machine that sent it first */
-    uint64_t generation;  /* of that message */
-    bool delivered;       /* that machine has delivered it as a fallback replica */
+    uint32_t id;  /* of the request; 0: a tombstone */
+    bool dropped; /* its origin has sent the request with another dot since */
 } c1_content;
 
 typedef struct c1_contents {
@@ -166,13 +151,11 @@ typedef struct c1_oracle {
     c1_quorums policies[C1_POLICIES_MAX]; /* up to one with n = 0 */
     c1_contents contents[C1_KEYS];
     uint64_t known[C1_KNOWN_LIMIT];
-    uint64_t offered[C1_KNOWN_LIMIT]; /* hashes of the ids of offers, alone and with each dot */
     uint64_t crowded[C1_CROWDED_MAX]; /* hashes of the version vectors of objects with several
                                          values */
     uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
     c1_collected collected[C1_KEYS];
-    uint64_t removals;   /* of deleted keys, ordered by collections */
-    uint64_t generation; /* the highest that a COLLECT or an APPLY has named */
+    uint64_t removals; /* of deleted keys, ordered by collections */
     kvi_buf look;
     bool final; /* the final state is being checked */
     uint64_t violations;
@@ -223,9 +206,6 @@ typedef struct c1_receipt {
 
 /** Checks truth 1. what: the kind of write, for the report. */
 void c1_oracle_check_receipt(c1_oracle *o, const c1_receipt *r, const char *what);
-/** Returns true if the counts in the answer are those of the version in its context. Not so for a
- *  last-write-wins request that ends between two stamps. */
-bool c1_oracle_has_receipt(const c1_oracle *o, int err);
 /** Decodes a context that a client holds for a key. */
 void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out);
 
@@ -242,13 +222,8 @@ void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 /** oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
  *  */
 bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
-/** oracle_learn.c: records that the write with this id has offered the object to a witness. */
-void c1_oracle_saw_offered(c1_oracle *o, kvi_slice encoded, uint64_t id);
-/** oracle_learn.c: records that a coordinator has sent this object, whose dots are learned. */
-void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
-                              const kvi_wire_apply *apply);
-/** oracle_learn.c: records that a fallback replica has delivered this object. */
-void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine);
+/** oracle_learn.c: the same for an object that the origin of a write sends. */
+void c1_oracle_learn_sent(c1_oracle *o, unsigned key, kvi_slice encoded);
 /** oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
 c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
 /** oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false
@@ -260,9 +235,6 @@ c1_op *c1_oracle_op_of(c1_oracle *o, unsigned key, kvi_slice value);
 
 /** The same without a check. NULL: no request has put this value. */
 c1_op *c1_op_by_value(c1_oracle *o, kvi_slice value);
-
-/** Records that a witness is told to finish a write. It then answers instead of the coordinator. */
-void c1_oracle_saw_finish(c1_oracle *o, unsigned from, const kvi_wire_forward *f);
 
 /** Returns true if b covers every dot of a. */
 bool c1_clock_within(const kvi_vv *a, const kvi_vv *b);

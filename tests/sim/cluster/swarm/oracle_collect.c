@@ -143,8 +143,6 @@ void c1_oracle_saw_collect(c1_oracle *o, unsigned from, const kvi_wire_collect *
     kvi_wire_items_iter it;
     kvi_wire_digest item;
 
-    if (m->generation > o->generation)
-        o->generation = m->generation;
     kvi_wire_items_begin(&it, m->items);
     while (m->space == KVI_RING_SPACE_DEFAULT && kvi_wire_digests_next(&it, &item)) {
         unsigned key = c1_key_named(item.key);

@@ -115,73 +115,38 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
-/* Returns true if the coordinator of this version may have left it to anti-entropy. Replicas refuse
- * the object that the coordinator read in an older generation, and it has no copy to read again. */
-static bool cannot_be_renewed(const c1_oracle *o, unsigned key, const kvi_dot *dot)
-{
-    const c1_content *c = c1_oracle_content(o, key, dot);
-
-    return c && c->delivered && c->generation < o->generation;
-}
-
-/* Returns true if a witness may have taken this version, and its coordinator has given it up
- * because no client waited any more. Such a version stays with the witness until the key is read or
- * the replicas are compared. A tombstone does not show its request, so any delete of the key
- * counts. */
-static bool may_rest(const c1_oracle *o, unsigned key, const kvi_dot *dot)
-{
-    const c1_content *c = c1_oracle_content(o, key, dot);
-
-    if (!c || c->replicated)
-        return false;
-    if (c->id != 0)
-        return o->ops[c->id - 1].err == KV_EUNCERTAIN;
-    for (unsigned i = 0; i < o->count; i++)
-        if (o->ops[i].key == key && o->ops[i].call == KV_REQUEST_DELETE &&
-            o->ops[i].err == KV_EUNCERTAIN)
-            return true;
-    return false;
-}
-
-/* Counts the versions of `from` that `at` has not seen. Those that may rest go to *resting. */
+/* Counts the versions of `from` that `at` has not seen. */
 static unsigned count_lacking(const c1_oracle *o, unsigned key, const kvi_object *from,
-                              const kvi_object *at, unsigned *resting)
+                              const kvi_object *at)
 {
     unsigned lacking = 0;
 
-    for (uint32_t i = 0; i < from->count; i++) {
-        const kvi_dot *dot = &from->siblings[i].dot;
-
-        if (c1_oracle_has_dot(o, key, at, dot))
-            continue;
-        lacking++;
-        *resting += may_rest(o, key, dot) || cannot_be_renewed(o, key, dot);
-    }
+    for (uint32_t i = 0; i < from->count; i++)
+        lacking += !c1_oracle_has_dot(o, key, at, &from->siblings[i].dot);
     return lacking;
 }
 
-/* Returns true if two different objects differ only by versions that may rest, or that a
- * collection has removed from one of them. */
-static bool differ_by_resting(c1_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
+/* Returns true if two different objects differ only by what a collection has removed from one of
+ * them. */
+static bool differ_by_collection(c1_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
 {
-    unsigned lacking = 0, resting = 0;
+    unsigned lacking = 0;
     kvi_object a, b;
 
     kvi_object_init(&a, &o->cluster->mem);
     kvi_object_init(&b, &o->cluster->mem);
     if ((first.len == 0 || kvi_object_decode(&a, first) == KV_OK) &&
         (second.len == 0 || kvi_object_decode(&b, second) == KV_OK))
-        lacking = count_lacking(o, key, &a, &b, &resting) + count_lacking(o, key, &b, &a, &resting);
+        lacking = count_lacking(o, key, &a, &b) + count_lacking(o, key, &b, &a);
     kvi_object_deinit(&a);
     kvi_object_deinit(&b);
-    return resting == lacking && (resting > 0 || o->collected[key].dead.count > 0);
+    return lacking == 0 && o->collected[key].dead.count > 0;
 }
 
 static bool lacks_write(const c1_oracle *o, const c1_op *op, const kvi_object *object)
 {
     for (uint32_t i = 0; i < op->made.count; i++)
-        if (!c1_oracle_has_dot(o, op->key, object, &op->made.entries[i]) &&
-            !cannot_be_renewed(o, op->key, &op->made.entries[i]))
+        if (!c1_oracle_has_dot(o, op->key, object, &op->made.entries[i]))
             return true;
     return false;
 }
@@ -224,7 +189,8 @@ static void check_key(c1_oracle *o, unsigned key, bool state)
             (void)!kvi_buf_set(&first, o->look.data, o->look.len);
         if (kvi_slice_eq(kvi_buf_slice(&first), kvi_buf_slice(&o->look)))
             continue;
-        rests = !state && differ_by_resting(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
+        rests =
+            !state && differ_by_collection(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
         if (!rests)
             c1_oracle_report(o, "%s: the primaries of %s, machines %u and %u, differ",
                              state ? "the end" : "spread", c1_key_name(key), machines[0],

@@ -69,30 +69,42 @@ c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *d
     return NULL;
 }
 
-static void note(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op)
+static c1_content *add_content(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op)
 {
-    const c1_content *known = c1_oracle_content(o, key, dot);
     c1_contents *k = &o->contents[key];
-    uint32_t id = op ? op->id : 0;
 
-    if (known && known->id != id)
-        c1_oracle_report(o, "twice: a dot of %s stands for request %u and for %u (0: delete)",
-                         c1_key_name(key), known->id, id);
-    if (known)
-        return;
     if (k->count == k->cap) {
         k->cap = k->cap ? 2 * k->cap : 32;
         k->items = realloc(k->items, k->cap * sizeof *k->items);
         KVI_ASSERT(k->items);
     }
-    k->items[k->count++] = (c1_content){.dot = *dot, .id = id};
-    if (!op)
-        return;
-    if (op->dot_known && !o->cluster->plan->lww)
+    k->items[k->count] = (c1_content){.dot = *dot, .id = op ? op->id : 0};
+    if (op && op->dot_known)
+        c1_oracle_content(o, key, &op->dot)->dropped = true;
+    if (op) {
+        op->dot = *dot;
+        op->dot_known = true;
+    }
+    return &k->items[k->count++];
+}
+
+/* An origin may give a write another dot only if no replica has stored the first, or ever will. */
+static void note(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op, bool stored)
+{
+    c1_content *c = c1_oracle_content(o, key, dot);
+    uint32_t id = op ? op->id : 0;
+    bool twice = !c && op && op->stored;
+
+    if (!c)
+        c = add_content(o, key, dot, op);
+    if (c->id != id)
+        c1_oracle_report(o, "twice: a dot of %s stands for request %u and for %u (0: delete)",
+                         c1_key_name(key), c->id, id);
+    if (twice || (stored && c->dropped))
         c1_oracle_report(o, "twice: request %u (put %s) has two dots: it was applied twice", id,
                          c1_key_name(key));
-    op->dot = *dot;
-    op->dot_known = true;
+    if (op)
+        op->stored |= stored;
 }
 
 /* Returns true if the same bytes were seen before. */
@@ -134,8 +146,8 @@ static void check_unseen(c1_oracle *o, unsigned key, const kvi_object *object)
 
     if (object->lww || c1_class_of(key) == C1_CONTEXTS)
         return;
-    /* A put can replace a value without a new dot (write_offer.h, 7). A state that was also found
-     * with one sibling therefore proves nothing, and is noted without its lowest bit. */
+    /* A dot replaces the earlier ones of its issuer unseen. A state that was also found with one
+     * sibling therefore proves nothing, and is noted without its lowest bit. */
     state = state_of(key, &object->seen, NULL);
     slot = &o->crowded[state / 2 % C1_CROWDED_MAX];
     if (kvi_object_values(object, 0) >= 2 && *slot != state - 1)
@@ -154,12 +166,12 @@ static void check_unseen(c1_oracle *o, unsigned key, const kvi_object *object)
                          op->id, c1_key_name(key));
 }
 
-bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
+static bool learn(c1_oracle *o, unsigned key, kvi_slice encoded, bool stored)
 {
     kvi_object object;
     bool good;
 
-    if (!o->final && is_known(o, key, encoded))
+    if (!o->final && is_known(o, stored ? key : C1_KEYS + key, encoded))
         return true;
     kvi_object_init(&object, &o->cluster->mem);
     good = kvi_object_decode(&object, encoded) == KV_OK;
@@ -171,7 +183,7 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
         c1_op *op = tombstone ? NULL : c1_oracle_op_of(o, key, s->value);
 
         if (tombstone || op)
-            note(o, key, &s->dot, op);
+            note(o, key, &s->dot, op, stored);
     }
     if (good)
         check_unseen(o, key, &object);
@@ -181,82 +193,14 @@ bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
     return good;
 }
 
-/* dot: one of the versions in the offer; NULL: the offer itself. */
-static uint64_t offer_hash(uint64_t id, const kvi_dot *dot)
+bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
 {
-    return (dot ? kvi_hash64(dot, sizeof *dot, id) : kvi_mix64(id)) | 1;
+    return learn(o, key, encoded, true);
 }
 
-static void note_offered(c1_oracle *o, uint64_t id, const kvi_dot *dot)
+void c1_oracle_learn_sent(c1_oracle *o, unsigned key, kvi_slice encoded)
 {
-    uint64_t hash = offer_hash(id, dot);
-
-    o->offered[hash / 2 % C1_KNOWN_LIMIT] = hash;
-}
-
-static bool was_offered(const c1_oracle *o, uint64_t id, const kvi_dot *dot)
-{
-    uint64_t hash = offer_hash(id, dot);
-
-    return o->offered[hash / 2 % C1_KNOWN_LIMIT] == hash;
-}
-
-void c1_oracle_saw_offered(c1_oracle *o, kvi_slice encoded, uint64_t id)
-{
-    kvi_object object;
-
-    note_offered(o, id, NULL);
-    kvi_object_init(&object, &o->cluster->mem);
-    if (kvi_object_decode(&object, encoded) == KV_OK)
-        for (uint32_t i = 0; i < object.count; i++)
-            note_offered(o, id, &object.siblings[i].dot);
-    kvi_object_deinit(&object);
-}
-
-void c1_oracle_saw_replicated(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine,
-                              const kvi_wire_apply *apply)
-{
-    bool witnessed = was_offered(o, apply->id, NULL);
-    kvi_object object;
-
-    if (!witnessed && is_known(o, C1_KEYS + key, encoded))
-        return;
-    kvi_object_init(&object, &o->cluster->mem);
-    if (kvi_object_decode(&object, encoded) == KV_OK)
-        for (uint32_t i = 0; i < object.count; i++) {
-            c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
-
-            /* A witness that has taken the offer is not sent what has arrived here since. */
-            if (!c || c->replicated || (witnessed && !was_offered(o, apply->id, &c->dot)))
-                continue;
-            c->replicated = true;
-            c->coordinator = machine;
-            c->generation = apply->generation;
-        }
-    kvi_object_deinit(&object);
-}
-
-void c1_oracle_saw_delivered(c1_oracle *o, unsigned key, kvi_slice encoded, unsigned machine)
-{
-    kvi_object object;
-
-    o->handed_ns[key][machine] = kv_sim_now(o->cluster->sim);
-    kvi_object_init(&object, &o->cluster->mem);
-    if (kvi_object_decode(&object, encoded) == KV_OK)
-        for (uint32_t i = 0; i < object.count; i++) {
-            c1_content *c = c1_oracle_content(o, key, &object.siblings[i].dot);
-
-            if (c && c->replicated && c->coordinator == machine)
-                c->delivered = true;
-        }
-    kvi_object_deinit(&object);
-}
-
-void c1_oracle_saw_finish(c1_oracle *o, unsigned from, const kvi_wire_forward *f)
-{
-    for (unsigned i = o->count; i-- > 0;)
-        if (!o->ops[i].end_ns && o->ops[i].machine == from && o->ops[i].number == f->write.number)
-            o->ops[i].finish_seq = f->seq;
+    (void)learn(o, key, encoded, false);
 }
 
 bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key)

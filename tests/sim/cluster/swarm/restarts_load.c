@@ -8,13 +8,6 @@
 #include "sim/cluster/swarm/restarts.h"
 #include "system/base/base.h"
 
-/* Returns true if kv_put(3) promises that a put without a context replaces the last value. It asks
- * at most two other replicas for that value, which is too few of more than three. */
-static bool can_put_blindly(const c1_restarts *r, unsigned space)
-{
-    return r->calm.kinds[space] != C1_CALM_SIBLINGS || r->policies[space].n <= 3;
-}
-
 static bool is_busy(const c1_calm_worker *w)
 {
     return w->number != 0 && w->run->judge.ops[w->number].end == 0;
@@ -44,7 +37,7 @@ static void ask(c1_restarts *r, c1_calm_worker *w)
     w->key = c1_calm_draw(c, c->keys);
     w->only_reads = c->kinds[w->space] != C1_CALM_STRONG && is_held(c, w->space, w->key);
     call = c1_calm_draw_call(w);
-    if (w->only_reads || !can_put_blindly(r, w->space))
+    if (w->only_reads)
         call = KV_REQUEST_GET;
     c1_calm_send(w, call);
 }
