@@ -9,6 +9,7 @@
 
 #define UNNOTICED_NS (2500 * C11_MS) /* a node notices only a longer silence of the members */
 #define HANDOFF_NS   (500 * C11_MS)  /* for the hints of such a short absence */
+#define STUCK_NS     (2500 * C11_MS) /* half of the default timeout, for which a call may wait */
 #define NEWS_NS      (5 * C11_S)     /* until all machines have noticed a fault or a repair */
 
 static bool overlaps(const c11_call *call, uint64_t from_ns, uint64_t until_ns)
@@ -96,14 +97,37 @@ static bool has_quorum(const c11_run *r, const c11_call *call)
     return !call->abandoned && healthy >= C11_W;
 }
 
+/* Returns whether `earlier` reads, and has kept a later call of its machine and group waiting. */
+static bool is_in_the_way(const c11_call *earlier, bool reads, const c11_call *call)
+{
+    return earlier != call && earlier->machine == call->machine && earlier->group == call->group &&
+           earlier->begun_ns <= call->begun_ns && earlier->ended_ns > call->begun_ns &&
+           earlier->ended_ns - earlier->begun_ns >= STUCK_NS && (reads || earlier->err == KV_EBUSY);
+}
+
+/* Calls on one key take effect in their order. So while a read waits for two primaries, either it
+ * or the calls that follow it must give up. */
+static bool follows_stuck_read(const c11_run *r, const c11_call *call)
+{
+    for (const c11_read *read = r->reads; read < r->reads + r->read_count; read++)
+        if (read->source <= C11_ITERATOR && is_in_the_way(&read->call, true, call))
+            return true;
+    for (const c11_write *w = r->writes; w < r->writes + r->write_count; w++)
+        if (is_in_the_way(&w->call, w->deletes != 0, call))
+            return true;
+    return false;
+}
+
 /* Without a quorum, any call may fail. With one, a call that reads may still fail after two
  * primaries were away: if only replicas that may have missed writes answer for the key, the
- * alternative to KV_EUNAVAILABLE is a stale value. */
+ * alternative to KV_EUNAVAILABLE, or to the error of a failed disk, is a stale value. */
 bool c11_may_fail(const c11_run *r, const c11_call *call, bool reads)
 {
     if (!has_quorum(r, call))
         return true;
-    return reads && call->err == KV_EUNAVAILABLE && r->cell.fault_count == 2 &&
-           call->ended_ns >= r->spans[0].from_ns && call->ended_ns >= r->spans[1].from_ns &&
-           (affects(r, 0, call) || affects(r, 1, call));
+    if (call->err == KV_EBUSY ? !follows_stuck_read(r, call)
+                              : !reads || (call->err != KV_EUNAVAILABLE && call->err != KV_EIO))
+        return false;
+    return r->cell.fault_count == 2 && call->ended_ns >= r->spans[0].from_ns &&
+           call->ended_ns >= r->spans[1].from_ns && (affects(r, 0, call) || affects(r, 1, call));
 }
