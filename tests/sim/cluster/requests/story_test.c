@@ -252,19 +252,22 @@ static void isolate(unsigned node)
 Test(story, put_get_and_delete_at_a_replica, .init = begin, .fini = end)
 {
     put(at(P2));
-    expect("p1 replica: take the offer of p2\n"
-           "p2 origin: put\n"
-           "p2 coordinator: coordinate it directly for this node\n"
-           "p2 coordinator: the primaries are p1, this node, p3\n"
-           "p2 coordinator: offer to p1\n"
-           "p2 coordinator: p1 has taken it\n"
-           "p2 coordinator: written here\n"
-           "p2 coordinator: send to p3\n"
-           "p2 coordinator: this node holds it\n"
-           "p2 coordinator: 2 of 2: answer KV_OK: success\n"
-           "p2 origin: answer KV_OK: success\n"
-           "p2 coordinator: p3 holds it\n"
-           "p2 coordinator: nothing is left to send\n"
+    expect("p1 replica: stored for p2\n"
+           "p2 writer: put\n"
+           "p2 writer: the primaries are p1, this node, p3\n"
+           "p2 writer: prepare at p1\n"
+           "p2 writer: prepare at this node\n"
+           "p2 writer: this node has answered\n"
+           "p2 writer: p1 has answered\n"
+           "p2 writer: take the dot of p1\n"
+           "p2 writer: send to p1\n"
+           "p2 writer: send to this node\n"
+           "p2 writer: send to p3\n"
+           "p2 replica: stored for this node\n"
+           "p2 writer: this node holds it\n"
+           "p2 writer: p1 holds it\n"
+           "p2 writer: answer KV_OK: success\n"
+           "p2 writer: p3 holds it\n"
            "p3 replica: stored for p2\n");
     get(at(P2), 0);
     expect("p1 replica: read for p2\n"
@@ -275,83 +278,85 @@ Test(story, put_get_and_delete_at_a_replica, .init = begin, .fini = end)
            "p2 reader: 2 of 2 agree\n"
            "p2 reader: answer KV_OK: success\n");
     cr_assert_eq(kv_delete(at(P2), "k", 1, NULL, NULL), KV_OK);
-    expect("p1 replica: read for p2\n"
-           "p1 replica: take the offer of p2\n"
-           "p2 origin: delete\n"
-           "p2 coordinator: coordinate it directly for this node\n"
-           "p2 coordinator: the primaries are p1, this node, p3\n"
-           "p2 reader: read what the delete replaces\n"
-           "p2 reader: ask p1 for its digest\n"
-           "p2 reader: this node has given its object\n"
-           "p2 reader: p1 has given its digest\n"
-           "p2 reader: 2 of 2 agree\n"
-           "p2 coordinator: offer to p1\n"
-           "p2 coordinator: p1 has taken it\n"
-           "p2 coordinator: written here\n"
-           "p2 coordinator: send to p3\n"
-           "p2 coordinator: this node holds it\n"
-           "p2 coordinator: 2 of 2: answer KV_OK: success\n"
-           "p2 origin: answer KV_OK: success\n"
-           "p2 coordinator: p3 holds it\n"
-           "p2 coordinator: nothing is left to send\n"
+    expect("p1 replica: stored for p2\n"
+           "p2 writer: delete\n"
+           "p2 writer: the primaries are p1, this node, p3\n"
+           "p2 writer: prepare at p1\n"
+           "p2 writer: prepare at this node\n"
+           "p2 writer: this node has answered\n"
+           "p2 writer: p1 has answered\n"
+           "p2 writer: take the dot of p1\n"
+           "p2 writer: send to p1\n"
+           "p2 writer: send to this node\n"
+           "p2 writer: send to p3\n"
+           "p2 replica: stored for this node\n"
+           "p2 writer: this node holds it\n"
+           "p2 writer: p1 holds it\n"
+           "p2 writer: answer KV_OK: success\n"
+           "p2 writer: p3 holds it\n"
            "p3 replica: stored for p2\n");
 }
 
-Test(story, forwarded_put_with_a_replica_down, .init = begin, .fini = end)
+Test(story, put_with_a_replica_down, .init = begin, .fini = end)
 {
     isolate(P3);
     kv_sim_run(sim, 30000 * MS);
     put(at(F));
-    expect("f origin: put\n"
-           "f origin: forward to p1\n"
-           "f origin: answer KV_OK: success\n"
-           "f replica: stored for p1, with a hint\n"
-           "p1 coordinator: coordinate it for f\n"
-           "p1 coordinator: the primaries are this node, p2, p3\n"
-           "p1 coordinator: offer to p2\n"
-           "p1 coordinator: p2 has taken it\n"
-           "p1 coordinator: written here\n"
-           "p1 coordinator: send to f in place of p3\n"
-           "p1 coordinator: this node holds it\n"
-           "p1 coordinator: 2 of 2: answer KV_OK: success\n"
-           "p1 coordinator: f holds it\n"
-           "p1 coordinator: nothing is left to send\n"
-           "p2 replica: take the offer of p1\n");
+    expect("f writer: put\n"
+           "f writer: the primaries are p1, p2, p3\n"
+           "f writer: prepare at p1\n"
+           "f writer: prepare at p2\n"
+           "f writer: p1 has answered\n"
+           "f writer: p2 has answered\n"
+           "f writer: take the dot of p1\n"
+           "f writer: send to p1\n"
+           "f writer: send to p2\n"
+           "f writer: send to this node with a hint for p3\n"
+           "f replica: stored for this node, with a hint\n"
+           "f writer: this node holds it\n"
+           "f writer: p1 holds it\n"
+           "f writer: p2 holds it\n"
+           "f writer: answer KV_OK: success\n"
+           "p1 replica: stored for f\n"
+           "p2 replica: stored for f\n");
 }
 
-Test(story, put_when_its_coordinator_has_just_failed, .init = begin, .fini = end)
+Test(story, put_when_the_first_primary_has_just_failed, .init = begin, .fini = end)
 {
     isolate(P1);
     put(at(F));
-    expect("f origin: put\n"
-           "f origin: forward to p1\n"
-           "f origin: p1 does not answer: ask the witnesses\n"
-           "f origin: p2 will never take it\n"
-           "f origin: p3 will never take it\n"
-           "f origin: no result from p1, and no witness will take it: choose again\n"
-           "f origin: forward to p2\n"
-           "f origin: answer KV_OK: success\n"
-           "p2 coordinator: coordinate it for f\n"
-           "p2 coordinator: the primaries are p1, this node, p3\n"
-           "p2 coordinator: offer to p3\n"
-           "p2 coordinator: p3 has taken it\n"
-           "p2 coordinator: written here\n"
-           "p2 coordinator: send to p1\n"
-           "p2 coordinator: this node holds it\n"
-           "p2 coordinator: 2 of 2: answer KV_OK: success\n"
-           "p3 replica: take the offer of p2\n");
+    expect("f writer: put\n"
+           "f writer: the primaries are p1, p2, p3\n"
+           "f writer: prepare at p1\n"
+           "f writer: prepare at p2\n"
+           "f writer: p2 has answered\n"
+           "f writer: prepare at p1\n"
+           "f writer: prepare at p1\n"
+           "f writer: prepare at p3\n"
+           "f writer: p3 has answered\n"
+           "f writer: prepare at p1\n"
+           "f writer: prepare at p1\n"
+           "f writer: take the dot of p2\n"
+           "f writer: send to p1\n"
+           "f writer: send to p2\n"
+           "f writer: send to p3\n"
+           "f writer: p2 holds it\n"
+           "f writer: p3 holds it\n"
+           "f writer: answer KV_OK: success\n"
+           "p2 replica: stored for f\n"
+           "p3 replica: stored for f\n");
 }
 
-Test(story, put_when_the_disk_of_a_witness_hangs, .init = begin, .fini = end)
+Test(story, put_when_the_disk_of_a_replica_hangs, .init = begin, .fini = end)
 {
     kv_op op = KV_OP_INIT;
 
     op.durability = KV_DISK;
     kv_sim_disk_pause(sim, machine_of[P2], 1);
     cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, &op, NULL), KV_OK);
-    expect_part("p2 replica: take the offer of p1\np3 replica");
+    expect_part("p1 writer: p3 holds it\np1 writer: answer KV_OK: success\np3 replica");
     kv_sim_disk_pause(sim, machine_of[P2], 0);
-    expect_part("p2 replica: synced for p1\n");
+    expect("p1 writer: p2 holds it\np2 replica: stored for p1\n");
 }
 
 Test(story, get_when_a_replica_has_just_failed, .init = begin, .fini = end)
@@ -441,7 +446,7 @@ Test(story, put_before_the_node_has_a_ring, .init = begin, .fini = end)
     expect_part("f origin: wait until the cluster serves\nf origin: stop waiting for the cluster");
     kv_sim_heal(sim);
     put(at(F));
-    expect_part("f origin: wait until the cluster serves\nf origin: put\n");
+    expect_part("f origin: wait until the cluster serves\nf writer: put\n");
 }
 
 static void got(void *user, uint64_t ticket, int err, const kv_result *result)
@@ -471,13 +476,13 @@ Test(story, concurrent_requests_for_one_key_can_be_told_apart, .init = begin, .f
     cr_assert_eq(pending, 0);
 
     of_put = choose(0);
-    cr_assert_not_null(strstr(chosen_text(), "p3 replica: take the offer of p1"));
+    cr_assert_not_null(strstr(chosen_text(), "p3 replica: stored for f"));
     cr_assert_null(strstr(chosen_text(), "read"), "%s", chosen_text());
     while (lines[first_of_get].chosen)
         first_of_get++;
     cr_assert_eq(choose(first_of_get), line_count - of_put);
     cr_assert_not_null(strstr(chosen_text(), "p1 replica: read for f"));
-    cr_assert_null(strstr(chosen_text(), "offer"), "%s", chosen_text());
+    cr_assert_null(strstr(chosen_text(), "stored"), "%s", chosen_text());
 }
 
 /* --- keys ------------------------------------------------------------------------------------- */
@@ -521,7 +526,7 @@ Test(story, keyspace_and_address_are_escaped, .init = begin, .fini = end)
     cr_assert_eq(kv_sim_open(sim, machine_of[F], &o, &db[machine_of[F]]), KV_OK);
     kv_sim_run(sim, 10000 * MS);
     put(at(F));
-    expect_part("p1 coordinator: coordinate it for x%3D%FF\n");
+    expect_part("p1 replica: stored for x%3D%FF\n");
     for (size_t i = strlen(name); i < sizeof name - 1; i++) {
         name[i] = '\xff';
         append(logged, "%FF", i < 64 ? 3 : 0);
@@ -543,10 +548,10 @@ Test(story, siblings_are_told_without_the_key, .init = begin, .fini = end)
     op.context = none.context;
     for (int i = 0; i < 2; i++) {
         cr_assert_eq(kv_put(at(P1), "k", 1, &i, sizeof i, &op, NULL), KV_OK);
-        expect_part("p1 origin: put\n");
+        expect_part("p1 writer: put\n");
     }
     cr_assert_eq(kv_put(at(P1), "k", 1, "", 0, NULL, NULL), KV_ESIBLINGS);
-    expect_part("coordinator: answer KV_ESIBLINGS: concurrent writes left several values\n");
+    expect_part("p1 writer: answer KV_ESIBLINGS: concurrent writes left several values\n");
     cr_assert_eq(kv_get(at(P1), "k", 1, NULL, &none), KV_ESIBLINGS);
     expect_part("p1 reader: answer 2 siblings: KV_ESIBLINGS");
     kv_result_free(&none);
@@ -564,7 +569,7 @@ Test(story, placed_store_without_a_network, .init = begin, .fini = end)
     o.layout = KV_PLACED;
     cr_assert_eq(kv_sim_open(sim, 0, &o, &db[0]), KV_OK, "%s", kv_error_detail());
     put(db[0]);
-    expect_part("coordinator: written here\n");
+    expect_part("replica: stored for this node\n");
     cr_assert_eq(kv_repair(db[0], NULL, NULL), KV_EUNAVAILABLE);
     cr_assert_not_null(strstr(kv_error_detail(), "without a network"), "%s", kv_error_detail());
 }
