@@ -128,53 +128,27 @@ ROW(deaf_all, 3, false)
 }
 
 /* The node receives messages, and so believes now and then that the others are reachable. But its
- * own messages are lost, so its write may be uncertain. */
+ * own messages are lost, so its writes get no answer in their first phase. */
 ROW(mute_one, 3, false)
 {
-    int err;
-
     mute(w);
-    err = row_try_put(w, 2, &ONE, "b");
-    cr_assert(err == KV_OK || err == KV_EUNCERTAIN, "SEED=%llu: %s",
-              (unsigned long long)w->plan.seed, kv_strerror(err));
-    row_put(w, 0, &ONE, "a", KV_OK);
-    row_get(w, 0, &ONE, "a");
-    row_get(w, 2, &ONE, err ? "old" : "b");
-    row_heal(w, err ? "a" : "a+b");
+    both_go_on(w);
 }
 
-static void put_that_fails(row_world *w, const row_setting *s)
-{
-    int err = row_try_put(w, 2, s, "vain");
-
-    cr_assert(err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN, "SEED=%llu: %s: %s",
-              (unsigned long long)w->plan.seed, s->name, kv_strerror(err));
-    row_get(w, 2, s, NULL);
-}
-
-ROW(mute_quorum, 3, true)
+ROW(mute_quorum, 3, false)
 {
     mute(w);
-    put_that_fails(w, &QUORUM);
-    put_that_fails(w, &MAJORITY);
-    row_put(w, 1, &QUORUM, "new", KV_OK);
-    row_get(w, 0, &QUORUM, "new");
-    row_get(w, 1, &MAJORITY, "new");
-    row_heal(w, "new");
+    two_go_on(w, &QUORUM, "a");
+    two_go_on(w, &MAJORITY, "b");
+    row_heal(w, "b");
 }
 
 ROW(mute_all, 3, false)
 {
     mute(w);
-    put_that_fails(w, &ALL);
-    put_that_fails(w, &UNANIMOUS);
-    for (unsigned i = 0; i < 2; i++) {
-        row_put(w, i, &ALL, "lost", KV_EUNAVAILABLE);
-        row_put(w, i, &UNANIMOUS, "lost", KV_EUNAVAILABLE);
-        row_get(w, i, &ALL, NULL);
-        row_get(w, i, &UNANIMOUS, NULL);
-    }
-    row_heal_to_any(w); /* the old value, or that of the uncertain write */
+    none_goes_on(w, &ALL);
+    none_goes_on(w, &UNANIMOUS);
+    row_heal(w, "old");
 }
 
 /* --- more nodes than replicas, in two separate halves ----------------------------------------- */
@@ -238,7 +212,7 @@ ROW(halves_unanimous, 6, false)
 
 /* --- one node is cut off, and no other has noticed it yet ------------------------------------- */
 
-/* Normally the first primary coordinates, whichever node receives the write. */
+/* Normally the first primary issues the dot, whichever node receives the write. */
 ROW(sudden_any, 3, false)
 {
     const row_setting *settings[] = {&ONE, &QUORUM, &MAJORITY};
@@ -256,18 +230,20 @@ ROW(sudden_all, 3, false)
 
     for (unsigned i = 0; i < sizeof settings / sizeof *settings; i++) {
         row_part(w, FIRST);
-        row_put(w, 1, settings[i], settings[i]->name, KV_EUNCERTAIN);
-        row_heal(w, settings[i]->name);
+        row_put(w, 1, settings[i], settings[i]->name, KV_EUNAVAILABLE);
+        row_heal(w, "old");
     }
 }
 
-/* One replica keeps the value of an uncertain write after the others have not answered for 200 ms.
- * A get reads it there while the network is whole for a moment, too short for the other replicas to
- * receive it. */
+/* A primary takes the dot of a put with a context from itself, so it stores the version before it
+ * misses the others. A get reads the value there while the network is whole for a moment, too short
+ * for the other replicas to receive it. */
 static void glimpse(row_world *w, const row_setting *s)
 {
+    row_get(w, 0, s, "old");
     row_part(w, FIRST);
     w->timeout_ms = 250; /* shorter than the time until a retry or a suspicion */
+    w->with_context = true;
     row_put(w, 0, s, "new", KV_EUNCERTAIN);
     kv_sim_heal(w->cluster.sim);
     row_get(w, 0, s, "new");
@@ -275,12 +251,12 @@ static void glimpse(row_world *w, const row_setting *s)
     w->timeout_ms = KV_TIMEOUT_DEFAULT_MS;
 }
 
-/* A write that only its coordinator has is invisible until that node has waited for the others. */
+/* A put without a context needs the answer of another primary before any replica stores it. */
 ROW(sudden_unseen, 3, false)
 {
     row_part(w, FIRST);
     w->timeout_ms = 100;
-    row_put(w, 0, &QUORUM, "new", KV_EUNCERTAIN);
+    row_put(w, 0, &QUORUM, "new", KV_EUNAVAILABLE);
     row_get(w, 0, &ONE, "old");
     w->timeout_ms = KV_TIMEOUT_DEFAULT_MS;
     row_heal(w, "old");
@@ -337,7 +313,8 @@ ROW(back_all, 3, false)
 }
 
 /* Two replicas were away, and fallback replicas took their writes. When the third replica fails,
- * these writes have not been delivered yet. */
+ * these writes have not been delivered yet. The two know that they may lack writes, so a get needs
+ * a fallback replica (jobs/certainty.h, 5). */
 ROW(back_two, 5, false)
 {
     c1_cluster_kill(&w->cluster, w->machines[1], false);
@@ -351,9 +328,10 @@ ROW(back_two, 5, false)
     c1_cluster_pause(&w->cluster, w->machines[4], true);
     cr_assert(c1_cluster_open(&w->cluster, w->machines[1]), "%s", w->cluster.why);
     cr_assert(c1_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
-    row_get(w, 1, &QUORUM, "old");
+    row_get(w, 1, &QUORUM, NULL);
     c1_cluster_pause(&w->cluster, w->machines[3], false);
     c1_cluster_pause(&w->cluster, w->machines[4], false);
+    row_get(w, 1, &QUORUM, "new");
     cr_assert(c1_cluster_open(&w->cluster, w->machines[0]), "%s", w->cluster.why);
     row_heal(w, "new");
 }

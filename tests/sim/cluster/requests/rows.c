@@ -45,6 +45,8 @@ int row_try_put(row_world *w, unsigned place, const row_setting *s, const char *
     kv_op op = op_of(w, s);
 
     op.w = s->replicas;
+    if (w->with_context)
+        op.context = (kv_slice){w->context, w->context_len};
     return kv_put(db, KEY, strlen(KEY), value, strlen(value), &op, NULL);
 }
 
@@ -87,6 +89,10 @@ void row_get(row_world *w, unsigned place, const row_setting *s, const char *exp
     err = kv_get(db, KEY, strlen(KEY), &op, &r);
     if (r.count > 0)
         name_values(&r, text);
+    cr_assert_leq(r.context.len, sizeof w->context);
+    w->context_len = r.context.len;
+    if (r.context.len > 0)
+        memcpy(w->context, r.context.data, r.context.len);
     kv_result_free(&r);
     cr_assert(expected ? strcmp(text, expected) == 0 : err == KV_EUNAVAILABLE,
               "SEED=%llu: get at %u, %s: %s \"%s\", not \"%s\"", (unsigned long long)w->plan.seed,

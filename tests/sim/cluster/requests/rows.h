@@ -32,6 +32,9 @@ typedef struct row_world {
     uint32_t timeout_ms;                /* timeout of requests */
     unsigned machines[C1_MACHINES_MAX]; /* [place]: machine */
     const struct row_setting *shown;    /* reads the value after row_heal(); NULL: ONE */
+    uint8_t context[128];               /* that of the last get */
+    size_t context_len;
+    bool with_context; /* puts pass it */
 } row_world;
 
 /** A column of the manual. */
