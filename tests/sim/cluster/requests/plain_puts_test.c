@@ -1,7 +1,6 @@
 /*
- * Direct writes (coordinator/origin/origin_direct.c) in a cluster whose three nodes are all
- * replicas: they are not forwarded, and still replace each other as if one node had coordinated
- * them all.
+ * Puts without a context in a cluster whose three nodes are all replicas. They replace each other,
+ * at whichever nodes they are made (coordinator/write/write.h, 2).
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
@@ -100,32 +99,18 @@ static unsigned only_value(unsigned key)
     return value;
 }
 
-static uint64_t forwards(void)
+Test(plain_puts, a_put_at_any_replica_takes_two_round_trips, .init = begin, .fini = end)
 {
-    uint64_t sum = 0;
-
-    for (unsigned i = 0; i < MACHINES; i++)
-        sum += kvt_stats(db[i]).forwards;
-    return sum;
-}
-
-Test(direct, a_put_at_any_replica_takes_one_round_trip, .init = begin, .fini = end)
-{
-    uint64_t before = forwards();
-
     set_network(5 * MS, 5 * MS, 0);
     for (unsigned i = 0; i < KEYS * MACHINES; i++) {
         submit(i % MACHINES, i / MACHINES, i);
-        cr_assert_lt(await_all(), 12 * MS);
+        cr_assert_lt(await_all(), 22 * MS);
         kv_sim_run(sim, 20 * MS);
     }
-    cr_assert_eq(forwards(), before);
 }
 
-Test(direct, concurrent_puts_leave_one_value, .init = begin, .fini = end)
+Test(plain_puts, concurrent_puts_leave_one_value, .init = begin, .fini = end)
 {
-    uint64_t before = forwards();
-
     set_network(MS / 10, 3 * MS, 300000);
     for (unsigned round = 0; round < 40; round++) {
         for (unsigned i = 0; i < KEYS * MACHINES; i++) {
@@ -137,11 +122,10 @@ Test(direct, concurrent_puts_leave_one_value, .init = begin, .fini = end)
         for (unsigned key = 0; key < KEYS; key++)
             cr_assert_eq(only_value(key) / MACHINES, round);
     }
-    cr_assert_gt(forwards(), before, "no put has given way");
 }
 
 /* The third replica gets a put after its client has the answer, so its own next one is stale. */
-Test(direct, a_put_replaces_one_that_its_node_has_not_seen, .init = begin, .fini = end)
+Test(plain_puts, a_put_replaces_one_that_its_node_has_not_seen, .init = begin, .fini = end)
 {
     set_network(MS, MS, 0);
     for (unsigned i = 0; i < KEYS * 2 * MACHINES; i++) {
@@ -153,7 +137,7 @@ Test(direct, a_put_replaces_one_that_its_node_has_not_seen, .init = begin, .fini
 }
 
 /* Machine 0 puts a series, while the first put of it meets those of the other machines. */
-Test(direct, puts_of_one_node_keep_their_order_if_they_give_way, .init = begin, .fini = end)
+Test(plain_puts, puts_of_one_node_keep_their_order, .init = begin, .fini = end)
 {
     set_network(MS, MS, 0);
     for (unsigned key = 0; key < 4 * KEYS; key++) {
@@ -172,7 +156,7 @@ Test(direct, puts_of_one_node_keep_their_order_if_they_give_way, .init = begin, 
     }
 }
 
-Test(direct, a_silent_arbiter_delays_only_the_first_puts, .init = begin, .fini = end)
+Test(plain_puts, a_silent_issuer_delays_only_the_first_puts, .init = begin, .fini = end)
 {
     kv_sim_pause(sim, 1, 1);
     for (unsigned i = 0; i < 4 * KEYS; i++)
