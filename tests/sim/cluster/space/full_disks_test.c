@@ -102,12 +102,12 @@ static int put_or_commit(world *w, unsigned key, const kv_op *op, bool as_batch)
     return err;
 }
 
-/* A coordinator that has not yet failed to store a put on a full node may do so once. */
+/* An origin that has not yet failed to store a put on a full node may do so once. */
 static void write_one(world *w)
 {
     bool strong = w->c.policy.mode == KV_STRONG, possible;
     uint64_t begun_ns = kv_sim_now(w->c.sim), took_ns;
-    unsigned key = w->keys++;
+    unsigned key = w->keys++, able;
     kv_op op = KV_OP_INIT;
     char text[32], detail[KVI_ERROR_DETAIL_MAX];
     holders h;
@@ -119,11 +119,11 @@ static void write_one(world *w)
     took_ns = kv_sim_now(w->c.sim) - begun_ns;
     (void)snprintf(detail, sizeof detail, "%s", err ? kv_error_detail() : "");
     h = holders_of(w, name_of(key, "", text));
-    possible = h.primaries >= (strong ? 2u : op.w); /* reads would not ask a fallback replica */
+    able = h.primaries + (strong || op.flags & KV_PRIMARIES_ONLY ? 0 : h.fallbacks);
+    possible = able >= (strong ? 2u : op.w);
     w->uncertain += err == KV_EUNCERTAIN;
     C9_REQUIRE(&w->c,
-               possible ? err == KV_OK
-                        : err == KV_ENOSPC || (err == KV_EUNCERTAIN && h.primaries > 0),
+               possible ? err == KV_OK : err == KV_ENOSPC || (err == KV_EUNCERTAIN && able > 0),
                "with w = %u, flags %u, and space on %u primaries and %u others, a write is %s: %s",
                op.w, op.flags, h.primaries, h.fallbacks, kv_strerror(err), detail);
     C9_REQUIRE(&w->c, strong || w->uncertain <= w->c.nodes, "%u writes are uncertain: %s",
