@@ -1,7 +1,19 @@
 /* See simulation.h. */
 #include "sim/cluster/simulation.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "support/check.h"
+
+static kv_sim *logged; /* the last simulation that was created */
+
+static void print_event(void *user, int level, const char *line)
+{
+    (void)user;
+    (void)level;
+    fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(logged) / 1e9, line);
+}
 
 kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2)
 {
@@ -11,7 +23,9 @@ kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2)
     o.seed = seed;
     o.machines = machines;
     o.partitions_log2 = partitions_log2;
+    o.log = getenv("LOG") ? print_event : NULL;
     OK(kv_sim_new(&o, &sim));
+    logged = sim;
     return sim;
 }
 

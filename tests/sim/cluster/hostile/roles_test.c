@@ -138,9 +138,9 @@ static int weakest_for(const kvi_wire_message *m)
         KVI_WIRE_SURVEY,    KVI_WIRE_FEATURES, KVI_WIRE_IDENTIFY,     KVI_WIRE_RECEIPT,
         KVI_WIRE_FRAGMENT,  KVI_WIRE_INQUIRY,  KVI_WIRE_FRAGMENT_ACK, KVI_WIRE_PROGRESS_ASK,
         KVI_WIRE_PROXY_GET, KVI_WIRE_WATCH,    KVI_WIRE_HISTORY,      KVI_WIRE_REVERSE_SURVEY};
-    static const enum kvi_wire_kind writer[] = {KVI_WIRE_FORWARD, KVI_WIRE_FORWARD_WITNESSED,
-                                                KVI_WIRE_FINISH,  KVI_WIRE_CLAIM,
-                                                KVI_WIRE_APPLY,   KVI_WIRE_KEEP_ANSWER};
+    static const enum kvi_wire_kind writer[] = {
+        KVI_WIRE_FORWARD, KVI_WIRE_FORWARD_WITNESSED, KVI_WIRE_FINISH, KVI_WIRE_CLAIM,
+        KVI_WIRE_APPLY,   KVI_WIRE_KEEP_ANSWER,       KVI_WIRE_PREPARE};
 
     for (size_t i = 0; i < sizeof reader / sizeof *reader; i++)
         if (m->kind == reader[i])

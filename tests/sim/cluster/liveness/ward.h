@@ -1,6 +1,8 @@
 /*
  * A simulated cluster with one keyspace and a client, for the checks of nodes that are sick but
  * alive. The client is the machine after the last node.
+ *
+ * LOG=1 prints the logs of the machines, with the decisions about each request.
  */
 #ifndef KVT_SIM_LIVENESS_WARD_H
 #define KVT_SIM_LIVENESS_WARD_H
@@ -71,7 +73,7 @@ static inline void ward_open(ward *w, unsigned i)
     o.start = i || w->db[i] ? KV_JOIN : KV_CREATE;
     o.seeds = SEED_NODES;
     o.seed_count = o.start == KV_JOIN ? 2 : 0;
-    o.flags = i >= w->nodes ? KV_CLIENT : 0;
+    o.flags = (i >= w->nodes ? KV_CLIENT : 0) | (getenv("LOG") ? KV_LOG_REQUESTS : 0);
     o.policy = i >= w->nodes ? NULL : &w->policy;
     o.zone = w->zones ? ZONES[i % w->nodes % 3] : NULL;
     o.memory = w->memory;

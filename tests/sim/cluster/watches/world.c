@@ -17,7 +17,6 @@ static unsigned loss_of(const kvi_wire_message *m)
     case KVI_WIRE_READ:
     case KVI_WIRE_SURVEY:
         return WATCH_LOSE_READS;
-    case KVI_WIRE_OFFER:
     case KVI_WIRE_APPLY:
     case KVI_WIRE_TREE:
     case KVI_WIRE_TREE_ANSWER:
