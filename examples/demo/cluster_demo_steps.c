@@ -227,7 +227,7 @@ bool step_restart_node(story *s)
 }
 
 /** Separates each node from all others, so that it can answer only from its own replica. If the
- *  coordinator of a write was killed, the third replica may have missed the write without a hint.
+ *  origin of a write was killed, the third replica may have missed the write without a hint.
  *  Reading from all replicas finds and repairs such records. */
 static bool verify_replicas(story *s)
 {
