@@ -173,7 +173,7 @@ static void leave_lane(kvi_jobs *jobs, kvi_request *request, int err)
     const kvi_lane_load load = {jobs->waiting > 0, kvi_cluster_has_queue(c), c->load.distance_ns};
     bool done = err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN && err != KV_ECANCELED;
 
-    if (done && err != KV_EBUSY && request->call == KVI_REQUEST_GET)
+    if (done && err != KV_EBUSY && kvi_request_returns_value(request))
         jobs->answer_bytes = (3 * jobs->answer_bytes + request->object.len) / 4;
     if (err == KV_OK && request->call == KVI_REQUEST_TOUCH)
         jobs->touched_bytes = (3 * jobs->touched_bytes + request->touched_bytes) / 4;

@@ -106,7 +106,7 @@ struct kvi_jobs {
     kvi_list queues[KVI_JOBS_QUEUES];
     uint32_t waiting; /* number of waiters in all queues */
     uint64_t last_turn;
-    size_t answer_bytes;    /* the usual size of the object that a get returns */
+    size_t answer_bytes;    /* the usual size of the object that a request returns */
     size_t touched_bytes;   /* the usual size of the value that kv_touch() rewrites */
     uint64_t stuck_poll_ns; /* the earliest time to search again for stuck requests */
     /* The requests that began before this time have waited while the cluster served none. */

@@ -320,8 +320,8 @@ static void check_refusal_of_reads(uint8_t mode, uint8_t call, int answer)
     for (unsigned i = 1; i <= MANY; i++)
         answered += codes[i] == answer;
     cr_assert_geq(answered, MEMORY / 4 / LARGE);
-    /* Admission does not know that writes will return values, so more of them are in flight. */
-    cr_assert_leq(answered, call == KV_REQUEST_GET ? MEMORY / 4 / LARGE + 1 : MEMORY / 2 / LARGE, "%u of call %u in mode %u", answered, call, mode);
+    cr_assert_leq(answered, call == KV_REQUEST_GET ? MEMORY / 4 / LARGE + 1 : MEMORY / 2 / LARGE,
+                  "%u of call %u in mode %u", answered, call, mode);
     cr_assert_eq(answered + refused, MANY);
     end();
 }
