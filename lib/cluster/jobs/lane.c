@@ -91,6 +91,9 @@ KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now
     base_ns = kvi_max_u64(load.distance_ns, l->base_ns);
     l->target_ns = target_ns(r, base_ns);
     factor = factor_of(l, base_ns, now_ns);
+    /* The mean of a burst is half its size. Without a queue, all of it has met the latency. */
+    if (!queued && took_ns <= 1.25 * (double)l->base_ns && base_ns < 4 * load.distance_ns)
+        weight = (double)kvi_recent_greatest(&l->used, now_ns, 0);
     fitting = (uint64_t)(weight * (factor < most ? factor : most));
     if (factor < 1) {
         l->window = kvi_min_u64(l->window, kvi_max_u64(fitting, l->window / GROWTH_MAX + 1));
