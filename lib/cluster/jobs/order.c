@@ -9,7 +9,10 @@
 #include "cluster/jobs/context.h"
 #include "system/base/error.h"
 
-#define POLL_NS (25 * KVI_MS_NS) /* how often a blocking call checks whether results are full */
+/* How often a blocking call checks whether results are full. */
+#define POLL_NS            (25 * KVI_MS_NS)
+/* A write ends the gets before it after so many times its patience. It is refused after four. */
+#define GIVE_WAY_PATIENCES 3u
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
 {
@@ -145,6 +148,12 @@ static void request_done(kvi_request *r)
     kvi_turn *t = r->ordered.turn;
     kvi_key_order *o = order_of(t);
 
+    if (KVI_UNLIKELY(t->gives_way) && r->err == KV_ECANCELED) {
+        r->err = KV_EUNAVAILABLE;
+        (void)snprintf(
+            r->detail, sizeof r->detail, "%s",
+            "too few replicas have answered before a later write of the key had to begin");
+    }
     t->unanswered = r->err == KV_EUNAVAILABLE || r->err == KV_EUNCERTAIN ||
                     (r->err == KV_EBUSY && o->hurried != t);
     end_replaced(t);
@@ -238,6 +247,34 @@ static bool is_advancing(kvi_turn *t)
            c->now_ns - head->started_ns < kvi_turn_patience_ns(t);
 }
 
+static uint64_t give_way_ns(const kvi_turn *t)
+{
+    const kvi_cluster *c = t->job.cluster;
+
+    return t->writes && !t->is_range && kvi_cluster_serves(c) && !kvi_cluster_is_strong(c, t->space)
+               ? t->entered_ns + GIVE_WAY_PATIENCES * kvi_turn_patience_ns(t)
+               : KVI_NEVER;
+}
+
+/* Ends the slow gets that a write waits for (order.h, 6). Those that wait for admission stay. */
+KVI_COLD static void end_slow_gets(kvi_turn *t)
+{
+    uint64_t now_ns = t->job.cluster->now_ns;
+
+    for (kvi_turn *get = kvi_turn_head(t);
+         get && get->started && get->request && get->request->call == KVI_REQUEST_GET;
+         get = kvi_turn_next(get)) {
+        kvi_job *job = get->request->state;
+
+        if (job && !job->canceled && get->request->place.lane &&
+            now_ns - get->request->place.entered_ns >=
+                kvi_max_u64(kvi_turn_patience_ns(t), kvi_turn_patience_ns(get))) {
+            get->gives_way = job->canceled = true;
+            kvi_job_wake(job, now_ns);
+        }
+    }
+}
+
 /* Returns when a turn that waits is due again, unless its obstacles go earlier. */
 static uint64_t next_ns(const kvi_turn *t)
 {
@@ -246,6 +283,7 @@ static uint64_t next_ns(const kvi_turn *t)
 
     if (t->blocker && now_ns < patient_ns)
         next = kvi_min_u64(next, patient_ns);
+    next = kvi_min_u64(next, kvi_max_u64(give_way_ns(t), now_ns + kvi_turn_patience_ns(t) / 4 + 1));
     return kvi_turn_is_blocking(t) ? kvi_min_u64(next, now_ns + POLL_NS) : next;
 }
 
@@ -268,6 +306,8 @@ static void due(kvi_job *job)
     } else if (t->obstacles == 0) {
         start(last_put(t));
     } else {
+        if (job->cluster->now_ns >= give_way_ns(t))
+            end_slow_gets(t);
         kvi_job_wake(job, next_ns(t));
     }
     if (!kvi_list_empty(&o->blocked))

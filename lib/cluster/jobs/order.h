@@ -20,6 +20,8 @@
  *    write still runs, and fails likewise in place of returning the current value.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
+ * 6. Outside strong keyspaces, fallback replicas take a write even while gets lack replicas. So if
+ *    a write would be refused behind such gets, they fail with KV_EUNAVAILABLE instead.
  *
  * The functions never block, and run on the node's owner thread.
  */

@@ -52,6 +52,7 @@ struct kvi_turn {
     bool unanswered;         /* the request has ended without an answer of the cluster */
     bool follows_unanswered; /* that is true of a turn that this one has waited for */
     bool alone;              /* the put that was to replace this one has failed */
+    bool gives_way;          /* this get was canceled, so that a later write can go on */
     uint32_t count;
     kvi_turn_place places[];
 };
