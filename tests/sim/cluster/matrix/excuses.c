@@ -106,11 +106,12 @@ static bool is_in_the_way(const c11_call *earlier, bool reads, const c11_call *c
 }
 
 /* Calls on one key take effect in their order. So while a read waits for two primaries, either it
- * or the calls that follow it must give up. */
-static bool follows_stuck_read(const c11_run *r, const c11_call *call)
+ * or the calls that follow it must give up. A get gives way to a write that need not read. */
+static bool follows_stuck_read(const c11_run *r, const c11_call *call, bool reads)
 {
     for (const c11_read *read = r->reads; read < r->reads + r->read_count; read++)
-        if (read->source <= C11_ITERATOR && is_in_the_way(&read->call, true, call))
+        if (read->source <= C11_ITERATOR &&
+            is_in_the_way(&read->call, reads || read->source == C11_ITERATOR, call))
             return true;
     for (const c11_write *w = r->writes; w < r->writes + r->write_count; w++)
         if (is_in_the_way(&w->call, w->deletes != 0, call))
@@ -125,7 +126,7 @@ bool c11_may_fail(const c11_run *r, const c11_call *call, bool reads)
 {
     if (!has_quorum(r, call))
         return true;
-    if (call->err == KV_EBUSY ? !follows_stuck_read(r, call)
+    if (call->err == KV_EBUSY ? !follows_stuck_read(r, call, reads)
                               : !reads || (call->err != KV_EUNAVAILABLE && call->err != KV_EIO))
         return false;
     return r->cell.fault_count == 2 && call->ended_ns >= r->spans[0].from_ns &&
