@@ -104,11 +104,24 @@ test("a write to a node that hangs is uncertain, and one without a cluster is no
         [path.join(__dirname, "programs.js"), "serves", newLocation(), listen],
         { stdio: ["pipe", "inherit", "inherit"] });
     t.teardown(() => node.kill("SIGKILL") && once(node, "exit"));
-    await whenAvailable(() => db.put("key", "1"));
-    node.kill("SIGSTOP");
+    const putUntilFailure = async (_, i) => {
+        let failure;
+        while (!failure) {
+            failure = await db.put(`key${i}`, "2").catch((thrown) => thrown);
+        }
+        return failure;
+    };
+    // Only a write in its second phase is uncertain, so each round stops the node a little later.
     let error;
-    while (!error) {
-        error = await db.put("key", "2").catch((failure) => failure);
+    for (let round = 1; !error; round++) {
+        node.kill("SIGCONT");
+        await whenAvailable(() => db.put("key", "1"));
+        const failures = Promise.all(Array.from({ length: 16 }, putUntilFailure));
+        for (let i = 0; i < round; i++) {
+            await whenAvailable(() => db.get("key"));
+        }
+        node.kill("SIGSTOP");
+        error = (await failures).find((failure) => failure.code === "KV_EUNCERTAIN");
     }
     t.same([error.code, error.acks], ["KV_EUNCERTAIN", 0]);
 });
