@@ -11,7 +11,7 @@
 
 /* How often a blocking call checks whether results are full. */
 #define POLL_NS            (25 * KVI_MS_NS)
-/* A write ends the gets before it after so many times its patience. It is refused after four. */
+/* A waiting write cancels slow gets after this many eighths of its timeout (order.h, 6). */
 #define GIVE_WAY_PATIENCES 3u
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
