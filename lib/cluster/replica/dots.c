@@ -3,6 +3,8 @@
  */
 #include "cluster/replica/dots.h"
 
+#include "cluster/replica/register.h"
+
 #define ACTORS_MANY 8u /* from this number of actors on, rule 3 applies to a key */
 
 typedef struct pending_dot {
@@ -14,6 +16,9 @@ void kvi_dots_init(kvi_dots *d, const kvi_mem *mem, kvi_cluster *cluster)
 {
     d->mem = mem;
     d->cluster = cluster;
+    /* Strong keys store this session's ballots under the first birth numbers. A pending dot of such
+     * an actor would seem to be stored as soon as a ballot is. */
+    cluster->next_birth = kvi_max_u64(cluster->next_birth, KVI_REGISTER_PROMISED);
     kvi_map_init(&d->by_birth, mem);
     kvi_list_init(&d->by_age);
 }

@@ -3,6 +3,7 @@
  */
 #include "cluster/replica/dots.h"
 
+#include "cluster/replica/register.h"
 #include "unit/cluster/vclock/objects.h"
 
 #define DOTS_TEST(name) Test(replica_dots, name, .init = begin, .fini = end)
@@ -103,6 +104,18 @@ DOTS_TEST(a_dot_is_pending_until_the_store_has_it)
     cr_assert_eq(kvi_map_count(&dots.by_birth), 1);
     report_update(KV_OK);
     cr_assert_eq(kvi_map_count(&dots.by_birth), 0);
+}
+
+DOTS_TEST(a_ballot_of_a_strong_key_ends_no_pending_dot)
+{
+    kvi_dot first = store(blind()), second = after(first);
+    kvi_dot ballots[] = {dot_of(SESSION, KVI_REGISTER_ACCEPTED, 1000),
+                         dot_of(SESSION, KVI_REGISTER_PROMISED, 1000)};
+    kvi_update_item item = {.object.seen = {.entries = ballots, .count = 2}};
+
+    cr_assert(follows(second, first));
+    kvi_dots_updated(&dots, &(kvi_update){.items = &item, .count = 1});
+    cr_assert(is_new(after(first)), "a concurrent write would replace the pending one");
 }
 
 DOTS_TEST(conflicts_do_not_add_actors_for_ever)
