@@ -5,8 +5,9 @@
  * 1. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
  *    woken, and ask for it again, without end. It may wait for a running flush (disk_space.h, 8).
  * 2. A close abandons the running compaction. But if compactions have been due ever since the open,
- *    it completes one, and goes on while level 0 would stall writers. Otherwise short sessions
- *    would begin the same work for ever.
+ *    and the session has added a table by its writes, it completes one, and goes on while level 0
+ *    would stall writers. Otherwise short sessions would begin the same work for ever. One that
+ *    lacks disk space, or the newest secret, completes one even without writes.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/background/compact.h"
@@ -157,9 +158,12 @@ void kvi_lsm_compact_run(void *lsm)
 
 void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
 {
-    bool lacks_files = kvi_lsm_disk_space_lacks_files(l) && atomic_load(&l->stats.flushes) > 0;
-    bool due = begun || l->conversion.overdue || lacks_files ||
-               atomic_load(&l->level0_count) >= l->shape.level0_compact;
+    bool flushed = atomic_load(&l->stats.flushes) > 0;
+    bool lacks_files = kvi_lsm_disk_space_lacks_files(l) && flushed;
+    bool owes = kvi_lsm_disk_space_is_low(l) ||
+                (flushed && (!l->log || atomic_load(&l->stats.log_bytes) > 0));
+    bool due = l->conversion.overdue || lacks_files ||
+               (owes && (begun || atomic_load(&l->level0_count) >= l->shape.level0_compact));
 
     l->caught_up &= !lacks_files; /* the last flush has taken a file (disk_space.h, 15) */
     if (l->caught_up || l->read_only || l->ephemeral)

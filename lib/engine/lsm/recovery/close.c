@@ -5,6 +5,9 @@
  *
  * The contents of the manifest and of the log are also in memory. So if another program has taken
  * one of these files away, or the manifest was found damaged, they are written to new files.
+ *
+ * Each later open would replay the writes that are only in the log, and a read-only one could never
+ * flush them. So they are flushed now if that costs about as much as one replay.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
@@ -13,6 +16,9 @@
 #include "engine/lsm/recovery/recover.h"
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
+
+#define REPLAY_MAX \
+    ((size_t)256 << 10) /* bytes of a memtable; fewer are not worth a flush's syncs */
 
 static void deinit_state(kvi_lsm *l)
 {
@@ -139,6 +145,15 @@ static int give_up_log(kvi_lsm *l)
     return r < 0 || kvi_list_empty(&l->segments) ? r : kvi_lsm_install_numbers(l);
 }
 
+/** Returns whether the next open would replay much of the log, and a flush can prevent that. A
+ *  flush in a close cannot keep to a write rate. */
+static bool leaves_long_replay(kvi_lsm *l)
+{
+    return l->room.followed && l->rate_limit.rate == 0 &&
+           (l->imm_count > 0 || kvi_memtable_claimed(l->active) > REPLAY_MAX) &&
+           !kvi_lsm_disk_space_is_low(l) && atomic_load(&l->level0_count) < l->shape.level0_stall;
+}
+
 /** Makes all writes durable: syncs the log. If there is none, or if it is in doubt, flushes all
  *  memtables. */
 static int sync_writes(kvi_lsm *l)
@@ -147,7 +162,7 @@ static int sync_writes(kvi_lsm *l)
         bool synced = atomic_load(&l->synced_seq) == atomic_load(&l->published);
         int r = synced ? kvi_lsm_check_broken(l) : kvi_lsm_sync_published(l);
 
-        if (r == KV_OK && kvi_lsm_log_rest_for_close(l))
+        if (r == KV_OK && (kvi_lsm_log_rest_for_close(l) || leaves_long_replay(l)))
             (void)!flush_all(l); /* if that fails, the log keeps the writes */
         if (r != KV_ENOSPC)
             return r;
