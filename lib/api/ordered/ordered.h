@@ -33,6 +33,11 @@ int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_vis
 
 int kvi_api_ordered_delete_range(const kv *db, const kv_range *range, const kv_op *op,
                                  kv_result *receipt) KVI_NODISCARD;
+
+/** Deletes the keys of a range one by one, if that is cheaper than a range tombstone. *last_seq is
+ *  what a sync must cover. KVI_AGAIN: nothing was written, and the range needs its tombstone. */
+int kvi_api_ordered_delete_short(kvi_api_store *s, const kvi_lsm_bounds *b, bool synced,
+                                 uint64_t *last_seq) KVI_NODISCARD;
 extern const struct kvi_api_batch_ops kvi_api_ordered_batches;
 
 #endif

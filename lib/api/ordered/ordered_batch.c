@@ -10,7 +10,7 @@
 #include "api/wait.h"
 #include "system/base/error.h"
 
-/** Writes the range tombstone, unless the range is empty. */
+/** Deletes the keys, or writes a range tombstone. */
 static int write_range(const kv *db, const kvi_lsm_bounds *b, uint8_t durability)
 {
     const kvi_lsm_op entry = {KVI_KIND_DELETE_RANGE, b->from, b->to, 0};
@@ -19,7 +19,9 @@ static int write_range(const kv *db, const kvi_lsm_bounds *b, uint8_t durability
 
     if (kvi_slice_eq(b->from, b->to))
         return KV_OK;
-    err = kvi_api_write(db->store, &w);
+    err = kvi_api_ordered_delete_short(db->store, b, w.synced, &w.last_seq);
+    if (err == KVI_AGAIN)
+        err = kvi_api_write(db->store, &w);
     return !err && durability == KV_DISK ? kvi_api_sync(db->store, w.last_seq) : err;
 }
 

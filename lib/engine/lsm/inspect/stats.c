@@ -35,6 +35,16 @@ static uint64_t count_ranges(const kvi_lsm_view *v)
     return count;
 }
 
+bool kvi_lsm_has_many_ranges(kvi_lsm *l)
+{
+    uint64_t count;
+
+    kvi_os_mutex_lock(&l->write_lock);
+    count = count_ranges(atomic_load(&l->view));
+    kvi_os_mutex_unlock(&l->write_lock);
+    return 2 * count >= l->shape.ranges_memtable;
+}
+
 uint64_t kvi_lsm_size(kvi_lsm *l)
 {
     const kvi_lsm_view *v;

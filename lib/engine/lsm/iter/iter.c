@@ -192,6 +192,11 @@ static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
     return it->c->ops->seek(it->c, kvi_buf_slice(&it->key), tag);
 }
 
+void kvi_lsm_iter_limit_skips(kvi_lsm_iter *it, uint32_t most)
+{
+    it->skips_left = most + 1;
+}
+
 /* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still
  * be on that key. */
 static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
@@ -200,6 +205,8 @@ static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 
     if (err)
         return err;
+    if (KVI_UNLIKELY(it->skips_left > 0) && --it->skips_left == 0)
+        return kvi_error_set(KV_ETOOBIG, "the range has too many deleted keys");
     *passing = !stretch_add(it, false);
     if (*passing)
         return pass(it, 0, passed);

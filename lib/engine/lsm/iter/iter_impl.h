@@ -85,6 +85,7 @@ struct kvi_lsm_iter {
     uint64_t entry_seq;
     int64_t now_ms; /* the time by which it judges expiry, if now_known */
     bool now_known;
+    uint32_t skips_left; /* one more than the deleted keys that it may still skip; 0: any number */
     kvi_lsm_iter_stretch stretch;
     kvi_lsm_span span;
 };
