@@ -39,6 +39,14 @@ void kvi_lsm_read_cost_charge(kvi_lsm *l, uint64_t bytes)
         kvi_lsm_task_request(&l->compact_task);
 }
 
+void kvi_lsm_read_cost_decoded(void *lsm)
+{
+    kvi_lsm *l = lsm;
+
+    if (!l->read_only)
+        kvi_lsm_task_request(&l->compact_task);
+}
+
 /* Concurrent calls may lose an update, which only delays the flush. */
 void kvi_lsm_read_cost_charge_memtable(kvi_lsm *l, uint64_t bytes)
 {

@@ -33,6 +33,9 @@
 
 #define KVI_VERSION_FILE_POINTS 64u
 
+/* Huffman codes cost this many reads of a block about as much time as rewriting it takes. */
+#define KVI_VERSION_FILE_DECODINGS 3u
+
 /** The part of a table that range tombstones hide (lsm/background/range_estimate.h). */
 typedef struct kvi_version_hidden {
     uint64_t seq;        /* sequence of the newest range tombstone that is included */
@@ -70,8 +73,10 @@ struct kvi_version_file {
      * Only the compaction task uses this field. */
     uint64_t checked;
     uint8_t splits; /* splits of its data since a merge or the open (policy/table_size.h, 7) */
-    bool has_compression; /* known to use this session's compression; for the compaction task */
-    bool stale_at_once;   /* it was stale when it was written; for the compaction task */
+    bool has_compression;     /* known to use this session's compression; for the compaction task */
+    bool loose;               /* it is larger for the sake of readers (COMPACTION.md); the same */
+    bool stale_at_once;       /* it was stale when it was written; for the compaction task */
+    _Atomic uint64_t decoded; /* by this session's readers: see kvi_sst_table_count_decoding() */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
@@ -99,6 +104,12 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
                                        kvi_version_obsolete_fn *on_obsolete, void *user);
 void kvi_version_file_ref(kvi_version_file *f);
 void kvi_version_file_unref(kvi_version_file *f);
+
+/** Returns the value of `decoded` at which readers have paid for a rewrite of the table. */
+static inline uint64_t kvi_version_file_decoded_limit(const kvi_version_file *f)
+{
+    return KVI_VERSION_FILE_DECODINGS * f->size;
+}
 
 static inline bool kvi_version_files_overlap(const kvi_version_file *a, const kvi_version_file *b)
 {

@@ -194,6 +194,7 @@ int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handl
         return err;
     }
     b->len = form->raw_len;
+    b->huffman = kvi_sst_has_huffman_codes(form->payload);
     *out = b;
     return KV_OK;
 }

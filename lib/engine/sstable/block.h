@@ -51,6 +51,7 @@ struct kvi_sst_block {
     _Atomic uint32_t refs;
     /* The fields that a cache hit uses are adjacent, directly before the data. */
     _Atomic uint8_t freq; /* requests since the block was queued, up to a small maximum */
+    bool huffman;         /* it was stored with Huffman codes */
     uint32_t len;         /* length of data */
     uint8_t data[];       /* the decompressed payload */
 };

@@ -308,6 +308,16 @@ int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice p
     return err;
 }
 
+bool kvi_sst_has_huffman_codes(kvi_slice packed)
+{
+    enum { BLOCK_HEAD = 3, COMPRESSED = 2 }; /* RFC 8878: the type of a block, and of literals */
+    size_t at = ZSTD_frameHeaderSize(packed.data, packed.len);
+    const uint8_t *bytes = packed.data;
+
+    return !ZSTD_isError(at) && at + BLOCK_HEAD < packed.len &&
+           (bytes[at] >> 1 & 3) == COMPRESSED && (bytes[at + BLOCK_HEAD] & 3) == COMPRESSED;
+}
+
 /* Decompresses packed to at most *len bytes, and sets *len to their number. */
 static int unpack(unpacker *u, kvi_slice packed, uint8_t *out, size_t *len)
 {

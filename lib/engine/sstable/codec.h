@@ -58,6 +58,10 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
     return ((uint64_t)packed_len / 4 + 1) * ((uint64_t)128 << 10);
 }
 
+/** Returns whether a frame begins with Huffman codes, which KV_COMPRESS_FAST does not write. Their
+ *  table takes half of the time to decompress a small block. */
+bool kvi_sst_has_huffman_codes(kvi_slice packed);
+
 /** Decompresses packed to exactly raw_len bytes. KV_ECORRUPT: the data is malformed or has another
  *  length; the caller, which knows the file, sets the detail. KV_ENOMEM. */
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)

@@ -18,6 +18,9 @@
 #define HITS_MAX  16u
 #define HITS_MOST 8u
 
+/* In a larger block, the table of the Huffman codes is a small part of the work. */
+#define SMALL_BLOCK 16384u
+
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
 {
     if (t->pieces)
@@ -180,6 +183,23 @@ static kvi_slice mapped_block(const kvi_sst_table *t, kvi_sst_handle at)
     return kvi_slice_of(bytes, len);
 }
 
+void kvi_sst_table_count_decoding(kvi_sst_table *t, _Atomic uint64_t *bytes, uint64_t limit)
+{
+    t->decoded = bytes;
+    t->decoded_limit = limit;
+}
+
+static void count_decoding(const kvi_sst_table *t, kvi_sst_handle at, const kvi_sst_block *b)
+{
+    uint64_t before;
+
+    if (!b->huffman || b->len > SMALL_BLOCK || !t->decoded)
+        return;
+    before = atomic_fetch_add_explicit(t->decoded, at.len, memory_order_relaxed);
+    if (before < t->decoded_limit && before + at.len >= t->decoded_limit)
+        t->ctx->decoded_often(t->ctx->user);
+}
+
 /* Reads a block that the cache lacks, and offers it to the cache. mapped: its stored bytes, or
  * none. */
 static int read_and_offer(const kvi_sst_table *t, const kvi_sst_place *p, kvi_slice mapped,
@@ -192,9 +212,11 @@ static int read_and_offer(const kvi_sst_table *t, const kvi_sst_place *p, kvi_sl
                                    mapped, out);
     else
         err = memory_only ? read_block_at_once(t, p->at, out) : read_block(t, p->at, ahead, out);
-    if (!err)
-        kvi_sst_cache_put(t->ctx->cache, t->file_no, p->at.offset, p->slot, *out);
-    return err;
+    if (err)
+        return err;
+    count_decoding(t, p->at, *out);
+    kvi_sst_cache_put(t->ctx->cache, t->file_no, p->at.offset, p->slot, *out);
+    return KV_OK;
 }
 
 int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool memory_only,
@@ -262,11 +284,15 @@ static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_ss
     err = kvi_sst_block_check(ctx, t->file_no, p->at.offset, KVI_SST_DATA, mapped, &stored);
     if (err)
         return err;
-    if (stored.compression != KVI_SST_PLAIN)
-        return kvi_sst_block_unpack(ctx, t->file_no, p->at, KVI_SST_DATA, KVI_BUDGET_CACHE, &stored,
-                                    out);
-    *raw = stored.payload;
-    return KV_OK;
+    if (stored.compression == KVI_SST_PLAIN) {
+        *raw = stored.payload;
+        return KV_OK;
+    }
+    err =
+        kvi_sst_block_unpack(ctx, t->file_no, p->at, KVI_SST_DATA, KVI_BUDGET_CACHE, &stored, out);
+    if (!err)
+        count_decoding(t, p->at, *out);
+    return err;
 }
 
 /* Like kvi_sst_table_block(), for a get. raw: as in block_in_place(). */

@@ -43,6 +43,10 @@ int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64
  *  From then on, single short blocks and pieces that may enter the cache are read from the mapping,
  *  unless the reader must not wait. Such a read can raise SIGBUS (os/fs.h). */
 void kvi_sst_table_map(kvi_sst_table *t);
+/** From now on, adds to *bytes the stored length of each small data block with Huffman codes that a
+ *  reader decompresses, unless it bypasses the cache. Called before other threads use the table.
+ *  *bytes must outlive it. */
+void kvi_sst_table_count_decoding(kvi_sst_table *t, _Atomic uint64_t *bytes, uint64_t limit);
 /** NULL is allowed. */
 void kvi_sst_table_close(kvi_sst_table *t);
 

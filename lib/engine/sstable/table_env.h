@@ -38,6 +38,9 @@ typedef struct kvi_sst_env {
      * epoch, while no lock of this module is held. Must keep the thread's error detail. NULL: not
      * reported. */
     void (*damaged)(void *user, uint64_t file_no);
+    /* Called when a count of kvi_sst_table_count_decoding() reaches its limit, under the same
+     * conditions as `damaged`. */
+    void (*decoded_often)(void *user);
     /* Returns the length of a key's internal prefix, which error details omit. NULL: keys have
      * none. */
     size_t (*internal_prefix_len)(kvi_slice key);

@@ -56,6 +56,8 @@ struct kvi_sst_table {
     /* NULL: the table is open whole. Otherwise it has no index_block, index and filter. */
     kvi_sst_pieces *pieces;
     const struct kvi_os_map_ops *mapping; /* NULL: only calls read the file */
+    _Atomic uint64_t *decoded;            /* see kvi_sst_table_count_decoding(); may be NULL */
+    uint64_t decoded_limit;
 };
 
 /** Returns the address of these bytes in the table's mapping, or NULL if a call must read them. */

@@ -15,6 +15,11 @@
 /* Size of a store, in memory budgets, up to which its indexes may take twice the memory. */
 #define HALF_BLOCKS_BUDGETS 16u
 #define FLUSH_LEVEL_MAX     3 /* higher levels of zstd are slower than a writer */
+#define LOOSEN_LEVEL        1 /* a program that sets a higher level prefers size to speed */
+/* A store in memory compresses new tables from 1 / PLAIN_PART of its budget on. Below that, the
+ * cache has space for a second copy of them. From 1 / FULL_PART on, it compresses the old ones. */
+#define PLAIN_PART          3u
+#define FULL_PART           2u
 
 /* Records are kept apart from their copies (keyspace.h, 4). The copies are kept apart from the
  * filter: if both were lost, a get of a record in an older table could fail for both keys. */
@@ -46,11 +51,11 @@ static bool has_space_for_speed(const kvi_lsm *l)
 }
 
 /** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
- *  compressed blocks have half the size if each put needs a get, too, and in a store that
+ *  compressed blocks have half the size if each put needs a get, too, and in a store or table that
  *  prefers speed to size. */
-static uint32_t block_bytes(const kvi_lsm *l, int compression)
+static uint32_t block_bytes(const kvi_lsm *l, int compression, bool loose)
 {
-    bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST;
+    bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST || loose;
     bool half = compression != KV_COMPRESS_NONE && for_speed && has_space_for_speed(l) &&
                 atomic_load(&l->disk_space.used) / HALF_BLOCKS_BUDGETS < l->budget->limit;
 
@@ -60,7 +65,8 @@ static uint32_t block_bytes(const kvi_lsm *l, int compression)
 static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compression,
                        kvi_os_file *file)
 {
-    const kvi_sst_builder_options options = {number, block_bytes(l, compression), compression};
+    const kvi_sst_builder_options options = {number, block_bytes(l, compression, o->loose),
+                                             compression};
     int r = kvi_sst_builder_new(&l->sst, &options, file, &o->builder);
 
     /* A small disk is there to be filled, and padding would stay when it is. */
@@ -69,7 +75,7 @@ static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compr
     return r;
 }
 
-static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted)
+static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted, bool loose)
 {
     /* In memory, level 0 is compacted too soon for compression to pay. */
     int compression = level == 0 && l->ephemeral ? KV_COMPRESS_NONE : wanted;
@@ -77,6 +83,7 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);
+    o->loose = loose;
     r = kvi_new_file_create(l->dir, number, &o->file);
     if (r < 0)
         return r;
@@ -103,7 +110,7 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
 
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
-    return open_output(o, l, level, l->compression);
+    return open_output(o, l, level, l->compression, false);
 }
 
 /** Returns whether the running compaction may write more than it reads, which no reserve covers. */
@@ -119,14 +126,39 @@ int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
     bool fast = l->compression != KV_COMPRESS_NONE && may_grow(l);
 
-    return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression);
+    return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression, false);
+}
+
+int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
+{
+    return open_output(o, l, level, l->ephemeral ? KV_COMPRESS_NONE : KV_COMPRESS_FAST, true);
+}
+
+uint64_t kvi_lsm_output_loosen_bytes(const kvi_lsm *l)
+{
+    uint64_t share = atomic_load(&l->disk_space.left) / GROWTH_MAX;
+
+    if (l->compression != LOOSEN_LEVEL || !has_space_for_speed(l) || atomic_load(&l->room.tight))
+        return 0;
+    return share - kvi_min_u64(share, atomic_load(&l->disk_space.reserve));
+}
+
+bool kvi_lsm_output_stays_plain(const kvi_lsm *l)
+{
+    return l->ephemeral && l->compression != KV_COMPRESS_NONE &&
+           atomic_load(&l->disk_space.used) < l->budget->limit / PLAIN_PART;
+}
+
+bool kvi_lsm_output_fills_memory(const kvi_lsm *l)
+{
+    return l->ephemeral && atomic_load(&l->disk_space.used) > l->budget->limit / FULL_PART;
 }
 
 int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l, bool alone)
 {
     bool fast = l->compression != KV_COMPRESS_NONE && (!alone || l->compression > FLUSH_LEVEL_MAX);
 
-    return open_output(o, l, 0, fast ? KV_COMPRESS_FAST : l->compression);
+    return open_output(o, l, 0, fast ? KV_COMPRESS_FAST : l->compression, false);
 }
 
 void kvi_lsm_output_pause_compression(kvi_lsm_output *o, bool paused)
@@ -253,6 +285,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     f->value_seq_max = o->value_seq_max;
     f->new_keys = o->work == KVI_LSM_BUILDING_INGESTION ? f->entries : 0;
     f->has_compression = o->compression == l->compression && !o->was_paused;
+    f->loose = o->loose;
     if (o->compression != KV_COMPRESS_NONE)
         f->plain_size = built.raw_bytes + built.entries * (KVI_SST_SLOT_LEN + KVI_SST_ENTRY_MIN);
     f->read_cost_before = atomic_load(&l->read_cost);

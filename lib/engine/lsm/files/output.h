@@ -23,6 +23,7 @@ typedef struct kvi_lsm_output {
     kvi_os_file *file;
     kvi_os_file null_file; /* takes the bytes of a dry run; its file number is 0 */
     int compression;
+    bool loose;              /* as in kvi_version_file */
     bool paused, was_paused; /* compression is paused now, or was at some time */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
@@ -36,6 +37,17 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
 /** Like kvi_lsm_output_open(), for a compaction's table above older data, which will be rewritten.
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+
+/** Like kvi_lsm_output_open(), for a table that readers get faster: one with KV_COMPRESS_FAST and
+ *  small blocks on a disk, and one without compression in memory. */
+int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
+/** Returns the size of the largest table that the disk has space to rewrite as a loose one. Returns
+ *  0 unless the store has the default compression, and the disk could hold it a second time. */
+uint64_t kvi_lsm_output_loosen_bytes(const kvi_lsm *l);
+/** Returns whether a store in memory is so small that compression would only cost time. */
+bool kvi_lsm_output_stays_plain(const kvi_lsm *l);
+/** Returns whether a store in memory needs the space of its loose tables. */
+bool kvi_lsm_output_fills_memory(const kvi_lsm *l);
 
 /** Begins a table for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level, unless it
  *  is `alone`, and so may reach the last level unchanged, and the level is fast enough. */

@@ -40,6 +40,7 @@ typedef struct kvi_lsm_pick {
     bool join;       /* the input is to become one table (table_size.h) */
     bool if_garbage; /* the input is one table, which stays if a rewrite would not change it */
     bool converts;   /* the input is one table, which is rewritten for the newest secret */
+    int compression; /* the input is one table, which is rewritten for this setting; 0: it is not */
     /* In a split: limit of the next level's bytes under each output, plus one table; 0: none. */
     uint64_t cover;
     kvi_lsm_table_size size; /* size of the outputs; kvi_lsm_compact_choose() sets it */

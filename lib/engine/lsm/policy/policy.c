@@ -324,11 +324,11 @@ static void move_level0(search *s)
 {
     const kvi_lsm_run all = s->best->run[0];
     kvi_lsm_run *run = &s->best->run[0];
-    bool moves = !s->p->compresses || all.files[all.count - 1]->has_compression;
+    bool plain = s->p->compression == KV_COMPRESS_NONE;
+    bool moves = plain || all.files[all.count - 1]->has_compression;
 
     *run = (kvi_lsm_run){all.files + all.count, 0};
-    while (run->count < all.count &&
-           (!s->p->compresses || run->files[-1]->has_compression == moves))
+    while (run->count < all.count && (plain || run->files[-1]->has_compression == moves))
         *run = (kvi_lsm_run){run->files - 1, run->count + 1};
     s->best->trivial = moves;
 }
@@ -397,6 +397,32 @@ static void judge_ranges(search *s, bool too_many)
         }
 }
 
+/** Returns the compression for which a rewrite of the table is due, or 0. */
+static int due_compression(const kvi_lsm_policy *p, const kvi_version_file *f)
+{
+    if (f->size <= p->loosen_bytes && atomic_load(&f->decoded) >= kvi_version_file_decoded_limit(f))
+        return KV_COMPRESS_FAST;
+    return p->must_tighten && f->loose ? p->compression : 0;
+}
+
+/** Picks a table whose compression no longer suits its readers or the space. It is never divided:
+ *  its parts would lose the reason for their rewrite. */
+static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
+{
+    for (uint32_t level = KVI_LSM_LEVELS; level-- > 0;)
+        for (uint32_t i = 0; i < v->level[level].count; i++) {
+            kvi_version_file **f = &v->level[level].files[i];
+            int compression = due_compression(p, *f);
+
+            if (compression == 0 || (*f)->size > p->limits.max_bytes ||
+                atomic_load(&(*f)->incomplete))
+                continue;
+            kvi_lsm_pick_rewrite(level, (kvi_lsm_run){f, 1}, out);
+            out->compression = compression;
+            return;
+        }
+}
+
 /** Picks the oldest table that is due for the newest secret. It leaves the reserve alone, because a
  *  checkpoint may keep the old file, so that the rewrite frees nothing. */
 static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
@@ -455,6 +481,8 @@ uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_
         judge_level0(&s);
     if (!s.full || out->level == KVI_LSM_PICK_NONE) /* a wide range must not throttle writers */
         judge_ranges(&s, false);
+    if (out->level == KVI_LSM_PICK_NONE)
+        pick_compression(p, v, out);
     if (p->convert_below > 0 && out->level == KVI_LSM_PICK_NONE)
         pick_conversion(p, v, out);
     return s.read_due;

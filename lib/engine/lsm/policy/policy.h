@@ -20,8 +20,10 @@ typedef struct kvi_lsm_policy {
     uint64_t available_bytes; /* if low_space: all disk space that new tables can get */
     uint64_t read_cost; /* what one run has cost this session's readers, in bytes; 0: ignore it */
     uint64_t convert_below; /* one table with a lower number is due for a rewrite; 0: none is */
+    uint64_t loosen_bytes;  /* a table of this size has space to become loose; 0: none has */
     uint32_t level0_full;   /* number of tables that fill level 0, at least 1 */
-    bool compresses;        /* the store compresses, but a table of level 0 may lack that */
+    int compression;        /* that of the store, which a table may lack */
+    bool must_tighten;      /* the space of loose tables is needed */
     bool quiet;             /* there are hardly any writes, so level 0 may not fill soon */
     bool few_replaced;      /* the last sampling has found few overwritten or deleted values */
     bool low_space;

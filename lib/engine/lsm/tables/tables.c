@@ -435,6 +435,8 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
         goto fail;
     kvi_lsm_table_set_awaited(table, true);
     err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t, f), &table->table);
+    if (!err && t->sst->decoded_often)
+        kvi_sst_table_count_decoding(table->table, &f->decoded, kvi_version_file_decoded_limit(f));
     if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
         kvi_sst_table_map(table->table);
     if (err == KV_ECORRUPT || err == KV_EIO)

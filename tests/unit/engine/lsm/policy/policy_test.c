@@ -34,6 +34,7 @@ static void begin(void)
         .limits = {.usual_bytes = UINT64_MAX, .max_bytes = UINT64_MAX, .inputs = UINT32_MAX},
         .free_bytes = UINT64_MAX,
         .level0_full = FULL,
+        .compression = KV_COMPRESS_NONE,
     };
 }
 
@@ -123,9 +124,9 @@ Test(lsm_policy, level_0_moves_only_as_it_is, .init = begin, .fini = teardown)
     for (uint64_t i = 0; i < FULL; i++)
         add(0, 10 * i, 10 * i + 9, MEMTABLE);
     cr_assert(pick().trivial);
-    policy.compresses = true;
+    policy.compression = 1;
     cr_assert_not(pick().trivial);
-    policy.compresses = false;
+    policy.compression = KV_COMPRESS_NONE;
     add(0, 9, 10, MEMTABLE);
     cr_assert_not(pick().trivial);
 }
@@ -133,7 +134,7 @@ Test(lsm_policy, level_0_moves_only_as_it_is, .init = begin, .fini = teardown)
 Test(lsm_policy, level_0_rewrites_only_tables_without_their_compression, .init = begin,
      .fini = teardown)
 {
-    policy.compresses = true;
+    policy.compression = 1;
     for (uint64_t i = 0; i < FULL; i++)
         table(add(0, 10 * i, 10 * i + 9, MEMTABLE))->has_compression = true;
     ASSERT_PICK(pick(), 0, LAST, "4000000");
