@@ -158,6 +158,10 @@ int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **o
  *  entry ends. Reads one data block. */
 int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end) KVI_NODISCARD;
 
+/** Returns the block of the current entry of a KVI_SST_BYPASS_CACHE cursor, given by its `block`,
+ *  until the next move. It is empty unless it is stored as zstd frames that are still in memory. */
+kvi_sst_packed kvi_sst_table_cursor_packed(struct kvi_sst_block_cursor *block);
+
 /** Switches a cursor to another table of the same store, which must stay open until the cursor is
  *  closed. The previous table is no longer used. The cursor is not valid afterwards. */
 void kvi_sst_table_cursor_set_table(kvi_cursor *c, const kvi_sst_table *t);

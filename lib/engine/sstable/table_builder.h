@@ -61,6 +61,15 @@ int kvi_sst_builder_add(kvi_sst_builder *b, kvi_slice key, uint64_t tag, kvi_sli
  *  cached as soon as it is complete, if the budget has space. */
 void kvi_sst_builder_cache_next(kvi_sst_builder *b);
 
+/** The payload of a data block, and the zstd frames in which another table stores it. */
+typedef struct kvi_sst_packed {
+    kvi_slice raw, frames;
+} kvi_sst_packed;
+
+/** Offers the block from which the next entry comes, borrowed until that is added. If the entry
+ *  makes the same block again, its frames are copied, unless the builder would compress better. */
+void kvi_sst_builder_reuse_next(kvi_sst_builder *b, kvi_sst_packed block);
+
 /** Puts the next entry into a group, which is not 0. The block ends where the group ends, and so
  *  does an encrypted page. So damage to the group spares later entries and the filter. */
 void kvi_sst_builder_group_next(kvi_sst_builder *b, uint8_t group);

@@ -97,6 +97,22 @@ static int put_large(kvi_sst_builder *b, int level, kvi_slice raw, kvi_sst_handl
     return write_on(b, payload, len + KVI_SST_TRAILER_LEN);
 }
 
+/* Like kvi_sst_builder_put_block(), for the data block whose frames another table has supplied. */
+static int put_reused(kvi_sst_builder *b, kvi_sst_handle *at)
+{
+    kvi_slice frames = b->reusable.frames;
+    size_t start = b->out.len;
+    int err = kvi_buf_reserve(&b->out, frames.len + KVI_SST_TRAILER_LEN);
+
+    if (err)
+        return err;
+    kvi_sst_block_put_trailer(b->ctx, b->options.file_no, b->written + start, KVI_SST_DATA,
+                              memcpy(b->out.data + start, frames.data, frames.len), frames.len,
+                              KVI_SST_ZSTD, b->reusable.raw.len);
+    b->out.len += frames.len + KVI_SST_TRAILER_LEN;
+    return end_block(b, b->written + start, at);
+}
+
 /* Adds the data block at `closed` to the cache if there is space. */
 static void keep_block(kvi_sst_builder *b, kvi_slice raw)
 {
@@ -150,11 +166,13 @@ int kvi_sst_builder_close_block(kvi_sst_builder *b, bool aligned)
     kvi_slice raw = kvi_sst_block_builder_finish(&b->data);
     int level = b->untried > 0 ? KV_COMPRESS_NONE : b->options.compression;
     bool pads = aligned || (b->ctx->crypt && b->group && b->group != b->next_group);
+    bool reuses = b->reusable.frames.len > 0 && kvi_slice_eq(raw, b->reusable.raw);
     size_t plain_len = raw.len;
     int err;
 
     KVI_ASSERT(b->closed.len == 0);
     err = pads                   ? put_padded(b, raw, &b->closed)
+          : reuses               ? put_reused(b, &b->closed)
           : gets_columns(b, raw) ? put_columns(b, level, raw, &plain_len)
           : raw.len >= KVI_SST_WRITE_CHUNK
               ? put_large(b, level, raw, &b->closed)

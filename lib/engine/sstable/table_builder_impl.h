@@ -31,6 +31,7 @@ struct kvi_sst_builder {
     kvi_sst_expiry_count expiry;
     bool incomplete;           /* the table has missing ranges; only `filter` knows their keys */
     kvi_slice filter;          /* borrowed; see kvi_sst_missing_range */
+    kvi_sst_packed reusable;   /* see kvi_sst_builder_reuse_next(); without frames: none */
     bool keep;                 /* add the current data block to the cache */
     bool kept;                 /* some block was added to the cache */
     bool aligns;               /* see kvi_sst_builder_align_blocks() */

@@ -409,6 +409,14 @@ int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end)
     return err;
 }
 
+kvi_sst_packed kvi_sst_table_cursor_packed(kvi_sst_block_cursor *block)
+{
+    const table_cursor *tc = KVI_CONTAINER_OF(block, table_cursor, data);
+
+    KVI_ASSERT(tc->how == KVI_SST_BYPASS_CACHE && tc->loaded.len > 0);
+    return (kvi_sst_packed){kvi_buf_slice(&tc->bulk.unpacked), tc->bulk.packed};
+}
+
 void kvi_sst_table_cursor_set_table(kvi_cursor *c, const kvi_sst_table *t)
 {
     table_cursor *tc = self(c);

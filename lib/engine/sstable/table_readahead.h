@@ -19,6 +19,7 @@ struct kvi_sst_readahead {
     uint64_t chunk_at; /* file offset of the chunk */
     kvi_buf chunk;     /* bytes as stored */
     kvi_buf unpacked;
+    kvi_slice packed; /* the zstd frames of `unpacked`, if the chunk still has them */
     size_t charged;
     bool background;
     /* File offsets of a backward scan: its start, its latest block, and the lowest prefetched byte.

@@ -69,6 +69,76 @@ Test(builder, compresses_blocks_that_shrink, .init = setup, .fini = teardown)
     cr_assert(small.file_size < large.file_size * 9 / 10);
 }
 
+/* Builds a table from the entries of `file`, as a merge does. Returns its size. */
+static uint64_t rebuild(int compression, uint64_t added_to_tags)
+{
+    const kvi_sst_builder_options options = {6, 512, compression};
+    kvt_memfile source = file, copy;
+    kvi_sst_table *table;
+    kvi_sst_builder *b;
+    kvi_sst_built built;
+    kvi_cursor *c;
+
+    kvt_memfile_init(&copy);
+    cr_assert_eq(kvi_sst_table_open(&s.ctx, &source.base, 5, &table), KV_OK);
+    cr_assert_eq(kvi_sst_table_cursor(table, KVI_SST_BYPASS_CACHE, &c), KV_OK);
+    cr_assert_eq(kvi_sst_builder_new(&s.ctx, &options, &copy.base, &b), KV_OK);
+    for (int err = c->ops->first(c); err || c->valid; err = c->ops->next(c)) {
+        cr_assert_eq(err, KV_OK);
+        kvi_sst_builder_reuse_next(b, kvi_sst_table_cursor_packed(c->block));
+        cr_assert_eq(kvi_sst_builder_add(b, c->key, c->tag + added_to_tags, c->value), KV_OK);
+    }
+    cr_assert_eq(kvi_sst_builder_finish(b, &built), KV_OK);
+    kvi_sst_builder_free(b);
+    c->ops->close(c);
+    kvi_sst_table_close(table);
+    cr_assert_eq(kvi_sst_table_open(&s.ctx, &copy.base, 6, &table), KV_OK);
+    cr_assert_eq(kvi_sst_table_cursor(table, KVI_SST_BYPASS_CACHE, &c), KV_OK);
+    for (size_t i = 0; i < model.count; i++) {
+        cr_assert_eq(i == 0 ? c->ops->first(c) : c->ops->next(c), KV_OK);
+        cr_assert(kvt_entry_same(&model.entries[i], c->key, c->tag - added_to_tags, c->value));
+    }
+    c->ops->close(c);
+    kvi_sst_table_close(table);
+    kvt_memfile_deinit(&copy);
+    return built.file_size;
+}
+
+/* Returns the size of a table of large values, in which only Huffman codes compress the digits. */
+static uint64_t build_large_values(int compression)
+{
+    const kvi_sst_builder_options options = {5, 512, compression};
+    kvi_sst_built built;
+    kvt_rng rng;
+
+    kvt_rng_init(&rng, 1);
+    kvt_model_counted(&model, 20, 8000);
+    for (size_t i = 0; i < model.count; i++) {
+        uint8_t *value = model.bytes + (kvi_slice_bytes(model.entries[i].value) - model.bytes);
+
+        for (size_t at = 0; at < 8000; at++)
+            value[at] = at < 4000 ? (uint8_t)('0' + kvt_rng_below(&rng, 8)) : 0;
+    }
+    cr_assert_eq(kvt_sst_build(&s, &model, &options, &file, &built), KV_OK);
+    return built.file_size;
+}
+
+Test(builder, copies_the_frames_of_an_unchanged_large_value, .init = setup, .fini = teardown)
+{
+    uint64_t size = build_large_values(1);
+
+    cr_assert_lt(rebuild(KV_COMPRESS_FAST, 0), size + size / 32);
+    cr_assert_gt(rebuild(KV_COMPRESS_FAST, kvi_tag(1, 0)), size + size / 4);
+    cr_assert_gt(rebuild(KV_COMPRESS_NONE, 0), 20 * 8000);
+}
+
+Test(builder, compresses_a_large_value_again_if_that_is_better, .init = setup, .fini = teardown)
+{
+    uint64_t size = build_large_values(KV_COMPRESS_FAST);
+
+    cr_assert_lt(rebuild(1, 0), size - size / 5);
+}
+
 Test(builder, writes_in_large_pieces, .init = setup, .fini = teardown)
 {
     kvi_sst_built built;
