@@ -239,7 +239,7 @@ void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
     while (!err && (err = c1_next_entry(&a, it, &e)) == KV_OK)
         take_entry(c, first, &e, &values);
     drop_values(&values);
-    if (err != KV_ENOTFOUND)
+    if (err != KV_ENOTFOUND && !(c->judge.far && err == KV_EBUSY)) /* like a get */
         c1_calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
                      kv_error_detail());
     for (unsigned key = 0; key < c->keys; key++)
