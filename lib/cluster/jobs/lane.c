@@ -13,6 +13,10 @@
 /* The window exceeds this many requests only while that adds little latency, because thousands of
  * requests evict each other from the CPU caches. */
 #define MANY        256
+/* A round has met no queue if it is at most BASE_SLACK times the base latency. The links dominate
+ * that latency, and not the processors, if it is less than LINK_TRIPS round trips. */
+#define BASE_SLACK  1.25
+#define LINK_TRIPS  4
 
 static uint64_t oldest_ns(const kvi_lane *l)
 {
@@ -92,7 +96,8 @@ KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now
     l->target_ns = target_ns(r, base_ns);
     factor = factor_of(l, base_ns, now_ns);
     /* The mean of a burst is half its size. Without a queue, all of it has met the latency. */
-    if (!queued && took_ns <= 1.25 * (double)l->base_ns && base_ns < 4 * load.distance_ns)
+    if (!queued && took_ns <= BASE_SLACK * (double)l->base_ns &&
+        base_ns < LINK_TRIPS * load.distance_ns)
         weight = (double)kvi_recent_greatest(&l->used, now_ns, 0);
     fitting = (uint64_t)(weight * (factor < most ? factor : most));
     if (factor < 1) {
