@@ -16,7 +16,7 @@
  *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
  *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
  *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
- *    - Timestamps continue from those of the last session, however far behind the clock is.
+ *    - Timestamps are above the stamp bound (stamp_bound.h), however far behind the clock is.
  * 4. Members without data are not asked, because they may run on any machine. Such a member, like a
  *    client, gives its own clock no vote once another node has answered. A distant member
  *    (peers/neighbours.h) is asked only on first contact while the time is unknown, or by a client

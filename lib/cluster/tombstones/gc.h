@@ -54,8 +54,9 @@
  *    must not be combined. The coordinator detects that by their generations
  *    (coordinator/read/read.h, scan.h).
  * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
- *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. A node stamps no write
- *    before it has checked its clock, and a store's time does not go back (node/cluster_time.h).
+ *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each member writes that
+ *    time with the generation. Until other clocks have confirmed its own, it stamps above that
+ *    bound (node/stamp_bound.h).
  * 9. A member whose directory was replaced by an older copy has forgotten that it had agreed. But
  *    its answer gave the leader its watermark, and each member persists the watermarks that it
  *    knows before it removes a key. Other members learn them within seconds. The outdated member

@@ -174,6 +174,8 @@ static void check_done(key_check *l)
         end(l, KV_ECONFLICT, own);
         return;
     }
+    if (r->cluster->renew_stamp_bound) /* gc.h, 8 */
+        r->cluster->renew_stamp_bound(r->cluster->user);
     l->write.done = kept;
     err =
         kvi_generations_save(&r->generations, &l->write, l->ranges, l->range_count, l->generation);

@@ -6,7 +6,7 @@
  *
  * 1. A stamp consists of 48 bits of milliseconds since 1970 and a 16-bit counter. If the counter
  *    overflows, the milliseconds increase. 0 is not a valid stamp.
- * 2. Nothing is persisted. A stamp may be issued again after a restart, but with another actor.
+ * 2. The clock is not persisted. A stamp may be issued again after a restart, with another actor.
  * 3. The clock ignores stamps that are more than KVI_HLC_DRIFT_MAX_MS ahead of the wall clock, so
  *    one wrong clock does not advance the others. A write to a key with such a stamp uses the next
  *    higher stamp (kvi_hlc_stamp_after()), for this key only.

@@ -179,7 +179,7 @@ static int stamp(kvi_writer *w)
     kvi_cluster *c = w->job.cluster;
     const kvi_request *r = w->request;
     int64_t latest_ms = c->wall_ms + c->apart_ms;
-    uint64_t known = 0;
+    uint64_t known = kvi_cluster_time_trust(c) == KVI_TIME_CHECKED ? 0 : c->stamp_bound;
     kvi_vv context;
     int err = KV_OK;
 

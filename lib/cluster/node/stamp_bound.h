@@ -1,0 +1,35 @@
+/*
+ * Stores the *stamp bound* as one of the node's own records: a last-write-wins stamp above all
+ * tombstones that this node may have agreed to remove (tombstones/gc.h, 8).
+ *
+ * The bound is the time of a tombstone collection, so it is never ahead. No write waits for it, and
+ * a node without collections has no such record. It matters only after a restart with a clock that
+ * is far behind, until other clocks have corrected that.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_NODE_STAMP_BOUND_H
+#define KVI_NODE_STAMP_BOUND_H
+
+#include "cluster/identity/identity.h"
+
+typedef struct kvi_stamp_bound {
+    kvi_identity *identity;
+    kvi_record_write write; /* holds the newest encoded record; empty if there is none */
+    bool busy;
+    kvi_unwritten unwritten;
+} kvi_stamp_bound;
+
+void kvi_stamp_bound_init(kvi_stamp_bound *b, kvi_identity *identity);
+/** Frees the memory of b. No write may be in progress. */
+void kvi_stamp_bound_deinit(kvi_stamp_bound *b);
+
+/** Reads the record into kvi_cluster.stamp_bound. May wait for the disk. KV_ECORRUPT, KV_EIO,
+ *  KV_ENOMEM. */
+int kvi_stamp_bound_open(kvi_stamp_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
+
+/** Begins to write the present time as the bound, unless the stored one is near enough. The sync of
+ *  any later write covers it. */
+void kvi_stamp_bound_renew(kvi_stamp_bound *b);
+
+#endif
