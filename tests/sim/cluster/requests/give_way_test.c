@@ -1,0 +1,95 @@
+/*
+ * A put that is submitted behind a get of its key. The get gives way only if the put would
+ * otherwise be refused (jobs/order.h, 6).
+ */
+#include <criterion/criterion.h>
+#include <kv_sim.h>
+
+#include "sim/cluster/simulation.h"
+#include "sim/scale.h"
+#include "support/check.h"
+#include "system/base/base.h"
+
+#define NODES  5u
+#define CLIENT NODES
+#define MS     KVI_MS_NS
+
+enum { PENDING = 1 };
+
+static kv_sim *sim;
+static kv *db[NODES + 1];
+
+static void begin(void)
+{
+    static const char *const seeds[] = {"m0"};
+
+    sim = kvt_sim_new(kvt_env_u64("SEED", 1), NODES + 1, 7);
+    for (unsigned i = 0; i <= NODES; i++) {
+        kv_options o = KV_OPTIONS_INIT;
+
+        o.listen = "anything";
+        o.start = i == 0 ? KV_CREATE : KV_JOIN;
+        o.flags = i == CLIENT ? KV_CLIENT : 0;
+        o.seeds = seeds;
+        o.seed_count = 1;
+        OK(kv_sim_open(sim, i, &o, &db[i]));
+    }
+    kv_sim_run(sim, 10000 * MS);
+    OK(kv_put(db[CLIENT], "key", 3, "old", 3, NULL, NULL));
+    kv_sim_run(sim, 1000 * MS);
+}
+
+static void end(void)
+{
+    kvt_sim_end(sim, db, NODES + 1);
+}
+
+static void pause_two_primaries(int paused)
+{
+    static kv_replica replicas[NODES];
+    size_t count = NODES;
+
+    if (paused) {
+        for (size_t i = 0; i < count; i++)
+            replicas[i] = (kv_replica)KV_REPLICA_INIT;
+        OK(kv_explain(db[CLIENT], "key", 3, NULL, replicas, &count));
+    }
+    for (size_t i = 0; i < 2; i++)
+        kv_sim_pause(sim, (unsigned)(replicas[i].address[1] - '0'), paused);
+}
+
+static void note_outcome(void *outcome, uint64_t, int err, const kv_result *result)
+{
+    bool is_new = result->count > 0 && *(const char *)result->values[0].data == 'n';
+
+    *(int *)outcome = is_new ? KV_ECONFLICT : err; /* no get may see the later put */
+}
+
+/* Pauses two primaries for `ms`, and returns the outcome of the get. The put must succeed. */
+static int get_before_put(unsigned ms)
+{
+    kv_op primaries = KV_OP_INIT;
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_GET, .key = {"key", 3}, .op = &primaries};
+    int get = PENDING, put = PENDING;
+
+    primaries.flags = KV_PRIMARIES_ONLY;
+    pause_two_primaries(1);
+    OK(kv_submit(db[CLIENT], &q, note_outcome, &get, NULL));
+    q = (kv_request){.size = sizeof q, .call = KV_REQUEST_PUT, .key = q.key, .value = {"new", 3}};
+    OK(kv_submit(db[CLIENT], &q, note_outcome, &put, NULL));
+    kv_sim_run(sim, ms * MS);
+    pause_two_primaries(0);
+    kv_sim_run(sim, 5000 * MS);
+    cr_assert_eq(put, KV_OK, "the put is %s", kv_strerror(put));
+    return get;
+}
+
+Test(give_way, a_get_that_lacks_its_primaries_gives_way, .init = begin, .fini = end)
+{
+    cr_assert_eq(get_before_put(6000), KV_EUNAVAILABLE);
+}
+
+Test(give_way, a_get_that_is_only_slow_keeps_its_turn, .init = begin, .fini = end)
+{
+    cr_assert_eq(get_before_put(1000), KV_OK);
+}
