@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/store.h"
+#include "engine/lsm/engine.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
@@ -284,6 +286,15 @@ const kvt_version *kvt_history_get(const kvt_history *h, unsigned space, size_t 
     if (!v || v->deleted || (v->expires_ms != 0 && v->expires_ms <= now_ms))
         return NULL;
     return v;
+}
+
+uint64_t kvt_history_count_range(kvt_history *h, kv *db)
+{
+    uint64_t ops = db->store->lsm->next_seq - 1 - h->last_seq[h->writes - 1];
+
+    KVI_ASSERT(ops <= 128);
+    h->last_seq[h->writes] = h->last_seq[h->writes - 1] + ops;
+    return ops;
 }
 
 bool kvt_history_find_seq(const kvt_history *h, uint64_t seq, uint64_t *n)

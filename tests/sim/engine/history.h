@@ -75,6 +75,11 @@ void kvt_history_deinit(kvt_history *h);
 /** Begins a write with this many operations. Returns its number. */
 uint64_t kvt_history_begin(kvt_history *h, uint32_t ops);
 
+/** Gives the newest write the operations that the store has logged for it. For kv_delete_range(),
+ *  which may write a delete for each of up to 128 keys in place of a tombstone. Returns their
+ *  number. This is the exception to rule 4. */
+uint64_t kvt_history_count_range(kvt_history *h, kv *db);
+
 /** Adds an operation to the newest write. If several have the same key, the last one counts. */
 void kvt_history_put(kvt_history *h, unsigned space, size_t key, uint32_t len, int64_t expires_ms);
 void kvt_history_delete(kvt_history *h, unsigned space, size_t key);

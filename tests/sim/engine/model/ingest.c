@@ -16,7 +16,10 @@ static bool delete_as_range(kvt_twin *m, unsigned space, size_t low, size_t high
         range.to = m->h.keys[high];
     kvt_history_begin(&m->h, 1);
     kvt_history_delete_range(&m->h, space, low, high);
-    return EXPECT(m, KV_OK, kv_delete_range, m->spaces[space], &range, NULL, NULL);
+    if (!EXPECT(m, KV_OK, kv_delete_range, m->spaces[space], &range, NULL, NULL))
+        return false;
+    (void)kvt_history_count_range(&m->h, m->m.db);
+    return true;
 }
 
 static bool delete_each(kvt_twin *m, unsigned space, size_t low, size_t high)

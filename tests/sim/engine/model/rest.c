@@ -168,6 +168,7 @@ static bool delete_range(kvt_twin *m, unsigned space, size_t low, size_t high)
         return false;
     kvt_history_begin(&m->h, 1);
     kvt_history_delete_range(&m->h, space, low, high);
+    (void)kvt_history_count_range(&m->h, m->m.db);
     return true;
 }
 

@@ -211,6 +211,8 @@ static bool delete_outside(kvt_twin *m, unsigned space, size_t key, bool as_rang
         return true;
     kvt_history_begin(&m->h, 1);
     kvt_history_delete(&m->h, space, key);
+    if (as_range)
+        (void)kvt_history_count_range(&m->h, m->m.db);
     return kvt_twin_expect(m, "a delete beside a transaction", err, KV_OK);
 }
 

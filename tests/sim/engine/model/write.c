@@ -344,6 +344,7 @@ bool kvt_twin_delete_ranges(kvt_twin *m, uint64_t n)
         if (!kvt_twin_expect(m, "kv_delete_range", r, KV_OK))
             return false;
         apply(m, &c, 1, 0);
+        (void)kvt_history_count_range(&m->h, m->m.db);
         m->work += 4;
         if (!kvt_twin_check_get(m, c.space, kvi_min_size(c.key, m->h.key_count - 1)) ||
             !kvt_twin_check_get(m, c.space, kvi_min_size(c.end, m->h.key_count - 1)))

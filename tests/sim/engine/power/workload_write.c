@@ -112,6 +112,7 @@ bool kvt_workload_delete_range(kvt_workload *w)
     size_t low = draw_key(w), high = low + 1 + (size_t)draw(w, 40);
     kv_range range = KV_RANGE_INIT;
     kv_op op = KV_OP_INIT;
+    int r;
 
     op.durability = draw_durability(w);
     range.from = key_of(w, low);
@@ -121,7 +122,10 @@ bool kvt_workload_delete_range(kvt_workload *w)
         high = w->h.key_count;
     kvt_history_begin(&w->h, 1);
     kvt_history_delete_range(&w->h, 0, low, high);
-    return end_write(w, "delete range", kv_delete_range(w->m.db, &range, &op, NULL), op.durability);
+    r = kv_delete_range(w->m.db, &range, &op, NULL);
+    if (kvt_history_count_range(&w->h, w->m.db) == 0 && r == KV_OK) /* the range was empty */
+        kvt_history_cut(&w->h, w->h.writes - 1);
+    return end_write(w, "delete range", r, op.durability);
 }
 
 static int fill_batch(kvt_workload *w, kv_batch *b, uint32_t ops)
