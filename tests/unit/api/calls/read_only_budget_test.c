@@ -220,6 +220,7 @@ static void write_batches(const unsigned *kib)
     options = (kv_options)KV_OPTIONS_INIT;
     options.memory = (size_t)256 << 20;
     options.durability = KV_OS;
+    options.write_rate = UINT32_MAX; /* so the close leaves the writes in the log */
     bytes = calloc(1, 1024);
     cr_assert_not_null(bytes);
     kvi_rng_init(&rng, 1);

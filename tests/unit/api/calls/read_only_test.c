@@ -154,6 +154,7 @@ static void fill_log(size_t bytes)
 
     options.memory = (size_t)64 << 20;
     options.durability = KV_OS;
+    options.write_rate = UINT32_MAX; /* so the close leaves the writes in the log */
     open_as(&options, NULL);
     for (size_t i = 0; i < bytes / sizeof value; i++)
         OK(kv_put(t.db, key, (size_t)snprintf(key, sizeof key, "%06zu", i), value, sizeof value,

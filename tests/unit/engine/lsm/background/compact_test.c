@@ -426,6 +426,12 @@ Test(lsm_compact, is_abandoned_once_when_the_store_closes)
     t.options.shape.level0_compact = 2;
     engine_open(&t);
     OK(engine_close(&t));
+    cr_assert_eq(engine_count(&t, KVI_FILE_NAME_IS_TABLE), tables, "a reader has compacted");
+    kvi_sim_env_restart(&t.env);
+    t.options.log = false; /* so the close flushes */
+    engine_open(&t);
+    engine_put(&t, 0, 1);
+    OK(engine_close(&t));
     kvi_sim_env_restart(&t.env);
     engine_open(&t);
     cr_assert_eq(tables_in(0), 0, "it is abandoned again");
