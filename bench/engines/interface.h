@@ -94,7 +94,7 @@ typedef struct engine_ops {
     void *(*begin)(void *store); /* creates a session; NULL: failed */
     void (*end)(void *session);
     int (*put)(void *session, kv_slice key, kv_slice value);
-    int (*delete)(void *session, kv_slice key);
+    int (*erase)(void *session, kv_slice key);
     int (*get)(void *session, kv_slice key, kv_slice *value);
     int (*batch_put)(void *session, kv_slice key, kv_slice value);
     int (*batch_commit)(void *session);

@@ -50,7 +50,7 @@ static int put(void *of, kv_slice key, kv_slice value)
     return checked(error);
 }
 
-static int delete (void *of, kv_slice key)
+static int erase(void *of, kv_slice key)
 {
     session *s = of;
     char *error = NULL;

@@ -132,7 +132,7 @@ static int put(void *of, kv_slice key, kv_slice value)
     return kv_put(s->db, key.data, key.len, value.data, value.len, NULL, NULL);
 }
 
-static int delete (void *of, kv_slice key)
+static int erase(void *of, kv_slice key)
 {
     session *s = of;
     return kv_delete(s->db, key.data, key.len, NULL, NULL);
@@ -200,10 +200,10 @@ static int transfer(void *of, const engine_transfer *t)
 }
 
 /* What all variants have in common. */
-#define COMMON                                                                                \
-    .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,      \
-    .compresses = true, .begin = begin, .end = end, .put = put, .delete = delete, .get = get, \
-    .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next,         \
+#define COMMON                                                                              \
+    .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,    \
+    .compresses = true, .begin = begin, .end = end, .put = put, .erase = erase, .get = get, \
+    .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next,       \
     .transfer = transfer, .compact = compact, .step = step, .expires = true
 
 const engine_ops engine_kv = {

@@ -172,7 +172,7 @@ static int put(void *of, kv_slice key, kv_slice value)
     return err != KV_OK ? err : batch_commit(of);
 }
 
-static int delete (void *of, kv_slice key)
+static int erase(void *of, kv_slice key)
 {
     session *s = of;
     MDB_val k = val_of(key);
@@ -270,7 +270,7 @@ const engine_ops engine_lmdb = {
     .begin = begin,
     .end = end,
     .put = put,
-    .delete = delete,
+    .erase = erase,
     .get = get,
     .batch_put = batch_put,
     .batch_commit = batch_commit,

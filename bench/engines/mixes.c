@@ -61,7 +61,7 @@ int engine_delete(team_member *m, uint64_t number)
     const engine_job *job = m->work->context;
     char key[RECORD_KEY_LEN];
     engine_store_key(job->store, key, number);
-    return job->store->ops->delete (job->store->sessions[m->index], engine_key(key));
+    return job->store->ops->erase(job->store->sessions[m->index], engine_key(key));
 }
 
 /* ---- random requests -------------------------------------------------------------------- */

@@ -69,7 +69,7 @@ static void change(trial *t, uint64_t number, size_t len)
     for (size_t i = 0; i * sizeof *value < len; i++)
         value[i] = random_word(t);
     require((len > 0 ? t->engine->put(t->session, engine_key(key), (kv_slice){value, len})
-                     : t->engine->delete (t->session, engine_key(key))) == KV_OK);
+                     : t->engine->erase(t->session, engine_key(key))) == KV_OK);
 }
 
 static double change_settings(trial *t, uint64_t count)

@@ -97,7 +97,7 @@ const engine_ops engine_sqlite = {.name = "SQLite",
                                   .begin = same,
                                   .end = nothing,
                                   .put = put_row,
-                                  .delete = delete_row};
+                                  .erase = delete_row};
 
 #else
 
