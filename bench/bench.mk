@@ -24,7 +24,7 @@ bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 # These sources belong to separate programs. All others are linked into kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
               cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
-              small/kv_small small/sqlite
+              small/kv_small engines/sqlite
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
@@ -53,8 +53,8 @@ $(RELEASE)/bench/kv_frames: $(call bench_objects,frames/kv_frames frames/blockin
 SQLITE_LIBS = $(call has_header,sqlite3.h,-lsqlite3)
 $(RELEASE)/bench/sqlite: FORCE
 	$(call record,'$(SQLITE_LIBS)')
-$(call bench_objects,small/sqlite): $(RELEASE)/bench/sqlite
-$(RELEASE)/bench/kv_small: $(call bench_objects,small/kv_small small/sqlite engines/libkv engines/lmdb) $(RELEASE)/libkv.a
+$(call bench_objects,engines/sqlite): $(RELEASE)/bench/sqlite
+$(RELEASE)/bench/kv_small: $(call bench_objects,small/kv_small engines/sqlite engines/libkv engines/lmdb) $(RELEASE)/libkv.a
 	$(call link,release,$(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS))
 
 FUSE_LIBS = $(call has_header,fuse3/fuse_opt.h,-lfuse3)

@@ -19,7 +19,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "small/sqlite.h"
+#include "engines/sqlite.h"
 #include "system/base/hash.h"
 
 #define KIB          UINT64_C(1024)

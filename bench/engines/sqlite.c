@@ -1,7 +1,7 @@
 /*
  * See sqlite.h. The data is one table without row ids, and each write is a transaction.
  */
-#include "small/sqlite.h"
+#include "engines/sqlite.h"
 
 #if defined(__has_include)
 #if __has_include(<sqlite3.h>)

@@ -1,8 +1,8 @@
 /*
  * The adapter for SQLite, with its default options. It only opens, puts, deletes and closes.
  */
-#ifndef BENCH_SMALL_SQLITE_H
-#define BENCH_SMALL_SQLITE_H
+#ifndef BENCH_ENGINE_SQLITE_H
+#define BENCH_ENGINE_SQLITE_H
 
 #include "engines/interface.h"
 
