@@ -21,10 +21,12 @@ $(PEER_OBJ): private FLAGS.bench += $(PEER_FLAGS)
 # Returns the objects of the sources $1, which are named below bench/ and without .c.
 bench_objects = $(1:%=$(RELEASE)/bench/%.o)
 
+WIDE = $(patsubst bench/%.c,%,$(wildcard bench/wide/*.c))
+
 # These sources belong to separate programs. All others are linked into kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
               cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
-              small/kv_small engines/sqlite
+              small/kv_small engines/sqlite $(WIDE)
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
                 common/temp_store common/latency common/record common/socket_io)
@@ -57,6 +59,11 @@ $(call bench_objects,engines/sqlite): $(RELEASE)/bench/sqlite
 $(RELEASE)/bench/kv_small: $(call bench_objects,small/kv_small engines/sqlite engines/libkv engines/lmdb) $(RELEASE)/libkv.a
 	$(call link,release,$(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS))
 
+WIDE_PARTS = $(call bench_objects,$(WIDE) $(addprefix engines/,libkv lmdb leveldb rocksdb sqlite) common/record common/zipf)
+WIDE_LIBS  = $(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS) -lm
+$(RELEASE)/bench/kv_wide: $(WIDE_PARTS) $(RELEASE)/libkv.a
+	$(call link,release,$(WIDE_LIBS))
+
 FUSE_LIBS = $(call has_header,fuse3/fuse_opt.h,-lfuse3)
 $(RELEASE)/bench/fuse: FORCE
 	$(call record,'$(FUSE_LIBS)')
@@ -87,6 +94,10 @@ COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) 
 .PHONY: bench bench-release bench-cost bench-python bench-node bench-import bench-plots bench-growth bench-scale
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
+
+.PHONY: bench-wide
+bench-wide: $(RELEASE)/bench/kv_wide  ## CPU time of each feature through each interface, beside the usual peers (5 minutes); ARGS=--help
+	@python3 -B bench/wide/wide.py $< $(ARGS)
 
 bench-release:  ## times of this tree, or of COMMIT=, divided by those of the last release, or of AGAINST=; ARGS= PAIRS=
 	@$(MAKE) $(COMPARED)

@@ -63,7 +63,7 @@ lint-shell:
 	@shellcheck -x $$(grep -rIlE '^(#!.*sh|# shellcheck shell=.*)$$' .ci bench build-aux examples tests/support)
 	@echo 'lint: shell ok'
 
-PYTHON_SRC = $(wildcard tests/models/*.py build-aux/*.py tests/support/*.py bench/python/*.py bindings/python/*.py \
+PYTHON_SRC = $(wildcard tests/models/*.py build-aux/*.py tests/support/*.py bench/*/*.py bindings/python/*.py \
                build-aux/site/*.py $(addprefix bindings/python/,src/*/*.py src/*/*.pyi examples/*.py))
 # A stub has no blank lines between definitions, and may use a name before its definition. mypy checks its names.
 lint-python:

@@ -229,21 +229,26 @@ static bool wait_replicas(cluster_system *s, int wanted, uint64_t until)
     return true;
 }
 
-static bool redis_start(cluster_system *s, const char *dir, bool disk)
+unsigned cluster_redis_start(cluster_system *s, const char *dir, bool disk, unsigned nodes)
 {
     redis *r = s->state;
     r->dir = dir;
-    for (unsigned i = 0; i < CLUSTER_NODES; i++)
+    for (unsigned i = 0; i < nodes; i++)
         if ((r->ports[i] = process_port()) == 0)
-            return false;
+            return 0;
     uint64_t begin = clock_ns();
-    for (unsigned i = 0; i < CLUSTER_NODES; i++)
+    for (unsigned i = 0; i < nodes; i++)
         if (!start_node(s, i, disk))
-            return false;
-    if (!wait_replicas(s, 1, begin + SERVE_LIMIT_NS))
-        return false;
+            return 0;
+    if (!wait_replicas(s, (int)nodes / 2, begin + SERVE_LIMIT_NS))
+        return 0;
     s->serve_ns = clock_ns() - begin;
-    return wait_replicas(s, 2, begin + SERVE_LIMIT_NS);
+    return wait_replicas(s, (int)nodes - 1, begin + SERVE_LIMIT_NS) ? r->ports[0] : 0;
+}
+
+static bool redis_start(cluster_system *s, const char *dir, bool disk)
+{
+    return cluster_redis_start(s, dir, disk, CLUSTER_NODES) != 0;
 }
 
 static void redis_stop(cluster_system *s)

@@ -62,6 +62,10 @@ cluster_system *cluster_kv_new(const cluster_kv_options *o);
 cluster_system *cluster_redis_new(void);
 cluster_system *cluster_etcd_new(void);
 
+/** In place of start(), for a system that cluster_redis_new() has made: starts a primary and
+ *  nodes - 1 replicas for another client. Returns the port of the primary, or 0. */
+unsigned cluster_redis_start(cluster_system *s, const char *dir, bool disk, unsigned nodes);
+
 /** Returns a node of a system that cluster_kv_new() has made (nodes.h). Node 0 generates
  *  the load. */
 const struct node_process *cluster_kv_node(const cluster_system *s, unsigned index);

@@ -21,6 +21,7 @@
 #include "common/record.h"
 
 #define ENGINE_MEMORY_LEAST ((size_t)4 << 20) /* the smallest budget that libkv accepts */
+#define ENGINE_MANY_MAX     100u
 
 /** The parameters for opening a store. */
 typedef struct engine_settings {
@@ -30,6 +31,9 @@ typedef struct engine_settings {
     bool sync;
     bool transactions;   /* the store is opened for engine_ops.transfer */
     bool small_cache;    /* the page cache holds only a small part of the data */
+    bool default_codec;  /* compress as the engine does by default, and not by zstd */
+    bool large_values;   /* values have several KB */
+    bool in_memory;      /* nothing need survive the close: the engine avoids files if it can */
     uint64_t data_bytes; /* upper bound for the keys and values that the store will contain */
     /* The time to live of all records; 0: none. If it is set, data_bytes of records are alive at
      * any time, and an engine with engine_ops.step has no threads of its own. */
@@ -104,6 +108,17 @@ typedef struct engine_ops {
      *  KV_ECONFLICT, without a message, if it has to be repeated. NULL: there are no transactions.
      */
     int (*transfer)(void *session, const engine_transfer *t);
+    int (*batch_erase)(void *session, kv_slice key); /* needed only without erase_range */
+    /** In place of next: returns the entries before the key of the seek, in descending order. */
+    int (*prev)(void *session, kv_slice *key, kv_slice *value);
+
+    /* Each of these is NULL if the engine has nothing better than the calls above. */
+    int (*contains)(void *session, kv_slice key);
+    /** Reads up to ENGINE_MANY_MAX keys from one state. A missing key has an empty value. */
+    int (*get_many)(void *session, const kv_slice *keys, size_t count, kv_slice *values);
+    /** Adds 1 to a decimal number; a missing key counts as 0. */
+    int (*increment)(void *session, kv_slice key, int64_t *sum);
+    int (*erase_range)(void *session, kv_slice from, kv_slice to);
 } engine_ops;
 
 extern const engine_ops engine_kv;

@@ -137,6 +137,8 @@ const engine_ops engine_leveldb = {
     .batch_commit = batch_commit,
     .seek = seek,
     .next = next,
+    .prev = prev,
+    .batch_erase = batch_erase,
 };
 
 #else

@@ -65,6 +65,13 @@ static int batch_put(void *of, kv_slice key, kv_slice value)
     return KV_OK;
 }
 
+static int batch_erase(void *of, kv_slice key)
+{
+    session *s = of;
+    LEVEL(writebatch_delete)(s->batch, key.data, key.len);
+    return KV_OK;
+}
+
 static int batch_commit(void *of)
 {
     session *s = of;
@@ -87,12 +94,9 @@ static int seek(void *of, kv_slice key)
     return KV_OK;
 }
 
-static int next(void *of, kv_slice *key, kv_slice *value)
+static int arrive(session *s, kv_slice *key, kv_slice *value)
 {
-    session *s = of;
     char *error = NULL;
-    if (s->moved)
-        LEVEL(iter_next)(s->iter);
     s->moved = true;
     if (!LEVEL(iter_valid)(s->iter)) {
         LEVEL(iter_get_error)(s->iter, &error);
@@ -101,6 +105,24 @@ static int next(void *of, kv_slice *key, kv_slice *value)
     key->data = LEVEL(iter_key)(s->iter, &key->len);
     value->data = LEVEL(iter_value)(s->iter, &value->len);
     return KV_OK;
+}
+
+static int next(void *of, kv_slice *key, kv_slice *value)
+{
+    session *s = of;
+    if (s->moved)
+        LEVEL(iter_next)(s->iter);
+    return arrive(s, key, value);
+}
+
+static int prev(void *of, kv_slice *key, kv_slice *value)
+{
+    session *s = of;
+    if (s->moved || LEVEL(iter_valid)(s->iter))
+        LEVEL(iter_prev)(s->iter);
+    else
+        LEVEL(iter_seek_to_last)(s->iter);
+    return arrive(s, key, value);
 }
 
 #endif

@@ -16,6 +16,7 @@ typedef struct session {
     kv_batch *batch;
     kv_iter *iter;
     kv_txn *txn;
+    kv_result *many; /* ENGINE_MANY_MAX of them, from the first get_many on */
 } session;
 
 static int failed(const char *what, int err)
@@ -34,6 +35,11 @@ static void *open_with(const char *path, const engine_settings *s, bool create, 
     o.memory = s->memory;
     o.durability = s->sync ? KV_DISK : KV_OS;
     o.compression = s->compressed ? compression : KV_COMPRESS_NONE;
+    if (s->in_memory) {
+        path = NULL;
+        o.flags = flags;
+        o.durability = KV_MEMORY;
+    }
     if (s->ttl_ms > 0) {
         policy.ttl_ms = s->ttl_ms;
         o.policy = &policy;
@@ -123,6 +129,9 @@ static void end(void *of)
     kv_txn_free(s->txn);
     kv_batch_free(s->batch);
     kv_result_free(&s->result);
+    for (size_t i = 0; s->many != NULL && i < ENGINE_MANY_MAX; i++)
+        kv_result_free(&s->many[i]);
+    free(s->many);
     free(s);
 }
 
@@ -168,16 +177,63 @@ static int seek(void *of, kv_slice key)
     return err != KV_OK ? err : kv_iter_seek(s->iter, key.data, key.len);
 }
 
-static int next(void *of, kv_slice *key, kv_slice *value)
+static int move(int (*call)(kv_iter *, kv_entry *), session *s, kv_slice *key, kv_slice *value)
 {
-    session *s = of;
     kv_entry e = KV_ENTRY_INIT;
-    int err = kv_iter_next(s->iter, &e);
+    int err = call(s->iter, &e);
     if (err == KV_OK) {
         *key = e.key;
         *value = (kv_slice){e.value.data, e.value.len};
     }
     return err;
+}
+
+static int next(void *of, kv_slice *key, kv_slice *value)
+{
+    return move(kv_iter_next, of, key, value);
+}
+
+static int prev(void *of, kv_slice *key, kv_slice *value)
+{
+    return move(kv_iter_prev, of, key, value);
+}
+
+static int contains(void *of, kv_slice key)
+{
+    session *s = of;
+    return kv_get(s->db, key.data, key.len, NULL, NULL);
+}
+
+static int get_many(void *of, const kv_slice *keys, size_t count, kv_slice *values)
+{
+    session *s = of;
+    if (s->many == NULL) {
+        if ((s->many = malloc(ENGINE_MANY_MAX * sizeof *s->many)) == NULL)
+            return KV_ENOMEM;
+        for (size_t i = 0; i < ENGINE_MANY_MAX; i++)
+            s->many[i] = (kv_result)KV_RESULT_INIT;
+    }
+    int err = kv_get_many(s->db, keys, count, NULL, s->many, NULL);
+    for (size_t i = 0; err == KV_OK && i < count; i++) {
+        const kv_result *r = &s->many[i];
+        values[i] = r->count > 0 ? (kv_slice){r->values[0].data, r->values[0].len} : (kv_slice){};
+    }
+    return err;
+}
+
+static int increment(void *of, kv_slice key, int64_t *sum)
+{
+    session *s = of;
+    int err = kv_add(s->db, key.data, key.len, 1, NULL, &s->result);
+    *sum = s->result.sum;
+    return err;
+}
+
+static int erase_range(void *of, kv_slice from, kv_slice to)
+{
+    session *s = of;
+    const kv_range range = {.size = sizeof range, .from = from, .to = to};
+    return kv_delete_range(s->db, &range, NULL, NULL);
 }
 
 static int transfer(void *of, const engine_transfer *t)
@@ -204,7 +260,8 @@ static int transfer(void *of, const engine_transfer *t)
     .version = kv_version, .close = close_store, .flush = flush_store, .stalls = stalls,    \
     .compresses = true, .begin = begin, .end = end, .put = put, .erase = erase, .get = get, \
     .batch_put = batch_put, .batch_commit = batch_commit, .seek = seek, .next = next,       \
-    .transfer = transfer, .compact = compact, .step = step, .expires = true
+    .transfer = transfer, .compact = compact, .step = step, .expires = true, .prev = prev,  \
+    .contains = contains, .get_many = get_many, .increment = increment, .erase_range = erase_range
 
 const engine_ops engine_kv = {
     .name = "libkv",

@@ -183,6 +183,21 @@ static int erase(void *of, kv_slice key)
     return checked(err) != KV_OK ? KV_EIO : batch_commit(s);
 }
 
+static int erase_range(void *of, kv_slice from, kv_slice to)
+{
+    session *s = of;
+    MDB_val k = val_of(from), last = val_of(to), v;
+    MDB_cursor *c; /* the end of the transaction frees it */
+    stop_reading(s);
+    int err = mdb_txn_begin(s->store->env, NULL, 0, &s->batch);
+    if (err == 0 && (err = mdb_cursor_open(s->batch, s->store->dbi, &c)) == 0)
+        err = mdb_cursor_get(c, &k, &v, MDB_SET_RANGE);
+    while (err == 0 && mdb_cmp(s->batch, s->store->dbi, &k, &last) < 0)
+        if ((err = mdb_cursor_del(c, 0)) == 0)
+            err = mdb_cursor_get(c, &k, &v, MDB_NEXT);
+    return err == 0 || err == MDB_NOTFOUND ? batch_commit(s) : checked(err);
+}
+
 static int get(void *of, kv_slice key, kv_slice *value)
 {
     session *s = of;
@@ -220,6 +235,14 @@ static int next(void *of, kv_slice *key, kv_slice *value)
         *value = (kv_slice){v.mv_data, v.mv_size};
     }
     return checked(err);
+}
+
+static int prev(void *of, kv_slice *key, kv_slice *value)
+{
+    session *s = of;
+    int err = s->step == MDB_NEXT ? KV_OK : next(s, key, value);
+    s->step = err == KV_OK ? MDB_PREV : MDB_LAST;
+    return err == KV_OK || err == KV_ENOTFOUND ? next(s, key, value) : err;
 }
 
 static int read_balance(session *s, const char *key, int64_t change, int64_t *out)
@@ -276,6 +299,8 @@ const engine_ops engine_lmdb = {
     .batch_commit = batch_commit,
     .seek = seek,
     .next = next,
+    .prev = prev,
+    .erase_range = erase_range,
     .transfer = transfer,
 };
 

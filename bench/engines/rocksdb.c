@@ -96,8 +96,9 @@ static rocksdb_options_t *make_options(const engine_settings *s, bool create)
     rocksdb_options_set_write_buffer_size(o, s->memory / 8);
     rocksdb_options_set_max_write_buffer_number(o, 2);
     rocksdb_options_set_max_background_jobs(o, BACKGROUND_JOBS);
-    rocksdb_options_set_compression(o, s->compressed ? rocksdb_zstd_compression
-                                                     : rocksdb_no_compression);
+    if (!s->default_codec)
+        rocksdb_options_set_compression(o, s->compressed ? rocksdb_zstd_compression
+                                                         : rocksdb_no_compression);
     if (s->transactions) {
         rocksdb_options_set_memtable_prefix_bloom_size_ratio(o, MEMTABLE_FILTER);
         rocksdb_options_set_memtable_whole_key_filtering(o, 1);
@@ -142,6 +143,7 @@ static void *open_store(const char *path, const engine_settings *settings, bool 
     s->options = make_options(settings, create);
     s->write = rocksdb_writeoptions_create();
     rocksdb_writeoptions_set_sync(s->write, settings->sync);
+    rocksdb_writeoptions_disable_WAL(s->write, settings->in_memory);
     s->read = rocksdb_readoptions_create();
     rocksdb_readoptions_set_verify_checksums(s->read, 1);
     s->db = settings->transactions ? open_optimistic(s, path, &error)
@@ -286,6 +288,8 @@ const engine_ops engine_rocksdb = {
     .batch_commit = batch_commit,
     .seek = seek,
     .next = next,
+    .prev = prev,
+    .batch_erase = batch_erase,
     .transfer = transfer,
 };
 
