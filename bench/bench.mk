@@ -59,9 +59,21 @@ $(call bench_objects,engines/sqlite): $(RELEASE)/bench/sqlite
 $(RELEASE)/bench/kv_small: $(call bench_objects,small/kv_small engines/sqlite engines/libkv engines/lmdb) $(RELEASE)/libkv.a
 	$(call link,release,$(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS))
 
-WIDE_PARTS = $(call bench_objects,$(WIDE) $(addprefix engines/,libkv lmdb leveldb rocksdb sqlite) common/record common/zipf)
-WIDE_LIBS  = $(PEER_LIBS) $(SQLITE_LIBS) $(LDLIBS) -lm
-$(RELEASE)/bench/kv_wide: $(WIDE_PARTS) $(RELEASE)/libkv.a
+HIREDIS_LIBS = $(call has_header,hiredis/hiredis.h,-lhiredis)
+$(RELEASE)/bench/hiredis: FORCE
+	$(call record,'$(HIREDIS_LIBS)')
+$(call bench_objects,wide/client_redis): $(RELEASE)/bench/hiredis
+
+-include $(RELEASE)/bench/wide/libkv_cpp.d
+$(RELEASE)/bench/wide/libkv_cpp.o: bench/wide/libkv_cpp.cpp $(RELEASE)/flags
+	@mkdir -p $(@D)
+	$(call say,CXX,$@)$(CXX) -std=c++23 -O2 -g -Wall -Iinclude -Ibindings/cpp -Ibench $(CPPFLAGS) -MMD -MP -c -o $@ $<
+
+WIDE_PARTS = $(call bench_objects,$(WIDE) wide/libkv_cpp $(addprefix engines/,libkv lmdb leveldb rocksdb sqlite) \
+               $(addprefix cluster/,client load nodes process redis syscalls system) \
+               $(addprefix common/,interrupts latency record socket_io temp_store zipf))
+WIDE_LIBS  = $(PEER_LIBS) $(SQLITE_LIBS) $(HIREDIS_LIBS) $(LDLIBS) -lstdc++ -lm
+$(RELEASE)/bench/kv_wide: $(WIDE_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
 	$(call link,release,$(WIDE_LIBS))
 
 FUSE_LIBS = $(call has_header,fuse3/fuse_opt.h,-lfuse3)
@@ -76,10 +88,11 @@ $(RELEASE)/bench/kv_disk: $(call bench_objects,disk/kv_disk common/latency commo
 AGAINST   ?= $(lastword $(RELEASED))
 PAIRS     ?= 5
 COMMITS    = $(BUILD)/commits
+COMPARING  = $(if $(filter --wide,$(ARGS)),kv_wide,kv_bench)
 LACKS_SOME = -Wl,--warn-unresolved-symbols
 
-# Returns the path of the kv_bench of commit $1. The folder is named by the hash, because a branch may move.
-bench_of = $(COMMITS)/$(or $(shell git rev-parse -q --verify --short=12 '$1^{commit}'),$1)/kv_bench
+# Returns the path of the benchmark of commit $1. The folder is named by the hash, because a branch may move.
+bench_of = $(COMMITS)/$(or $(shell git rev-parse -q --verify --short=12 '$1^{commit}'),$1)/$(COMPARING)
 
 .PRECIOUS: $(COMMITS)/%/libkv.a $(COMMITS)/%/kv_node
 $(COMMITS)/%/libkv.a: .ci/released include/kv.h $(RELEASE)/flags
@@ -88,16 +101,14 @@ $(COMMITS)/%/kv_node: $(NODE_PARTS) $(COMMITS)/%/libkv.a
 	$(call link,release,$(LACKS_SOME) $(LDLIBS))
 $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
 	$(call link,release,$(LACKS_SOME) $(SKIPS_TIME) $(PEER_LIBS) $(LDLIBS) -lm)
+$(COMMITS)/%/kv_wide: $(WIDE_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
+	$(call link,release,$(LACKS_SOME) $(WIDE_LIBS))
 
-COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/kv_bench) $(call bench_of,$(AGAINST))
+COMPARED = $(if $(COMMIT),$(call bench_of,$(COMMIT)),$(RELEASE)/bench/$(COMPARING)) $(call bench_of,$(AGAINST))
 
-.PHONY: bench bench-release bench-cost bench-python bench-node bench-import bench-plots bench-growth bench-scale
+.PHONY: bench bench-release bench-cost bench-wide bench-plots bench-growth bench-scale
 bench: $(RELEASE)/bench/kv_bench  ## compare with other engines, then measure a cluster (10 minutes); ARGS= goes to kv_bench
 	@$< $(ARGS)
-
-.PHONY: bench-wide
-bench-wide: $(RELEASE)/bench/kv_wide  ## CPU time of each feature through each interface, beside the usual peers (5 minutes); ARGS=--help
-	@python3 -B bench/wide/wide.py $< $(ARGS)
 
 bench-release:  ## times of this tree, or of COMMIT=, divided by those of the last release, or of AGAINST=; ARGS= PAIRS=
 	@$(MAKE) $(COMPARED)
@@ -126,27 +137,33 @@ bench-small: $(RELEASE)/bench/kv_small  ## space and device writes on small part
 bench-cost: $(RELEASE)/bench/kv_cost $(RELEASE)/bench/kv_copies  ## instructions and copies of a request to a cluster; fails if they have risen by 5 %
 	@CC='$(CC)' sh bench/cost/cost.sh $^
 
-# The binding as pip installs it. Debian's plyvel is for Debian's Python; BENCH_PYTHON= names another one.
+# The bindings and kvctl use this build of the library, which has the options that pip and npm would compile it with.
+# Debian's bindings of the peers are for Debian's Python; BENCH_PYTHON= names another one.
 BENCH_PYTHON ?= /usr/bin/python3
-$(BUILD)/python/installed: $$(call files_below,include lib transport bindings/python/native,*.[ch]) \
-  $(wildcard bindings/python/setup.py bindings/python/src/libkv/*.py)
-	$(Q)rm -rf $(@D)
-	$(call say,PIP,$(@D))$(BENCH_PYTHON) -m pip install -q --no-index --no-build-isolation --root-user-action=ignore \
-	  --target $(@D) ./bindings/python
+WIDE_PREFIX   = $(abspath $(BUILD))/wide
+WIDE_ENV      = PATH="$(WIDE_PREFIX)/bin:$$PATH" LD_LIBRARY_PATH='$(WIDE_PREFIX)/lib' LIBKV_USE_INSTALLED=1 \
+                PKG_CONFIG_PATH='$(WIDE_PREFIX)/lib/pkgconfig' PYTHONPATH='$(WIDE_PREFIX)/python' \
+                NODE_PATH='$(WIDE_PREFIX)/node:$(PEERS)-node/node_modules'
+
+$(WIDE_PREFIX)/installed: $(RELEASE)/libkv.so.$(VERSION) $(TOOLS)
+	@$(MAKE) -s install PREFIX='$(@D)'
 	@touch $@
 
-bench-python: $(BUILD)/python/installed  ## CPU time of the Python binding beside plyvel's; ARGS= goes to the benchmark
-	@PYTHONPATH='$(<D)' $(BENCH_PYTHON) bench/python/calls.py $(ARGS)
+$(WIDE_PREFIX)/python/installed: include/kv.h $(wildcard $(addprefix bindings/python/,setup.py native/* src/libkv/*.py)) \
+  | $(WIDE_PREFIX)/installed
+	$(Q)rm -rf $(@D)
+	$(call say,PIP,$(@D))$(WIDE_ENV) $(BENCH_PYTHON) -m pip install -q --no-index --no-build-isolation \
+	  --root-user-action=ignore --target $(@D) ./bindings/python
+	@touch $@
 
-# The module links this build of the library, which has the options that npm would compile it with.
-bench-node:  ## the Node.js binding beside classic-level; needs deps-node; ARGS= goes to the benchmark
-	@$(MAKE) -s install PREFIX='$(abspath $(BUILD))/node'
-	@cd bindings/node && npm ci --silent --ignore-scripts --no-audit --no-fund && lib='$(abspath $(BUILD))/node/lib' && \
-	  export PKG_CONFIG_PATH="$$lib/pkgconfig" LD_LIBRARY_PATH="$$lib" && \
-	  LIBKV_USE_INSTALLED=1 node build.js && node bench.js $(ARGS)
+$(WIDE_PREFIX)/node/installed: include/kv.h $(wildcard $(addprefix bindings/node/,build.js build/kv.node package-lock.json native/*)) \
+  | $(WIDE_PREFIX)/installed
+	$(call say,NPM,$(@D))cd bindings/node && npm ci --silent --ignore-scripts --no-audit --no-fund && \
+	  $(WIDE_ENV) node build.js
+	$(Q)mkdir -p $(@D) && ln -sfn '$(abspath bindings/node)' $(@D)/libkv && touch $@
 
-bench-import: $(RELEASE)/kvctl  ## CPU time of kvctl import and export beside the sqlite3 shell's; N= rows (100000), PAIRS=
-	@LD_LIBRARY_PATH='$(abspath $(RELEASE))' python3 -B bench/python/files.py $< $(or $(N),100000) $(PAIRS)
+bench-wide: $(RELEASE)/bench/kv_wide $(addprefix $(WIDE_PREFIX)/,installed python/installed node/installed)  ## CPU time of each feature through each interface, beside the usual peers (5 minutes); ARGS=--help
+	@$(WIDE_ENV) $(BENCH_PYTHON) -B bench/wide/wide.py $< $(ARGS)
 
 # Measures, then draws the plots $2 in the build directory by bench/engines/$1.gnuplot.
 define measure_and_draw

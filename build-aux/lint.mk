@@ -2,7 +2,7 @@
 
 LINT     = $(BUILD)/lint
 HEADERS := $(call files_below,include lib transport examples bench tests bindings/python/native bindings/node/native,*.h)
-CPP_SRC := $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp)
+CPP_SRC := $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp bench/*/*.cpp)
 # The linters read these sources, but only .ci/windows compiles them.
 WINDOWS := $(sort $(shell find lib transport tests -path '*/windows/*.[ch]'))
 LIB_SRC  = $(KV_SRC) $(SIM_SRC)

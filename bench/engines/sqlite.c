@@ -16,10 +16,23 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-enum statement { PUT, ERASE, ERASE_RANGE, GET, CONTAINS, FORWARD, BACKWARD, BEGIN, COMMIT, ALL };
+enum statement {
+    REPLACE,
+    UPSERT,
+    ERASE,
+    ERASE_RANGE,
+    GET,
+    CONTAINS,
+    FORWARD,
+    BACKWARD,
+    BEGIN,
+    COMMIT,
+    ALL
+};
 
 static const char *const sql[ALL] = {
-    [PUT] = "INSERT INTO t VALUES (?, ?) ON CONFLICT (k) DO UPDATE SET v = excluded.v",
+    [REPLACE] = "REPLACE INTO t VALUES (?, ?)",
+    [UPSERT] = "INSERT INTO t VALUES (?, ?) ON CONFLICT (k) DO UPDATE SET v = excluded.v",
     [ERASE] = "DELETE FROM t WHERE k = ?",
     [ERASE_RANGE] = "DELETE FROM t WHERE k >= ? AND k < ?",
     [GET] = "SELECT v FROM t WHERE k = ?",
@@ -31,6 +44,7 @@ static const char *const sql[ALL] = {
 
 typedef struct database {
     sqlite3 *db;
+    enum statement put;            /* REPLACE would change a row id, and so write the index */
     sqlite3_stmt *statements[ALL]; /* each is prepared at its first use */
     sqlite3_stmt *current;         /* the last one that was run; NULL after a seek */
     kv_slice first;                /* the key of the last seek */
@@ -60,6 +74,7 @@ static void *open_with(const char *path, const engine_settings *s, bool create, 
     database *d = calloc(1, sizeof *d);
     if (d == NULL)
         return NULL;
+    d->put = s->large_values ? UPSERT : REPLACE;
     if (sqlite3_open(s->in_memory ? ":memory:" : path, &d->db) == SQLITE_OK &&
         sqlite3_exec(d->db, pragmas, NULL, NULL, NULL) == SQLITE_OK &&
         (!create || sqlite3_exec(d->db, schema, NULL, NULL, NULL) == SQLITE_OK))
@@ -128,7 +143,8 @@ static kv_slice column(const database *d, int index)
 
 static int put(void *session, kv_slice key, kv_slice value)
 {
-    return run(session, PUT, (kv_slice[]){key, value});
+    database *d = session;
+    return run(d, d->put, (kv_slice[]){key, value});
 }
 
 static int erase(void *session, kv_slice key)

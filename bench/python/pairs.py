@@ -1,6 +1,7 @@
 """Compares two builds of kv_bench, for `make bench-release`.
 
     pairs.py PAIRS NEW OLD [options of kv_bench]
+    pairs.py PAIRS NEW OLD --wide [options of wide.py]      for two builds of kv_wide
 
 Both programs run PAIRS times, and take turns at being first. Each row shows the median of the
 pairs' ratios, NEW divided by OLD, and their range. So a ratio below 1 means that NEW is faster.
@@ -8,7 +9,10 @@ pairs' ratios, NEW divided by OLD, and their range. So a ratio below 1 means tha
 
 import subprocess
 import sys
+from pathlib import Path
 from statistics import median
+
+WIDE = [sys.executable, "-B", str(Path(__file__).parent / "../wide/wide.py")]
 
 # For each row, the elapsed time and the processor time: µs for an operation, or s for a GB.
 Times = dict[str, tuple[float, float]]
@@ -23,7 +27,8 @@ def parse(output: str) -> Times:
             name = "{work}, {data_mb} MB".format_map(row)
             times[name] = float(row["s_per_gb"]), float(row["cpu_s_per_gb"])
         elif float(row["ops_per_s"]) > 0:
-            name = ("{engine}: {group} {row}:{threads}" if "group" in row else
+            name = ("{work}" if "work" in row else
+                    "{engine}: {group} {row}:{threads}" if "group" in row else
                     "{system}: {figure} {durability}, {value_bytes} B, {in_flight} in flight")
             times[name.format_map(row)] = 1e6 / float(row["ops_per_s"]), float(row["cpu_us_per_op"])
     return times
@@ -51,18 +56,20 @@ def main() -> None:
     if any(x.startswith(("--growth", "--join")) for x in options):
         sys.exit("pairs: only the rows of one store, --cluster and --moving can be compared")
     moving = "--moving" in options
+    launcher = WIDE if "--wide" in options else []
+    options = [x for x in options if x != "--wide"]
     options = ["--tsv", *([] if moving else ["--systems=libkv"]), *options]
     runs: tuple[list[Times], list[Times]] = [], []
     for pair in range(count):
         print(f"pair {pair + 1} of {count}", file=sys.stderr)
         for side in pair % 2, 1 - pair % 2:
-            runs[side].append(run([programs[side], *options]))
+            runs[side].append(run([*launcher, programs[side], *options]))
     columns = f"{'new':>10}{'old':>10}{'ratio':>7}"
-    print(f"{'':48}{'elapsed time':>27}{'CPU time':>42}")
-    print(f"{'s for each GB' if moving else 'µs for each operation':48}{columns}{columns:>42}")
+    print(f"{'':56}{'elapsed time':>27}{'CPU time':>42}")
+    print(f"{'s for each GB' if moving else 'µs for each operation':56}{columns}{columns:>42}")
     for name in runs[0][0]:
         both = [(new[name], old[name]) for new, old in zip(*runs) if name in new and name in old]
-        print(f"{name:48}" + "".join(compare([(a[i], b[i]) for a, b in both]) for i in (0, 1)))
+        print(f"{name:56}" + "".join(compare([(a[i], b[i]) for a, b in both]) for i in (0, 1)))
 
 
 if __name__ == "__main__":

@@ -62,7 +62,7 @@ def run(command: list[str]) -> dict[str, Cost]:
                 name, count = line.decode().split("\t")
                 before, used = used, cpu_s_when_idle(worker.pid)
                 if name and int(count) > 0:
-                    rows[name] = Cost(1e6 * (used - before) / int(count), 1e6 * elapsed / int(count))
+                    rows[name] = Cost(*(1e6 * x / int(count) for x in (used - before, elapsed)))
                 began = time.monotonic()
                 worker.stdin.write(b"\n")
                 worker.stdin.flush()

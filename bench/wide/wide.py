@@ -8,7 +8,10 @@ RECORDS is a file of JSON Lines, from which all workers cut their values. A work
 answer. It divides its work into laps, and after each one prints the name of the row, a tab and the
 number of operations. A lap without a name is no row. The worker then waits for a line, while this
 program waits for its background work and reads the CPU time of the worker and its children.
-At the end of its input a worker does not wait, so it can run alone under a profiler.
+At the end of its input a worker does not wait, so it can run alone under a profiler. The option
+--records keeps the file for that:
+
+    kv_wide c libkv small EMPTY_DIRECTORY RECORDS 1 </dev/null
 """
 
 import argparse
@@ -20,6 +23,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
+import commands
 import laps
 from laps import Cost
 from table import NAMES, Row, print_results
@@ -27,11 +31,22 @@ from table import NAMES, Row, print_results
 HERE = Path(__file__).resolve().parent
 RECORDS_BYTES = 4_100_000
 STORES = "libkv lmdb leveldb rocksdb sqlite"
+BINDINGS = "libkv lmdb leveldb sqlite"
 # The systems and the groups of each interface.
 INTERFACES = {
     "c": (STORES, "small large batches 4KB 1MB memory synced counters transactions ranges queue "
           "tiny loaded"),
+    "cpp": (STORES, "basic"),
+    "cluster": ("libkv redis", "one three three-synced"),
+    "python": (BINDINGS, "small 4KB 1MB start"),
+    "asyncio": (BINDINGS, "small"),
+    "node": (BINDINGS, "small 4KB 1MB start"),
+    "kvctl": ("libkv sqlite", "commands"),
 }
+PYTHON_WORKER = [sys.executable, "-B", str(HERE / "worker.py")]
+# The other interfaces have kv_wide.
+WORKERS = {"python": PYTHON_WORKER, "asyncio": PYTHON_WORKER,
+           "node": ["node", str(HERE.parents[1] / "bindings/node/bench.js")]}
 
 
 def write_records(path: Path) -> None:
@@ -50,8 +65,13 @@ def write_records(path: Path) -> None:
 def run(interface: str, system: str, group: str, records: Path,
         options: argparse.Namespace) -> dict[str, Cost]:
     with TemporaryDirectory(dir=records.parent) as folder:
-        worker = [options.program]
-        return laps.run([*worker, interface, system, group, folder, str(records), str(options.scale)])
+        if interface == "kvctl":
+            return commands.kvctl_rows(system, Path(folder), records, options.scale)
+        if group == "start":
+            return commands.start_rows(interface, system, Path(folder), options.scale)
+        worker = WORKERS.get(interface, [options.program])
+        return laps.run([*worker, interface, system, group, folder, str(records),
+                         str(options.scale)])
 
 
 def measure(interface: str, group: str, records: Path,
@@ -65,7 +85,8 @@ def measure(interface: str, group: str, records: Path,
                 costs.setdefault(work, {}).setdefault(system, []).append(cost)
     left_out = [x for x in systems if not any(x in row for row in costs.values())]
     print(f"{interface}/{group}", *(f"(without {x})" for x in left_out), file=sys.stderr)
-    return {work: {system: Cost(*map(median, zip(*rounds))) for system, rounds in row.items()}
+    return {work: {system: Cost(median(x.cpu for x in rounds), median(x.elapsed for x in rounds))
+                   for system, rounds in row.items()}
             for work, row in costs.items() if "libkv" in row}
 
 
@@ -79,8 +100,12 @@ def main() -> None:
     parser.add_argument("--systems", default=",".join(NAMES), help="default: %(default)s")
     parser.add_argument("--scale", type=float, default=1, help="factor of keys and operations")
     parser.add_argument("--rounds", type=int, default=1, help="print the median of so many runs")
-    parser.add_argument("--tsv", action="store_true", help="print libkv's times for pairs.py")
+    parser.add_argument("--records", type=Path, metavar="FILE", help="keep a copy of the records")
+    parser.add_argument("--tsv", action="store_true",
+                        help="for pairs.py: print libkv's times, only for c, cpp and cluster")
     options = parser.parse_args()
+    if options.tsv:  # the others would not use the library of the given program
+        groups = [x for x in groups if x.startswith(("c/", "cpp/", "cluster/"))]
     chosen = [x.split("/") for x in groups if re.match(options.only, x)]
     if not chosen:
         parser.error(f"--only matches none of these groups: {' '.join(groups)}")
@@ -92,6 +117,8 @@ def main() -> None:
     with TemporaryDirectory(prefix="kv_wide-") as folder:
         records = Path(folder, "records.jsonl")
         write_records(records)
+        if options.records:
+            options.records.write_bytes(records.read_bytes())
         results = [(interface, group, work, costs) for interface, group in chosen
                    for work, costs in measure(interface, group, records, options).items()]
     if options.tsv:

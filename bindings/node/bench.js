@@ -1,148 +1,178 @@
-// Measures KvLevel beside classic-level, and checks every answer. `make bench-node` runs this.
-//
-//   node bench.js [--rounds=5] [--keys=100000] [--dir=DIRECTORY]
-//
-// In each round, each engine has a new process and store, and they take turns at being first.
+// The worker of the wide benchmark for Node.js. bench/wide/wide.py explains its command line.
 "use strict";
 
 const assert = require("node:assert/strict");
-const { execFileSync } = require("node:child_process");
-const { createHash } = require("node:crypto");
 const fs = require("node:fs");
-const os = require("node:os");
-const path = require("node:path");
-const { parseArgs } = require("node:util");
 
 const MIB = 2 ** 20;
-const IN_FLIGHT = 64;
-const GROUP = 100; // keys of a batch or of getMany()
-const SEEK = 10; // entries of a short scan
+const MISSING = 77; // as in laps.py
+const VALUE_STARTS = 3_000_017; // as in worker.py
+const PENDING = 64;
+// The number of keys, the length of their values, and how often each is read.
+const GROUPS = { "small": [20_000, 100, 2], "4KB": [4000, 4000, 4], "1MB": [24, 1_000_000, 8] };
 
-// Both have 64 MiB of memory, and their default compression. Neither syncs its writes.
-const ENGINES = {
-    libkv: (location) => new (require(".").KvLevel)(location, { sync: false }),
-    classic: (location) => new (require("classic-level").ClassicLevel)(location,
-        { cacheSize: 48 * MIB, writeBufferSize: 8 * MIB }),
+async function openLevel(db) {
+    await db.open();
+    return {
+        put: (key, value) => db.put(key, value),
+        del: (key) => db.del(key),
+        get: (key) => db.get(key),
+        getSync: (key) => db.getSync(key),
+        has: (key) => db.has(key),
+        getMany: (keys) => db.getMany(keys),
+        batch: (entries) => db.batch(entries),
+        range: (gte, limit) => db.iterator({ gte, limit }).all(),
+        async loop(visit) {
+            for await (const [key, value] of db.iterator()) {
+                visit(key, value);
+            }
+        },
+        close: () => db.close(),
+    };
+}
+
+function openLmdb(path) {
+    const db = require("lmdb").open({ path, encoding: "string", noSync: true });
+    return {
+        put: (key, value) => db.put(key, value),
+        del: (key) => db.remove(key),
+        get: (key) => db.get(key),
+        has: (key) => db.doesExist(key),
+        batch: (entries) => db.batch(() => entries.forEach(({ key, value }) => db.put(key, value))),
+        range: (start, limit) => Array.from(db.getRange({ start, limit }), (e) => [e.key, e.value]),
+        loop: (visit) => db.getRange().forEach(({ key, value }) => visit(key, value)),
+        close: () => db.close(),
+    };
+}
+
+function openSqlite(path, hasLargeValues) {
+    const db = new (require("node:sqlite").DatabaseSync)(path, { returnArrays: true });
+    db.exec(`PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF;
+        PRAGMA cache_size = -65536;
+        CREATE TABLE t (k TEXT PRIMARY KEY, v TEXT) ${hasLargeValues ? "" : "WITHOUT ROWID"}`);
+    const [put, del, get, has, range] = [
+        "INSERT INTO t VALUES (?, ?) ON CONFLICT (k) DO UPDATE SET v = excluded.v",
+        "DELETE FROM t WHERE k = ?",
+        "SELECT v FROM t WHERE k = ?",
+        "SELECT 1 FROM t WHERE k = ?",
+        "SELECT k, v FROM t WHERE k >= ? ORDER BY k LIMIT ?",
+    ].map((sql) => db.prepare(sql));
+    return {
+        put: (key, value) => put.run(key, value),
+        del: (key) => del.run(key),
+        get: (key) => get.get(key)?.[0],
+        has: (key) => has.get(key) !== undefined,
+        batch(entries) {
+            db.exec("BEGIN");
+            entries.forEach(({ key, value }) => put.run(key, value));
+            db.exec("COMMIT");
+        },
+        range: (key, limit) => range.all(key, limit),
+        loop: (visit) => range.iterate("", -1).forEach(([key, value]) => visit(key, value)),
+        close: () => db.close(),
+    };
+}
+
+// The settings are those of the rows in C. A store that reads synchronously has only get().
+const SYSTEMS = {
+    libkv: (path) => openLevel(new (require(".").KvLevel)(path, { sync: false })),
+    leveldb: (path) => openLevel(new (require("classic-level").ClassicLevel)(path,
+        { cacheSize: 48 * MIB, writeBufferSize: 8 * MIB })),
+    lmdb: openLmdb,
+    sqlite: openSqlite,
 };
 
-const { values: options } = parseArgs({ options: {
-    rounds: { type: "string", default: "5" },
-    keys: { type: "string", default: "100000" },
-    dir: { type: "string", default: os.tmpdir() },
-    engine: { type: "string" },
-} });
+function lap(row, count) {
+    fs.writeSync(1, `${row}\t${count}\n`);
+    fs.readSync(0, Buffer.alloc(1));
+}
 
-/** Calls a function for each item, with a number of calls pending at a time. */
-function each(items, pending, call) {
+/** Runs a row: calls a function for each item, with a number of calls pending at a time. */
+async function each(row, items, call, { pending = 1, count = items.length } = {}) {
     const left = items.values();
-    return Promise.all(Array.from({ length: pending }, async () => {
+    await Promise.all(Array.from({ length: pending }, async () => {
         for (const item of left) {
             await call(item);
         }
     }));
+    lap(row, count);
 }
 
-function groups(items, size) {
-    return Array.from({ length: Math.ceil(items.length / size) },
-        (_, i) => items.slice(i * size, (i + 1) * size));
+function shuffled(items) {
+    return items.map((item, i) => [Math.imul(i * i + i, 0x9e3779b1), item])
+        .sort(([x], [y]) => x - y).map(([, item]) => item);
 }
 
-/** Returns each row as its name, the number of its entries or calls, and its work. */
-function rowsOn(db, count) {
-    const entries = Array.from({ length: count }, (_, i) => {
-        const digest = createHash("sha512").update(String(i)).digest("base64");
-        // V8 compares slices and concatenations of strings slowly, so these are flat copies.
-        const [key, value] = [digest.slice(0, 16), digest.slice(16, 66).repeat(2)]
-            .map((text) => Buffer.from(text).toString());
-        return { type: "put", key, value };
-    });
-    const [a, b, c, d] = groups(entries, Math.ceil(count / 4));
-    const sorted = [...entries].sort((x, y) => x.key < y.key ? -1 : 1);
-    const sample = entries.filter((_, i) => i % 4 === 0);
-    const starts = sample.filter(({ key }) => key < sorted.at(-SEEK).key).slice(0, count / 20);
-    const put = ({ key, value }) => db.put(key, value);
+async function basicRows(db, entries, reads) {
+    const first = entries.map(({ key }, i) => ({ key, value: entries.at(-1 - i).value }));
+    const again = Array(reads).fill(entries).flat();
     const get = async ({ key, value }) => assert.ok(await db.get(key) === value);
-    const scan = async (read) => {
-        const iterator = db.iterator();
-        let at = 0;
-        await read(iterator, ([key, value]) =>
-            assert.ok(key === sorted[at].key && value === sorted[at++].value));
-        assert.equal(at, count);
-        await iterator.close();
-    };
-    return [
-        ["put", a.length, () => each(a, 1, put)],
-        [`put, ${IN_FLIGHT} pending`, b.length, () => each(b, IN_FLIGHT, put)],
-        [`batch of ${GROUP}`, c.length, () => each(groups(c, GROUP), 1, (all) => db.batch(all))],
-        [`chained batch of ${GROUP}`, d.length, () => each(groups(d, GROUP), 1, (group) =>
-            group.reduce((batch, { key, value }) => batch.put(key, value), db.batch()).write())],
-        // These two are not printed. They reopen the store, and fill the caches.
-        [undefined, count, () => db.close().then(() => db.open())],
-        [undefined, count, () => each(entries, IN_FLIGHT, get)],
-        ["get", sample.length, () => each(sample, 1, get)],
-        [`get, ${IN_FLIGHT} pending`, count, () => each(entries, IN_FLIGHT, get)],
-        [`getMany of ${GROUP}`, count, () => each(groups(entries, GROUP), 1, async (group) =>
-            (await db.getMany(group.map(({ key }) => key)))
-                .forEach((value, i) => assert.ok(value === group[i].value)))],
-        ["getSync", count, () => entries.forEach(({ key, value }) =>
-            assert.ok(db.getSync(key) === value))],
-        ["scan by `for await`", count, () => scan(async (iterator, check) => {
-            for await (const entry of iterator) {
-                check(entry);
-            }
-        })],
-        ["scan by `nextv(1000)`", count, () => scan(async (iterator, check) => {
-            for (let page; (page = await iterator.nextv(1000)).length > 0;) {
-                page.forEach(check);
-            }
-        })],
-        [`iterator of ${SEEK} entries`, starts.length, () => each(starts, 1, async ({ key }) => {
-            const page = await db.iterator({ gte: key, limit: SEEK }).all();
-            assert.ok(page.length === SEEK && page[0][0] === key);
-        })],
-    ];
+    const getSync = db.getSync ?? db.get;
+    lap("", 0);
+    await each("put", first, ({ key, value }) => db.put(key, value));
+    await each(`overwrite, ${PENDING} pending`, entries, ({ key, value }) => db.put(key, value),
+        { pending: PENDING });
+    await each("", entries, get, { pending: PENDING });
+    await each("get", again, get);
+    await each("test for a key", again, async ({ key }) => assert.ok(await db.has(key)));
+    if (entries[0].value.length < 1000) {
+        await each(`get, ${PENDING} pending`, again, get, { pending: PENDING });
+        again.forEach(({ key, value }) => assert.ok(getSync(key) === value));
+        lap("synchronous get", again.length);
+    }
 }
 
-/** Returns the elapsed time and the CPU time of each row, in microseconds. */
-async function measure(engine) {
-    const location = fs.mkdtempSync(path.join(options.dir, "kv-bench-"));
-    const db = ENGINES[engine](location);
-    const times = {};
-    await db.open();
-    for (const [name, count, work] of rowsOn(db, Number(options.keys))) {
-        const [began, usage] = [performance.now(), process.cpuUsage()];
-        await work();
-        const { user, system } = process.cpuUsage(usage);
-        if (name) {
-            const elapsed = (performance.now() - began) * 1000 / count;
-            times[name] = { elapsed, cpu: (user + system) / count };
-        }
+async function smallRows(db, entries, ordered) {
+    const count = entries.length;
+    const groups = Object.values(Object.groupBy(entries, (_, i) => Math.floor(i / 100)));
+    const getMany = db.getMany ?? ((keys) => keys.map(db.get));
+    const check = (at, key, value) =>
+        assert.ok(key === ordered[at].key && value === ordered[at].value);
+    const range = async (at, limit) => {
+        const found = await db.range(ordered[at].key, limit);
+        assert.equal(found.length, Math.min(limit, count - at));
+        found.forEach(([key, value], i) => check(at + i, key, value));
+    };
+    const starts = shuffled([...ordered.keys()]).slice(0, count / 5 + 1);
+    const scans = Array(5).fill(0);
+    lap("", 0);
+    await each("get of 100 keys, each", groups, async (group) =>
+        (await getMany(group.map(({ key }) => key)))
+            .forEach((value, i) => assert.ok(value === group[i].value)), { count });
+    await each("scan of 10", starts, (at) => range(at, 10));
+    await each("full scan as an array, each", scans, (at) => range(at, count),
+        { count: scans.length * count });
+    await each("full scan by a loop, each", scans, async (at) => {
+        await db.loop((key, value) => check(at++, key, value));
+        assert.equal(at, count);
+    }, { count: scans.length * count });
+    await each(`delete, ${PENDING} pending`, entries, ({ key }) => db.del(key),
+        { pending: PENDING });
+    await each("", ["0"], async (key) => assert.equal((await db.range(key, 1)).length, 0));
+    await each("batch of 100, each", groups, db.batch, { count });
+    await range(0, count);
+}
+
+async function main() {
+    const [system, group, folder, records, scale] = process.argv.slice(3);
+    const [count, length, reads] = GROUPS[group];
+    const text = fs.readFileSync(records);
+    // V8 compares slices and concatenations of strings slowly, so these are flat copies.
+    const ordered = Array.from({ length: Math.max(2, count * Number(scale)) }, (_, n) => {
+        const at = n * (length + 1) % VALUE_STARTS;
+        const key = Buffer.from(n.toString(16).padStart(16, "0")).toString();
+        return { type: "put", key, value: text.toString("utf8", at, at + length) };
+    });
+    const entries = shuffled(ordered);
+    const db = await SYSTEMS[system](`${folder}/store`, group !== "small");
+    await basicRows(db, entries, reads);
+    if (group === "small") {
+        await smallRows(db, entries, ordered);
     }
     await db.close();
-    fs.rmSync(location, { recursive: true });
-    return times;
 }
 
-function compare() {
-    const names = Object.keys(ENGINES);
-    const rounds = Array.from({ length: Number(options.rounds) }, (_, round) => Object.fromEntries(
-        (round % 2 ? [...names].reverse() : names).map((engine) => [engine, JSON.parse(execFileSync(
-            process.execPath, [__filename, ...process.argv.slice(2), `--engine=${engine}`]))])));
-    const sorted = (figure) => rounds.map(figure).sort((x, y) => x - y).map((x) => x.toFixed(2));
-    const median = (figure) => sorted(figure)[rounds.length >> 1];
-    const print = (...cells) => console.log(`| ${cells.join(" | ")} |`);
-    print("work", "libkv, µs", "classic-level, µs", "ratio", "range of the ratio", "ratio of CPU");
-    console.log("|---|--:|--:|--:|--:|--:|");
-    for (const row of Object.keys(rounds[0].libkv)) {
-        const ratio = (kind) => ({ libkv, classic }) => libkv[row][kind] / classic[row][kind];
-        const range = sorted(ratio("elapsed"));
-        print(row, ...names.map((engine) => median((round) => round[engine][row].elapsed)),
-            median(ratio("elapsed")), `${range[0]} to ${range.at(-1)}`, median(ratio("cpu")));
-    }
-}
-
-if (options.engine) {
-    measure(options.engine).then((times) => console.log(JSON.stringify(times)));
-} else {
-    compare();
-}
+main().catch((error) => {
+    console.error(error.code === "MODULE_NOT_FOUND" ? error.message.split("\n")[0] : error);
+    process.exit(error.code === "MODULE_NOT_FOUND" ? MISSING : 1);
+});
