@@ -18,6 +18,7 @@ import argparse
 import json
 import random
 import re
+import signal
 import sys
 from pathlib import Path
 from statistics import median
@@ -84,10 +85,12 @@ def measure(interface: str, group: str, records: Path,
             for work, cost in run(interface, system, group, records, options).items():
                 costs.setdefault(work, {}).setdefault(system, []).append(cost)
     left_out = [x for x in systems if not any(x in row for row in costs.values())]
+    if "libkv" in left_out:
+        sys.exit(f"wide: {interface}/{group} cannot load libkv, which make bench-wide builds")
     print(f"{interface}/{group}", *(f"(without {x})" for x in left_out), file=sys.stderr)
     return {work: {system: Cost(median(x.cpu for x in rounds), median(x.elapsed for x in rounds))
                    for system, rounds in row.items()}
-            for work, row in costs.items() if "libkv" in row}
+            for work, row in costs.items()}
 
 
 def main() -> None:
@@ -114,6 +117,7 @@ def main() -> None:
     if not (options.scale > 0 and options.rounds > 0):
         parser.error("--scale and --rounds must be positive")
 
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # which removes the stores
     with TemporaryDirectory(prefix="kv_wide-") as folder:
         records = Path(folder, "records.jsonl")
         write_records(records)
