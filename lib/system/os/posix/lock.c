@@ -160,6 +160,38 @@ void kvi_os_cond_broadcast(kvi_os_cond *c)
     KVI_ASSERT(err == 0);
 }
 
+#ifdef KVI_NATIVE_HAS_SEMAPHORE
+void kvi_native_semaphore_init(kvi_native_semaphore *s)
+{
+    int err = sem_init(s, 0, 0);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_native_semaphore_deinit(kvi_native_semaphore *s)
+{
+    int err = sem_destroy(s);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_native_semaphore_post(kvi_native_semaphore *s)
+{
+    int err = sem_post(s);
+
+    KVI_ASSERT(err == 0);
+}
+
+void kvi_native_semaphore_wait(kvi_native_semaphore *s)
+{
+    int cancel = kvi_os_cancel_defer();
+
+    while (sem_wait(s) != 0)
+        KVI_ASSERT(errno == EINTR);
+    kvi_os_cancel_restore(cancel);
+}
+#endif
+
 void kvi_os_yield(void)
 {
     (void)sched_yield();

@@ -18,6 +18,18 @@ typedef struct kvi_native_thread {
 
 #if !defined(__linux__) || defined(KVI_SUBSTITUTES)
 #define KVI_NATIVE_LACKS_BARRIER /* no thread can execute a memory barrier for the others */
+#else
+#include <semaphore.h>
+
+/* macOS has no unnamed semaphores, and not every system lets a waiter destroy one at once. */
+#define KVI_NATIVE_HAS_SEMAPHORE
+typedef sem_t kvi_native_semaphore;
+
+void kvi_native_semaphore_init(kvi_native_semaphore *s);
+void kvi_native_semaphore_deinit(kvi_native_semaphore *s);
+void kvi_native_semaphore_post(kvi_native_semaphore *s);
+/** Is neither interrupted by signals nor a cancellation point. */
+void kvi_native_semaphore_wait(kvi_native_semaphore *s);
 #endif
 
 #endif
