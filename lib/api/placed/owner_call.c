@@ -7,8 +7,6 @@
  */
 #include "api/placed/placed.h"
 
-#include "system/base/check.h"
-
 static void sleep_or_step(kvi_api_store *s, uint64_t wait_ns)
 {
     if (wait_ns > 0 && s->idle) {
@@ -38,10 +36,8 @@ void kvi_api_owner_call_post(kvi_api_store *s, kvi_api_owner_call *t)
         step_until(s, &t->done);
         return;
     }
-    KVI_ASSERT(!kvi_node_is_self(s->node));
     kvi_os_event_init(&t->event);
-    kvi_node_post(s->node, &t->post);
-    (void)kvi_os_event_wait(&t->event, NULL);
+    kvi_node_call(s->node, &t->post, &t->event);
     kvi_os_event_deinit(&t->event);
 }
 

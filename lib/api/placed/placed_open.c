@@ -58,6 +58,18 @@ static bool callbacks_due(void *user)
     return kvi_api_has_callbacks(user);
 }
 
+/** Returns true if no request is submitted, not even that of a watch. */
+static bool lendable(void *user)
+{
+    kvi_api_submitted_state *c = &((kvi_api_store *)user)->calls;
+    bool none;
+
+    kvi_os_mutex_lock(&c->lock);
+    none = c->tickets.count == 0;
+    kvi_os_mutex_unlock(&c->lock);
+    return none;
+}
+
 static int own_stats(void *user, kv_statistics *out)
 {
     return kv_stats(&((kvi_api_store *)user)->root, out);
@@ -90,6 +102,8 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .restored = set->restored,
         .after_step = s->callbacks_in_step ? NULL : after_step,
         .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,
+        /* The application's own transport may rely on being called by one thread. */
+        .lendable = set->client && s->tcp ? lendable : NULL,
         .user = s,
         .posts_lock = &s->calls.lock,
         .figures = &s->figures,
