@@ -48,8 +48,7 @@ static void answer(kvi_node *n, const kvi_peers_oversized *u)
     kvi_wire_message m = {.kind = u->label.kind};
 
     if (m.kind == KVI_WIRE_READ_ANSWER) {
-        m.u.read_answer.id = u->label.id;
-        m.u.read_answer.err = KV_ETOOBIG;
+        m.u.read_answer = (kvi_wire_read_answer){.id = u->label.id, .err = KV_ETOOBIG};
     } else if (m.kind == KVI_WIRE_PREPARED) {
         m.u.prepared = (kvi_wire_prepared){.id = u->label.id, .err = KV_ETOOBIG};
     } else if (m.kind == KVI_WIRE_SURVEY_ANSWER) {

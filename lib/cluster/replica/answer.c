@@ -7,6 +7,7 @@
 #include "cluster/replica/cut_off.h"
 #include "cluster/replica/key.h"
 #include "cluster/replica/page_request.h"
+#include "cluster/wire/parts.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -77,19 +78,20 @@ static void free_read(read_job *job)
 /* Sends a READ_ANSWER. found: the object; empty if there is none. held: this node has to store the
  * key, so an empty `found` means that the key does not exist. */
 static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err, bool digest,
-                               uint64_t generation, kvi_slice found, bool held)
+                               uint64_t generation, kvi_wire_tail found, bool held)
 {
     kvi_wire_message m;
 
     m.kind = KVI_WIRE_READ_ANSWER;
     m.u.read_answer = (kvi_wire_read_answer){
         .id = id, .err = err, .holds = KVI_WIRE_HOLDS_NONE, .generation = generation};
-    if (!err && found.len > 0 && digest) {
+    if (!err && found.bytes.len > 0 && digest) {
         m.u.read_answer.holds = KVI_WIRE_HOLDS_DIGEST;
-        m.u.read_answer.digest = kvi_object_digest(found);
-    } else if (!err && found.len > 0) {
+        m.u.read_answer.digest = kvi_object_digest(found.bytes);
+    } else if (!err && found.bytes.len > 0) {
         m.u.read_answer.holds = KVI_WIRE_HOLDS_OBJECT;
-        m.u.read_answer.object = found;
+        m.u.read_answer.object = found.bytes;
+        m.u.read_answer.shared = found.owner;
     } else if (!err && !held) {
         m.u.read_answer.holds = KVI_WIRE_HOLDS_NOT_OWNED;
     }
@@ -110,6 +112,8 @@ static void read_done(kvi_store_read *read)
 {
     read_job *job = KVI_CONTAINER_OF(read, read_job, read);
     kvi_slice found = kvi_buf_slice(&job->value);
+    /* If there is no memory to share a large object, the outbox copies it. */
+    kvi_shared *shared = found.len >= KVI_SHARED_MIN ? kvi_shared_take(&job->value) : NULL;
     int err = read->err;
 
     if (err == KV_ENOTFOUND) {
@@ -120,8 +124,10 @@ static void read_done(kvi_store_read *read)
     }
     if (!err && kvi_replica_is_behind(job->replica->cluster, job->space))
         warn_reader(job);
-    answer_read(job->replica, job->from, job->id, err, job->digest, job->generation, found,
+    answer_read(job->replica, job->from, job->id, err, job->digest, job->generation,
+                (kvi_wire_tail){shared, found},
                 found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token));
+    kvi_shared_unref(shared);
     free_read(job);
 }
 
@@ -192,7 +198,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     if (KVI_UNLIKELY(kvi_story_is_on(r->cluster)))
         log_answer(r, from, m, err);
     if (err)
-        answer_read(r, from, m->id, err, false, 0, kvi_slice_of(NULL, 0), true);
+        answer_read(r, from, m->id, err, false, 0, (kvi_wire_tail){0}, true);
 }
 
 /* --- SCAN ------------------------------------------------------------------------------------ */

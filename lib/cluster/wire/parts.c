@@ -7,14 +7,26 @@
 #include "system/base/error.h"
 #include "system/base/hash_parts.h"
 
+static kvi_slice *tail_of(kvi_wire_message *m)
+{
+    if (m->kind == KVI_WIRE_APPLY)
+        return &m->u.apply.items.bytes;
+    if (m->kind == KVI_WIRE_READ_ANSWER)
+        return &m->u.read_answer.object;
+    KVI_ASSERT(m->kind == KVI_WIRE_FRAGMENT);
+    return &m->u.fragment.bytes;
+}
+
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope)
 {
-    kvi_wire_apply *apply = m->kind == KVI_WIRE_APPLY ? &m->u.apply : NULL;
+    kvi_shared **shared = m->kind == KVI_WIRE_APPLY         ? &m->u.apply.shared
+                          : m->kind == KVI_WIRE_READ_ANSWER ? &m->u.read_answer.shared
+                                                            : NULL;
 
-    if (!apply || apply->items.bytes.len <= envelope->buf.len / 2)
+    if (!shared || tail_of(m)->len <= envelope->buf.len / 2)
         return;
-    KVI_ASSERT(kvi_shared_has(envelope, apply->items.bytes));
-    apply->shared = envelope;
+    KVI_ASSERT(kvi_shared_has(envelope, *tail_of(m)));
+    *shared = envelope;
 }
 
 /* Encodes the body of a valid message whose tail was emptied, and writes tail_len as the length of
@@ -25,6 +37,8 @@ static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
 
     if (m->kind == KVI_WIRE_APPLY)
         (void)kvi_wire_code_apply(KVI_WIRE_WRITING(&w), &m->u.apply);
+    else if (m->kind == KVI_WIRE_READ_ANSWER)
+        (void)kvi_wire_code_read_answer(KVI_WIRE_WRITING(&w), &m->u.read_answer);
     else
         (void)kvi_wire_code_fragment(KVI_WIRE_WRITING(&w), &m->u.fragment);
     KVI_ASSERT(w.p && w.p[-1] == 0); /* the length of the empty tail */
@@ -44,14 +58,12 @@ static size_t body_len(size_t len)
 int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message)
 {
     kvi_wire_message m = *message;
-    kvi_wire_apply *apply = m.kind == KVI_WIRE_APPLY ? &m.u.apply : NULL;
-    kvi_slice *tail = apply ? &apply->items.bytes : &m.u.fragment.bytes;
+    kvi_slice *tail = tail_of(&m);
     size_t len = kvi_wire_message_len(message), tail_len = tail->len;
     uint32_t count = kvi_wire_count(b);
     uint8_t *p;
     int err;
 
-    KVI_ASSERT(apply || m.kind == KVI_WIRE_FRAGMENT);
     if (len == 0 || len > KVI_WIRE_ENVELOPE_MAX - b->len || count == KVI_WIRE_MESSAGES_MAX) {
         err = kvi_wire_add(b, message); /* fails, and sets the error detail */
         KVI_ASSERT(err);

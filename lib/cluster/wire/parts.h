@@ -1,5 +1,5 @@
 /*
- * Envelopes in parts. The last field of an APPLY or a FRAGMENT may be long. Such a
+ * Envelopes in parts. The last field of an APPLY, a READ_ANSWER or a FRAGMENT may be long. Such a
  * message can end an envelope without a copy of that field, the *tail*:
  *
  *     kvi_wire_begin(&b, &header);
@@ -25,20 +25,23 @@ typedef struct kvi_wire_tail {
     kvi_slice bytes;
 } kvi_wire_tail;
 
-/** Returns the objects of an APPLY if they are in a shared buffer. Takes no reference. */
+/** Returns the objects of an APPLY or a READ_ANSWER if they are in a shared buffer. Takes no
+ *  reference. */
 static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
 {
-    if (m->kind != KVI_WIRE_APPLY || !m->u.apply.shared)
-        return (kvi_wire_tail){NULL, {NULL, 0}};
-    return (kvi_wire_tail){m->u.apply.shared, m->u.apply.items.bytes};
+    if (m->kind == KVI_WIRE_APPLY && m->u.apply.shared)
+        return (kvi_wire_tail){m->u.apply.shared, m->u.apply.items.bytes};
+    if (m->kind == KVI_WIRE_READ_ANSWER && m->u.read_answer.shared)
+        return (kvi_wire_tail){m->u.read_answer.shared, m->u.read_answer.object};
+    return (kvi_wire_tail){NULL, {NULL, 0}};
 }
 
-/** Lets the handler of a decoded APPLY keep the envelope instead of a copy of the objects.
- *  Does nothing unless the objects fill more than half of the envelope, so that a short message
+/** Lets the handler of a decoded APPLY or READ_ANSWER keep the envelope instead of a copy of the
+ *  objects. Does nothing unless they fill more than half of the envelope, so that a short message
  *  does not pin a long envelope in memory. */
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
 
-/** Like kvi_wire_add() for an APPLY or a FRAGMENT, but leaves out the bytes of the tail.
+/** Like kvi_wire_add() for a message that has a tail, but leaves out the bytes of the tail.
  *  No further message may be added. It does not read the tail of a FRAGMENT. */
 int kvi_wire_add_head(kvi_buf *b, const kvi_wire_message *message) KVI_NODISCARD;
 

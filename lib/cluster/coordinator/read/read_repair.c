@@ -95,7 +95,7 @@ static size_t bytes_held(const kvi_reader *r)
     size_t bytes = sizeof *r + r->merged.cap + r->objects.cap;
 
     for (unsigned i = 0; i < r->preflist.count; i++)
-        bytes += r->replicas[i].object.cap;
+        bytes += kvi_max_size(r->replicas[i].copy.cap, r->replicas[i].object.len);
     return bytes;
 }
 

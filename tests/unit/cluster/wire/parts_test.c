@@ -45,6 +45,10 @@ Test(wire_parts, parts_have_the_bytes_of_the_whole)
         apply.items = (kvi_wire_items){1, kvi_buf_slice(&objects)};
         m.u.apply = apply;
         compare(&mem, &m, apply.items.bytes);
+        m.kind = KVI_WIRE_READ_ANSWER;
+        m.u.read_answer = (kvi_wire_read_answer){
+            .id = len, .holds = KVI_WIRE_HOLDS_OBJECT, .generation = 300, .object = {value, len}};
+        compare(&mem, &m, m.u.read_answer.object);
         m.kind = KVI_WIRE_FRAGMENT;
         m.u.fragment = (kvi_wire_fragment){8, 1, 2, 2 * len, {value, len}};
         compare(&mem, &m, m.u.fragment.bytes);
@@ -83,6 +87,13 @@ Test(wire_parts, a_short_message_holds_no_long_envelope)
     kvi_wire_lend_tail(&m, envelope);
     cr_assert_null(kvi_wire_shared_tail(&m).owner);
     m.u.apply.items.bytes.len = 900;
+    kvi_wire_lend_tail(&m, envelope);
+    cr_assert_eq(kvi_wire_shared_tail(&m).owner, envelope);
+    m.kind = KVI_WIRE_READ_ANSWER;
+    m.u.read_answer = (kvi_wire_read_answer){.object = {envelope->buf.data + 100, 500}};
+    kvi_wire_lend_tail(&m, envelope);
+    cr_assert_null(kvi_wire_shared_tail(&m).owner);
+    m.u.read_answer.object.len = 900;
     kvi_wire_lend_tail(&m, envelope);
     cr_assert_eq(kvi_wire_shared_tail(&m).owner, envelope);
     kvi_shared_unref(envelope);
