@@ -114,6 +114,16 @@ void kvi_mem_leave(const kvi_mem *mem)
         atomic_store_explicit(&mem->recycler->thread, 0, memory_order_relaxed);
 }
 
+static void *take_large(kvi_recycler *r, unsigned at)
+{
+    void *block = r->large[at].block;
+
+    r->large_bytes -= r->large[at].bytes;
+    r->large_count--;
+    memmove(&r->large[at], &r->large[at + 1], (r->large_count - at) * sizeof *r->large);
+    return block;
+}
+
 void kvi_mem_trim(const kvi_mem *mem)
 {
     kvi_recycler *r = mem->recycler;
@@ -121,6 +131,8 @@ void kvi_mem_trim(const kvi_mem *mem)
     for (size_t size_class = 1; r && r->bytes > 0; size_class++)
         while (r->lists[size_class])
             system_free(mem, kvi_recycler_take(r, size_class));
+    while (r && r->large_count > 0)
+        system_free(mem, take_large(r, 0));
 }
 
 /* Returns whether this thread has entered a recycler. No other thread stores this thread's id. */
@@ -128,6 +140,41 @@ static bool recycles(const kvi_mem *mem)
 {
     return mem->recycler &&
            atomic_load_explicit(&mem->recycler->thread, memory_order_relaxed) == kvi_thread_id();
+}
+
+static bool recycles_large(const kvi_mem *mem, size_t bytes)
+{
+    return bytes >= KVI_RECYCLER_LARGE_MIN && recycles(mem) &&
+           bytes <= mem->recycler->large_bytes_max;
+}
+
+/* Prefers the block that was freed last, which is the likeliest to be in the CPU's cache. It may be
+ * half as large again as the request. */
+static void *alloc_large(const kvi_mem *mem, size_t bytes)
+{
+    kvi_recycler *r = mem->recycler;
+
+    for (unsigned i = r->large_count; i-- > 0;)
+        if (r->large[i].bytes >= bytes && r->large[i].bytes - bytes <= bytes / 2)
+            return take_large(r, i);
+    return system_alloc(mem, bytes);
+}
+
+/* Frees a block of the C library that no class keeps. */
+static void free_unclassed(const kvi_mem *mem, void *block)
+{
+    kvi_recycler *r = mem->recycler;
+    size_t bytes = recycles(mem) ? kvi_native_block_bytes(block) : 0;
+
+    if (!recycles_large(mem, bytes)) {
+        system_free(mem, block);
+        return;
+    }
+    while (r->large_count == KVI_RECYCLER_LARGES || r->large_bytes + bytes > r->large_bytes_max)
+        system_free(mem, take_large(r, 0));
+    r->large[r->large_count++] = (kvi_recycler_large){block, bytes};
+    r->large_bytes += bytes;
+    r->large_kept = true;
 }
 
 static inline void *recycled_alloc(const kvi_mem *mem, size_t bytes)
@@ -141,7 +188,7 @@ KVI_NOINLINE static void free_unkept(const kvi_mem *mem, void *block, bool is_fu
 {
     if (is_full)
         kvi_mem_trim(mem);
-    system_free(mem, block);
+    free_unclassed(mem, block);
 }
 
 static inline void recycled_free(const kvi_mem *mem, void *block)
@@ -180,7 +227,7 @@ KVI_NOINLINE static void *unrecycled_alloc(const kvi_mem *mem, size_t bytes)
 
     KVI_ASSERT(bytes > 0);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
-        return system_alloc(mem, bytes);
+        return recycles_large(mem, bytes) ? alloc_large(mem, bytes) : system_alloc(mem, bytes);
     if (mem->own)
         return mem->host.alloc(mem->host.user, bytes);
     state = kvi_native_cancel_defer();
@@ -234,7 +281,7 @@ KVI_NOINLINE static void *unrecycled_resize(const kvi_mem *mem, void *old, size_
 
     KVI_ASSERT(bytes > 0);
     if (KVI_LIKELY(kvi_mem_is_system(mem)))
-        return system_resize(mem, old, bytes);
+        return old ? system_resize(mem, old, bytes) : unrecycled_alloc(mem, bytes);
     if (mem->own)
         return mem->host.resize(mem->host.user, old, bytes);
     state = kvi_native_cancel_defer();
@@ -255,7 +302,7 @@ KVI_NOINLINE static void unrecycled_free(const kvi_mem *mem, void *ptr)
     int state;
 
     if (KVI_LIKELY(kvi_mem_is_system(mem))) {
-        system_free(mem, ptr);
+        free_unclassed(mem, ptr);
     } else if (mem->own) {
         mem->host.free(mem->host.user, ptr);
     } else {

@@ -56,6 +56,8 @@ void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget)
     kvi_mem_init(&m->mem, below->recycler ? NULL : &with_heads);
     m->mem.own = !below->recycler;
     kvi_mem_recycle(&m->mem, &m->recycler, below->recycler ? below->recycler->bytes_max : 0);
+    m->recycler.large_bytes_max = 2 * m->recycler.bytes_max;
+    m->large_kept_ns = 0;
     m->recycler.taken = &m->bytes;
 }
 
@@ -70,6 +72,19 @@ void kvi_meter_deinit(kvi_meter *m)
     kvi_mem_trim(&m->mem);
     KVI_ASSERT(atomic_load(&m->bytes) == 0);
     set_charge(m, 0);
+}
+
+void kvi_meter_trim(kvi_meter *m, uint64_t now_ns)
+{
+    kvi_recycler *r = &m->recycler;
+
+    if (KVI_LIKELY(r->large_count == 0))
+        return;
+    if (r->large_kept)
+        m->large_kept_ns = now_ns;
+    r->large_kept = false;
+    if (now_ns - m->large_kept_ns >= KVI_METER_IDLE_NS || kvi_budget_is_scarce(m->budget))
+        kvi_mem_trim(&m->mem);
 }
 
 void kvi_meter_settle(kvi_meter *m, size_t charged_elsewhere)

@@ -10,6 +10,8 @@
  *    for a write.
  * 4. If the allocator below has a recycler, the meter has one too, and counts the blocks that wait
  *    there. Otherwise each block has a head with its size.
+ * 5. That recycler also keeps large blocks, with twice the bytes of the small ones, for as long as
+ *    some are in use and the budget is not scarce.
  *
  * Any thread may use `mem`. The other functions belong to one owner.
  */
@@ -20,7 +22,8 @@
 #include "system/base/mem.h"
 #include "system/base/recycler.h"
 
-#define KVI_METER_STEP ((size_t)16 << 10)
+#define KVI_METER_STEP    ((size_t)16 << 10)
+#define KVI_METER_IDLE_NS KVI_SECOND_NS /* large blocks are kept this long after the last one */
 
 typedef struct kvi_meter {
     kvi_mem mem; /* allocates from the meter */
@@ -28,6 +31,7 @@ typedef struct kvi_meter {
     /* private */
     const kvi_mem *below;
     size_t charged;
+    uint64_t large_kept_ns;
     _Atomic size_t bytes;
     kvi_recycler recycler;
 } kvi_meter;
@@ -36,6 +40,10 @@ typedef struct kvi_meter {
 void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget);
 /** All blocks were freed. */
 void kvi_meter_deinit(kvi_meter *m);
+
+/** Frees the blocks that wait to be reused, if large ones among them are no longer worth their
+ *  memory (5). No other thread has entered `mem`. */
+void kvi_meter_trim(kvi_meter *m, uint64_t now_ns);
 
 /** Charges the memory that the blocks have now. charged_elsewhere: bytes of them that their owners
  *  have charged themselves. The caller holds no lock. */

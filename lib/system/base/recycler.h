@@ -9,8 +9,11 @@
  *    is unknown, in the largest class that it can serve.
  * 3. The kept blocks have at most bytes_max. If one more does not fit, mem.c frees them all, so
  *    that sizes that are no longer needed make way for those that are.
+ * 4. A recycler may also keep a few large blocks, the last ones that were freed, up to
+ *    large_bytes_max. The C library returns such blocks to the kernel, and each page of the next
+ *    one then causes a fault, which costs several times as much as copying the page.
  *
- * Only mem.c uses it, on the thread that has entered it (kvi_mem_enter()).
+ * Only mem.c and meter.c use it, on the thread that has entered it (kvi_mem_enter()).
  */
 #ifndef KVI_BASE_RECYCLER_H
 #define KVI_BASE_RECYCLER_H
@@ -30,7 +33,15 @@
     (1 + KVI_RECYCLER_FINES + \
      (KVI_RECYCLER_BLOCK_MAX - KVI_RECYCLER_FINE_MAX) / KVI_RECYCLER_COARSE)
 
-/** Zeroed, except for bytes_max: it is empty, and no thread has entered it. */
+#define KVI_RECYCLER_LARGE_MIN ((size_t)64 << 10)
+#define KVI_RECYCLER_LARGES    16u /* a large value, and the fragments that arrive in one step */
+
+typedef struct kvi_recycler_large {
+    void *block;
+    size_t bytes;
+} kvi_recycler_large;
+
+/** Zeroed, except for its limits: it is empty, and no thread has entered it. */
 typedef struct kvi_recycler {
     _Atomic uintptr_t thread; /* that has entered it; 0: none. All threads read this */
     char apart[KVI_CACHE_LINE];
@@ -38,6 +49,10 @@ typedef struct kvi_recycler {
     /* Counts the bytes that were taken from the C library and not returned (meter.h), or NULL. */
     _Atomic size_t *taken;
     void *lists[KVI_RECYCLER_CLASSES]; /* each block begins with a pointer to the next */
+    size_t large_bytes, large_bytes_max;
+    unsigned large_count;
+    bool large_kept; /* is set whenever a large block is kept; the owner clears it */
+    kvi_recycler_large large[KVI_RECYCLER_LARGES]; /* the oldest first */
 } kvi_recycler;
 
 /** Returns the largest class that a block of this size can serve; 0: none. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "support/rng.h"
+#include "support/skip.h"
 #include "system/base/meter.h"
 
 #define BLOCKS   200u
@@ -90,4 +91,90 @@ Test(meter, counts_blocks_of_a_host)
 
     kvi_mem_init(&mem, &host);
     churn(&mem);
+}
+
+/* --- large blocks ----------------------------------------------------------------------------- */
+
+#define LARGE ((size_t)256 << 10)
+
+typedef struct scene {
+    kvi_recycler recycler;
+    kvi_mem below;
+    kvi_budget budget;
+    kvi_meter meter;
+} scene;
+
+/* Returns the allocator of a meter that keeps large blocks with 2 * small_bytes. */
+static const kvi_mem *enter(scene *s, size_t small_bytes)
+{
+    kvi_mem_init(&s->below, NULL);
+    kvi_mem_recycle(&s->below, &s->recycler, small_bytes);
+    if (!s->below.recycler)
+        SKIP("this build recycles no blocks");
+    kvi_budget_init(&s->budget, 64 * LARGE);
+    kvi_meter_init(&s->meter, &s->below, &s->budget);
+    kvi_mem_enter(&s->meter.mem);
+    return &s->meter.mem;
+}
+
+static size_t charged(scene *s)
+{
+    kvi_meter_settle(&s->meter, 0);
+    return atomic_load(&s->budget.used);
+}
+
+Test(meter, a_large_block_serves_requests_of_about_its_size)
+{
+    scene s;
+    const kvi_mem *mem = enter(&s, 2 * LARGE);
+    void *block = kvi_mem_alloc(mem, LARGE), *larger, *smaller;
+
+    kvi_mem_free_sized(mem, block, LARGE);
+    cr_assert_geq(charged(&s), LARGE, "a kept block is charged");
+    larger = kvi_mem_alloc(mem, LARGE + LARGE / 4);
+    smaller = kvi_mem_alloc(mem, LARGE / 2);
+    cr_assert(larger != block && smaller != block);
+    cr_assert_eq(kvi_mem_resize(mem, NULL, LARGE - LARGE / 4), block);
+    kvi_mem_free(mem, block);
+    kvi_mem_free(mem, larger);
+    kvi_mem_free(mem, smaller);
+    kvi_meter_deinit(&s.meter);
+}
+
+Test(meter, large_blocks_are_kept_within_both_limits)
+{
+    for (size_t limit = 4 * LARGE; limit <= 64 * LARGE; limit *= 16) {
+        scene s;
+        const kvi_mem *mem = enter(&s, limit / 2);
+        void *blocks[2 * KVI_RECYCLER_LARGES];
+        size_t most = kvi_min_size(limit, KVI_RECYCLER_LARGES * LARGE);
+
+        for (unsigned i = 0; i < 2 * KVI_RECYCLER_LARGES; i++)
+            blocks[i] = kvi_mem_alloc(mem, LARGE);
+        for (unsigned i = 0; i < 2 * KVI_RECYCLER_LARGES; i++)
+            kvi_mem_free(mem, blocks[i]);
+        kvi_mem_free(mem, kvi_mem_alloc(mem, limit + 1));
+        cr_assert(charged(&s) >= most - LARGE && charged(&s) < most + most / 2);
+        kvi_meter_deinit(&s.meter);
+    }
+}
+
+Test(meter, large_blocks_are_freed_when_idle_or_when_memory_is_scarce)
+{
+    scene s;
+    const kvi_mem *mem = enter(&s, LARGE);
+
+    kvi_mem_free(mem, kvi_mem_alloc(mem, LARGE));
+    kvi_meter_trim(&s.meter, 5 * KVI_METER_IDLE_NS);
+    kvi_meter_trim(&s.meter, 6 * KVI_METER_IDLE_NS - 1);
+    cr_assert_geq(charged(&s), LARGE);
+    kvi_meter_trim(&s.meter, 6 * KVI_METER_IDLE_NS);
+    cr_assert_eq(charged(&s), 0);
+
+    kvi_mem_free(mem, kvi_mem_alloc(mem, LARGE));
+    kvi_budget_charge(&s.budget, KVI_BUDGET_WORK, s.budget.limit);
+    kvi_meter_trim(&s.meter, 7 * KVI_METER_IDLE_NS);
+    kvi_budget_release(&s.budget, KVI_BUDGET_WORK, s.budget.limit);
+    cr_assert_eq(charged(&s), 0);
+    kvi_meter_deinit(&s.meter);
 }
