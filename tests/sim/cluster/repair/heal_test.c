@@ -171,6 +171,9 @@ Test(c4, replicas_converge_by_themselves)
         unsigned before;
 
         begin(&w, seed);
+        /* Anti-entropy mends the earlier outages, and the last one may have met no write. */
+        for (unsigned i = 0; i < OUTAGES && c4_differences(&w.cluster) == 0; i++)
+            differ(&w, OPS);
         before = c4_differences(&w.cluster);
         cr_assert_gt(before, 0, "SEED=%llu: nothing to mend", (unsigned long long)seed);
         if (seed % 2)
