@@ -246,6 +246,7 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     uint32_t space;
     int err = kvi_key_parse_data(physical, &space, &e.token, &e.key);
 
+    s->visited++;
     if (!err)
         err = take_entry(s, &e);
     if (err || e.token >= s->first)
@@ -293,6 +294,7 @@ static void survey_scanned(kvi_store_scan *scan)
     kvi_survey *s = KVI_CONTAINER_OF(scan, kvi_survey, scan);
     kvi_replica *r = s->replica;
 
+    r->stats.surveyed += s->visited;
     complete(s, scan->err);
     if (!s->answer.err)
         complete(s, check_cells(s));
@@ -327,8 +329,9 @@ void kvi_survey_begin(kvi_survey *s)
 
 static int copy_request(kvi_survey *s)
 {
-    kvi_slice *parts[] = {&s->ask.key_after, &s->ask.prefix, &s->ask.cells.bytes};
-    int err = kvi_buf_reserve(&s->asked, parts[0]->len + parts[1]->len + parts[2]->len + 1);
+    kvi_slice *parts[] = {&s->ask.key_after, &s->ask.prefix, &s->ask.cells.bytes, &s->ask.until};
+    int err = kvi_buf_reserve(&s->asked,
+                              parts[0]->len + parts[1]->len + parts[2]->len + parts[3]->len + 1);
 
     for (size_t i = 0; i < sizeof parts / sizeof *parts && !err; i++) {
         const uint8_t *copy = s->asked.data + s->asked.len;
@@ -352,12 +355,9 @@ static int set_range(kvi_survey *s)
     err = kvi_key_data(&s->to, a->space, s->first, a->prefix);
     if (!err && kvi_slice_cmp(after, a->prefix) < 0)
         err = kvi_buf_set(&s->from, s->to.data, s->to.len);
-    if (err)
-        return err;
-    kvi_key_end(&s->to);
-    if (kvi_slice_cmp(kvi_buf_slice(&s->from), kvi_buf_slice(&s->to)) > 0)
-        return kvi_buf_set(&s->from, s->to.data, s->to.len);
-    return KV_OK;
+    if (!err)
+        kvi_key_end(&s->to);
+    return err;
 }
 
 /* Sets the physical range of a reverse survey: the keys with the prefix that precede key_after. */
@@ -375,6 +375,23 @@ static int set_reverse_range(kvi_survey *s)
         err = kvi_key_data(&s->to, a->space, s->first, below ? a->key_after : a->prefix);
     if (!err && !below)
         kvi_key_end(&s->to);
+    return err;
+}
+
+/* Narrows the physical range to the keys that precede `until`, which may be none (8). */
+static int limit_range(kvi_survey *s)
+{
+    const kvi_wire_survey *a = &s->ask;
+    kvi_buf *end = a->reverse ? &s->from : &s->to;
+    int err = KV_OK;
+
+    if (a->until.len > 0) {
+        err = kvi_key_data(&s->skip, a->space, s->first, a->until);
+        if (!err && (kvi_slice_cmp(kvi_buf_slice(&s->skip), kvi_buf_slice(end)) > 0) == a->reverse)
+            kvi_buf_swap(end, &s->skip);
+    }
+    if (!err && kvi_slice_cmp(kvi_buf_slice(&s->from), kvi_buf_slice(&s->to)) > 0)
+        err = kvi_buf_set(&s->from, s->to.data, s->to.len);
     return err;
 }
 
@@ -399,7 +416,8 @@ int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask)
         ask->now_ms > INT64_MAX || !first_cell(s))
         return kvi_error_set(KV_EINVAL, "a SURVEY request names no data keyspace or no partition, "
                                         "asks for no keys, or has an impossible time");
-    return ask->reverse ? set_reverse_range(s) : set_range(s);
+    err = ask->reverse ? set_reverse_range(s) : set_range(s);
+    return err ? err : limit_range(s);
 }
 
 void kvi_survey_deinit(kvi_survey *s)

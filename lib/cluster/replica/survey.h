@@ -22,6 +22,7 @@
  *    KVI_WIRE_SURVEY_LEADS the last object may exceed the limits, so that the survey always makes
  *    progress.
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
+ * 8. A survey of one token reads only the keys that have the prefix, and precede `until`.
  *
  * Runs on the node's owner thread, except that the store's executor makes the findings.
  */
@@ -51,6 +52,7 @@ typedef struct kvi_survey {
     bool full;            /* the current partition's objects are wanted, not only digests */
     bool ended;
     uint32_t keys;      /* number of keys found, not counting position marks */
+    uint32_t visited;   /* number of entries that the store has shown */
     uint64_t weight;    /* size that the findings would have with all their objects */
     uint64_t work, run; /* units of reading work: in total, and since the last finding */
     uint64_t gap;       /* sum of the hashes of deleted registers since the last finding */

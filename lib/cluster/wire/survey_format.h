@@ -17,7 +17,9 @@ enum {
     /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
      *  so that the iterator advances even if that object is large. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
-    KVI_WIRE_SURVEY_FLAGS = (1u << 3) - 1
+    /** The message ends with `until`. It is sent only to nodes with KVI_FEATURE_AFTER_0_5. */
+    KVI_WIRE_SURVEY_UNTIL = 1u << 3,
+    KVI_WIRE_SURVEY_FLAGS = (1u << 4) - 1
 };
 
 /** Asks for the keys of some partitions in the order of (token, key), starting after (token_from,
@@ -36,7 +38,10 @@ typedef struct kvi_wire_survey {
     uint64_t now_ms;       /* a value counts as expired if its expiry time is at most this */
     uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
     kvi_wire_items cells;  /* the partitions to survey, a list of kvi_wire_cell */
-    bool reverse;          /* true in a REVERSE_SURVEY; this field is not encoded */
+    /* The end of a survey of one token: the keys are below it, or in a REVERSE_SURVEY at or above
+     * it. Empty without KVI_WIRE_SURVEY_UNTIL. */
+    kvi_slice until;
+    bool reverse; /* true in a REVERSE_SURVEY; this field is not encoded */
 } kvi_wire_survey;
 
 KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
@@ -55,6 +60,8 @@ KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
     kvi_wire_varint32(io, &m->limit);
     kvi_wire_varint32(io, &m->bytes);
     kvi_wire_list(io, &m->cells);
+    if (m->flags & KVI_WIRE_SURVEY_UNTIL)
+        kvi_wire_bytes(io, &m->until, KVI_WIRE_KEY_MAX);
     if (!kvi_wire_checks(io))
         return NULL;
     if (m->flags & ~(unsigned)KVI_WIRE_SURVEY_FLAGS)
@@ -63,6 +70,8 @@ KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
         return "its ring has too many partitions";
     if (m->token_from > m->token_to)
         return "its range is reversed";
+    if (m->flags & KVI_WIRE_SURVEY_UNTIL && (m->until.len == 0 || m->token_from != m->token_to))
+        return "its end is empty, or it has an end and several tokens";
     return kvi_wire_cells_valid(m->cells) ? NULL : "its partitions are malformed";
 }
 
