@@ -207,6 +207,8 @@ static void end_round(kvi_iteration *it)
         repeat_round(it);
     } else if (err && err != KVI_AGAIN) {
         finish(it, err);
+    } else if (!moved && it->request->scan.strict) {
+        finish(it, kvi_error_set(KV_ETOOBIG, "an entry exceeds the fixed size of its page"));
     } else if (!moved) {
         finish(it, kvi_error_set(KV_ECORRUPT,
                                  "a node has sent an empty page, although more entries follow"));

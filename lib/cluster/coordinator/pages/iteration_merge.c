@@ -137,6 +137,12 @@ static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
     return kvi_buf_append(&it->disputes, &d, sizeof d);
 }
 
+/* Returns what a key counts toward the size of the page. */
+static uint64_t size_of(const key_verdict *v)
+{
+    return KVI_SURVEY_FINDING_BYTES + v->found.key.len + v->bytes;
+}
+
 /* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
  * object, the key is recorded for a get. A position marker, or a deletion on which all agree, adds
  * nothing. */
@@ -146,7 +152,7 @@ static int take_key(kvi_iteration *it, const key_verdict *v)
     kvi_request *r = it->request;
     int err;
 
-    it->bytes += KVI_SURVEY_FINDING_BYTES + f->key.len + v->bytes;
+    it->bytes += size_of(v);
     it->keys += v->named;
     if (!v->named || (v->agreed && f->kind == KVI_WIRE_FOUND_DELETED) ||
         !kvi_slice_has_prefix(f->key, r->scan.prefix))
@@ -158,10 +164,12 @@ static int take_key(kvi_iteration *it, const key_verdict *v)
     return err;
 }
 
-static bool is_page_full(const kvi_iteration *it)
+static bool is_page_full(const kvi_iteration *it, const key_verdict *next)
 {
     const kvi_request *r = it->request;
 
+    if (r->scan.strict && it->bytes + size_of(next) > r->scan.bytes)
+        return true;
     return it->keys >= r->scan.limit || (it->keys > 0 && it->bytes >= r->scan.bytes) ||
            it->disputes.len >= KVI_ITERATION_GETS_MAX * sizeof(kvi_dispute);
 }
@@ -188,7 +196,7 @@ static int merge_cell(kvi_iteration *it, const cell_answers *c)
         compare(it, c, least, &v);
         if (!v.gaps_differ && is_beyond(it, least->head.key))
             return KV_OK;
-        if (is_page_full(it))
+        if (is_page_full(it, &v))
             return KVI_PENDING;
         err = v.gaps_differ ? KVI_AGAIN : take_key(it, &v);
         if (err)

@@ -11,8 +11,9 @@
  *    failure here. With KV_LAST_WRITE_WINS, the stamps decide instead, as for any delete.
  * 3. The first failure ends the job. The result is KV_EUNCERTAIN once a delete may have taken
  *    effect, because any other error promises that nothing was written.
- * 4. A page may hold a large value. So only READERS jobs read at a time, in the order in which they
- *    have asked, and they keep only keys and contexts.
+ * 4. A page has at most PAGE_BYTES, and the job keeps only its keys and contexts. So any number of
+ *    jobs may read, and none waits for the replicas of another. Only a page with a larger entry
+ *    needs a turn: READERS jobs read those at a time, in the order in which they have asked.
  * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
  *    that keys which are appended later cannot prolong the job. If that read fails, the range keeps
  *    its end.
@@ -42,7 +43,8 @@ typedef struct range_delete {
     kvi_job job;
     kvi_request *request;
     enum state state;
-    kvi_list link;        /* in kvi_coordinator.range_readers, unless DELETING */
+    kvi_list link;        /* in kvi_coordinator.range_readers while it has or awaits a turn */
+    bool large;           /* the next page may exceed PAGE_BYTES, and needs a turn */
     uint64_t deadline_ns; /* when the wait to become one of the READERS times out */
     kvi_request page;
     kvi_request last; /* the reverse read that finds the last key of the range */
@@ -217,18 +219,36 @@ static void stop_reading(range_delete *d)
 {
     kvi_list *readers = &kvi_coordinator_of(&d->job)->range_readers, *at;
 
-    kvi_list_remove(&d->link);
     d->state = DELETING;
+    if (!d->large)
+        return;
+    kvi_list_remove(&d->link);
     at = readers->next;
     for (unsigned place = 0; at != readers && place < READERS; place++, at = at->next)
         kvi_job_wake(&KVI_CONTAINER_OF(at, range_delete, link)->job, d->job.cluster->now_ns);
 }
 
+/* Ends a read that has met a large entry, so that it is repeated in its turn. Returns false for any
+ * other read. */
+static bool awaits_turn(range_delete *d, kvi_request *q)
+{
+    if (q->err != KV_ETOOBIG || d->large)
+        return false;
+    kvi_request_deinit(q);
+    stop_reading(d);
+    d->large = d->page.more = true;
+    end_request(d);
+    return true;
+}
+
 static void page_read(kvi_request *page)
 {
     range_delete *d = page->user;
+    bool large = page->entries.len > PAGE_BYTES; /* the next value is probably large, too */
     int err = page->err;
 
+    if (awaits_turn(d, page))
+        return;
     check_options(d);
     if (!err)
         err = d->job.cluster->ring ? take_keys(d) : kvi_preflist_not_serving_error(d->job.cluster);
@@ -237,6 +257,7 @@ static void page_read(kvi_request *page)
     kvi_request_deinit(page);
     set_charge(d, sizeof *d + d->keys.cap + d->after.cap + d->until.cap);
     stop_reading(d);
+    d->large = large;
     end_request(d);
 }
 
@@ -274,8 +295,12 @@ static int end_range_after(range_delete *d, kvi_slice key)
 static void last_read(kvi_request *last)
 {
     range_delete *d = last->user;
-    int err = last->err ? KV_OK : end_range_after(d, last_key_of(last));
+    int err;
 
+    if (awaits_turn(d, last))
+        return;
+    d->asked_last = true;
+    err = last->err ? KV_OK : end_range_after(d, last_key_of(last));
     if (err)
         fail(d, err, kvi_error_detail());
     if (!last->err && !last->more && last->entry_count == 0)
@@ -297,7 +322,7 @@ static void read_last(range_delete *d)
     last->scan.until = d->request->key;
     last->scan.limit = 1;
     last->scan.bytes = PAGE_BYTES;
-    d->asked_last = true;
+    last->scan.strict = !d->large;
     begin_request(d, last);
 }
 
@@ -305,6 +330,7 @@ static void read_page(range_delete *d)
 {
     d->page.scan.after = kvi_buf_slice(&d->after);
     d->page.scan.has_after = d->after.len > 0;
+    d->page.scan.strict = !d->large;
     begin_request(d, &d->page);
 }
 
@@ -312,12 +338,15 @@ static void begin_waiting(range_delete *d)
 {
     d->state = WAITING;
     d->deadline_ns = d->job.cluster->now_ns + kvi_min_u64(d->request->timeout_ns, KVI_NEVER / 2);
-    kvi_list_push_back(&kvi_coordinator_of(&d->job)->range_readers, &d->link);
+    kvi_buf_deinit(&d->keys); /* the page takes their place */
+    kvi_wire_items_begin(&d->left, (kvi_wire_items){0});
+    if (d->large)
+        kvi_list_push_back(&kvi_coordinator_of(&d->job)->range_readers, &d->link);
 }
 
 static void run_waiting(range_delete *d)
 {
-    if (place_of(d) < READERS) {
+    if (!d->large || place_of(d) < READERS) {
         d->state = READING;
         if (d->page.scan.after_is_position && !d->asked_last)
             read_last(d);

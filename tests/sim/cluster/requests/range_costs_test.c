@@ -165,3 +165,116 @@ Test(range_costs, replicas_read_nothing_beyond_the_range)
         end();
     }
 }
+
+/* --- range deletes ---------------------------------------------------------------------------- */
+
+static name tag_of(unsigned number)
+{
+    name tag = name_of("{", number);
+
+    memcpy(tag.text + tag.len++, "}", 2);
+    return tag;
+}
+
+static void submit_range_delete(unsigned tag)
+{
+    name prefix = tag_of(tag);
+    kv_range range = range_of(prefix.text, "", "");
+    kv_request q = KV_REQUEST_INIT;
+
+    q.call = KV_REQUEST_BATCH;
+    OK(kv_batch_new(db[origin], &q.batch));
+    OK(kv_batch_delete_range(q.batch, &range));
+    OK(kv_submit(db[origin], &q, note_outcome, NULL, NULL));
+    pending++;
+    kv_batch_free(q.batch);
+}
+
+/* Returns true if machines 4 and 5 are both primaries of a hash tag. */
+static bool is_sick(unsigned tag)
+{
+    kv_replica replicas[MACHINES_MAX];
+    size_t count = MACHINES_MAX, sick = 0;
+    name key = tag_of(tag);
+
+    for (size_t i = 0; i < count; i++)
+        replicas[i] = (kv_replica)KV_REPLICA_INIT;
+    OK(kv_explain(db[origin], key.text, key.len, NULL, replicas, &count));
+    for (size_t i = 0; i < count; i++)
+        sick += replicas[i].role == KV_PRIMARY && replicas[i].address[1] >= '4';
+    return sick == 2;
+}
+
+Test(range_costs, range_delete_does_not_wait_for_those_of_other_tags)
+{
+    unsigned sick[5], healthy = 0;
+
+    begin(6, KV_AP);
+    write_keys("first", 0, 1, 1);
+    for (unsigned tag = 0, count = 0; count < 5; tag++)
+        if (is_sick(tag))
+            sick[count++] = tag;
+    while (is_sick(healthy))
+        healthy++;
+    write_keys(tag_of(healthy).text, 0, 3, 1);
+    kv_sim_pause(sim, 4, 1);
+    kv_sim_pause(sim, 5, 1);
+    for (unsigned i = 0; i < 5; i++)
+        submit_range_delete(sick[i]);
+    submit_range_delete(healthy);
+    await_fewer_than(6);
+    cr_assert(pending == 5 && failed == 0, "a range delete without a quorum has ended first");
+    cr_assert_eq(count_keys(tag_of(healthy).text, "", "", false), 0);
+    kv_sim_pause(sim, 4, 0);
+    kv_sim_pause(sim, 5, 0);
+    await_fewer_than(1);
+    end();
+}
+
+/* Counts the bytes for the origin that are sent within one delay of the network. */
+typedef struct burst {
+    uint64_t until_ns, bytes, most;
+} burst;
+
+static void count_burst(void *user, const kvi_sim_flight *f)
+{
+    burst *b = user;
+
+    if (f->to != origin)
+        return;
+    if (kv_sim_now(sim) >= b->until_ns)
+        *b = (burst){f->arrival_ns, 0, b->most};
+    b->bytes += f->message.len;
+    b->most = kvi_max_u64(b->most, b->bytes);
+}
+
+static void set_delay(uint64_t delay_ns)
+{
+    kv_sim_network network = KV_SIM_NETWORK_INIT;
+
+    network.delay_min_ns = network.delay_max_ns = delay_ns;
+    OK(kv_sim_set_network(sim, &network));
+}
+
+Test(range_costs, two_range_deletes_at_a_time_read_a_large_value)
+{
+    const unsigned tags = 8;
+    burst b = {0};
+
+    begin(3, KV_AP);
+    for (unsigned tag = 0; tag < tags; tag++) {
+        write_keys(tag_of(tag).text, 0, 5, 1);
+        write_keys(tag_of(tag).text, 1 + tag % 3, 2, LARGE);
+    }
+    set_delay(10 * KVI_MS_NS);
+    sim->net.watch = count_burst;
+    sim->net.watch_user = &b;
+    for (unsigned tag = 0; tag < tags; tag++)
+        submit_range_delete(tag);
+    await_fewer_than(1);
+    sim->net.watch = NULL;
+    cr_assert(failed == 0 && b.most < 3 * LARGE, "%u have failed, and %llu bytes came at once",
+              failed, (unsigned long long)b.most);
+    cr_assert_eq(count_keys("", "", "", false), 0);
+    end();
+}
