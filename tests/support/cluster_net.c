@@ -59,6 +59,7 @@ static bool for_replica(const kvt_cluster *cl, const kvi_wire_message *m)
     case KVI_WIRE_TREE:
     case KVI_WIRE_TREE_ANSWER:
     case KVI_WIRE_DIGESTS:
+    case KVI_WIRE_DIGEST_SUM:
     case KVI_WIRE_DIGESTS_ANSWER:
     case KVI_WIRE_GENERATION:
     case KVI_WIRE_COMPARE:

@@ -271,9 +271,10 @@ static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t
     *to = *from | (range->level > 0 ? UINT64_MAX >> range->level : UINT64_MAX);
 }
 
-/* Answer the TREE and DIGESTS requests of other nodes (exchange_answer.c). m is borrowed. */
+/* Answer the TREE, DIGESTS and DIGEST_SUM requests of other nodes (exchange_answer.c). m is
+ * borrowed. */
 void kvi_answer_tree(kvi_replica *r, kvi_trees *trees, uint64_t from, const kvi_wire_tree *m);
-void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m);
+void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_message *m);
 
 /* --- between the files of the exchange -------------------------------------------------------- */
 

@@ -1,6 +1,7 @@
 /*
  * TREE and DIGESTS: with these requests another node finds out where its objects differ from those
- * of this replica (exchange.h). Nothing is kept of a request after its answer.
+ * of this replica (exchange.h). Nothing is kept of a request after its answer. A DIGEST_SUM counts
+ * as a DIGESTS request whose answer is shortened.
  *
  * DIGESTS requests take turns at the disk. A waiting request is dropped once its sender stops
  * resending it. Otherwise a slow disk would work only for exchanges that have given up, and each
@@ -78,6 +79,7 @@ typedef struct digests_job {
     kvi_page_request request;
     kvi_replica *replica;
     bool reading;
+    bool sums; /* the request is a DIGEST_SUM */
     uint64_t seed;
     kvi_wire_digests asked; /* its key_after points to `key` */
     kvi_digests digests;
@@ -151,17 +153,36 @@ static void take_turns(kvi_replica *r)
     }
 }
 
+/* Replaces a page that is not empty by the one item of the answer to a DIGEST_SUM. */
+static int sum_page(kvi_digests *d)
+{
+    kvi_wire_digest sum = {0}, next;
+    kvi_wire_items_iter it;
+    kvi_buf page = d->items;
+    int err;
+
+    kvi_wire_items_begin(&it, (kvi_wire_items){d->count, kvi_buf_slice(&page)});
+    while (kvi_wire_digests_next(&it, &next))
+        sum = (kvi_wire_digest){next.key, sum.digest + next.digest, sum.bytes + next.bytes};
+    kvi_buf_init(&d->items, page.mem);
+    d->count = 1;
+    err = kvi_wire_digests_put(&d->items, &sum);
+    kvi_buf_deinit(&page);
+    return err;
+}
+
 static void digests_read(kvi_digests *d)
 {
     digests_job *job = KVI_CONTAINER_OF(d, digests_job, digests);
     kvi_replica *r = job->replica;
+    int err = !d->err && job->sums && d->count > 0 ? sum_page(d) : d->err;
 
-    answer_digests(r, job->request.from, job->request.id, d->err, d);
+    answer_digests(r, job->request.from, job->request.id, err, d);
     free_job(job);
     take_turns(r);
 }
 
-static int queue_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
+static int queue_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m, bool sums)
 {
     int err = kvi_answer_check_ready(r);
     digests_job *job;
@@ -176,6 +197,7 @@ static int queue_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a DIGESTS request");
     kvi_page_request_begin(r, &job->request, KVI_WIRE_DIGESTS, from, m->id);
     job->replica = r;
+    job->sums = sums;
     job->seed = kvi_digests_seed(r->cluster->ring);
     job->asked = *m;
     job->asked.key_after.data = job->key;
@@ -186,12 +208,14 @@ static int queue_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *
     return KV_OK;
 }
 
-void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_digests *m)
+void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_message *m)
 {
-    int err = kvi_page_request_renew(r, KVI_WIRE_DIGESTS, from, m->id) ? KV_OK
-                                                                       : queue_digests(r, from, m);
+    uint64_t id = m->u.digests.id;
+    int err = kvi_page_request_renew(r, KVI_WIRE_DIGESTS, from, id)
+                  ? KV_OK
+                  : queue_digests(r, from, &m->u.digests, m->kind == KVI_WIRE_DIGEST_SUM);
 
     if (err)
-        answer_digests(r, from, m->id, err, NULL);
+        answer_digests(r, from, id, err, NULL);
     take_turns(r);
 }

@@ -56,7 +56,8 @@ KVI_WIRE_CODEC kvi_wire_code_tree_answer(kvi_wire_io io, kvi_wire_tree_answer *m
 }
 
 /** Asks for a page of the keys in a token range, as a SCAN does, but with the digest of each object
- *  in place of the object. */
+ *  in place of the object. The answer to a DIGEST_SUM has one item in place of the page, unless
+ *  that is empty: its last key, the sum of its digests modulo 2^64, and the sum of its sizes. */
 typedef struct kvi_wire_digests {
     uint64_t id;
     uint32_t space;

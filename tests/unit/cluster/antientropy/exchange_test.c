@@ -17,11 +17,18 @@
 #define PARTITION 0u
 
 static kvt_replica side[2]; /* nodes 1 and 2 */
+static uint64_t features;   /* of node 2 */
 static uint64_t bytes, messages;
 static unsigned lose;  /* loses one of this many messages; 0: none */
 static size_t longest; /* message, or page that was asked for */
 
 /* --- two nodes -------------------------------------------------------------------------------- */
+
+static bool has(void *user, uint64_t node, uint64_t wanted)
+{
+    (void)user;
+    return node == 2 && wanted == features;
+}
 
 static void open_side(unsigned i)
 {
@@ -40,9 +47,10 @@ static void open_side(unsigned i)
 
 static void begin(void)
 {
-    lose = 0;
+    features = lose = 0;
     for (unsigned i = 0; i < 2; i++)
         open_side(i);
+    side[0].fx.cluster.has = has;
 }
 
 static void end(void)
@@ -316,6 +324,36 @@ SYNC_TEST(keys_of_one_token_are_compared_by_pages)
     cr_assert(same_sum());
 }
 
+/* Each node in turn lacks the first key, one in between, or the last one, or has an old version. */
+Test(antientropy_exchange, one_key_of_a_large_hash_tag_costs_few_pages)
+{
+    const unsigned count = 12 * KVI_DIGESTS_LIMIT_MAX, keys[] = {0, count / 2, count - 1};
+
+    for (unsigned trial = 0; trial < 8; trial++) {
+        unsigned stale = trial % 2, key = keys[trial / 2 % 3];
+        item one;
+        asked a;
+
+        begin();
+        features = KVI_FEATURE_AFTER_0_5;
+        for (unsigned i = 0; i < count; i++) {
+            (void)snprintf(one.key, sizeof one.key, "{part}%05u", i);
+            one.token = kvi_ring_token(side[0].fx.cluster.ring, kvt_text(one.key));
+            store(!stale, &one, 2);
+            if (i != key || trial >= 6)
+                store(stale, &one, i == key ? 1 : 2);
+        }
+        start();
+        side[0].r->replica.budget = trial % 3 == 2 ? 512u << 10 : 0; /* its pages are shorter */
+        pass(KVT_SECOND);
+        repair_within(&a, 5 * KVT_SECOND);
+        cr_assert(a.repair.err == KV_OK && a.repair.counts.different == 1 && same_sum());
+        cr_assert_geq(a.repair.counts.compared, count);
+        cr_assert_lt(bytes, 3 * 22 * KVI_DIGESTS_LIMIT_MAX, "more than the digests of two pages");
+        end();
+    }
+}
+
 /* A partition whose tree the peer does not know is not equal, even if this node has nothing of it.
  * A repair reports it. */
 SYNC_TEST(unknown_is_not_equal)
@@ -536,18 +574,12 @@ SYNC_TEST(rounds_wait_for_long_queues_but_go_on)
     free(items);
 }
 
-static bool is_catching_up(void *user, uint64_t node, uint64_t features)
-{
-    (void)user;
-    return node == 2 && features == KVI_FEATURE_CATCHING_UP;
-}
-
 SYNC_TEST(rounds_wait_for_endless_hints_but_go_on)
 {
     item *items = make_items(1);
 
     store(1, &items[0], 1);
-    side[0].fx.cluster.has = is_catching_up;
+    features = KVI_FEATURE_CATCHING_UP;
     start();
     pass(50 * KVI_MINUTE_NS);
     cr_assert_not(same_sum());
