@@ -9,6 +9,7 @@
 
 /* The next page covers enough partitions to be this many percent full, so it seldom overflows. */
 #define FILL_PERCENT 80u
+#define PADDING      8u /* 0xff bytes that are appended to make a key just below another */
 
 /* --- the result ------------------------------------------------------------------------------- */
 
@@ -64,13 +65,34 @@ static void finish_page(kvi_iteration *it)
 
 /* --- the position ----------------------------------------------------------------------------- */
 
-static int position_of(kvi_iteration *it, kvi_position *out)
+/* Makes a key just below `key`, which is not empty. */
+static int make_key_below(kvi_slice key, kvi_buf *out)
+{
+    int err = kvi_buf_set(out, key.data, key.len);
+
+    if (err)
+        return err;
+    if (out->data[key.len - 1]-- == 0) {
+        out->len--;
+        return KV_OK;
+    }
+    while (!err && out->len < kvi_min_size(key.len + PADDING, KVI_WIRE_KEY_MAX))
+        err = kvi_buf_append(out, "\xff", 1);
+    return err;
+}
+
+/* Finds the position after which the request begins. Its key may be stored in `below`. */
+static int position_of(kvi_iteration *it, kvi_buf *below, kvi_position *out)
 {
     const kvi_request *r = it->request;
     kvi_slice after = r->scan.after;
 
-    if (!r->scan.has_after)
-        return KV_OK;
+    if (!r->scan.has_after) {
+        int err = it->from.key.len > 0 ? make_key_below(it->from.key, below) : KV_OK;
+
+        *out = (kvi_position){it->from.token, kvi_buf_slice(below)};
+        return err;
+    }
     if (!r->scan.after_is_position) {
         *out = (kvi_position){kvi_ring_token(it->job.cluster->ring, after), after};
         return KV_OK;
@@ -113,17 +135,24 @@ static int clamp_to_prefix(const kvi_iteration *it, kvi_position *at)
 /* Sets the start of the page. KV_ENOTFOUND: no key with the prefix can follow. */
 static int set_start(kvi_iteration *it)
 {
-    kvi_slice prefix = it->request->scan.prefix;
+    kvi_slice prefix = it->request->scan.prefix, from = it->request->scan.from;
     kvi_position start = {0, kvi_slice_of("", 0)};
-    int err = position_of(it, &start);
+    kvi_buf below;
+    int err;
 
     it->one_token = kvi_ring_hash_tag(prefix).len != prefix.len;
     KVI_ASSERT(it->one_token || (!it->reverse && it->request->scan.until.len == 0));
+    if (from.len > 0)
+        it->from = (kvi_position){
+            kvi_ring_token(it->job.cluster->ring, it->one_token ? prefix : from), from};
+    kvi_buf_init(&below, it->job.jobs->mem);
+    err = position_of(it, &below, &start);
     if (!err && it->one_token)
         err = clamp_to_prefix(it, &start);
     if (!err)
         err = kvi_buf_set(&it->after, start.key.data, start.key.len);
     it->start = (kvi_position){start.token, kvi_buf_slice(&it->after)};
+    kvi_buf_deinit(&below);
     return err;
 }
 

@@ -155,7 +155,8 @@ static int take_key(kvi_iteration *it, const key_verdict *v)
     it->bytes += size_of(v);
     it->keys += v->named;
     if (!v->named || (v->agreed && f->kind == KVI_WIRE_FOUND_DELETED) ||
-        !kvi_slice_has_prefix(f->key, r->scan.prefix))
+        !kvi_slice_has_prefix(f->key, r->scan.prefix) ||
+        kvi_iteration_cmp(it, (kvi_position){f->token, f->key}, it->from) < 0)
         return KV_OK;
     if (!v->agreed || f->object.len == 0)
         return add_dispute(it, f);

@@ -29,7 +29,6 @@
 #define PAGE_BYTES ((size_t)32 << 10)
 #define IN_FLIGHT  32u /* most concurrent deletes of one job */
 #define READERS    2u
-#define PADDING    8u /* 0xff bytes appended to make a key just below the range's first key */
 
 enum state { WAITING, READING, DELETING };
 
@@ -144,27 +143,6 @@ static void end_request(range_delete *d)
 
 /* --- pages ------------------------------------------------------------------------------------ */
 
-/* Sets `after` to a key just below `from`, because a page excludes the key at which it begins. The
- * few keys between the two are left out later. */
-static int set_first_position(range_delete *d)
-{
-    kvi_slice from = d->request->key;
-    int err;
-
-    if (kvi_slice_cmp(from, d->request->scan.prefix) <= 0)
-        return KV_OK;
-    err = kvi_buf_set(&d->after, from.data, from.len);
-    if (err)
-        return err;
-    if (d->after.data[from.len - 1]-- == 0) {
-        d->after.len--;
-        return KV_OK;
-    }
-    while (!err && d->after.len < kvi_min_size(from.len + PADDING, KVI_WIRE_KEY_MAX))
-        err = kvi_buf_append(&d->after, "\xff", 1);
-    return err;
-}
-
 /* Encodes the client context that a get of this entry would have returned. */
 static int seal_entry(const range_delete *d, const kvi_wire_entry *e, kvi_object *o, kvi_buf *out)
 {
@@ -191,8 +169,6 @@ static int take_keys(range_delete *d)
     kvi_buf_clear(&d->keys);
     kvi_wire_items_begin(&it, (kvi_wire_items){page->entry_count, kvi_buf_slice(&page->entries)});
     while (!err && kvi_wire_entries_next(&it, &e)) {
-        if (kvi_slice_cmp(e.key, d->request->key) < 0)
-            continue;
         err = seal_entry(d, &e, &o, &page->sealed);
         e.object = kvi_buf_slice(&page->sealed);
         if (!err)
@@ -485,13 +461,11 @@ int kvi_range_delete_begin(kvi_coordinator *c, kvi_request *request)
     kvi_wire_items_begin(&d->left, (kvi_wire_items){0});
     request_init(d, &d->page, KVI_REQUEST_SCAN, page_read);
     d->page.scan.prefix = request->scan.prefix;
+    d->page.scan.from = request->key;
     d->page.scan.until = request->scan.until;
     d->page.scan.limit = PAGE_KEYS;
     d->page.scan.bytes = PAGE_BYTES;
     d->page.more = true;
-    err = set_first_position(d);
-    if (err)
-        fail(d, err, kvi_error_detail());
     check_options(d);
     set_charge(d, sizeof *d);
     request->state = &d->job;

@@ -278,3 +278,29 @@ Test(range_costs, two_range_deletes_at_a_time_read_a_large_value)
     cr_assert_eq(count_keys("", "", "", false), 0);
     end();
 }
+
+/* --- short scans ------------------------------------------------------------------------------ */
+
+#define DELAY_NS (10 * KVI_MS_NS)
+
+/* Reads a range of the hash tag, which has this many keys, and returns the round trips. */
+static uint64_t round_trips(const char *from, bool reverse, unsigned keys)
+{
+    uint64_t begin_ns = kv_sim_now(sim);
+
+    cr_assert_eq(count_keys("{t}", from, "", reverse), keys);
+    return (kv_sim_now(sim) - begin_ns) / (2 * DELAY_NS);
+}
+
+Test(range_costs, first_key_of_a_range_takes_no_round_trip_of_its_own)
+{
+    begin(3, KV_AP);
+    write_keys("{t}", 0, 20, 1);
+    write_keys("{t}00009\xff\xff\xff\xff\xff\xff\xff\xff", 0, 300, 1);
+    write_keys("{t}0000:", 0, 1, 1);
+    set_delay(DELAY_NS);
+    cr_assert_eq(round_trips("{t}00010", false, 10), 1);
+    cr_assert_eq(round_trips("{t}00010!", false, 9), 1);
+    cr_assert_eq(count_keys("{t}", "{t}0000:", "", false), 11, "keys just below the first show");
+    end();
+}
