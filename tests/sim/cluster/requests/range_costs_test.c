@@ -304,3 +304,14 @@ Test(range_costs, first_key_of_a_range_takes_no_round_trip_of_its_own)
     cr_assert_eq(count_keys("{t}", "{t}0000:", "", false), 11, "keys just below the first show");
     end();
 }
+
+Test(range_costs, hundred_keys_take_one_round_trip)
+{
+    begin(3, KV_AP);
+    write_keys("{t}", 0, 100, 200);
+    set_delay(DELAY_NS);
+    (void)round_trips("", false, 100); /* measures the link */
+    cr_assert_eq(round_trips("", false, 100), 1);
+    cr_assert_eq(round_trips("", true, 100), 1);
+    end();
+}
