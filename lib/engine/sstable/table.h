@@ -144,8 +144,15 @@ bool kvi_sst_table_prefetch(const kvi_sst_table *t, kvi_slice from, kvi_slice to
 
 /** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for
  *  compaction and verification. SKIP_DAMAGED: like CACHED, but skips damaged blocks. ONE_PASS:
- *  like CACHED, but adds no block to the cache. */
-enum kvi_sst_scan { KVI_SST_CACHED, KVI_SST_BYPASS_CACHE, KVI_SST_SKIP_DAMAGED, KVI_SST_ONE_PASS };
+ *  like CACHED, but adds no block to the cache. CACHE_ONLY: a move that needs the file fails with
+ *  KVI_AGAIN. */
+enum kvi_sst_scan {
+    KVI_SST_CACHED,
+    KVI_SST_BYPASS_CACHE,
+    KVI_SST_SKIP_DAMAGED,
+    KVI_SST_ONE_PASS,
+    KVI_SST_CACHE_ONLY
+};
 
 /* Maximum bytes that a KVI_SST_BYPASS_CACHE cursor reads at once. */
 #define KVI_SST_READAHEAD (UINT32_C(256) << 10)

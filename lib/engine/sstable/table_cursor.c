@@ -175,7 +175,7 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
     kvi_sst_block *b = from_cache(tc);
 
     if (!b)
-        return read_on(tc, out);
+        return tc->how == KVI_SST_CACHE_ONLY ? KVI_AGAIN : read_on(tc, out);
     tc->row = 0;
     tc->peeked++;
     *out = b;
@@ -245,7 +245,7 @@ static int cross(table_cursor *tc, bool forward)
         tc->steps_back = !forward;
         err = load(tc);
         tc->steps_back = false;
-        if (forward && tc->how == KVI_SST_CACHED)
+        if (forward && (tc->how == KVI_SST_CACHED || tc->how == KVI_SST_CACHE_ONLY))
             prefetch_next(tc);
         if (!err)
             err = blame_data(tc, forward ? kvi_sst_block_cursor_first(&tc->data)
@@ -435,11 +435,12 @@ int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **o
     };
     const kvi_mem *mem = t->ctx->mem;
     bool once = how == KVI_SST_BYPASS_CACHE || how == KVI_SST_ONE_PASS;
+    enum kvi_sst_read reads = once ? KVI_SST_READ_UNCACHED : KVI_SST_READ_CACHED;
     table_cursor *tc = kvi_mem_zalloc(mem, 1, sizeof *tc);
 
     if (!tc)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a cursor", sizeof *tc);
-    kvi_sst_finder_init(&tc->find, t, once ? KVI_SST_READ_UNCACHED : KVI_SST_READ_CACHED);
+    kvi_sst_finder_init(&tc->find, t, how == KVI_SST_CACHE_ONLY ? KVI_SST_READ_NOTHING : reads);
     tc->how = how;
     tc->data.c.ops = &ops;
     tc->data.c.block = &tc->data;

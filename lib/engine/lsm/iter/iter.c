@@ -115,7 +115,7 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
 /* Keeps the detail, because a caller that collects entries reports only the next move's error. */
 KVI_COLD static int fail(kvi_lsm_iter *it, int err)
 {
-    KVI_ASSERT(err < 0);
+    KVI_ASSERT(err < 0 || (err == KVI_AGAIN && it->how == KVI_SST_CACHE_ONLY));
     it->place = ITER_FAILED;
     it->failure = err;
     if (!it->failure_detail)
@@ -137,9 +137,16 @@ static int failed_before(const kvi_lsm_iter *it)
  * finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see all
  * keys. */
 
-#define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
-#define FIRST_AFTER  16u /* like CREATE_AFTER, before the first entry, as in a queue */
-#define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
+#define CREATE_AFTER 64u   /* deleted keys in a row that are worth a run */
+#define FIRST_AFTER  16u   /* like CREATE_AFTER, before the first entry, as in a queue */
+#define ASK_AFTER    8u    /* deleted keys in a row that cost more than a seek */
+#define CACHED_MAX   1024u /* deleted keys that an iterator passes if its thread must not wait */
+
+/** Counts a deleted key. Returns true if the iterator must leave the rest to another thread. */
+static inline bool takes_too_long(kvi_lsm_iter *it)
+{
+    return it->how == KVI_SST_CACHE_ONLY && ++it->deleted > CACHED_MAX;
+}
 
 static inline void stretch_begin(kvi_lsm_iter *it)
 {
@@ -201,7 +208,7 @@ void kvi_lsm_iter_limit_skips(kvi_lsm_iter *it, uint32_t most)
  * be on that key. */
 static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 {
-    int err = save_key(it, it->c->key);
+    int err = takes_too_long(it) ? KVI_AGAIN : save_key(it, it->c->key);
 
     if (err)
         return err;
@@ -443,6 +450,8 @@ static int find_down(kvi_lsm_iter *it)
         err = save_key(it, it->c->key);
         if (!err)
             err = go_over_key(it, &live);
+        if (!err && !live && takes_too_long(it))
+            err = KVI_AGAIN;
         if (!err && !live && stretch_add(it, true))
             err = to_below(it, kvi_buf_slice(&it->key));
     }

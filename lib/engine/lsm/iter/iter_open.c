@@ -142,6 +142,13 @@ int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq
     return open_iter(l, b, seq, unless_salvaged(l, KVI_SST_ONE_PASS), false, out);
 }
 
+int kvi_lsm_iter_open_cached(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
+{
+    if (unless_salvaged(l, KVI_SST_CACHE_ONLY) != KVI_SST_CACHE_ONLY)
+        return KVI_AGAIN;
+    return open_iter(l, b, seq, KVI_SST_CACHE_ONLY, false, out);
+}
+
 int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter **out)
 {
     return open_iter(l, b, KVI_LSM_SEQ_LATEST, KVI_SST_SKIP_DAMAGED, false, out);

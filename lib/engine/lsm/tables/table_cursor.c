@@ -10,6 +10,7 @@ typedef struct pinning_ops {
     struct kvi_cursor_ops ops; /* first: the cursor points to it */
     void (*close)(kvi_cursor *c);
     kvi_lsm_table *table; /* referenced */
+    bool opens;           /* the cursor may open a table */
     const kvi_mem *mem;
     struct pinning_ops *self; /* not const, so that it can be freed and changed */
 } pinning_ops;
@@ -48,9 +49,9 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
 
 /* Returns the file's table for a cursor. If it has just been evicted, either the evicting thread
  * sees the cursor, or this thread sees the eviction. So no thread waits for the cursor to end. */
-static int hold_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
+static int hold_table(kvi_lsm_tables *t, kvi_version_file *f, bool opens, kvi_lsm_table **out)
 {
-    int err = kvi_lsm_tables_pin(t, f, out);
+    int err = opens ? kvi_lsm_tables_pin(t, f, out) : kvi_lsm_tables_get(t, f, true, out);
 
     if (err)
         return err;
@@ -66,18 +67,19 @@ int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_s
     const kvi_mem *mem = t->sst->mem;
     pinning_ops *ops = kvi_mem_alloc(mem, sizeof *ops);
     kvi_lsm_table *table = NULL;
+    bool opens = how != KVI_SST_CACHE_ONLY;
     kvi_cursor *c;
     int err;
 
     if (!ops)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a cursor");
-    err = hold_table(t, f, &table);
+    err = hold_table(t, f, opens, &table);
     if (err)
         goto fail;
     err = kvi_sst_table_cursor(table->table, how, &c);
     if (err)
         goto fail;
-    *ops = (pinning_ops){*c->ops, c->ops->close, table, mem, ops};
+    *ops = (pinning_ops){*c->ops, c->ops->close, table, opens, mem, ops};
     ops->ops.close = pinning_close;
     c->ops = &ops->ops;
     *out = c;
@@ -94,7 +96,7 @@ int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_f
 {
     pinning_ops *ops = pinning_of(c);
     kvi_lsm_table *table;
-    int err = hold_table(t, f, &table);
+    int err = hold_table(t, f, ops->opens, &table);
 
     if (err)
         return err;
