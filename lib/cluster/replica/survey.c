@@ -319,6 +319,7 @@ void kvi_survey_begin(kvi_survey *s)
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,
                                .reverse = s->ask.reverse,
+                               .for_client = true,
                                .entries = &s->findings,
                                .visit = visit_entry,
                                .done = survey_scanned};

@@ -24,7 +24,7 @@
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  * 8. A survey of one token reads only the keys that have the prefix, and precede `until`.
  *
- * Runs on the node's owner thread, except that the store's executor makes the findings.
+ * Runs on the node's owner thread, except that the store's executor may make the findings.
  */
 #ifndef KVI_REPLICA_SURVEY_H
 #define KVI_REPLICA_SURVEY_H

@@ -22,6 +22,8 @@
  * 7. An append to the log blocks on a busy disk. With `offloads`, the owner thread is the host's
  *    event loop, which must not block. Jobs then pass the groups to the engine, prefetch blocks,
  *    and measure the free disk space while it is low.
+ * 8. A scan for a client begins on the owner thread. A job continues it, at the same snapshot, only
+ *    if it needs the disk or turns out to be long.
  */
 #ifndef KVI_STORAGE_STORAGE_H
 #define KVI_STORAGE_STORAGE_H

@@ -315,3 +315,22 @@ Test(range_costs, hundred_keys_take_one_round_trip)
     cr_assert_eq(round_trips("", true, 100), 1);
     end();
 }
+
+Test(range_costs, short_scan_of_cached_blocks_needs_no_worker)
+{
+    begin(3, KV_AP);
+    write_keys("{t}", 0, 50, 200);
+    for (unsigned i = 0; i < 3; i++)
+        OK(kv_flush(db[i]));
+    write_keys("{t}", 50, 50, 200);
+    kv_sim_run(sim, KVI_SECOND_NS);
+    cr_assert_eq(count_keys("{t}", "", "", false), 100);
+    cr_assert_eq(count_keys("{t}", "", "", true), 100);
+    for (unsigned i = 0; i < 3; i++)
+        kv_sim_disk_pause(sim, i, 1);
+    cr_assert_eq(count_keys("{t}", "", "", false), 100);
+    cr_assert_eq(count_keys("{t}", "", "", true), 100);
+    for (unsigned i = 0; i < 3; i++)
+        kv_sim_disk_pause(sim, i, 0);
+    end();
+}
