@@ -147,9 +147,14 @@ static bool is_spent(const kvi_survey *s)
             (s->keys >= FEW_KEYS || has_flag(s, KVI_WIRE_SURVEY_LEADS)));
 }
 
+static bool needs_mark(const kvi_survey *s, uint64_t run)
+{
+    return run >= work_max(s) / RUNS;
+}
+
 static int pass_key(kvi_survey *s, const kvi_wire_entry *e)
 {
-    return s->run >= work_max(s) / RUNS ? add_mark(s, e->token, e->key) : KV_OK;
+    return needs_mark(s, s->run) ? add_mark(s, e->token, e->key) : KV_OK;
 }
 
 static int take_deleted(kvi_survey *s, const kvi_wire_entry *e)
@@ -238,6 +243,70 @@ void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page)
 
 /* --- this node's store ------------------------------------------------------------------------ */
 
+/* Returns true if the survey may skip a run, in which it has met this key (9). */
+static bool may_skip(const kvi_survey *s, const kvi_run *run, kvi_slice physical)
+{
+    kvi_slice last = kvi_slice_of(run->to.data, run->to.len - 1);
+
+    if (!has_flag(s, KVI_WIRE_SURVEY_REGISTERS))
+        return run->facts.expired_ms <= (int64_t)s->ask.now_ms && !needs_mark(s, s->run + 1);
+    return run->facts.summed && kvi_slice_eq(physical, s->ask.reverse ? last : run->from) &&
+           kvi_slice_cmp(run->from, s->scan.from) >= 0 && kvi_slice_cmp(run->to, s->scan.to) <= 0 &&
+           !needs_mark(s, s->run + run->facts.work) && s->work + run->facts.work <= work_max(s);
+}
+
+/* Accounts for a run as if the survey had passed its keys. */
+static int skip_run(kvi_survey *s, const kvi_run *run, kvi_slice *skip_to)
+{
+    bool sums = has_flag(s, KVI_WIRE_SURVEY_REGISTERS);
+    kvi_slice last = s->ask.reverse ? run->from : kvi_slice_of(run->to.data, run->to.len - 1), key;
+    uint32_t space;
+    int err;
+
+    *skip_to = s->ask.reverse ? run->from : run->to;
+    s->work += sums ? run->facts.work : 1;
+    s->run += sums ? run->facts.work : 1;
+    kvi_run_reader_skip(&s->runs, run, sums);
+    if (!sums)
+        return KV_OK;
+    s->gap += run->facts.sum;
+    err = kvi_key_parse_data(last, &space, &s->passed_token, &key);
+    return err ? err : kvi_buf_set(&s->passed, key.data, key.len);
+}
+
+/* Returns the time from which an object has no value, if none is left now. */
+static int64_t expired_ms(const kvi_object *o)
+{
+    const kvi_sibling *value;
+    int64_t last_ms = 0;
+
+    for (uint32_t at = 0; (value = kvi_object_next_value(o, INT64_MIN, &at)) != NULL;)
+        last_ms = value->expires_ms > last_ms ? value->expires_ms : last_ms;
+    return last_ms;
+}
+
+/* Takes an entry of a survey of one token, or skips the run that it begins. */
+static int take_or_skip(kvi_survey *s, const kvi_wire_entry *e, kvi_slice physical,
+                        kvi_slice *skip_to)
+{
+    const kvi_run *run = kvi_run_reader_find(&s->runs, physical);
+    bool sums = has_flag(s, KVI_WIRE_SURVEY_REGISTERS);
+    uint64_t work = s->work, gap = s->gap;
+    uint32_t keys = s->keys;
+    int err;
+
+    if (run && !is_spent(s) && may_skip(s, run, physical))
+        return skip_run(s, run, skip_to);
+    err = take_entry(s, e);
+    if (err || s->keys > keys || (sums && s->run == 0))
+        kvi_run_reader_interrupt(&s->runs);
+    else
+        kvi_run_reader_pass(
+            &s->runs, physical,
+            (kvi_run_facts){expired_ms(&s->object), sums, s->work - work, s->gap - gap});
+    return err;
+}
+
 static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value,
                        kvi_slice *skip_to)
 {
@@ -248,7 +317,7 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
 
     s->visited++;
     if (!err)
-        err = take_entry(s, &e);
+        err = scan->runs ? take_or_skip(s, &e, physical, skip_to) : take_entry(s, &e);
     if (err || e.token >= s->first)
         return err;
     kvi_buf_clear(&s->skip);
@@ -311,7 +380,9 @@ static void survey_scanned(kvi_store_scan *scan)
 void kvi_survey_begin(kvi_survey *s)
 {
     const kvi_cluster *c = s->replica->cluster;
+    bool skips = s->ask.token_from == s->ask.token_to && !has_flag(s, KVI_WIRE_SURVEY_DELETED);
 
+    kvi_run_reader_init(&s->runs, s->replica->mem);
     s->answer.incomplete = has_flag(s, KVI_WIRE_SURVEY_REGISTERS)
                                ? c->restored
                                : kvi_replica_is_behind(c, s->ask.space);
@@ -320,6 +391,7 @@ void kvi_survey_begin(kvi_survey *s)
                                .limit = 1,
                                .reverse = s->ask.reverse,
                                .for_client = true,
+                               .runs = skips ? &s->runs : NULL,
                                .entries = &s->findings,
                                .visit = visit_entry,
                                .done = survey_scanned};

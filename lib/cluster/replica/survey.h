@@ -23,12 +23,17 @@
  *    progress.
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  * 8. A survey of one token reads only the keys that have the prefix, and precede `until`.
+ * 9. It also skips the runs of keys without a value that earlier surveys have found
+ *    (port/tombstone_runs.h). Such a run counts as one key. But the voters of a strong keyspace
+ *    must have the same marks, whichever runs they know. So there a run has the work and the sum of
+ *    its keys, and lies between two marks.
  *
  * Runs on the node's owner thread, except that the store's executor may make the findings.
  */
 #ifndef KVI_REPLICA_SURVEY_H
 #define KVI_REPLICA_SURVEY_H
 
+#include "cluster/port/tombstone_runs.h"
 #include "cluster/replica/replica.h"
 #include "cluster/vclock/object.h"
 
@@ -60,6 +65,7 @@ typedef struct kvi_survey {
     kvi_buf passed; /* the key of the last deleted register that `gap` includes */
     kvi_object object;
     kvi_buf from, to, skip; /* physical keys */
+    kvi_run_reader runs;
     kvi_store_scan scan;
     kvi_store_sync sync;
 } kvi_survey;

@@ -21,6 +21,8 @@ void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g)
 {
     KVI_ASSERT(!s->ingest);
     s->ingest = g;
+    for (uint32_t i = 0; i < g->count && kvi_runs_are_used(&s->runs); i++)
+        kvi_runs_note_key(&s->runs, g->entries[i].key, false);
     kvi_list_init(&s->ingest_waiter.link);
     s->ingest_waiter.wake = ingest_wake;
     if (s->closing || kvi_lsm_ingest(s->lsm, g->entries, g->count, &s->ingest_waiter) != KV_OK)

@@ -4,6 +4,7 @@
 #include "cluster/storage/storage.h"
 
 #include "cluster/storage/job.h"
+#include "engine/lsm/engine.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
@@ -306,6 +307,7 @@ void kvi_storage_init(kvi_storage *s, const kvi_os_env *env, kvi_lsm *lsm, bool 
     kvi_list_init(&s->unsynced_reads);
     kvi_list_init(&s->page_queue);
     kvi_list_init(&s->back);
+    kvi_runs_init(&s->runs, env->mem, lsm->budget);
     kvi_os_mutex_init(&s->lock, KVI_RANK_NODE, env->jitter);
 }
 
@@ -315,5 +317,6 @@ void kvi_storage_deinit(kvi_storage *s)
     kvi_os_mutex_lock(&s->lock); /* a worker may still be unlocking after its last result */
     kvi_os_mutex_unlock(&s->lock);
     kvi_os_mutex_deinit(&s->lock);
+    kvi_runs_deinit(&s->runs);
     kvi_mem_free(s->env->mem, s->ops);
 }

@@ -29,6 +29,7 @@
 #define KVI_STORAGE_STORAGE_H
 
 #include "cluster/port/effects.h"
+#include "cluster/port/tombstone_runs.h"
 #include "engine/lsm/lsm.h"
 
 #define KVI_STORAGE_GROUP_OPS   512u /* most operations in a group, unless one request has more */
@@ -82,6 +83,7 @@ typedef struct kvi_storage {
     uint64_t page_began_ns;      /* when the last scan job went to the executor */
     uint64_t pages_resume_ns;    /* when the pause between pages ends; 0: there is none */
     uint64_t throttled_until_ns; /* until this time, scans yield to throttled writers */
+    kvi_runs runs;               /* all writes and ingestions are noted there */
     uint32_t jobs;               /* number of jobs that were submitted, and have not returned */
     bool closing;                /* reads and scans that are requested from now on are canceled */
     /* Results of other threads, protected by `lock`. */

@@ -334,3 +334,76 @@ Test(range_costs, short_scan_of_cached_blocks_needs_no_worker)
         kv_sim_disk_pause(sim, i, 0);
     end();
 }
+
+/* --- tombstones ------------------------------------------------------------------------------- */
+
+/* Returns how many entries the replicas visit for a look at one end of the queue, once they have
+ * seen it. The queue has this ticket there. */
+static uint64_t look(bool reverse, unsigned ticket)
+{
+    name key = name_of("{q}", ticket);
+    uint64_t before = 0;
+
+    for (unsigned i = 0; i < 2; i++) {
+        kv_entry e = KV_ENTRY_INIT;
+        kv_iter *it = open_range("{q}", "", "");
+
+        before = visited();
+        OK(reverse ? kv_iter_prev(it, &e) : kv_iter_next(it, &e));
+        cr_assert(kvi_slice_eq(e.key, kvi_slice_of(key.text, key.len)),
+                  "%.*s is found, not ticket %u", (int)e.key.len, (const char *)e.key.data, ticket);
+        kv_iter_close(it);
+    }
+    return visited() - before;
+}
+
+static void serve_queue(uint8_t mode, bool reverse)
+{
+    const unsigned head = reverse ? 0 : LONG + 1, inside = LONG / 2;
+
+    begin(3, mode);
+    write_keys("{q}", 1, LONG, 1);
+    write_keys("{q}", head, 1, 1);
+    write_keys("{q}", 1, LONG, NO_VALUE);
+    cr_assert_lt(look(reverse, head), 30);
+    write_keys("{q}", inside, 1, 1);
+    cr_assert_lt(look(reverse, inside), 30, "a put among the tombstones is costly");
+    write_keys("{q}", inside, 1, NO_VALUE);
+    cr_assert_lt(look(reverse, head), 30);
+    end();
+}
+
+Test(range_costs, head_of_a_queue_is_found_without_its_tombstones)
+{
+    serve_queue(KV_AP, false);
+    serve_queue(KV_AP, true);
+}
+
+Test(range_costs, head_of_a_strong_queue_is_found_without_its_tombstones)
+{
+    serve_queue(KV_STRONG, false);
+    serve_queue(KV_STRONG, true);
+}
+
+/* The first look of each node is at a moment when no repair has reached the stale one. */
+Test(range_costs, replica_that_has_missed_writes_changes_no_head)
+{
+    for (uint8_t mode = KV_AP; mode <= KV_STRONG; mode++) {
+        begin(3, mode);
+        write_keys("{q}", 0, 300, 1);
+        write_keys("{q}", 0, 200, NO_VALUE);
+        for (origin = 0; origin < 3; origin++)
+            (void)look(false, 200);
+        origin = 0;
+        kvt_cut_off(sim, 2, machines);
+        write_keys("{q}", 200, 50, NO_VALUE);
+        write_keys("{q}", 100, 1, 1);
+        kv_sim_heal(sim);
+        origin = 2;
+        (void)look(false, 100);
+        write_keys("{q}", 100, 1, NO_VALUE);
+        for (origin = 3; origin-- > 0;)
+            (void)look(false, 250);
+        end();
+    }
+}

@@ -8,6 +8,8 @@ typedef struct visiting {
     kvi_buf entries;
     char last[8];
     unsigned count;
+    kvi_run_reader runs; /* the keys with an empty value count as tombstones */
+    unsigned in_runs;
 } visiting;
 
 static void visits_done(kvi_store_scan *c)
@@ -24,6 +26,11 @@ static int visit(kvi_store_scan *c, kvi_slice key, kvi_slice value, kvi_slice *s
     cr_assert(x->count++ == 0 || (c->reverse ? order < 0 : order > 0), "a key is out of order");
     cr_assert(value.len <= 1, "the scan sees a later write");
     memcpy(x->last, key.data, key.len);
+    if (value.len > 0)
+        kvi_run_reader_interrupt(&x->runs);
+    else
+        kvi_run_reader_pass(&x->runs, key, (kvi_run_facts){0});
+    x->in_runs += kvi_run_reader_find(&x->runs, key) != NULL;
     return KV_OK;
 }
 
@@ -38,6 +45,8 @@ static void begin_visits(scene *s, visiting *x, bool reverse)
                           .entries = &x->entries,
                           .done = visits_done}};
     kvi_buf_init(&x->entries, &s->real);
+    kvi_run_reader_init(&x->runs, &s->real);
+    x->c.runs = &x->runs;
     kvi_storage_scan(&s->s, &x->c);
 }
 
@@ -93,6 +102,31 @@ Test(storage_scan, job_continues_a_long_scan_at_its_snapshot)
         (void)turn(s);
         settle(s);
         cr_assert_eq(x.count, 1500);
+        end(s);
+    }
+}
+
+/* The write is requested before the scan, during its job, or after it. */
+Test(storage_scan, no_run_includes_a_write_that_its_scan_has_missed)
+{
+    for (unsigned moment = 0; moment < 3; moment++) {
+        scene *s = begin(false);
+        visiting x;
+        writing w;
+
+        fill(s, 100, "");
+        to_disk(s);
+        if (moment == 0)
+            begin_write(s, &w, "k0050", "v", 1);
+        begin_visits(s, &x, false);
+        if (moment == 2)
+            settle(s);
+        if (moment > 0)
+            begin_write(s, &w, "k0050", "v", 1);
+        settle(s);
+        begin_visits(s, &x, false);
+        settle(s);
+        cr_assert_eq(x.in_runs, moment == 2 ? 99 : 0);
         end(s);
     }
 }
