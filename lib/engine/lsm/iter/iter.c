@@ -115,7 +115,7 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
 /* Keeps the detail, because a caller that collects entries reports only the next move's error. */
 KVI_COLD static int fail(kvi_lsm_iter *it, int err)
 {
-    KVI_ASSERT(err < 0 || (err == KVI_AGAIN && it->how == KVI_SST_CACHE_ONLY));
+    KVI_ASSERT(err < 0 || err == KVI_AGAIN);
     it->place = ITER_FAILED;
     it->failure = err;
     if (!it->failure_detail)
@@ -137,15 +137,14 @@ static int failed_before(const kvi_lsm_iter *it)
  * finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see all
  * keys. */
 
-#define CREATE_AFTER 64u   /* deleted keys in a row that are worth a run */
-#define FIRST_AFTER  16u   /* like CREATE_AFTER, before the first entry, as in a queue */
-#define ASK_AFTER    8u    /* deleted keys in a row that cost more than a seek */
-#define CACHED_MAX   1024u /* deleted keys that an iterator passes if its thread must not wait */
+#define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
+#define FIRST_AFTER  16u /* like CREATE_AFTER, before the first entry, as in a queue */
+#define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
 
-/** Counts a deleted key. Returns true if the iterator must leave the rest to another thread. */
+/** Counts a deleted key. Returns true if the iterator has reached its limit of them. */
 static inline bool takes_too_long(kvi_lsm_iter *it)
 {
-    return it->how == KVI_SST_CACHE_ONLY && ++it->deleted > CACHED_MAX;
+    return KVI_UNLIKELY(it->skips_left > 0) && --it->skips_left == 0;
 }
 
 static inline void stretch_begin(kvi_lsm_iter *it)
@@ -212,8 +211,6 @@ static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 
     if (err)
         return err;
-    if (KVI_UNLIKELY(it->skips_left > 0) && --it->skips_left == 0)
-        return kvi_error_set(KV_ETOOBIG, "the range has too many deleted keys");
     *passing = !stretch_add(it, false);
     if (*passing)
         return pass(it, 0, passed);

@@ -86,7 +86,6 @@ struct kvi_lsm_iter {
     int64_t now_ms; /* the time by which it judges expiry, if now_known */
     bool now_known;
     uint32_t skips_left; /* one more than the deleted keys that it may still skip; 0: any number */
-    uint32_t deleted; /* with KVI_SST_CACHE_ONLY: the deleted keys that all moves have passed */
     kvi_lsm_iter_stretch stretch;
     kvi_lsm_span span;
 };

@@ -144,9 +144,15 @@ int kvi_lsm_iter_open_one_pass(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq
 
 int kvi_lsm_iter_open_cached(kvi_lsm *l, const kvi_lsm_bounds *b, uint64_t seq, kvi_lsm_iter **out)
 {
+    enum { SKIPS_MAX = 1024 };
+    int err;
+
     if (unless_salvaged(l, KVI_SST_CACHE_ONLY) != KVI_SST_CACHE_ONLY)
         return KVI_AGAIN;
-    return open_iter(l, b, seq, KVI_SST_CACHE_ONLY, false, out);
+    err = open_iter(l, b, seq, KVI_SST_CACHE_ONLY, false, out);
+    if (!err)
+        kvi_lsm_iter_limit_skips(*out, SKIPS_MAX);
+    return err;
 }
 
 int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter **out)
