@@ -32,11 +32,11 @@ typedef struct kvi_api_version {
     uint64_t seq, digest;
 } kvi_api_version;
 
-/** Returns the version that a write with sequence number seq creates. */
-static inline kvi_api_version kvi_api_version_of(uint64_t seq, kvi_slice value, int64_t expires_ms)
+/** Returns the version that a write with sequence number seq has given to a physical key. */
+static inline kvi_api_version kvi_api_version_of(const kvi_api_store *s, kvi_slice key,
+                                                 uint64_t seq, kvi_slice value, int64_t expires_ms)
 {
-    return (kvi_api_version){
-        seq, kvi_hash64(value.data, value.len, kvi_mix64((uint64_t)expires_ms ^ seq))};
+    return (kvi_api_version){seq, kvi_api_digests_get(&s->digests, key, seq, value, expires_ms)};
 }
 
 static inline bool kvi_api_version_eq(kvi_api_version a, kvi_api_version b)

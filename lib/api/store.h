@@ -18,6 +18,7 @@
 #include <stdatomic.h>
 
 #include "api/counters.h"
+#include "api/digests.h"
 #include "api/keyspace_format.h"
 #include "api/submitted_state.h"
 #include "api/watch_state.h"
@@ -85,6 +86,7 @@ struct kvi_api_store {
     const struct kvi_api_layout *layout; /* layout.h; NULL until the engine is open */
     kvi_os_fork_detector fork;
     uint64_t context_seed;
+    kvi_api_digests digests;     /* of a standalone store */
     size_t value_max, batch_max; /* size limits in bytes */
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */

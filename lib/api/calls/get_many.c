@@ -133,7 +133,7 @@ static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
     if (!is_answer(read->err))
         return;
     if (!read->err) {
-        version = kvi_api_version_of(read->value.seq, read->value.data, read->value.expires_ms);
+        version = kvi_api_version_of(m->db->store, read->key, read->value.seq, read->value.data, read->value.expires_ms);
         kvi_api_result_set_value(result, m->db->store, &read->value);
     }
     if (!m->op || !m->op->txn)

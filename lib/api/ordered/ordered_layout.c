@@ -9,7 +9,11 @@
 
 static int ordered_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
 {
+    int err = kvi_api_digests_init(&s->digests, s->env.mem, set->memory);
+
     (void)ring_bits;
+    if (err)
+        return err;
     kvi_api_ordered_watches_init(s);
     return kvi_api_space_open_default(s, set->policy);
 }

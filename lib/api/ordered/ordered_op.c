@@ -84,7 +84,7 @@ static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result, uint64_t *s
         return err;
     unsynced = kvi_api_unsynced_version(db->store, err, &v);
     if (!err) {
-        version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
+        version = kvi_api_version_of(db->store, g->key, v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, db->store, &v);
     }
     kvi_api_result_set_context(result, db, g->key, version);
@@ -231,7 +231,7 @@ static int examine(kv *db, kvi_slice key, demand *d, update *u, kv_result *curre
     d->unsynced = kvi_api_unsynced_version(db->store, err, &v);
     found = !err;
     if (found)
-        now = kvi_api_version_of(v.seq, v.data, v.expires_ms);
+        now = kvi_api_version_of(db->store, key, v.seq, v.data, v.expires_ms);
     if (found || err == KV_ENOTFOUND)
         err = judge(d, now);
     if (!err && u)
@@ -305,7 +305,7 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *
         return err;
     /* Computed before result is cleared, which may hold the value. */
     if (entry->kind != KVI_KIND_DELETE)
-        version = kvi_api_version_of(w->last_seq, entry->value, entry->expires_ms);
+        version = kvi_api_version_of(s, entry->key, w->last_seq, entry->value, entry->expires_ms);
     kvi_api_result_clear(result);
     kvi_api_result_set_context(result, db, entry->key, version);
     result->durability = durability;

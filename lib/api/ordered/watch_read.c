@@ -177,7 +177,7 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, 
     if (!err)
         err = kvi_lsm_get_value(store_of(ow)->lsm, &get, &result->held->copy, &v);
     if (!err) {
-        version = kvi_api_version_of(v.seq, v.data, v.expires_ms);
+        version = kvi_api_version_of(store_of(ow), key, v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, store_of(ow), &v);
     } else if (err == KV_ENOTFOUND) {
         err = KV_OK;

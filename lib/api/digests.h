@@ -1,0 +1,40 @@
+/*
+ * The digests of values, for the contexts of a standalone store (context.h). Hashing a large value
+ * takes longer than the rest of a cached get, so the store remembers the digests of such values.
+ *
+ * 1. While a store is open, a key and a sequence number name one value. The cache ends with the
+ *    store, because a later open may reuse the sequence numbers of lost writes.
+ * 2. The cache is direct-mapped, and has no lock. A slot has the digest, and the digest XORed with
+ *    a hash of the value's name. So a slot that two threads have written at once matches no name.
+ * 3. It takes 1/2048 of the size of the memory budget, but at most 64 KiB.
+ *
+ * Any thread.
+ */
+#ifndef KVI_API_DIGESTS_H
+#define KVI_API_DIGESTS_H
+
+#include <stdatomic.h>
+
+#include "system/base/hash.h"
+#include "system/base/mem.h"
+
+/** Shorter values are hashed each time, so that they do not evict the others. */
+#define KVI_API_DIGESTS_LEN_MIN (8u << 10)
+
+typedef struct kvi_api_digests {
+    struct kvi_api_digest_slot {
+        _Atomic uint64_t digest, check;
+    } * slots;
+    size_t count;
+} kvi_api_digests;
+
+/** memory: the store's budget. KV_ENOMEM. */
+int kvi_api_digests_init(kvi_api_digests *d, const kvi_mem *mem, size_t memory) KVI_NODISCARD;
+/** d may also be all zeros. */
+void kvi_api_digests_deinit(kvi_api_digests *d, const kvi_mem *mem);
+
+/** Returns the digest of the value that the published write seq has given to a physical key. */
+uint64_t kvi_api_digests_get(const kvi_api_digests *d, kvi_slice key, uint64_t seq, kvi_slice value,
+                             int64_t expires_ms);
+
+#endif
