@@ -133,7 +133,8 @@ static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
     if (!is_answer(read->err))
         return;
     if (!read->err) {
-        version = kvi_api_version_of(m->db->store, read->key, read->value.seq, read->value.data, read->value.expires_ms);
+        version = kvi_api_version_of(m->db->store, read->key, read->value.seq, read->value.data,
+                                     read->value.expires_ms);
         kvi_api_result_set_value(result, m->db->store, &read->value);
     }
     if (!m->op || !m->op->txn)
@@ -147,18 +148,15 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
     kv_txn *txn = m->op ? m->op->txn : NULL;
     int err = txn ? kvi_api_txn_begin_reads(txn, keys, count, &at->seq, &at->now_ms) : KV_OK;
     kvi_lsm_read *reads;
-    kvi_buf unwanted;
 
     if (err)
         return err;
     reads = kvi_mem_zalloc(s->env.mem, count, sizeof *reads);
     if (!reads)
         return no_memory(m);
-    kvi_buf_init(&unwanted, s->env.mem);
     for (size_t i = 0; i < count; i++) {
         reads[i].key = keys[i];
-        reads[i].copy = m->results ? &m->results[first + i].held->copy : &unwanted;
-        reads[i].discard = !m->results;
+        reads[i].copy = m->results ? &m->results[first + i].held->copy : NULL;
     }
     kvi_lsm_get_many(s->lsm, count < m->count ? &at->view : NULL, &at->seq, reads, count);
     for (size_t i = 0; i < count; i++) {
@@ -168,11 +166,8 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
             kvi_api_txn_end_read(txn, &reads[i]);
         if (m->results)
             fill_ordered(m, first + i, &reads[i]);
-        else if (!reads[i].err)
-            kvi_lsm_value_release(&reads[i].value);
         end_one(m, first + i, reads[i].err);
     }
-    kvi_buf_deinit(&unwanted);
     kvi_mem_free(s->env.mem, reads);
     return KV_OK;
 }

@@ -53,16 +53,9 @@ static const kvi_api_version NO_VERSION = {0, 0};
 static int find_presence(const kv *db, const kvi_lsm_get *g, uint64_t *sync_seq)
 {
     kvi_lsm_value v;
-    kvi_buf unwanted;
-    uint64_t unsynced;
-    int err;
+    int err = find(db, g, NULL, &v);
+    uint64_t unsynced = kvi_api_unsynced_version(db->store, err, &v);
 
-    kvi_buf_init(&unwanted, db->store->env.mem);
-    err = find(db, g, &unwanted, &v);
-    unsynced = kvi_api_unsynced_version(db->store, err, &v);
-    if (!err)
-        kvi_lsm_value_release(&v);
-    kvi_buf_deinit(&unwanted);
     return kvi_api_answer_after_sync(db->store, err, unsynced, sync_seq);
 }
 

@@ -374,11 +374,12 @@ static int answer(kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy, kvi_l
 
     if (r == KV_OK) {
         result.expires_ms = content.expires_ms;
-        r = lend(l, h, content.value, copy, &result);
+        if (copy)
+            r = lend(l, h, content.value, copy, &result);
     } else if (r == KV_ENOTFOUND && kvi_tag_kind(h->tag) == KVI_KIND_PUT_EXPIRING) {
         kvi_lsm_expiry_found(l, (int64_t)kvi_get_u64(h->value.data), now_ms);
     }
-    if (r != KV_OK && h->owned)
+    if ((r != KV_OK || !copy) && h->owned)
         kvi_sst_block_unref(h->block);
     if (r == KV_OK || r == KV_ENOTFOUND)
         *out = result;

@@ -74,8 +74,6 @@ static bool advance(reading *g, lookup *k, bool may_open)
     do
         r->err = kvi_lsm_get_from(g->l, &g->reader, &get, &k->progress, r->copy, &r->value);
     while (KVI_UNLIKELY(r->err == KV_EMFILE) && may_retry(g));
-    if (r->discard && r->err == KV_OK)
-        kvi_lsm_value_release(&r->value);
     if (KVI_LIKELY(r->err == KV_OK || r->err == KV_ENOTFOUND || r->err == KVI_AGAIN)) {
         if (!g->failed)
             g->idle = 0;

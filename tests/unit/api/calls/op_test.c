@@ -27,6 +27,19 @@ static bool result_is_empty(const kv_result *x)
     return x->count == 0 && !x->values && kvt_has_failed(x->context) && x->durability == 0;
 }
 
+Test(api_op, test_for_a_key_does_not_copy_its_value, .init = begin, .fini = end)
+{
+    static const char large[100000];
+    int code;
+
+    OK(kv_put(t.db, "k", 1, large, sizeof large, NULL, NULL));
+    t.env.alloc.peak = t.env.alloc.bytes;
+    OK(kv_get(t.db, "k", 1, NULL, NULL));
+    OK(kv_get_many(t.db, &(kv_slice){"k", 1}, 1, NULL, NULL, &code));
+    OK(code);
+    cr_assert_lt(t.env.alloc.peak - t.env.alloc.bytes, sizeof large / 2);
+}
+
 /** Puts a value into the result, to check that a call clears it. */
 static void fill_result(void)
 {
