@@ -99,7 +99,9 @@ CLUSTER    ?= 1
 SMALL      := $(filter 0,$(CLUSTER))
 KV_SRC     := $(shell sh build-aux/sources $(if $(SMALL),small,kv) $(SYSTEM))
 SIM_SRC    := $(shell sh build-aux/sources sim)
-KVCTL_SRC  := $(wildcard examples/kvctl/*.c)
+KVCTL_ALL  := $(wildcard examples/kvctl/*.c)
+KVCTL_SRC  := $(filter-out %/dashboard.c %/dashboard_http.c,$(KVCTL_ALL))
+DASHBOARD_SRC := $(filter-out %/dashboard_exec.c,$(KVCTL_ALL))
 SOURCES    := $(call files_below,lib transport examples bench tests bindings/python/native bindings/node/native,*.c)
 
 TCP ?= 1
@@ -122,8 +124,9 @@ LDLIBS = $(strip $(NET_LIBS) $(filter-out $(NET_LIBS),$(CRYPT_LIBS))) -lzstd -lx
 
 # Without these libraries there is no kvctl, or it has no dashboard.
 HAS_KVCTL := $(call can_link,jansson.h csv.h,-ljansson -lcsv)
-HTTP_LIBS := $(if $(call can_link,microhttpd.h,-lmicrohttpd),-lmicrohttpd)
-KVCTL_LIBS = -ljansson -lcsv $(HTTP_LIBS) -lpthread
+HAS_HTTP  := $(call can_link,microhttpd.h,-lmicrohttpd)
+KVCTL_LIBS = -ljansson -lcsv -lpthread
+KVCTL_PROGRAMS = kvctl $(if $(HAS_HTTP),kvctl-dashboard)
 
 WARN        = -Wall -Wextra -Wshadow -Wstrict-prototypes -Wold-style-definition -Wundef -Wvla -Wpointer-arith \
               -Wwrite-strings
@@ -136,7 +139,7 @@ TRANSPORT_PATH  = -Itransport -Itransport/$(SYSTEM)
 COMMON          = -std=c23 -D_FILE_OFFSET_BITS=64 -Iinclude
 FLAGS.lib       = $(COMMON) -D_POSIX_C_SOURCE=200809L $(LIB_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(CRYPT_FLAGS)
 FLAGS.transport = $(COMMON) -D_GNU_SOURCE $(TRANSPORT_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(NET_FLAGS)
-FLAGS.examples  = $(COMMON) -D_GNU_SOURCE $(WARN_STRICT) $(if $(HTTP_LIBS),,-DKVCTL_WITHOUT_HTTP)
+FLAGS.examples  = $(COMMON) -D_GNU_SOURCE $(WARN_STRICT)
 folder_flags    = $(FLAGS.$(firstword $(subst /, ,$1)))
 
 # gcc on x86 clears and copies structs of a few hundred bytes by `rep stos` and `rep movs`, which are slow to start.
@@ -181,7 +184,7 @@ $(BUILD)/%.a: $(BUILD)/sources
 
 # ---- libraries and tools ------------------------------------------------------------------
 
-TOOLS = $(RELEASE)/kv-dump $(RELEASE)/kv-salvage $(if $(HAS_KVCTL),$(RELEASE)/kvctl)
+TOOLS = $(RELEASE)/kv-dump $(RELEASE)/kv-salvage $(if $(HAS_KVCTL),$(KVCTL_PROGRAMS:%=$(RELEASE)/%))
 
 .PHONY: all
 all: $(RELEASE)/libkv.a $(RELEASE)/libkv.so $(RELEASE)/libkvsim.a $(TOOLS)  ## the libraries and tools (default)
@@ -199,7 +202,10 @@ $(RELEASE)/kv-dump $(RELEASE)/kv-salvage: $(RELEASE)/kv-%: $(RELEASE)/examples/%
 
 $(RELEASE)/kvctl: $(call objects,release,$(KVCTL_SRC) examples/tools.c) $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv $(KVCTL_LIBS))
-	@$(if $(HTTP_LIBS),:,echo 'kvctl has no dashboard: that needs libmicrohttpd, which `make deps` installs' >&2)
+	@$(if $(HAS_HTTP),:,echo 'kvctl has no dashboard: that needs libmicrohttpd, which `make deps` installs' >&2)
+
+$(RELEASE)/kvctl-dashboard: $(call objects,release,$(DASHBOARD_SRC) examples/tools.c) $(RELEASE)/libkv.so
+	$(call link,release,-L$(RELEASE) -lkv -lmicrohttpd $(KVCTL_LIBS))
 
 # The options of this build as assignments, for `make install`.
 assignment = $(call quote,$1 = $(subst $(hash),\$(hash),$(subst $$,$$$$,$($1))))
@@ -262,7 +268,7 @@ endif
 uninstall:  ## remove the installed files
 	$(call remove,$(notdir $(PUBLIC)) $(CPP_PARTS:bindings/cpp/%=%),$(INCLUDEDIR))
 	$(call remove,libkv.a libkvsim.a libkv.so.$(VERSION) $(SONAME) libkv.so $(DESCRIPTIONS),$(LIBDIR))
-	$(call remove,kv-dump kv-salvage kvctl,$(BINDIR))
+	$(call remove,kv-dump kv-salvage kvctl kvctl-dashboard,$(BINDIR))
 	$(call remove,$(filter-out man/%,$(shell sh build-aux/manual --list)),$(MANDIR))
 	$(call remove,kvctl,$(COMPLETIONDIR))
 	$(call remove,kvctl.service,$(UNITDIR))

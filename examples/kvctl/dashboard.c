@@ -17,7 +17,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define HTTP_DEFAULT        "127.0.0.1:7080"
 #define INTERVAL_DEFAULT_MS 2000
 #define INTERVAL_MAX_MS     (3600 * 1000)
 
@@ -48,12 +47,12 @@ static int read_options(kvctl *ctl, dashboard *d)
 
     if (code != KVCTL_OK)
         return code;
-    page->text = kvctl_value(ctl, "http") ? kvctl_value(ctl, "http") : HTTP_DEFAULT;
+    page->text = kvctl_value(ctl, "http") ? kvctl_value(ctl, "http") : DASHBOARD_HTTP_DEFAULT;
     if (!dashboard_parse_loopback(page->text, &page->address, &port) || port < 0)
         return kvctl_usage(ctl,
                            "--http is \"%s\", not a loopback address with a port, such as %s; "
                            "--metrics serves other machines",
-                           page->text, HTTP_DEFAULT);
+                           page->text, DASHBOARD_HTTP_DEFAULT);
     *port_of(&page->address) = htons((uint16_t)port);
     metrics->text = kvctl_value(ctl, "metrics");
     if (metrics->text) {
@@ -172,15 +171,15 @@ static int connect_and_serve(kvctl *ctl, dashboard *d)
     return serve(ctl, d);
 }
 
-static int run(kvctl *ctl)
+const bool dashboard_is_this_program = true;
+
+int dashboard_run(kvctl *ctl)
 {
     dashboard d = {.page = {.option = "--http", .fd = -1},
                    .metrics = {.option = "--metrics", .fd = -1},
                    .interval_ms = INTERVAL_DEFAULT_MS};
-    int code = dashboard_check_http();
+    int code = read_options(ctl, &d);
 
-    if (code == KVCTL_OK)
-        code = read_options(ctl, &d);
     if (code == KVCTL_OK)
         code = open_listener(&d.page);
     if (code == KVCTL_OK && d.metrics.text)
@@ -191,29 +190,3 @@ static int run(kvctl *ctl)
     close_listener(&d.metrics);
     return code;
 }
-
-static const kvctl_option OPTIONS[] = {
-    {"http", 0, "HOST:PORT", "serve at this loopback address (" HTTP_DEFAULT ")"},
-    {"metrics", 0, "IP:PORT", "also serve /metrics, and only that, at any address"},
-    {"interval", 0, "DURATION", "between two polls of the cluster (2s)"},
-    {0},
-};
-
-const kvctl_command kvctl_dashboard_command = {
-    .name = "dashboard",
-    .summary = "serve a page about a cluster, and its metrics for Prometheus",
-    .shared = KVCTL_CLUSTER,
-    .options = OPTIONS,
-    .help =
-        "Prints the address of a page, and serves it until SIGTERM or SIGINT. The page shows\n"
-        "the ring, the health, the plan in progress, throughput, latencies, and a key's\n"
-        "replicas. /metrics has the metrics of all nodes. Every user of this machine can read\n"
-        "both. With port 0, the system chooses a free one.\n"
-        "\n--metrics is for a Prometheus on another machine. It has no password and no TLS, so\n"
-        "name an address in a private network. The page stays on loopback.\n",
-    .examples = "kvctl dashboard -s 10.0.0.1:7000 --key-file cluster.key\n"
-                "kvctl dashboard --http 127.0.0.1:9000 --interval 10s\n"
-                "kvctl dashboard --metrics 10.0.0.1:7081\n"
-                "curl -s http://127.0.0.1:7080/metrics | grep '^kv_up'\n",
-    .run = run,
-};

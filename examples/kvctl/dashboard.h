@@ -7,6 +7,8 @@
  * 1. The threads of the HTTP server send the texts that were published last. So a silent node
  *    delays the next poll, but no scrape and no page.
  * 2. The dashboard only reads, and shows no value of a key.
+ * 3. It is a program of its own, kvctl-dashboard, because its HTTP server needs ten shared
+ *    libraries. Loading them would take longer than all the rest of `kvctl get`.
  */
 #ifndef KVCTL_DASHBOARD_H
 #define KVCTL_DASHBOARD_H
@@ -15,6 +17,14 @@
 
 #include <netinet/in.h>
 #include <sys/socket.h>
+
+/* --- The command: dashboard.c in kvctl-dashboard, and dashboard_exec.c in kvctl ------------ */
+
+#define DASHBOARD_HTTP_DEFAULT "127.0.0.1:7080"
+
+extern const bool dashboard_is_this_program;
+
+int dashboard_run(kvctl *ctl);
 
 /* --- Polls (dashboard_poll.c) -------------------------------------------------------------- */
 
@@ -120,9 +130,6 @@ bool dashboard_parse_address(const char *text, dashboard_address *address, int *
 bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port);
 
 typedef struct dashboard_server dashboard_server;
-
-/** Refuses to go on if kvctl was built without an HTTP server. */
-int dashboard_check_http(void);
 
 /** Serves the listening socket, which the server then owns, also after a failure. It takes the
  *  texts as dashboard_publish() does. db must outlive it. */

@@ -12,43 +12,10 @@
  */
 #include "dashboard.h"
 
-#include <stdlib.h>
-#include <string.h>
-
-#ifdef KVCTL_WITHOUT_HTTP
-
-int dashboard_check_http(void)
-{
-    return kvctl_fail(KVCTL_FAILED, "this kvctl has no dashboard: it was built without "
-                                    "libmicrohttpd, which `make deps` installs");
-}
-
-int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
-{
-    (void)listener, (void)db, (void)metrics, (void)state, (void)out;
-    abort(); /* dashboard_check_http() has refused */
-}
-
-int dashboard_export(dashboard_server *server, int listener)
-{
-    (void)server, (void)listener;
-    abort(); /* dashboard_check_http() has refused */
-}
-
-void dashboard_publish(dashboard_server *server, char *metrics, char *state)
-{
-    (void)server, (void)metrics, (void)state;
-}
-
-void dashboard_stop(dashboard_server *server)
-{
-    (void)server;
-}
-
-#else
-
 #include <microhttpd.h>
 #include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
 
 #define CONNECTIONS_MAX 64u
 #define IDLE_S          30u          /* until a connection is closed */
@@ -244,11 +211,6 @@ static void on_scraper(void *user, struct MHD_Connection *c, void **context,
     s->scrapes[s->scrape_count++] = c;
 }
 
-int dashboard_check_http(void)
-{
-    return KVCTL_OK;
-}
-
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
 {
     dashboard_server *s = kvctl_resize(NULL, sizeof *s);
@@ -299,5 +261,3 @@ void dashboard_stop(dashboard_server *s)
     pthread_mutex_destroy(&s->lock);
     free(s);
 }
-
-#endif

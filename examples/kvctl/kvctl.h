@@ -130,6 +130,7 @@ const kvctl_command *kvctl_command_named(const char *name);
 /** One run of a command. */
 struct kvctl {
     const kvctl_command *command;
+    char **words;     /* the name of the command, all that follows it, and NULL */
     char **arguments; /* those that are not options; the command may change their bytes */
     int argument_count;
     char **program; /* with takes_program: the words after "--", and NULL */
@@ -151,6 +152,9 @@ struct kvctl {
     kv_tls tls;
     tool_key store_key, old_store_key;
 };
+
+/** argv[0] of main(). */
+extern const char *kvctl_program_name;
 
 /** Parses the words, runs ctl->command, and releases all that ctl owns. */
 int kvctl_run(kvctl *ctl, int argc, char **argv);

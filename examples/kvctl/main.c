@@ -2,7 +2,7 @@
  * The start and the end of kvctl: finds the command, runs it, and checks that its results were
  * written.
  */
-#include "kvctl.h"
+#include "dashboard.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -10,6 +10,8 @@
 
 #define ADDRESS_OF(name) &kvctl_##name##_command,
 const kvctl_command *const kvctl_commands[] = {KVCTL_COMMANDS(ADDRESS_OF) NULL};
+
+const char *kvctl_program_name;
 
 const kvctl_command *kvctl_command_named(const char *name)
 {
@@ -85,12 +87,16 @@ int main(int argc, char **argv)
 {
     int code;
 
-    if (argc < 2) {
+    kvctl_program_name = argv[0];
+    if (argc < 2 && !dashboard_is_this_program) {
         kvctl_print_overview(stderr);
         return KVCTL_USAGE;
     }
     json_set_alloc_funcs(allocate, free);
-    code = dispatch(argc - 1, argv + 1);
+    if (dashboard_is_this_program)
+        code = kvctl_run(&(kvctl){.command = &kvctl_dashboard_command}, argc, argv);
+    else
+        code = dispatch(argc - 1, argv + 1);
     if (fflush(stdout) != 0)
         return kvctl_fail(KVCTL_FAILED, "cannot write the output: %s", strerror(errno));
     if (ferror(stdout) && code == KVCTL_OK)

@@ -203,6 +203,7 @@ int kvctl_parse(kvctl *ctl, int argc, char **argv)
     grammar g;
     int found;
 
+    ctl->words = argv;
     for (int i = 1; c->takes_program && i < argc; i++)
         if (strcmp(argv[i], "--") == 0) {
             ctl->program = i + 1 < argc ? argv + i + 1 : NULL;

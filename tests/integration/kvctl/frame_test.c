@@ -28,6 +28,12 @@ TEST(every_command_has_help_with_an_example_and_creates_nothing, TAGS(clock))
     PRINTS(version, "kvctl --version");
 }
 
+TEST(kvctl_without_its_second_program_lacks_only_the_dashboard, TAGS(clock))
+{
+    PRINTS("v", "cp \"$KVT_BIN_DIR/kvctl\" . && ./kvctl put -d db k v && ./kvctl get -d db k");
+    EXITS(3, "kvctl-dashboard is missing", "./kvctl dashboard");
+}
+
 TEST(an_option_may_be_abbreviated_if_no_other_begins_so, TAGS(clock))
 {
     PRINTS("", "kvctl put -d db a b && kvctl delete a --di db && kvctl scan -d db");
