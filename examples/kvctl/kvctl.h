@@ -347,6 +347,9 @@ void kvctl_json_set_bytes(json_t *object, const char *name, const void *data, si
 /** Writes the value without a line end. Every control character is escaped. Any thread. */
 void kvctl_write_json(FILE *out, const json_t *value, bool only_ascii);
 
+/** Returns whether the standard output is a terminal. Any thread. */
+bool kvctl_prints_to_terminal(void);
+
 /** Prints the value as one line of the standard output, and releases it. Any thread. */
 void kvctl_print_json(json_t *value);
 

@@ -85,9 +85,12 @@ static void *allocate(size_t bytes)
 
 int main(int argc, char **argv)
 {
+    static char output[64 << 10]; /* the usual 4 KiB take a system call for every few keys */
     int code;
 
     kvctl_program_name = argv[0];
+    if (!kvctl_prints_to_terminal())
+        (void)setvbuf(stdout, output, _IOFBF, sizeof output);
     if (argc < 2 && !dashboard_is_this_program) {
         kvctl_print_overview(stderr);
         return KVCTL_USAGE;

@@ -156,16 +156,12 @@ bool record_is_text(kv_slice data)
 {
     const char *text = data.data;
 
-    for (size_t at = 0; at < data.len; at++) {
+    for (size_t at = 0, count; at < data.len; at += count) {
         uint32_t code;
-        size_t count;
 
-        if (text[at] >= ' ' && text[at] <= '~')
-            continue;
-        count = record_char(text + at, data.len - at, &code);
-        if (count == 0)
+        count = record_span_ascii(text + at, data.len - at, 0, 0);
+        if (count == 0 && (count = record_char(text + at, data.len - at, &code)) == 0)
             return false;
-        at += count - 1;
     }
     return true;
 }

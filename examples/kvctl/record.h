@@ -78,6 +78,26 @@ bool record_is_hex(kv_slice text);
 /* Decodes the end of b in place, from an offset. record_is_hex() has accepted that text. */
 void bytes_decode_hex(struct bytes *b, size_t from);
 
+/* Returns the length of the printable ASCII at the start of text, up to the first a or b. These may
+   be 0. It tests eight bytes at a time, as in Warren's "Hacker's Delight", section 6-1. */
+static inline size_t record_span_ascii(const char *text, size_t len, char a, char b)
+{
+    const uint64_t ones = UINT64_MAX / 255;
+    size_t at = 0;
+
+    for (uint64_t word; len - at >= sizeof word; at += sizeof word) {
+        memcpy(&word, text + at, sizeof word);
+        /* A term sets the high bit of a byte that ends the span. Only such a byte has a carry. */
+        if (((word - ones * ' ') | (word + ones) | (a ? (word ^ ones * (uint8_t)a) - ones : 0) |
+             (b ? (word ^ ones * (uint8_t)b) - ones : 0)) &
+            ones * 0x80)
+            break;
+    }
+    while (at < len && text[at] >= ' ' && text[at] <= '~' && text[at] != a && text[at] != b)
+        at++;
+    return at;
+}
+
 /* Returns the length of the UTF-8 character at the start of text, and sets *code. Returns 0 if the
    bytes are not UTF-8. len is at least 1. */
 size_t record_decode(const char *text, size_t len, uint32_t *code);

@@ -17,9 +17,8 @@ static const char *skip_literal(const char *at, const char *end)
         uint32_t code;
         size_t count;
 
-        while (at < end && (uint8_t)*at >= ' ' && (uint8_t)*at < 0x80 && *at != '"' && *at != '\\')
-            at++;
-        if (at == end || (uint8_t)*at < 0x80 ||
+        at += record_span_ascii(at, (size_t)(end - at), '"', '\\');
+        if (at == end || (uint8_t)*at < 0x7f ||
             !(count = record_decode(at, (size_t)(end - at), &code)))
             return at;
         at += count;

@@ -36,9 +36,13 @@ static void print(FILE *out, const unsigned char *bytes, size_t len, bool escape
 
     for (size_t at = 0; at < len;) {
         uint32_t c = 0;
-        size_t step = record_char((const char *)bytes + at, len - at, &c);
+        size_t step;
         const char *named;
 
+        at += record_span_ascii((const char *)bytes + at, len - at, '\\', 0);
+        if (at == len)
+            break;
+        step = record_char((const char *)bytes + at, len - at, &c);
         if (c >= ' ' && !(c == '\\' && escapes_backslash)) {
             at += step;
             continue;
@@ -139,13 +143,18 @@ void kvctl_write_json(FILE *out, const json_t *value, bool only_ascii)
     free(text);
 }
 
-void kvctl_print_json(json_t *value)
+bool kvctl_prints_to_terminal(void)
 {
     static _Atomic int is_terminal = -1;
 
     if (is_terminal < 0)
         is_terminal = isatty(STDOUT_FILENO);
-    kvctl_write_json(stdout, value, is_terminal != 0);
+    return is_terminal != 0;
+}
+
+void kvctl_print_json(json_t *value)
+{
+    kvctl_write_json(stdout, value, kvctl_prints_to_terminal());
     putchar('\n');
     json_decref(value);
 }

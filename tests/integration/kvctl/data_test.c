@@ -4,6 +4,8 @@
 #include "integration/kvctl/shell.h"
 #include "support/tags.h"
 
+#include <stdio.h>
+
 #define TEST(...) Test(kvctl_data, __VA_ARGS__, .init = kvt_shell_begin, .fini = kvt_shell_end)
 
 static void put_three(const char *target)
@@ -23,6 +25,35 @@ TEST(scan_selects_and_escapes, TAGS(clock))
     PRINTS("0\n", "kvctl scan -d db --to '' && kvctl scan -d db --to '' --count");
     EXITS(2, "not a number", "kvctl scan -d db --limit -1");
     EXITS(3, "cannot write", "kvctl scan -d db >/dev/full");
+}
+
+/* Printable ASCII is passed in groups of eight bytes, so each position in a group is tried. */
+TEST(special_bytes_are_found_at_any_position, TAGS(clock))
+{
+    static const char *const CASES[][3] = {{"\\x1f", "\\x1f", "\\u001F"},
+                                           {"\\x7f", "\\x7f", "\\u007F"},
+                                           {"\\\\", "\\\\", "\\\\"},
+                                           {"\\x22", "\"", "\\\""},
+                                           {"\\xc2\\x85", "\\xc2\\x85", "\\u0085"},
+                                           {"\\xc3\\xa9", "\xc3\xa9", "\xc3\xa9"}};
+    static const char PLAIN[] = "~ !#[]01";
+
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        char lines[1024], expected[2048];
+        int in = 0, out = 0;
+
+        for (int at = 0; at < 9; at++) {
+            in += sprintf(lines + in, "put -e %d '%.*s%s%s'\n", at, at, PLAIN, CASES[i][0], PLAIN);
+            out += sprintf(expected + out, "%d\t%.*s%s%s\n", at, at, PLAIN, CASES[i][1], PLAIN);
+        }
+        for (int at = 0; at < 9; at++)
+            out += sprintf(expected + out, "{\"key\":\"%d\",\"value\":\"%.*s%s%s\"}\n", at, at,
+                           PLAIN, CASES[i][2], PLAIN);
+        PRINTS(expected,
+               "kvctl put -d db 0 x && kvctl shell -d db <<'END'\n%sEND\n"
+               "kvctl scan -d db && kvctl scan -d db --json",
+               lines);
+    }
 }
 
 TEST(prefix_is_counted_and_deleted_only_with_consent, TAGS(clock))
