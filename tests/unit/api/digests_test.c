@@ -65,17 +65,19 @@ Test(api_digests, context_of_a_large_value_matches_after_a_reopen)
 {
     kv_result put = KV_RESULT_INIT, got = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
+    uint8_t context[KVI_API_CONTEXT_LEN];
     kvt_store t;
 
     kvt_store_start(&t, NULL);
     OK(kv_put(t.db, "k", 1, bytes, LEN, NULL, &put));
     OK(kv_get(t.db, "k", 1, NULL, &got));
     cr_assert(kvi_slice_eq(put.context, got.context));
+    memcpy(context, put.context.data, sizeof context);
     kv_result_free(&got);
+    kv_result_free(&put);
     kvt_store_reopen(&t, NULL);
-    op.context = put.context;
+    op.context = (kv_slice){context, sizeof context};
     OK(kv_put(t.db, "k", 1, bytes, LEN, &op, NULL));
     FAILS(kv_put(t.db, "k", 1, bytes, LEN, &op, NULL), KV_ECONFLICT, "was written since");
-    kv_result_free(&put);
     kvt_store_end(&t);
 }
