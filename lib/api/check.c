@@ -220,6 +220,8 @@ static const char *unknown_flag(uint32_t flags, unsigned known)
         return "flags (KV_RETURN_CURRENT)";
     if ((flags & KV_REQUIRE_CONTEXT) && !(known & KVI_API_OP_CONDITION))
         return "flags (KV_REQUIRE_CONTEXT)";
+    if ((flags & KV_NO_WAIT) && !(known & KVI_API_OP_NO_WAIT))
+        return "flags (KV_NO_WAIT)";
     return NULL;
 }
 
@@ -330,6 +332,9 @@ KVI_NOINLINE static int check_in_txn(const kvi_api_store *s, const kv_op *op, un
     if (!err && op->durability != KV_DEFAULT)
         err = kvi_error_set(KV_EINVAL, "kv_op.durability is set, but a transaction has only one: "
                                        "pass it to kv_txn_commit()");
+    if (!err && (op->flags & KV_NO_WAIT))
+        err = kvi_error_set(KV_EINVAL, "kv_op.flags has KV_NO_WAIT, but a get in a transaction "
+                                       "may have to wait: submit it instead");
     return err;
 }
 
@@ -341,7 +346,7 @@ int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known)
         return KV_OK;
     err = kvi_api_check_struct("kv_op", op->size, sizeof *op, op->flags,
                                KV_OVERWRITE | KV_PRIMARIES_ONLY | KV_RETURN_CURRENT |
-                                   KV_REQUIRE_CONTEXT);
+                                   KV_REQUIRE_CONTEXT | KV_NO_WAIT);
     if (!err)
         err = check_unknown_fields(op, known);
     if (!err && KVI_UNLIKELY((op->reserved | (uintptr_t)op->txn) != 0))

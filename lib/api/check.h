@@ -24,8 +24,9 @@ enum {
     KVI_API_OP_W = 1u << 5,
     KVI_API_OP_TIMEOUT = 1u << 6, /* also: KV_PRIMARIES_ONLY */
     KVI_API_OP_OVERWRITE = 1u << 7,
-    KVI_API_OP_TXN = 1u << 8,    /* the call can be part of a transaction */
-    KVI_API_OP_TXN_OWN = 1u << 9 /* the call commits a transaction, which op may name */
+    KVI_API_OP_TXN = 1u << 8,     /* the call can be part of a transaction */
+    KVI_API_OP_TXN_OWN = 1u << 9, /* the call commits a transaction, which op may name */
+    KVI_API_OP_NO_WAIT = 1u << 10
 };
 
 #define KVI_API_OP_OF_GET (KVI_API_OP_SNAPSHOT | KVI_API_OP_R | KVI_API_OP_TIMEOUT | KVI_API_OP_TXN)

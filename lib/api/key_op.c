@@ -16,7 +16,7 @@ static int check_value(const kv *db, const kvi_api_key_op *ask)
     return KV_OK;
 }
 
-int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask)
+int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask, unsigned also)
 {
     static const unsigned known[] = {
         [KV_REQUEST_GET] = KVI_API_OP_OF_GET,       [KV_REQUEST_PUT] = KVI_API_OP_OF_PUT,
@@ -30,7 +30,7 @@ int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask)
     if (!err)
         err = check_value(db, ask);
     if (!err)
-        err = kvi_api_check_op(db, ask->op, known[ask->call]);
+        err = kvi_api_check_op(db, ask->op, known[ask->call] | also);
     return err;
 }
 

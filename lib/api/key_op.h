@@ -30,8 +30,9 @@ static inline bool kvi_api_is_page(uint8_t call)
     return call == KV_REQUEST_NEXT || call == KV_REQUEST_PREV;
 }
 
-/** Checks the arguments of a call on db. */
-int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask) KVI_NODISCARD;
+/** Checks the arguments of a call on db. also: fields of kv_op (KVI_API_OP_…) that the blocking
+ *  call supports, but not its request; or 0. */
+int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask, unsigned also) KVI_NODISCARD;
 
 /** Returns true if a write that has failed with err has filled its result (KV_RETURN_CURRENT). */
 static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)

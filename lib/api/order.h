@@ -13,7 +13,7 @@
  * calls may overtake them (ordered/overtake.c). A node runs them concurrently, so it decides which
  * must wait (cluster/jobs/order.h). Each call on data of a node is a request that does so itself.
  *
- * The functions wait. They are for blocking calls, and not for callbacks.
+ * The functions that follow requests wait. They are for blocking calls, and not for callbacks.
  */
 #ifndef KVI_API_ORDER_H
 #define KVI_API_ORDER_H
@@ -38,6 +38,12 @@ static inline void kvi_api_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_
 {
     if (kvi_api_has_earlier(s, access))
         kvi_api_runner_follow_key(s, key, access);
+}
+
+/** Returns whether kvi_api_follow_key() would return at once. */
+static inline bool kvi_api_key_is_free(kvi_api_store *s, kvi_slice key, enum kvi_api_access access)
+{
+    return !kvi_api_has_earlier(s, access) || kvi_api_runner_is_past_key(s, key, access);
 }
 
 #endif

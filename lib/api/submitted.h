@@ -175,6 +175,8 @@ int64_t kvi_api_step_requests_deadline(kvi_api_store *s);
 void kvi_api_step_follow(kvi_api_store *s, uint64_t ticket);
 /** The slow path of kvi_api_follow_key(). */
 void kvi_api_runner_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access);
+/** The slow path of kvi_api_key_is_free(). */
+bool kvi_api_runner_is_past_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access);
 
 /** Returns the earlier of two deadlines in nanoseconds, where -1 means none. */
 static inline int64_t kvi_api_earlier(int64_t a, int64_t b)

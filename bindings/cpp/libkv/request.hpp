@@ -46,6 +46,8 @@ public:
     [[nodiscard]] request_options return_current() const { return flag(KV_RETURN_CURRENT); }
     /** Makes a write fail with KV_EINVAL unless it has a context(). */
     [[nodiscard]] request_options require_context() const { return flag(KV_REQUIRE_CONTEXT); }
+    /** Makes try_get() fail with KV_EBUSY instead of waiting. An event loop then submits it. */
+    [[nodiscard]] request_options no_wait() const { return flag(KV_NO_WAIT); }
     [[nodiscard]] request_options overwrite() const { return flag(KV_OVERWRITE); }
     [[nodiscard]] request_options primaries_only() const { return flag(KV_PRIMARIES_ONLY); }
     /** Takes KV_OS or KV_DISK. */

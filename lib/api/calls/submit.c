@@ -59,7 +59,7 @@ static int check_request(const kv *db, const kv_request *request)
         return kvi_error_set(KV_EINVAL, "kv_request.%s has no meaning for this call",
                              request->call == KV_REQUEST_ADD ? "value" : "delta");
     ask = (kvi_api_key_op){request->call, request->key, request->value, request->op};
-    err = kvi_api_check_key_op(db, &ask);
+    err = kvi_api_check_key_op(db, &ask, 0);
     if (err || db->store->placed || !request->op)
         return err;
     return request->op->txn ? NAMES_OBJECT : kvi_api_ordered_check_context(db, &ask);

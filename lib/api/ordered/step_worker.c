@@ -170,6 +170,11 @@ void kvi_api_runner_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_acc
     kvi_api_step_follow(s, kvi_api_overtake_ticket(s, key, access));
 }
 
+bool kvi_api_runner_is_past_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access)
+{
+    return kvi_api_step_runner_is_past(s, kvi_api_overtake_ticket(s, key, access));
+}
+
 int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
     int64_t due = -1;

@@ -40,6 +40,26 @@ Test(api_op, test_for_a_key_does_not_copy_its_value, .init = begin, .fini = end)
     cr_assert_lt(t.env.alloc.peak - t.env.alloc.bytes, sizeof large / 2);
 }
 
+static void never_called(void *user, uint64_t ticket, int err, const kv_result *result)
+{
+    (void)user, (void)ticket, (void)err, (void)result;
+    cr_assert_fail("a refused request has ended");
+}
+
+Test(api_op, calls_that_may_have_to_wait_refuse_no_wait, .init = begin, .fini = end)
+{
+    const kv_request get = {.size = sizeof get, .call = KV_REQUEST_GET, .key = {"k", 1}, .op = &op};
+
+    op.flags = KV_NO_WAIT;
+    FAILS(kv_put(t.db, "k", 1, "v", 1, &op, NULL), KV_EINVAL, "KV_NO_WAIT");
+    FAILS(kv_delete(t.db, "k", 1, &op, NULL), KV_EINVAL, "KV_NO_WAIT");
+    FAILS(kv_get_many(t.db, &get.key, 1, &op, &r, NULL), KV_EINVAL, "KV_NO_WAIT");
+    FAILS(kv_submit(t.db, &get, never_called, NULL, NULL), KV_EINVAL, "KV_NO_WAIT");
+    OK(kv_txn_new(t.db, &op.txn));
+    FAILS(kv_get(t.db, "k", 1, &op, &r), KV_EINVAL, "KV_NO_WAIT");
+    kv_txn_free(op.txn);
+}
+
 /** Puts a value into the result, to check that a call clears it. */
 static void fill_result(void)
 {
