@@ -27,6 +27,7 @@ static PyMethodDef handle_methods[] = {
     METHOD(stats, VARARGS),
     METHOD(get, FASTCALL),
     METHOD(contains, FASTCALL),
+    METHOD(read_now, FASTCALL),
     METHOD(request, FASTCALL),
     METHOD(read_many, FASTCALL),
     METHOD(delete_range, FASTCALL),

@@ -57,6 +57,38 @@ PyObject *py_contains(PyObject *self, PyObject *const *args, Py_ssize_t count)
     return get(self, args, count, true);
 }
 
+/** For (key, whole, settings…), returns what memory has: the result if `whole`, else the value or
+ *  None. Returns NotImplemented after any error of the library, which a submitted get then reports.
+ *  The call never waits, so it keeps the global interpreter lock. */
+PyObject *py_read_now(PyObject *self, PyObject *const *args, Py_ssize_t count)
+{
+    kv_result r = KV_RESULT_INIT;
+    PyObject *key, *answer = NULL;
+    settings s;
+    call c;
+
+    if (!has_arguments(count, 2) || !(key = to_bytes(args[0])))
+        return NULL;
+    if (to_settings(args + 2, count - 2, false, &s) && call_enter(&c, self, KIND_SPACE, s.view)) {
+        kv_slice k = slice_of(key);
+        int err;
+
+        s.op.flags |= KV_NO_WAIT;
+        err = kv_get(c.object, k.data, k.len, &s.op, &r);
+        if (err != KV_OK && err != KV_ENOTFOUND)
+            answer = Py_NewRef(Py_NotImplemented);
+        else if (args[1] == Py_True)
+            answer = result_of(&r);
+        else
+            answer = err ? none_if(true) : bytes_of(r.values[0].data, r.values[0].len);
+        kv_result_free(&r);
+        call_leave(&c);
+    }
+    Py_XDECREF(s.context);
+    Py_DECREF(key);
+    return answer;
+}
+
 /** Converts (call, key, value or delta, settings…). The caller ends r by request_clear(). */
 bool request_parse(PyObject *const *args, Py_ssize_t count, request *r)
 {

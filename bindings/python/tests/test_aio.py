@@ -22,6 +22,38 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         await self.store.delete(keys[0])
         self.assertEqual(await asyncio.gather(*map(self.store.get, keys)), [None, *keys[1:]])
 
+    async def test_reads_from_memory_do_not_suspend_their_task(self) -> None:
+        written = await self.store.put(b"k", b"v")
+        turns: list[None] = []
+        asyncio.get_running_loop().call_soon(turns.append, None)
+        self.assertEqual(await self.store.get(b"k"), b"v")
+        self.assertEqual(await self.store.get(b"missing", 7), 7)
+        self.assertEqual(await self.store.read(b"k"), libkv.Result((b"v",), written.context))
+        self.assertEqual(await self.store.get_many([b"missing", b"k"]), [None, b"v"])
+        self.assertEqual(turns, [])
+
+    async def test_a_task_that_only_reads_lets_others_run(self) -> None:
+        await self.store.put(b"small", b"v")
+        await self.store.put(b"large", b"v" * 400_000)
+        for read in self.store.get, self.store.read, lambda key: self.store.get_many([key]):
+            for key, most in (b"missing", 1001), (b"small", 1001), (b"large", 22):
+                for _ in range(2):
+                    turns: list[None] = []
+                    asyncio.get_running_loop().call_soon(turns.append, None)
+                    reads = 0
+                    while not turns and reads <= most:
+                        await read(key)
+                        reads += 1
+                    self.assertLessEqual(reads, most)
+                self.assertGreater(reads, most // 2)  # the turn has allowed new ones
+
+    async def test_a_get_sees_writes_that_were_not_awaited(self) -> None:
+        for others in 0, 300:  # with 300, the put waits in the binding
+            value = b"%d" % others
+            puts = [self.store.put(b"%d" % i, b"") for i in range(others)]
+            answers = await asyncio.gather(*puts, self.store.put(b"k", value), self.store.get(b"k"))
+            self.assertEqual(answers[-1], value)
+
     async def test_a_required_context_must_not_be_empty(self) -> None:
         for write in (
             self.store.put(b"k", b"1", require_context=True),

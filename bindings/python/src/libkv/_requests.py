@@ -9,12 +9,19 @@ from typing import Any, TypeVar
 
 from . import store as _blocking
 from ._admission import Admission
+from ._core import Handle
 from ._repeats import Repeats
+from ._types import Buffer
 from .errors import BusyError, NotSupportedError
 
 T = TypeVar("T")
 
 BUSY_PAUSE_MAX_S = 0.5
+
+# After this many reads from memory, the loop must take a turn, so that other tasks and timers run.
+# That is about a millisecond. A read counts once more for each _READ_BYTES of its value.
+_READS_PER_TURN = 1000
+_READ_BYTES = 8192
 
 
 async def patiently(
@@ -55,6 +62,7 @@ class Requests:
         self.admissions = Admission(), Admission()  # of transactions, and of nested ones
         self.repeats = Repeats()
         self.in_cluster = not _has_snapshots(blocking)
+        self._reads_left = _READS_PER_TURN
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
@@ -63,6 +71,25 @@ class Requests:
         if self._store.collect(self._waiting, self._running):
             self.loop.remove_reader(self._fd)
             self._readers.shutdown(wait=False)
+
+    def _allow_reads(self) -> None:
+        self._reads_left = _READS_PER_TURN
+
+    def read_now(self, space: Handle, key: Buffer, whole: bool, view: Handle | None) -> Any:
+        """Returns the result if `whole`, else the value or None. NotImplemented: it must wait.
+
+        The library keeps the read behind the writes that it has, but knows none that wait here.
+        """
+        if self._waiting or asyncio.get_running_loop() is not self.loop:
+            return NotImplemented
+        if self._reads_left <= 0:
+            self.loop.call_soon(self._allow_reads)
+            return NotImplemented
+        answer = space.read_now(key, whole, view)
+        if answer is not NotImplemented:
+            value = answer.value if whole else answer
+            self._reads_left -= 1 + len(value) // _READ_BYTES if value else 1
+        return answer
 
     def submit(self, waiting: deque[tuple[Any, ...]]) -> None:
         """Submits requests, as far as the library takes them."""
