@@ -1,6 +1,5 @@
 """Connects the compiled module with the interpreter: its classes, `logging`, fork and exit."""
 
-import atexit
 import os
 import sys
 from functools import partial
@@ -31,6 +30,5 @@ def prepare() -> None:
 
 _log.find_hub()
 _core.configure(Result, CLASSES, tuple(Durability), _log.announce)
-os.register_at_fork(before=_core.pause_log, after_in_parent=_core.resume_log)
-atexit.register(_core.end_log)  # runs before logging.shutdown(), which was registered earlier
-atexit.register(_log.deliver_in_greenlet)
+if not _log.find_logger():
+    _log.register_hooks()

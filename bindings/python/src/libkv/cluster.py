@@ -6,10 +6,10 @@ waits up to its timeout, or that of Options, and then raises UnavailableError.
 
 import enum
 from collections.abc import Iterable
-from dataclasses import dataclass
 from typing import Any
 
 from ._core import Handle
+from ._records import dataclass
 from ._types import Fields, c_string
 from .options import Policy, policy_fields
 from .result import CompactReport, VerifyReport

@@ -2,9 +2,9 @@
 
 import enum
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 from ._core import milliseconds, to_bytes
+from ._records import dataclass, field
 from ._types import Buffer, Fields, Merge, PathName, c_string_or_none
 
 COMPRESS_NONE = -1

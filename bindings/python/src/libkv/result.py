@@ -1,9 +1,9 @@
 """The answers to requests, and the reports of maintenance."""
 
-from dataclasses import dataclass
 from typing import cast
 
 from ._core import to_bytes
+from ._records import dataclass
 from ._types import Merge
 from .errors import ESIBLINGS, SiblingsError
 from .options import Durability

@@ -2,10 +2,10 @@
 
 import enum
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from . import _core
+from ._records import dataclass
 
 
 class Latency:

@@ -2,7 +2,7 @@
 
 import errno
 import io
-import random
+import os
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -38,12 +38,11 @@ __all__ = ["Batch", "Keyspace", "Progress", "Store", "dump_policy", "remove", "v
 T = TypeVar("T")
 Progress = Callable[[CompactReport], object]
 
-_random = random.Random()  # not the program's, whose seeded sequence must stay as it is
-
 
 def pause_after(failures: int, longest: float) -> float:
     """Returns a random time to wait, so that callers that have collided do not collide again."""
-    return _random.uniform(0, min(0.0001 * 2.0 ** min(failures, 20), longest))
+    fraction = int.from_bytes(os.urandom(2), "little") / 2**16  # `random` is slow to import
+    return fraction * min(0.0001 * 2.0 ** min(failures, 20), longest)
 
 
 class Keyspace(Writer):

@@ -3,10 +3,10 @@
 import enum
 import math
 import time
-from dataclasses import dataclass
 from typing import TypeAlias
 
 from ._core import Handle
+from ._records import dataclass
 from ._types import Merge
 from .errors import Code, Error
 from .result import Result, merged, only_value
