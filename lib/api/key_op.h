@@ -56,9 +56,9 @@ void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 /* ordered_op.c: db's store is standalone, and the arguments have been checked. result may be NULL.
  * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
 
-/** memory_only: returns KVI_AGAIN instead of waiting for a read of the disk. sync_seq is as
+/** memory_only is as in kvi_lsm_get, so the call may return KVI_AGAIN. sync_seq is as
  *  `later` in kvi_api_answer_after_sync(). */
-int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result,
+int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, uint8_t memory_only, kv_result *result,
                         uint64_t *sync_seq) KVI_NODISCARD;
 
 /** Runs a write. On KV_OK it is readable and result is filled. If sync_seq is NULL, a durable write

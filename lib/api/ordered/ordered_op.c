@@ -84,7 +84,7 @@ static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result, uint64_t *s
     return kvi_api_answer_after_sync(db->store, err, unsynced, sync_seq);
 }
 
-int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, bool memory_only, kv_result *result,
+int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, uint8_t memory_only, kv_result *result,
                         uint64_t *sync_seq)
 {
     const kv_snap *snap = ask->op ? ask->op->snapshot : NULL;

@@ -306,6 +306,8 @@ static int get_block(const kvi_sst_table *t, const kvi_sst_place *p, const wante
     if (*out)
         return KV_OK;
     info->missing = KVI_SST_WAIT_DATA;
+    if (w->wait == KVI_SST_WAIT_NO_FILE)
+        return KVI_AGAIN;
     begin_io(info);
     if (err)
         return err;
@@ -376,7 +378,7 @@ static enum kvi_sst_read filter_reading(const wanted *w, bool mostly_found)
 {
     if (w->wait == KVI_SST_WAIT_FILTER)
         return KVI_SST_READ_CACHED;
-    if (w->wait > KVI_SST_WAIT_FILTER || mostly_found)
+    if (w->wait > KVI_SST_WAIT_FILTER || w->wait == KVI_SST_WAIT_NO_FILE || mostly_found)
         return KVI_SST_READ_NOTHING;
     return reading(w->wait != KVI_SST_WAIT_ALWAYS);
 }
@@ -416,7 +418,7 @@ static int get_from_pieces(const kvi_sst_table *t, const wanted *w, kvi_sst_foun
         info->missing = KVI_SST_WAIT_INDEX;
         kvi_sst_finder_init(&f, t, KVI_SST_READ_NOTHING);
         err = kvi_sst_finder_seek(&f, w->key, w->max_tag);
-        if (err) {
+        if (err && w->wait != KVI_SST_WAIT_NO_FILE) {
             begin_io(info);
             f.how = reading(!waits_for(w, KVI_SST_WAIT_INDEX));
             err = kvi_sst_finder_seek(&f, w->key, w->max_tag);

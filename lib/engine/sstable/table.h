@@ -99,6 +99,7 @@ int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t 
 enum kvi_sst_wait {
     KVI_SST_WAIT_ALWAYS,
     KVI_SST_WAIT_NEVER,
+    KVI_SST_WAIT_NO_FILE, /* does not even ask the page cache, and prefetches nothing */
     /* The stages of a get that is repeated, on a thread that may block. */
     KVI_SST_WAIT_LATER,  /* waits for nothing yet */
     KVI_SST_WAIT_FILTER, /* waits for the piece of the filter */

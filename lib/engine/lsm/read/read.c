@@ -26,7 +26,7 @@ typedef struct lookup {
     kvi_slice key;
     uint64_t hash; /* computed with the tables' seed */
     uint64_t max_tag;
-    bool memory_only;
+    enum kvi_sst_wait wait;     /* unless `progress` has one */
     kvi_lsm_progress *progress; /* NULL: it cannot be resumed */
     uint32_t tables;            /* with `progress`: number of tables reached so far */
     uint64_t filters_asked, filters_no, filters_wrong, peeked;
@@ -85,7 +85,7 @@ KVI_NOINLINE static int open_table(lookup *k, kvi_version_file *f)
 {
     int r;
 
-    if (k->memory_only)
+    if (k->wait != KVI_SST_WAIT_ALWAYS)
         return KVI_AGAIN;
     before_io(&k->info);
     r = kvi_lsm_tables_get(&k->l->tables, f, false, &k->table);
@@ -144,7 +144,7 @@ KVI_NOINLINE static int search_resumably(lookup *k, kvi_version_file *f, hit *ou
 
 static KVI_ALWAYS_INLINE int search_file(lookup *k, kvi_version_file *f, hit *out)
 {
-    enum kvi_sst_wait wait = k->memory_only ? KVI_SST_WAIT_NEVER : KVI_SST_WAIT_ALWAYS;
+    enum kvi_sst_wait wait = k->wait;
 
     return KVI_UNLIKELY(k->progress) ? search_resumably(k, f, out) : search_table(k, f, &wait, out);
 }
@@ -271,7 +271,9 @@ static int search_tables(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *
         .key = g->key,
         .hash = kvi_hash64(g->key.data, g->key.len, l->sst.filter_seed),
         .max_tag = KVI_TAG_SEEK(g->seq),
-        .memory_only = g->memory_only,
+        .wait = !g->memory_only                        ? KVI_SST_WAIT_ALWAYS
+                : g->memory_only == KVI_LSM_CACHE_ONLY ? KVI_SST_WAIT_NO_FILE
+                                                       : KVI_SST_WAIT_NEVER,
         .progress = p,
         .info = {.before_io = before_io},
     };

@@ -502,14 +502,15 @@ static int get_now(unsigned player, kv_snap *snapshot)
 
 Test(api_step_worker, get_that_must_not_wait_is_answered_only_from_memory)
 {
-    fill(KV_ORDERED, KV_AP, 2);
+    fill(KV_ORDERED, KV_AP, PLAYERS);
     cool_down();
     FAILS(get_now(1, NULL), KV_EBUSY, "wait for the disk");
     cr_assert_eq(kvt_stats(t.db).failed_busy, 0);
     allowed = disk_uses();
     OK(ask(KV_REQUEST_GET, 1, 1, NULL));
     OK(get_now(1, NULL));
-    cr_assert_eq(get_now(5, NULL), KV_ENOTFOUND);
+    FAILS(get_now(5, NULL), KV_EBUSY, "wait for the disk"); /* in a table that is open */
+    cr_assert_eq(get_now(PLAYERS, NULL), KV_ENOTFOUND);
     finish();
 }
 
