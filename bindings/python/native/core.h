@@ -233,8 +233,8 @@ method py_open, py_remove, py_version, py_space, py_spaces, py_policy, py_drop_s
     py_transaction, py_sync, py_flush, py_checkpoint, py_verify, py_size, py_stats, py_percentile;
 
 /* requests.c */
-fast_method py_get, py_contains, py_read_now, py_request, py_read_many, py_delete_range,
-    py_write_batch, py_commit;
+fast_method py_get, py_contains, py_read_now, py_request, py_read_many, py_get_many,
+    py_delete_range, py_write_batch, py_commit;
 method py_batch, py_watch, py_next_event;
 
 /* iterator.c */

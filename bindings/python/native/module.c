@@ -30,6 +30,7 @@ static PyMethodDef handle_methods[] = {
     METHOD(read_now, FASTCALL),
     METHOD(request, FASTCALL),
     METHOD(read_many, FASTCALL),
+    METHOD(get_many, FASTCALL),
     METHOD(delete_range, FASTCALL),
     METHOD(write_batch, FASTCALL),
     METHOD(batch, O),

@@ -57,6 +57,14 @@ PyObject *py_contains(PyObject *self, PyObject *const *args, Py_ssize_t count)
     return get(self, args, count, true);
 }
 
+/** Returns the value or None. Siblings remain a result, so that the caller can merge them. */
+static PyObject *value_of(const kv_result *r)
+{
+    if (r->count > 1)
+        return result_of(r);
+    return r->count ? bytes_of(r->values[0].data, r->values[0].len) : none_if(true);
+}
+
 /** For (key, whole, settings…), returns what memory has: the result if `whole`, else the value or
  *  None. Returns NotImplemented after any error of the library, which a submitted get then reports.
  *  The call never waits, so it keeps the global interpreter lock. */
@@ -77,10 +85,8 @@ PyObject *py_read_now(PyObject *self, PyObject *const *args, Py_ssize_t count)
         err = kv_get(c.object, k.data, k.len, &s.op, &r);
         if (err != KV_OK && err != KV_ENOTFOUND)
             answer = Py_NewRef(Py_NotImplemented);
-        else if (args[1] == Py_True)
-            answer = result_of(&r);
         else
-            answer = err ? none_if(true) : bytes_of(r.values[0].data, r.values[0].len);
+            answer = args[1] == Py_True ? result_of(&r) : value_of(&r);
         kv_result_free(&r);
         call_leave(&c);
     }
@@ -153,12 +159,14 @@ PyObject *py_request(PyObject *self, PyObject *const *args, Py_ssize_t count)
     return answer;
 }
 
-static PyObject *results_of(const kv_result *results, size_t count)
+typedef PyObject *convert_fn(const kv_result *r);
+
+static PyObject *list_of(const kv_result *results, size_t count, convert_fn *convert)
 {
     PyObject *list = PyList_New(0);
 
     for (size_t i = 0; list && i < count; i++) {
-        PyObject *result = result_of(&results[i]);
+        PyObject *result = convert(&results[i]);
 
         if (!result || PyList_Append(list, result) < 0)
             Py_CLEAR(list);
@@ -168,7 +176,7 @@ static PyObject *results_of(const kv_result *results, size_t count)
 }
 
 static PyObject *read_many(PyObject *self, PyObject *tuple, const settings *s, kv_slice *keys,
-                           kv_result *results)
+                           kv_result *results, convert_fn *convert)
 {
     size_t count = (size_t)PyTuple_Size(tuple);
     PyObject *answer;
@@ -188,14 +196,14 @@ static PyObject *read_many(PyObject *self, PyObject *tuple, const settings *s, k
     call_unlock(&c);
     err = kv_get_many(c.object, keys, count, &s->op, results, NULL);
     call_relock(&c);
-    answer = err ? raise_error(err, kv_error_detail()) : results_of(results, count);
+    answer = err ? raise_error(err, kv_error_detail()) : list_of(results, count, convert);
     for (size_t i = 0; i < count; i++)
         kv_result_free(&results[i]);
     call_leave(&c);
     return answer;
 }
 
-PyObject *py_read_many(PyObject *self, PyObject *const *args, Py_ssize_t count)
+static PyObject *many(PyObject *self, PyObject *const *args, Py_ssize_t count, convert_fn *convert)
 {
     Py_ssize_t n = has_arguments(count, 1) ? PyTuple_Size(args[0]) : -1;
     PyObject *answer = NULL;
@@ -207,12 +215,23 @@ PyObject *py_read_many(PyObject *self, PyObject *const *args, Py_ssize_t count)
         kv_slice *keys = calloc((size_t)n + 1, sizeof *keys);
         kv_result *results = calloc((size_t)n + 1, sizeof *results);
 
-        answer = keys && results ? read_many(self, args[0], &s, keys, results) : PyErr_NoMemory();
+        answer = keys && results ? read_many(self, args[0], &s, keys, results, convert)
+                                 : PyErr_NoMemory();
         free(keys);
         free(results);
     }
     Py_XDECREF(s.context);
     return answer;
+}
+
+PyObject *py_read_many(PyObject *self, PyObject *const *args, Py_ssize_t count)
+{
+    return many(self, args, count, result_of);
+}
+
+PyObject *py_get_many(PyObject *self, PyObject *const *args, Py_ssize_t count)
+{
+    return many(self, args, count, value_of);
 }
 
 PyObject *py_delete_range(PyObject *self, PyObject *const *args, Py_ssize_t count)

@@ -8,7 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import libkv
-from fixtures import UNLOGGED, Case
+from fixtures import UNLOGGED, Case, make_siblings
 from libkv import Condition, Durability, Options, Policy
 
 
@@ -36,6 +36,15 @@ class KeysTest(Case):
         self.assertRaises(libkv.TooBigError, store.get_many, [b"a"] * 65537)
         self.assertRaises(KeyError, store.__getitem__, b"c")
         self.assertRaises(KeyError, store.__delitem__, b"c")
+
+    def test_get_many_merges_siblings_or_raises(self):
+        with libkv.Store(None, libkv.Options(placed=True)) as store:
+            make_siblings(store, b"k")
+            self.assertRaises(libkv.SiblingsError, store.get_many, [b"k"])
+        options = libkv.Options(placed=True, merge=lambda key, values: key + max(values))
+        with libkv.Store(None, options) as store:
+            make_siblings(store, b"k")
+            self.assertEqual(store.get_many([b"missing", b"k"]), [None, b"k2"])
 
     def test_a_required_context_must_not_be_empty(self):
         store = self.store

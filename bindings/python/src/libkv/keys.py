@@ -215,8 +215,14 @@ class Reader:
         return [merged(self._merge, key, result) for key, result in zip(wanted, results)]
 
     def get_many(self, keys: Iterable[Buffer]) -> list[bytes | None]:
-        """Returns what get() would for each key, by one read_many()."""
-        return [result.value for result in self.read_many(keys)]
+        """Returns what get() would for each key, as by one read_many()."""
+        if type(self).read_many is not Reader.read_many:
+            return [result.value for result in self.read_many(keys)]
+        wanted = tuple(map(to_bytes, keys))
+        return [
+            merged(self._merge, key, found).value if type(found) is Result else found
+            for key, found in zip(wanted, self._handle.get_many(wanted, self._view))
+        ]
 
     def _iterate(self, bounds: Bounds, reverse: bool, keys_only: bool = False) -> Handle:
         return self._handle.iterate(bounds, self._view, reverse, keys_only)
