@@ -103,6 +103,7 @@ typedef struct handle {
     pthread_t taker;
     unsigned waiters;        /* threads that wait for their turn */
     bool reverse, keys_only; /* of an iterator's __next__() */
+    unsigned pages;          /* of an iterator for asyncio: the index of its next page size */
 } handle;
 
 typedef struct call {

@@ -24,7 +24,9 @@
 /* Further requests wait here, where their timeouts have not begun. Watches do not count. */
 #define SUBMITTED_MAX 128
 #define ARGUMENTS_MAX 16
-#define PAGE_ENTRIES  1000 /* so that other tasks run during a long iteration */
+
+/* Many scans end after a few entries. The last limit lets other tasks run during a long one. */
+static const uint32_t PAGE_ENTRIES[] = {16, 128, 1000};
 
 typedef struct ending {
     struct ending *next;
@@ -252,6 +254,7 @@ static int submit(handle *h, const request *r, PyObject *future, PyObject *runni
         free(e);
     if (state == 1 && h->kind == KIND_TXN) /* no later write may go unnoticed */
         h->closed = true;
+    h->pages += state == 1 && h->kind == KIND_ITER && h->pages + 1 < COUNT(PAGE_ENTRIES);
     s->submitted += state == 1 && !watches;
     s->writes += state == 1 && writes;
     Py_XDECREF(entry);
@@ -276,7 +279,7 @@ static bool parse(const handle *h, PyObject *const *args, Py_ssize_t count, requ
         q->iter = h->object;
         /* In a transaction, entries that are fetched early would miss its later writes, and would
            count as read. */
-        q->limit = h->txn ? 1 : PAGE_ENTRIES;
+        q->limit = h->txn ? 1 : PAGE_ENTRIES[h->pages];
     } else if (to_settings(args, count, true, &r->settings)) {
         q->call = h->kind == KIND_BATCH ? KV_REQUEST_BATCH : KV_REQUEST_COMMIT;
         q->batch = h->kind == KIND_BATCH ? h->object : NULL;
