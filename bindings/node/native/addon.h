@@ -120,6 +120,7 @@ napi_value addon_submit(napi_env env, napi_callback_info info);
 napi_value addon_step(napi_env env, napi_callback_info info);
 napi_value addon_wait(napi_env env, napi_callback_info info);
 napi_value addon_get_sync(napi_env env, napi_callback_info info);
+napi_value addon_get_now(napi_env env, napi_callback_info info);
 napi_value addon_snapshot(napi_env env, napi_callback_info info);
 napi_value addon_iterator(napi_env env, napi_callback_info info);
 napi_value addon_seek(napi_env env, napi_callback_info info);

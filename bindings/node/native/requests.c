@@ -228,8 +228,8 @@ napi_value addon_submit(napi_env env, napi_callback_info info)
     return accepted;
 }
 
-/* getSync(store, form, key, snapshot) */
-napi_value addon_get_sync(napi_env env, napi_callback_info info)
+/* Makes a get for (store, form, key, snapshot). With KV_NO_WAIT, each failure returns null. */
+static napi_value get(napi_env env, napi_callback_info info, uint32_t flags)
 {
     napi_value args[4], outcome = NULL;
     kv_result result = KV_RESULT_INIT;
@@ -238,16 +238,31 @@ napi_value addon_get_sync(napi_env env, napi_callback_info info)
 
     addon_arguments(env, info, 4, args);
     const store *s = addon_pointer(env, args[0]);
+    unsigned form = (unsigned)addon_number(env, args[1]);
     int err = addon_bytes_init(&key, env, args[2]);
 
     read_op(env, args[3], &op);
+    op.flags = flags;
     if (err == KV_OK)
-        err = kv_get(s->space, key.slice.data, key.slice.len, &op, &result);
-    if (err == KV_ETOOBIG)
+        err =
+            kv_get(s->space, key.slice.data, key.slice.len, &op, form == PRESENCE ? NULL : &result);
+    if ((flags & KV_NO_WAIT) && err != KV_OK && err != KV_ENOTFOUND)
+        napi_get_null(env, &outcome);
+    else if (err == KV_ETOOBIG)
         addon_throw_for_key(env, err, key.slice.len);
-    else if (!outcome_of(env, err, &result, (unsigned)addon_number(env, args[1]), &outcome))
+    else if (!outcome_of(env, err, &result, form, &outcome))
         napi_throw(env, outcome);
     kv_result_free(&result);
     addon_bytes_deinit(&key);
     return outcome;
+}
+
+napi_value addon_get_sync(napi_env env, napi_callback_info info)
+{
+    return get(env, info, 0);
+}
+
+napi_value addon_get_now(napi_env env, napi_callback_info info)
+{
+    return get(env, info, KV_NO_WAIT);
 }

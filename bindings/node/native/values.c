@@ -198,6 +198,7 @@ NAPI_MODULE_INIT()
         {.utf8name = "step", .method = addon_step},
         {.utf8name = "wait", .method = addon_wait},
         {.utf8name = "getSync", .method = addon_get_sync},
+        {.utf8name = "getNow", .method = addon_get_now},
         {.utf8name = "snapshot", .method = addon_snapshot},
         {.utf8name = "iterator", .method = addon_iterator},
         {.utf8name = "seek", .method = addon_seek},

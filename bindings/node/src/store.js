@@ -15,6 +15,10 @@ const { Call, addon, errorWith } = require("./native");
 // More requests would only wait in the cluster's queues, where their timeouts run.
 const CLUSTER_PENDING_MAX = 256;
 const WAITING_OVERHEAD = 256; // about the bytes of a request and its promises
+// After this many gets from memory, the event loop must take a turn, so that timers and sockets are
+// served. That is about a millisecond. A get counts once more for each GET_BYTES of its value.
+const GETS_PER_TURN = 1000;
+const GET_BYTES = 8192;
 
 class Request {
     /** @type {import("./types").WriteSettings | undefined} */ settings = undefined;
@@ -121,6 +125,7 @@ class Store {
     /** @type {(Request | undefined)[]} by id */ #pending = [];
     /** @type {number[]} */ #freeIds = [];
     #writes = 0;
+    #getsLeft = GETS_PER_TURN;
     /** @type {(() => void) | undefined} */ #onIdle;
     #maxQueueBytes = 0;
 
@@ -237,6 +242,9 @@ class Store {
         }
         const id = this.#freeIds.at(-1) ?? this.#pending.length;
         try {
+            if (item.call === Call.GET && this.#answerNow(item)) {
+                return true;
+            }
             if (!addon.submit(this.handle, id, item.call, item.form, item.subject, item.argument,
                 item.settings ?? item.snapshot?.handle)) {
                 return false;
@@ -249,6 +257,18 @@ class Store {
         this.#freeIds.pop();
         this.#pending[id] = item;
         this.#writes += Number(item.writes);
+        return true;
+    }
+
+    /** Returns false if the get has to be submitted. @param {Request} get */
+    #answerNow(get) {
+        const found = this.#getsLeft > 0
+            ? addon.getNow(this.handle, get.form, get.subject, get.snapshot?.handle) : null;
+        if (found === null) {
+            return false;
+        }
+        this.#getsLeft -= 1 + (found && found !== true ? Math.floor(found.length / GET_BYTES) : 0);
+        get.resolve(found);
         return true;
     }
 
@@ -266,6 +286,7 @@ class Store {
         if (!this.#handle) {
             return;
         }
+        this.#getsLeft = GETS_PER_TURN;
         const outcomes = addon.step(this.#handle);
         for (let i = 0; i < outcomes.length; i += 2) {
             const label = /** @type {number} */ (outcomes[i]);

@@ -59,6 +59,9 @@ export interface Addon {
     /** Blocks until step() has work, but at most for a millisecond. */
     wait(store: Handle): void;
     getSync(store: Handle, form: number, key: Data, snapshot: Handle | undefined): Data | undefined;
+    /** Like getSync(), but returns null instead of waiting or failing. */
+    getNow(store: Handle, form: number, key: Data | Handle, snapshot: Handle | undefined):
+        Data | boolean | undefined | null;
     snapshot(store: Handle): Handle;
     iterator(store: Handle, range: Range, snapshot: Handle | undefined): Handle;
     seek(iterator: Handle, key: Buffer): void;

@@ -30,6 +30,33 @@ test("kvctl sees the same bytes, and one more in a key of zeros", async (t) => {
     await db.close();
 });
 
+test("reads from memory need no turn of the event loop, but let it turn", async (t) => {
+    const db = open();
+    await db.put("small", "v");
+    await db.put("large", "v".repeat(400_000));
+    await db.getMany(["small", "large"]); // the large value may have caused a flush
+    const reads = [
+        [1001, () => db.get("small"), "v"],
+        [1001, () => db.get("missing"), undefined],
+        [1001, () => db.has("large"), true],
+        [501, () => db.getMany(["small", "missing"]).then(String), "v,"],
+        [22, () => db.get("large").then((value) => value.length), 400_000],
+    ];
+    for (const [most, read, expected] of reads) {
+        await db.put("other", ""); // its turn allows new reads
+        let [count, right, turned] = [0, 0, false];
+        setImmediate(() => {
+            turned = true;
+        });
+        // The step that answers a submitted read may come before the immediate of its turn.
+        for (; !turned && count <= 2 * most; count++) {
+            right += await read() === expected;
+        }
+        t.ok(turned && count >= most && right === count, `${count} times ${read}`);
+    }
+    await db.close();
+});
+
 test("strings of any length keep their last character", async (t) => {
     const db = open();
     const texts = Array.from({ length: 24 }, (_, i) => `${"x".repeat(1008 + i)}😀`);
