@@ -25,6 +25,7 @@ class Cursor {
     /** @type {unknown} */ #openError;
     #page = new PageReader();
     #pageSize = FIRST_PAGE;
+    #closing = false;
     #store;
     #options;
     #part;
@@ -65,6 +66,26 @@ class Cursor {
             ? this.#read() : this.nextv(1).then((items) => items[0]);
     }
 
+    /**
+     * Returns the next item of the page, decoded. Returns undefined instead of fetching or failing.
+     * @param {(item: any) => unknown} decode
+     */
+    nextInPage(decode) {
+        if (!this.#page.hasEntry || this.#failure || this.#closing) {
+            return undefined;
+        }
+        try {
+            const item = decode(this.#read());
+            if (item !== undefined) {
+                return item;
+            }
+        } catch {
+            // next() meets the error again, and reports it.
+        }
+        this.#page.retreat();
+        return undefined;
+    }
+
     /** Returns nothing only at the end. @param {number} size */
     async nextv(size) {
         if (this.#failure) {
@@ -103,6 +124,7 @@ class Cursor {
     }
 
     async close() {
+        this.#closing = true;
         await this.#opening;
         this.#store.free(this.#handle);
         this.#handle = undefined;
@@ -150,10 +172,36 @@ class Cursor {
     }
 }
 
-/** @param {new (db: any, options: any) => object} Base @param {"entry" | "key" | "value"} part */
+/**
+ * Returns the function that decodes an item as abstract-level would. Returns undefined if that has
+ * to see each item, because it checks a limit, a signal or a snapshot.
+ * @param {any} options @param {"entry" | "key" | "value"} part
+ * @returns {((item: any) => unknown) | undefined}
+ */
+function decoderOf(options, part) {
+    const { keyEncoding, valueEncoding } = /** @type {any} */ (AbstractIterator);
+    const [keys, values] = [options[keyEncoding], options[valueEncoding]];
+    if (options.limit >= 0 || options.signal || options.snapshot) {
+        return undefined;
+    }
+    if (part !== "entry") {
+        return (item) => (part === "key" ? keys : values).decode(item);
+    }
+    return (entry) => {
+        entry[0] = entry[0] === undefined ? undefined : keys.decode(entry[0]);
+        entry[1] = entry[1] === undefined ? undefined : values.decode(entry[1]);
+        return entry;
+    };
+}
+
+/**
+ * @param {new (db: any, options: any) => object} Base @param {"entry" | "key" | "value"} part
+ */
 function iteratorClass(Base, part) {
     return class extends Base {
         #cursor;
+        #options;
+        #bypassed = 0; // items that the base class has not counted
 
         /** @param {object} db @param {Store} store @param {RangeOptions} options */
         constructor(db, store, options) {
@@ -161,6 +209,42 @@ function iteratorClass(Base, part) {
             const cursor = new Cursor(store, options, part);
             super(db, options);
             this.#cursor = cursor;
+            this.#options = options;
+        }
+
+        get count() {
+            // @ts-expect-error: the type of Base does not have its members.
+            return super.count + this.#bypassed;
+        }
+
+        // The generator of the base class takes four promises for each item. While it is idle, the
+        // items of the present page bypass it. It still fetches, fails and closes.
+        [Symbol.asyncIterator]() {
+            // @ts-expect-error: the type of Base does not have its members.
+            const generator = super[Symbol.asyncIterator]();
+            const decode = decoderOf(this.#options, part);
+            let [calls, isIdle] = [0, false];
+            /** @param {Function} method @returns {(value: unknown) => Promise<unknown>} */
+            const tracked = (method) => async (value) => {
+                const call = ++calls;
+                isIdle = false;
+                const step = await method.call(generator, value);
+                isIdle = call === calls && !step.done;
+                return step;
+            };
+            const next = tracked(generator.next);
+            return !decode ? generator : Object.assign(generator, {
+                next: () => {
+                    const value = isIdle ? this.#cursor.nextInPage(decode) : undefined;
+                    if (value === undefined) {
+                        return next(undefined);
+                    }
+                    this.#bypassed++;
+                    return Promise.resolve({ value, done: false });
+                },
+                return: tracked(generator.return),
+                throw: tracked(generator.throw),
+            });
         }
 
         _next() {

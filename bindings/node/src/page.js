@@ -43,6 +43,11 @@ class PageReader {
         this.#at = this.valueEnd = this.keyEnd + (this.hasSiblings ? 0 : valueLength);
     }
 
+    /** Undoes advance(). */
+    retreat() {
+        this.#at = this.keyStart - ENTRY_HEAD;
+    }
+
     /** The stored key of the entry, as a view of the page. */
     get key() {
         return this.bytes.subarray(this.keyStart, this.keyEnd);

@@ -57,6 +57,42 @@ test("reads from memory need no turn of the event loop, but let it turn", async 
     await db.close();
 });
 
+test("a loop over an iterator counts, seeks, fails and closes at each entry", async (t) => {
+    const db = open({ valueEncoding: "json" });
+    const keys = Array.from({ length: 100 }, (_, i) => String(100 + i));
+    await db.batch(keys.map((key) => ({ type: "put", key, value: Number(key) })));
+    const loop = async (iterator, each = () => {}) => {
+        const items = [];
+        try {
+            for await (const item of iterator) {
+                items.push(item);
+                await each(iterator, items.length);
+            }
+        } catch (error) {
+            items.push(error.code);
+        }
+        return [items, iterator.count];
+    };
+    t.same(await loop(db.iterator()), [keys.map((key) => [key, Number(key)]), 100]);
+    t.same(await loop(db.iterator({ keys: false, lt: "102" })),
+        [[[undefined, 100], [undefined, 101]], 2]);
+    t.same(await loop(db.values(), (it, count) => count === 3 && it.seek("198")),
+        [[100, 101, 102, 198, 199], 5]);
+    t.same(await loop(db.keys(), (it, count) => count === 2 && void it.close()),
+        [["100", "101", "LEVEL_ITERATOR_NOT_OPEN"], 2]);
+
+    const iterator = db.keys();
+    const steps = iterator[Symbol.asyncIterator]();
+    await steps.next();
+    t.same((await Promise.all([steps.next(), steps.return(), steps.next()])).map((s) => s.value),
+        ["101", undefined, undefined]);
+    t.is((await failureOf(iterator.next())).code, "LEVEL_ITERATOR_NOT_OPEN");
+
+    await db.put("102", "{", { valueEncoding: "utf8" });
+    t.same(await loop(db.values()), [[100, 101, "LEVEL_DECODE_ERROR"], 2]);
+    await db.close();
+});
+
 test("strings of any length keep their last character", async (t) => {
     const db = open();
     const texts = Array.from({ length: 24 }, (_, i) => `${"x".repeat(1008 + i)}😀`);
