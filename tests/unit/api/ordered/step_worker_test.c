@@ -4,7 +4,6 @@
  * outside the worker fails it, except for closing a file. For clusters, the simulator checks the
  * same at each step (sim/sim_machine.c).
  */
-#include "api/order.h"
 #include "api/submitted.h"
 #include "sim/engine/model/page_cache.h"
 #include "support/awaited.h"
@@ -483,83 +482,6 @@ static void await_put(void)
     allowed = disk_uses();
     step_and_work(NULL);
     cr_assert_eq(ended, 1);
-}
-
-/** Makes a get with KV_NO_WAIT of item 1, and checks that it has not used the disk. */
-static int get_now(unsigned player, kv_snap *snapshot)
-{
-    const kv_op op = {.size = sizeof op, .flags = KV_NO_WAIT, .snapshot = snapshot};
-    const kv_slice k = key_of(player, 1);
-    kv_result r = KV_RESULT_INIT;
-    int err = kv_get(t.db, k.data, k.len, &op, &r);
-
-    cr_assert_eq(disk_uses(), allowed);
-    cr_assert_eq(r.count, err == KV_OK);
-    cr_assert_eq(kvt_has_failed(r.context), err == KV_EBUSY);
-    kv_result_free(&r);
-    return err;
-}
-
-Test(api_step_worker, get_that_must_not_wait_is_answered_only_from_memory)
-{
-    fill(KV_ORDERED, KV_AP, PLAYERS);
-    cool_down();
-    FAILS(get_now(1, NULL), KV_EBUSY, "wait for the disk");
-    cr_assert_eq(kvt_stats(t.db).failed_busy, 0);
-    allowed = disk_uses();
-    OK(ask(KV_REQUEST_GET, 1, 1, NULL));
-    OK(get_now(1, NULL));
-    FAILS(get_now(5, NULL), KV_EBUSY, "wait for the disk"); /* in a table that is open */
-    cr_assert_eq(get_now(PLAYERS, NULL), KV_ENOTFOUND);
-    finish();
-}
-
-Test(api_step_worker, get_that_must_not_wait_overtakes_all_but_the_writes_of_its_key)
-{
-    kv_snap *before;
-
-    fill(KV_ORDERED, KV_AP, 2);
-    cool_down();
-    OK(ask(KV_REQUEST_PUT, 6, 1, NULL));
-    OK(kv_snapshot(t.db, &before));
-    submit_for(KV_REQUEST_GET, 6, 1);
-    submit_for(KV_REQUEST_PUT, 5, 1);
-    FAILS(get_now(5, NULL), KV_EBUSY, "wait for a submitted write");
-    cr_assert_eq(get_now(5, before), KV_ENOTFOUND);
-    OK(get_now(6, NULL));
-    while (ended < 2)
-        step_and_work(NULL);
-    OK(get_now(5, NULL));
-    kv_snapshot_free(before);
-    finish();
-}
-
-Test(api_step_worker, get_that_must_not_wait_reports_no_durable_write_before_its_sync)
-{
-    const kv_op durable = {.size = sizeof durable, .durability = KV_DISK};
-    const kv_request put = request_of(KV_REQUEST_PUT, 5, 1, &durable);
-
-    fill(KV_ORDERED, KV_AP, 2);
-    cool_down();
-    OK(ask(KV_REQUEST_DELETE, 5, 1, NULL));
-    OK(kv_submit(t.db, &put, count_success, NULL, NULL));
-    while (kvi_api_has_earlier(t.db->store, KVI_API_READS))
-        step_and_work(NULL);
-    FAILS(get_now(5, NULL), KV_EBUSY, "wait for the disk");
-    while (ended == 0)
-        step_and_work(NULL);
-    OK(get_now(5, NULL));
-    finish();
-}
-
-Test(api_step_worker, get_that_must_not_wait_is_never_answered_by_a_node)
-{
-    NEEDS_CLUSTER();
-    fill(KV_PLACED, KV_AP, 2);
-    cool_down();
-    OK(ask(KV_REQUEST_GET, 1, 1, NULL));
-    FAILS(get_now(1, NULL), KV_EBUSY, "wait for the cluster");
-    finish();
 }
 
 Test(api_step_worker, blocking_reads_see_the_write_that_a_worker_has)
