@@ -176,19 +176,10 @@ static int apply_policy(kvi_writer *w, kvi_write_item *item)
     w->lww = lww;
     w->has_context = !lww && w->request->context.len > 0;
     w->deletes |= !put && !lww && !w->has_context;
-    item->expires_ms = 0;
-    if (put && ttl != 0 && ttl != KV_TTL_NONE) {
-        if (ttl > KV_TTL_MAX)
-            return kvi_error_set(KV_EINVAL, "ttl_ms is more than KV_TTL_MAX");
-        item->expires_ms = c->wall_ms + c->apart_ms + (int64_t)ttl;
-        if (item->expires_ms <= 0) /* the clock is before 1970, and 0 would mean never */
-            item->expires_ms = 1;
-    }
-    if ((lww || item->expires_ms > 0) && c->now_ns < c->time_ns) {
-        KVI_WRITE_STORY(w, "wait until the clock is checked");
-        kvi_job_wake(&w->job, c->time_ns);
-        return KVI_PENDING;
-    }
+    item->ttl_ms = put && ttl != KV_TTL_NONE ? ttl : 0;
+    if (item->ttl_ms > KV_TTL_MAX)
+        return kvi_error_set(KV_EINVAL, "ttl_ms is more than KV_TTL_MAX");
+    w->timed |= lww || item->ttl_ms > 0;
     return KV_OK;
 }
 

@@ -205,13 +205,20 @@ static int stamp(kvi_writer *w)
 
 /* --- the version ------------------------------------------------------------------------------ */
 
+static int64_t expiry_of(const kvi_cluster *c, uint64_t ttl_ms)
+{
+    int64_t at_ms = c->wall_ms + c->apart_ms + (int64_t)ttl_ms;
+
+    return ttl_ms == 0 ? 0 : at_ms > 0 ? at_ms : 1; /* 0 would mean never, also before 1970 */
+}
+
 /* Turns item->object into the version, which has only the new value, and appends it. */
 static int add_object(kvi_writer *w, kvi_write_item *item)
 {
     kvi_object *o = &item->object;
     const kvi_sibling s = {.dot = w->dot,
                            .flags = item->op.op == KVI_WIRE_DELETE ? KVI_SIBLING_TOMBSTONE : 0,
-                           .expires_ms = item->expires_ms,
+                           .expires_ms = expiry_of(w->job.cluster, item->ttl_ms),
                            .written_ms = w->job.cluster->wall_ms,
                            .value = item->op.value};
     uint8_t *at = NULL;
@@ -293,6 +300,12 @@ int kvi_write_make_version(kvi_writer *w, unsigned issuer)
     kvi_request_stats *stats = &w->job.jobs->stats;
     int err = KV_OK;
 
+    /* The answers of the first phase may be the first messages from the members. */
+    if (KVI_UNLIKELY(w->job.cluster->now_ns < w->job.cluster->time_ns) && w->timed) {
+        KVI_WRITE_STORY(w, "wait until the clock is checked");
+        kvi_job_wake(&w->job, w->job.cluster->time_ns);
+        return KVI_PENDING;
+    }
     w->dot = w->asked[issuer].dot;
     if (w->durability == 0)
         w->durability = w->asked[issuer].durability;
