@@ -256,23 +256,42 @@ static uint64_t give_way_ns(const kvi_turn *t)
                : KVI_NEVER;
 }
 
-/* Ends the slow gets that a write waits for (order.h, 6). Those that wait for admission stay. */
-KVI_COLD static void end_slow_gets(kvi_turn *t)
+/* Returns how long a get that begins at begin_ns may keep the write of t waiting (order.h, 6). */
+static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most_ns)
+{
+    uint64_t limit_ns = kvi_admission_limit_ns(t->job.jobs, t->request);
+
+    if (order_of(t)->gave_way_ns <= t->entered_ns || begin_ns >= limit_ns)
+        return most_ns;
+    return kvi_min_u64(most_ns, kvi_max_u64((limit_ns - begin_ns) / 2, KVI_MS_NS));
+}
+
+/* Ends the slow gets from `get` on that a write waits for. Those that wait for admission stay. */
+KVI_COLD static void end_slow_gets(kvi_turn *t, kvi_turn *get)
 {
     uint64_t now_ns = t->job.cluster->now_ns;
 
-    for (kvi_turn *get = kvi_turn_head(t);
-         get && get->started && get->request && get->request->call == KVI_REQUEST_GET;
+    for (; get && get->started && get->request && get->request->call == KVI_REQUEST_GET;
          get = kvi_turn_next(get)) {
+        uint64_t most_ns = kvi_max_u64(kvi_turn_patience_ns(t), kvi_turn_patience_ns(get));
+        const kvi_lane_place *place = &get->request->place;
         kvi_job *job = get->request->state;
 
-        if (job && !job->canceled && get->request->place.lane &&
-            now_ns - get->request->place.entered_ns >=
-                kvi_max_u64(kvi_turn_patience_ns(t), kvi_turn_patience_ns(get))) {
+        if (job && !job->canceled && place->lane &&
+            now_ns - place->entered_ns >= allowance_ns(t, place->entered_ns, most_ns)) {
             get->gives_way = job->canceled = true;
+            order_of(t)->gave_way_ns = now_ns;
             kvi_job_wake(job, now_ns);
         }
     }
+}
+
+static void make_way(kvi_turn *t)
+{
+    end_slow_gets(t, kvi_turn_head(t));
+    for (uint32_t i = 0; t->count > 1 && i < t->count; i++)
+        if (!t->places[i].granted)
+            end_slow_gets(t, kvi_turn_first(t, i));
 }
 
 /* Returns when a turn that waits is due again, unless its obstacles go earlier. */
@@ -280,10 +299,11 @@ static uint64_t next_ns(const kvi_turn *t)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
     uint64_t next = kvi_admission_limit_ns(t->job.jobs, t->request);
+    uint64_t poll_ns = allowance_ns(t, now_ns, kvi_turn_patience_ns(t)) / 4 + 1;
 
     if (t->blocker && now_ns < patient_ns)
         next = kvi_min_u64(next, patient_ns);
-    next = kvi_min_u64(next, kvi_max_u64(give_way_ns(t), now_ns + kvi_turn_patience_ns(t) / 4 + 1));
+    next = kvi_min_u64(next, kvi_max_u64(give_way_ns(t), now_ns + poll_ns));
     return kvi_turn_is_blocking(t) ? kvi_min_u64(next, now_ns + POLL_NS) : next;
 }
 
@@ -307,7 +327,7 @@ static void due(kvi_job *job)
         start(last_put(t));
     } else {
         if (job->cluster->now_ns >= give_way_ns(t))
-            end_slow_gets(t);
+            make_way(t);
         kvi_job_wake(job, next_ns(t));
     }
     if (!kvi_list_empty(&o->blocked))

@@ -21,7 +21,8 @@
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
  * 6. Outside strong keyspaces, fallback replicas take a write even while gets lack replicas. So if
- *    a write would be refused behind such gets, they fail with KV_EUNAVAILABLE instead.
+ *    a write would be refused behind such gets, they fail with KV_EUNAVAILABLE instead. More gets
+ *    may follow, so each further one gets at most half of the time that the write has left.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -36,6 +37,7 @@ typedef struct kvi_key_order {
     kvi_list unlisted;                     /* kvi_request.ordered.link, the oldest first */
     kvi_list blocked;                      /* the turns of the blocking calls that wait */
     const _Atomic ptrdiff_t *result_space; /* that of the submitted requests, or NULL */
+    uint64_t gave_way_ns;                  /* when a get has last given way (6) */
     const kvi_turn *hurried;               /* the request that runs although results are full */
     bool hurried_without_space;            /* results were exhausted, so it must return no value */
 } kvi_key_order;

@@ -237,14 +237,19 @@ void kvi_turn_note_proposed(kvi_turn *t)
     grant_from(t, next_place(t->all, t->places));
 }
 
+kvi_turn *kvi_turn_first(const kvi_turn *t, uint32_t i)
+{
+    return ((const kvi_key_place *)kvi_map_find(&t->all->keys, t->places[i].key.hash))->owner;
+}
+
 /* Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
 static kvi_turn *obstacle_of(const kvi_turn *t)
 {
     if (t->replacer)
         return t->replacer;
-    for (const place *p = t->places; p < t->places + t->count; p++)
-        if (!p->granted)
-            return ((const kvi_key_place *)kvi_map_find(&t->all->keys, p->key.hash))->owner;
+    for (uint32_t i = 0; i < t->count; i++)
+        if (!t->places[i].granted)
+            return kvi_turn_first(t, i);
     return t->blocker;
 }
 

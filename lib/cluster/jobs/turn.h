@@ -73,6 +73,8 @@ void kvi_turn_pass_pages(kvi_turn *t);
 /** Returns a turn that t waits for, directly or through others, and that itself waits for none.
  *  That is t if it has no obstacle. */
 kvi_turn *kvi_turn_head(kvi_turn *t);
+/** Returns the first turn in the queue of t's place number i. */
+kvi_turn *kvi_turn_first(const kvi_turn *t, uint32_t i);
 /** Returns the turn after t in the queue of its only key, or NULL. */
 kvi_turn *kvi_turn_next(const kvi_turn *t);
 

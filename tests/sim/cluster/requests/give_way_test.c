@@ -14,7 +14,7 @@
 #define CLIENT NODES
 #define MS     KVI_MS_NS
 
-enum { PENDING = 1 };
+enum { PENDING = 1, PAIRS_MAX = 3 };
 
 static kv_sim *sim;
 static kv *db[NODES + 1];
@@ -65,31 +65,43 @@ static void note_outcome(void *outcome, uint64_t, int err, const kv_result *resu
     *(int *)outcome = is_new ? KV_ECONFLICT : err; /* no get may see the later put */
 }
 
-/* Pauses two primaries for `ms`, and returns the outcome of the get. The put must succeed. */
-static int get_before_put(unsigned ms)
+/* Pauses two primaries for `ms`, and submits pairs of a get and a put. Returns the outcome of the
+ * first get. The puts must succeed. */
+static int gets_before_puts(unsigned ms, unsigned pairs)
 {
     kv_op primaries = KV_OP_INIT;
-    kv_request q = {.size = sizeof q, .call = KV_REQUEST_GET, .key = {"key", 3}, .op = &primaries};
-    int get = PENDING, put = PENDING;
+    const kv_request get = {
+        .size = sizeof get, .call = KV_REQUEST_GET, .key = {"key", 3}, .op = &primaries};
+    const kv_request put = {
+        .size = sizeof put, .call = KV_REQUEST_PUT, .key = get.key, .value = {"new", 3}};
+    int gets[PAIRS_MAX], puts[PAIRS_MAX];
 
     primaries.flags = KV_PRIMARIES_ONLY;
     pause_two_primaries(1);
-    OK(kv_submit(db[CLIENT], &q, note_outcome, &get, NULL));
-    q = (kv_request){.size = sizeof q, .call = KV_REQUEST_PUT, .key = q.key, .value = {"new", 3}};
-    OK(kv_submit(db[CLIENT], &q, note_outcome, &put, NULL));
+    for (unsigned i = 0; i < pairs; i++) {
+        gets[i] = puts[i] = PENDING;
+        OK(kv_submit(db[CLIENT], &get, note_outcome, &gets[i], NULL));
+        OK(kv_submit(db[CLIENT], &put, note_outcome, &puts[i], NULL));
+    }
     kv_sim_run(sim, ms * MS);
     pause_two_primaries(0);
     kv_sim_run(sim, 5000 * MS);
-    cr_assert_eq(put, KV_OK, "the put is %s", kv_strerror(put));
-    return get;
+    for (unsigned i = 0; i < pairs; i++)
+        cr_assert_eq(puts[i], KV_OK, "put %u is %s", i, kv_strerror(puts[i]));
+    return gets[0];
 }
 
 Test(give_way, a_get_that_lacks_its_primaries_gives_way, .init = begin, .fini = end)
 {
-    cr_assert_eq(get_before_put(6000), KV_EUNAVAILABLE);
+    cr_assert_eq(gets_before_puts(6000, 1), KV_EUNAVAILABLE);
+}
+
+Test(give_way, several_gets_share_the_time_of_a_put, .init = begin, .fini = end)
+{
+    cr_assert_eq(gets_before_puts(6000, PAIRS_MAX), KV_EUNAVAILABLE);
 }
 
 Test(give_way, a_get_that_is_only_slow_keeps_its_turn, .init = begin, .fini = end)
 {
-    cr_assert_eq(get_before_put(1000), KV_OK);
+    cr_assert_eq(gets_before_puts(1000, 1), KV_OK);
 }
