@@ -17,8 +17,8 @@
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
-#define REPLAY_MAX \
-    ((size_t)256 << 10) /* bytes of a memtable; fewer are not worth a flush's syncs */
+/* Bytes of a memtable. Fewer are not worth the syncs of a flush. */
+#define REPLAY_MAX ((size_t)256 << 10)
 
 static void deinit_state(kvi_lsm *l)
 {
