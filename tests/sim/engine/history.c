@@ -243,6 +243,7 @@ void kvt_history_cut(kvt_history *h, uint64_t n)
             all->count--;
     }
     h->writes = n;
+    h->uncounted = 0;
 }
 
 /** Returns the number of a key's versions up to write n. */
@@ -288,11 +289,13 @@ const kvt_version *kvt_history_get(const kvt_history *h, unsigned space, size_t 
     return v;
 }
 
+#define RANGE_OPS_MAX 128u
+
 uint64_t kvt_history_count_range(kvt_history *h, kv *db)
 {
     uint64_t ops = db->store->lsm->next_seq - 1 - h->last_seq[h->writes - 1];
 
-    KVI_ASSERT(ops <= 128);
+    KVI_ASSERT(ops <= RANGE_OPS_MAX);
     h->last_seq[h->writes] = h->last_seq[h->writes - 1] + ops;
     return ops;
 }
@@ -310,7 +313,8 @@ bool kvt_history_find_seq(const kvt_history *h, uint64_t seq, uint64_t *n)
             high = mid;
     }
     *n = low;
-    return h->last_seq[low] == seq;
+    return h->last_seq[low] == seq ||
+           (low > 0 && low == h->uncounted && seq - h->last_seq[low] <= RANGE_OPS_MAX);
 }
 
 /* --- comparison with a store -------------------------------------------------------------- */

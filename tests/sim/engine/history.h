@@ -49,6 +49,9 @@ typedef struct kvt_history {
     uint64_t writes;        /* number of the newest write */
     uint64_t *last_seq;     /* [n]: sequence number of the store in state n */
     size_t last_seq_cap;
+    /* The newest write, if it is a range delete that failed: the log may hold it, with a number of
+     * operations that only the next open shows. Otherwise 0. */
+    uint64_t uncounted;
     int64_t skew_ms; /* how far the dates that the store reports are ahead of the true time */
 } kvt_history;
 

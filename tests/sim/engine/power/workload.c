@@ -215,6 +215,8 @@ static bool begin_life(kvt_workload *w, uint64_t synced, uint64_t written)
         return false;
     kvt_secrecy_settle();
     kvt_table_formats_settle(&w->plan.formats, w->m.db);
+    if (state > 0 && state == w->h.uncounted)
+        (void)kvt_history_count_range(&w->h, w->m.db);
     kvt_history_cut(&w->h, state);
     kvt_power_forget(&w->power);
     w->written = w->synced = state;

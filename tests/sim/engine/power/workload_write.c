@@ -123,8 +123,12 @@ bool kvt_workload_delete_range(kvt_workload *w)
     kvt_history_begin(&w->h, 1);
     kvt_history_delete_range(&w->h, 0, low, high);
     r = kv_delete_range(w->m.db, &range, &op, NULL);
-    if (kvt_history_count_range(&w->h, w->m.db) == 0 && r == KV_OK) /* the range was empty */
-        kvt_history_cut(&w->h, w->h.writes - 1);
+    if (kvt_history_count_range(&w->h, w->m.db) == 0) {
+        if (r == KV_OK) /* the range was empty */
+            kvt_history_cut(&w->h, w->h.writes - 1);
+        else
+            w->h.uncounted = w->h.writes;
+    }
     return end_write(w, "delete range", r, op.durability);
 }
 
