@@ -151,8 +151,9 @@ static bool run_kind(data_job *j, engine_outcome *out)
         return load(j, out);
     if (kind == ENGINE_COMPACT)
         return compact(j->job.store, out);
-    if (kind == ENGINE_GET_UNCACHED)
-        return run(j, get_any, j->amount->reads, &out->team);
+    if (kind == ENGINE_GET_UNCACHED) /* pays for the compactions that its reads cause */
+        return run(j, get_any, j->amount->reads, &out->team) &&
+               engine_store_settle(j->job.store, &out->settle_ns);
     return run(j, kind == ENGINE_GET_EVICTED ? get_evicted : seek_evicted, EVICTED_READS,
                &out->team);
 }
