@@ -8,7 +8,9 @@
  *    origin replicates that node's objects, with that node's generation. It adds what the write
  *    replaces, which a later dot of the same issuer need not have seen.
  * 2. If every copy was refused, and each of these nodes has left the version's generation without
- *    it, no node can ever store it. The write then begins again, with a new dot.
+ *    it, no node can ever store it. The write then begins again, with a new dot. The count of
+ *    refusals alone proves nothing, because the network may duplicate one. A node that cannot read
+ *    its objects, or is still writing a copy, has not left without it (replica/prepare.c, 4).
  *
  * Neither rule depends on a clock. If neither applies in time, the write is uncertain. The second
  * one could be wrong only if the network duplicated a copy, lost its acknowledgement, and delivered
@@ -106,7 +108,7 @@ void kvi_renew_take(kvi_writer *w, uint64_t from, const kvi_wire_prepared *m)
     kvi_buf objects;
 
     kvi_buf_init(&objects, w->job.jobs->mem);
-    if (m->flags & KVI_WIRE_PREPARE_WHOLE &&
+    if (m->flags & KVI_WIRE_PREPARE_FINAL && !m->err &&
         find_covering(w, m->objects, &objects, &covering) == KV_OK) {
         if (covering == w->objects && m->generation > w->generation)
             take_objects(w, &objects, m->generation);
@@ -148,7 +150,7 @@ bool kvi_renew_step(kvi_writer *w)
 
             answer_ns = kvi_max_u64(answer_ns, kvi_resend_answer_ns(c, node));
             if (kvi_node_reachable(c, node))
-                kvi_prepare_send(w, node, KVI_WIRE_PREPARE_WHOLE);
+                kvi_prepare_send(w, node, KVI_WIRE_PREPARE_WHOLE | KVI_WIRE_PREPARE_FINAL);
         }
         kvi_retry_tried(&w->renewal, POLL, answer_ns);
     }

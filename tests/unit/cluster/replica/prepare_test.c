@@ -114,6 +114,17 @@ PREPARE_TEST(answers_with_the_vector_and_a_dot_and_stores_nothing)
     has(&answered, 1, dot_of(7, 1, 2), "value");
 }
 
+PREPARE_TEST(a_final_answer_has_the_floor_from_before_its_read)
+{
+    ask.flags |= KVI_WIRE_PREPARE_FINAL;
+    kvt_receive(t.r, 2, &(kvi_wire_message){.kind = KVI_WIRE_PREPARE, .u.prepare = ask});
+    OK(kvi_generations_raise(&t.r->replica.generations,
+                             kvi_ring_range(t.fx.cluster.ring, ask.token), 5));
+    kvt_effects_run(&t.fx);
+    cr_assert_eq(kvt_effects_last(&t.fx, 2, KVI_WIRE_PREPARED)->m.u.prepared.floor, 0);
+    cr_assert_eq(prepare().floor, 5);
+}
+
 PREPARE_TEST(says_that_it_is_behind_for_a_while_after_an_absence)
 {
     kvi_replica_note_absence(&t.fx.cluster);
