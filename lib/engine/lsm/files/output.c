@@ -51,11 +51,12 @@ static bool has_space_for_speed(const kvi_lsm *l)
 }
 
 /** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
- *  compressed blocks have half the size if each put needs a get, too, and in a store or table that
- *  prefers speed to size. */
-static uint32_t block_bytes(const kvi_lsm *l, int compression, bool loose)
+ *  compressed blocks have half the size if each put needs a get, too, and in a store that
+ *  prefers speed to size. A rewrite for readers keeps the size: the allocator would not reuse the
+ *  memory of the cache's old blocks for smaller ones, and the process would exceed its budget. */
+static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
-    bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST || loose;
+    bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST;
     bool half = compression != KV_COMPRESS_NONE && for_speed && has_space_for_speed(l) &&
                 atomic_load(&l->disk_space.used) / HALF_BLOCKS_BUDGETS < l->budget->limit;
 
@@ -65,8 +66,7 @@ static uint32_t block_bytes(const kvi_lsm *l, int compression, bool loose)
 static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compression,
                        kvi_os_file *file)
 {
-    const kvi_sst_builder_options options = {number, block_bytes(l, compression, o->loose),
-                                             compression};
+    const kvi_sst_builder_options options = {number, block_bytes(l, compression), compression};
     int r = kvi_sst_builder_new(&l->sst, &options, file, &o->builder);
 
     /* A small disk is there to be filled, and padding would stay when it is. */

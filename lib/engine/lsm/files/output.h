@@ -38,8 +38,8 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Like kvi_lsm_output_open(), for a table that readers get faster: one with KV_COMPRESS_FAST and
- *  small blocks on a disk, and one without compression in memory. */
+/** Like kvi_lsm_output_open(), for a table that readers get faster: one with KV_COMPRESS_FAST on a
+ *  disk, and one without compression in memory. */
 int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 /** Returns the size of the largest table that the disk has space to rewrite as a loose one. Returns
  *  0 unless the store has the default compression, and the disk could hold it a second time. */
