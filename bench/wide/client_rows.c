@@ -7,7 +7,7 @@
 
 #define TAG_SCANS 10u /* of each tag */
 
-/** Writes new keys, overwrites them and, if reads > 0, reads them so many times. */
+/** Times puts of new keys, their overwrites, and gets. `reads` is the number of gets of a key. */
 static void put_and_get(const client_ops *c, const char *kind, requests r, unsigned reads)
 {
     char row[64];

@@ -8,7 +8,7 @@
  * placed_request.c converts the coordinator's answer to a kv_result.
  *
  * The owner thread is the node's own thread. In a stepped store it is the calling thread, so
- * waiting means stepping the node. So it is while a call has borrowed the node of a client
+ * waiting means stepping the node. The same holds while a call has borrowed a client's node
  * (cluster/node/loan.h).
  */
 #ifndef KVI_API_PLACED_H

@@ -6,10 +6,10 @@
  *                   BORROWED -> RECALLED -> OWN
  *
  * 1. The node's thread owns the node in OWN and ASKED, and the borrower in BORROWED and RECALLED.
- *    Nobody steps it in FREE, between two calls. Each change of the owner synchronizes memory.
+ *    In FREE, between two calls, no thread steps it. Each change of the owner synchronizes memory.
  * 2. Asking costs as many switches as it saves. So a call asks only after KVI_LOAN_STREAK calls
  *    that have not overlapped, each of which began within KVI_LOAN_NS of the one before.
- * 3. Whoever else has work for the node recalls it. The borrower returns it after its current step.
+ * 3. Another thread with work for the node recalls it. The borrower returns it after its step.
  * 4. The node's thread also recalls it when no call has ended for KVI_LOAN_NS. So messages and
  *    timers wait for at most twice that time.
  *

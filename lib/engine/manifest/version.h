@@ -74,7 +74,7 @@ struct kvi_version_file {
     uint64_t checked;
     uint8_t splits; /* splits of its data since a merge or the open (policy/table_size.h, 7) */
     bool has_compression;     /* known to use this session's compression; for the compaction task */
-    bool loose;               /* it is larger for the sake of readers (COMPACTION.md); the same */
+    bool loose;               /* compressed less for readers; for the compaction task */
     bool stale_at_once;       /* it was stale when it was written; for the compaction task */
     _Atomic uint64_t decoded; /* by this session's readers: see kvi_sst_table_count_decoding() */
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */

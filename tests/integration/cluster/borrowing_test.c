@@ -1,6 +1,6 @@
 /*
  * Blocking calls of a client that step its node themselves (lib/cluster/node/loan.h), over TCP to
- * one member. The client logs each request on the thread that runs it, which shows who that is.
+ * one member. The client logs each request, so the log callback shows which thread has run it.
  */
 #ifndef KV_WITHOUT_TCP
 
