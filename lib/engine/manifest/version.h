@@ -33,8 +33,8 @@
 
 #define KVI_VERSION_FILE_POINTS 64u
 
-/* Huffman codes cost this many reads of a block about as much time as rewriting it takes. */
-#define KVI_VERSION_FILE_DECODINGS 3u
+/* Without Huffman codes, this many reads of a block save about the time that its rewrite takes. */
+#define KVI_VERSION_FILE_DECODINGS 10u
 
 /** The part of a table that range tombstones hide (lsm/background/range_estimate.h). */
 typedef struct kvi_version_hidden {

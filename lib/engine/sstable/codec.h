@@ -59,7 +59,7 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
 }
 
 /** Returns whether a frame begins with Huffman codes, which KV_COMPRESS_FAST does not write. Their
- *  table takes half of the time to decompress a small block. */
+ *  table takes much of the time to decompress a small block. */
 bool kvi_sst_has_huffman_codes(kvi_slice packed);
 
 /** Decompresses packed to exactly raw_len bytes. KV_ECORRUPT: the data is malformed or has another

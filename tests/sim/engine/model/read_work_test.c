@@ -128,7 +128,8 @@ Test(read_work, a_reader_leaves_a_due_compaction_to_a_longer_session, .fini = en
 
 /* --- compression ------------------------------------------------------------------------------ */
 
-enum { KEYS = 150000, GETS = 40000 };
+/* GETS uniform gets decompress each block about 14 times. */
+enum { KEYS = 150000, GETS = 70000 };
 
 Test(read_work, only_tables_that_readers_keep_decompressing_grow_and_only_once, .fini = end)
 {
@@ -139,6 +140,7 @@ Test(read_work, only_tables_that_readers_keep_decompressing_grow_and_only_once, 
     compact();
     small = table_bytes();
     get_some(GETS, KEYS / 100); /* the cache has these */
+    get_some(GETS / 2, KEYS);   /* a rewrite costs more than it would have saved these */
     cr_assert_eq(table_bytes(), small);
     get_some(GETS, KEYS);
     cr_assert_gt(table_bytes(), small + small / 4);
