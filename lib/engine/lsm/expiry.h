@@ -17,7 +17,8 @@
 #include "engine/lsm/lsm.h"
 
 /** Removes dead tables that have nothing beneath them. After the store was opened, also reads when
- *  the next few tables expire. Run by the compaction task between compactions. */
+ *  the next few tables expire, and whether they are loose. Run by the compaction task between
+ *  compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
 #endif

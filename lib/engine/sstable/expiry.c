@@ -109,18 +109,3 @@ int kvi_sst_expiry_sample(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t fi
     kvi_mem_free(ctx->mem, c);
     return err;
 }
-
-int kvi_sst_expiry_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
-                        kvi_sst_expiry *out)
-{
-    kvi_sst_table t = {.ctx = ctx, .file = file, .file_no = file_no};
-    kvi_sst_parts parts;
-    int err = kvi_sst_table_read_footer(&t, &parts);
-
-    if (!err)
-        err = kvi_sst_table_read_meta(&t, parts.meta);
-    if (!err && t.meta.expiry.dead_ms != 0)
-        *out = t.meta.expiry;
-    kvi_sst_table_release_parts(&t);
-    return err;
-}

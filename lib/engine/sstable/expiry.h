@@ -10,7 +10,7 @@
  *    most as many bytes as it frees. If it will be dead soon after that time, it becomes stale only
  *    when it is dead.
  *
- * One thread. Pure, except for the last two functions.
+ * One thread. Pure, except for the last function.
  */
 #ifndef KVI_SSTABLE_EXPIRY_H
 #define KVI_SSTABLE_EXPIRY_H
@@ -45,11 +45,6 @@ void kvi_sst_expiry_add(kvi_sst_expiry_count *c, kvi_slice key, uint64_t tag, kv
 /** entries is the total number in the table. If some were not counted, they are assumed never to
  *  expire. */
 kvi_sst_expiry kvi_sst_expiry_end(const kvi_sst_expiry_count *c, uint64_t entries);
-
-/** Reads the recorded times from a table's file, which is borrowed. If there is no record, *out is
- *  unchanged. */
-int kvi_sst_expiry_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
-                        kvi_sst_expiry *out) KVI_NODISCARD;
 
 /** Estimates the times from up to KVI_SST_EXPIRY_SAMPLE data blocks. recorded: see
  *  kvi_sst_table_salvage_open(). */

@@ -81,9 +81,14 @@ typedef struct kvi_sst_meta {
     uint32_t format; /* from the footer; 0: that is damaged */
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
+    bool loose;
     kvi_slice index_pieces, filter_pieces; /* the directories; empty if the table has none */
 } kvi_sst_meta;
 const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
+/** Reads the expiry and the mark of a loose table from a file, which is borrowed, without opening
+ *  the table. The other fields of *out are 0. */
+int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                      kvi_sst_meta *out) KVI_NODISCARD;
 
 /** Returns whether the table has missing ranges: blocks that were already lost when it was written
  *  (table_format.h), or that cannot be found now. */

@@ -30,6 +30,7 @@ typedef struct kvi_sst_built {
     uint64_t file_size, entries, deletes, seq_min, seq_max, raw_bytes;
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
+    bool loose;
 } kvi_sst_built;
 
 /** file must be empty and outlive the builder. */
@@ -46,6 +47,8 @@ void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
  *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
  *  eighth at most, and by half an entry for each page on average. */
 void kvi_sst_builder_align_blocks(kvi_sst_builder *b);
+/** Records in the table that it is compressed less for the sake of readers. */
+void kvi_sst_builder_mark_loose(kvi_sst_builder *b);
 /** Stops the compression of data blocks, from the current one on, or resumes it. */
 void kvi_sst_builder_pause_compression(kvi_sst_builder *b, bool paused);
 /** NULL is allowed. */

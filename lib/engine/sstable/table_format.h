@@ -115,7 +115,8 @@ enum kvi_sst_meta_id {
     KVI_SST_META_DEAD_MS = 9,  /* u64 */
     /* Directories of pieces. Both are present, or neither. */
     KVI_SST_META_INDEX_PIECES = 10,
-    KVI_SST_META_FILTER_PIECES = 11
+    KVI_SST_META_FILTER_PIECES = 11,
+    KVI_SST_META_LOOSE = 12 /* no bytes; only in a loose table (lsm/COMPACTION.md) */
 };
 
 /* Offsets in a value of the index's directory, and its length. */

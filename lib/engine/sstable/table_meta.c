@@ -57,7 +57,9 @@ int kvi_sst_encode_meta(const kvi_sst_built *built, kvi_sst_cut *cut, kvi_buf *o
         err = put_number(out, KVI_SST_META_STALE_MS, (uint64_t)built->expiry.stale_ms);
     if (!err)
         err = put_number(out, KVI_SST_META_DEAD_MS, (uint64_t)built->expiry.dead_ms);
-    return err || !cut ? err : put_directories(cut, out);
+    if (!err && cut)
+        err = put_directories(cut, out);
+    return err || !built->loose ? err : put_property(out, KVI_SST_META_LOOSE, "", 0);
 }
 
 static uint8_t *put_handle(uint8_t *p, kvi_sst_handle at)

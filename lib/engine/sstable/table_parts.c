@@ -138,6 +138,8 @@ static bool meta_take(kvi_sst_meta *m, uint32_t id, kvi_slice bytes)
         m->index_pieces = bytes;
     } else if (id == KVI_SST_META_FILTER_PIECES) {
         m->filter_pieces = bytes;
+    } else if (id == KVI_SST_META_LOOSE) {
+        m->loose = true;
     }
     return true;
 }
@@ -192,6 +194,21 @@ int kvi_sst_table_read_meta(kvi_sst_table *t, kvi_sst_handle at)
         return kvi_sst_block_corrupt(t->file_no, at.offset, KVI_SST_META,
                                      "its properties are inconsistent");
     return KV_OK;
+}
+
+int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
+                      kvi_sst_meta *out)
+{
+    kvi_sst_table t = {.ctx = ctx, .file = file, .file_no = file_no};
+    kvi_sst_parts parts;
+    int err = kvi_sst_table_read_footer(&t, &parts);
+
+    if (!err)
+        err = kvi_sst_table_read_meta(&t, parts.meta);
+    if (!err)
+        *out = (kvi_sst_meta){.expiry = t.meta.expiry, .loose = t.meta.loose};
+    kvi_sst_table_release_parts(&t);
+    return err;
 }
 
 int kvi_sst_table_read_index(kvi_sst_table *t, kvi_sst_handle at)

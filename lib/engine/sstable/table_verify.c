@@ -270,7 +270,7 @@ static int check_accounts(walk *w, const kvi_sst_built *recorded, uint64_t plain
 
     if (w->has_meta) {
         claimed = (kvi_sst_built){file_size,    m->entries,  m->deletes, m->seq_min, m->seq_max,
-                                  m->raw_bytes, m->smallest, m->largest, m->expiry};
+                                  m->raw_bytes, m->smallest, m->largest, m->expiry,  m->loose};
     } else {
         claimed.file_size = file_size;
         claimed.raw_bytes = w->seen.raw_bytes;

@@ -75,7 +75,7 @@ static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compr
     return r;
 }
 
-static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted, bool loose)
+static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted)
 {
     /* In memory, level 0 is compacted too soon for compression to pay. */
     int compression = level == 0 && l->ephemeral ? KV_COMPRESS_NONE : wanted;
@@ -83,7 +83,6 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
     int r;
 
     KVI_ASSERT(!o->lsm && level < KVI_LSM_LEVELS);
-    o->loose = loose;
     r = kvi_new_file_create(l->dir, number, &o->file);
     if (r < 0)
         return r;
@@ -110,7 +109,7 @@ static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted
 
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
-    return open_output(o, l, level, l->compression, false);
+    return open_output(o, l, level, l->compression);
 }
 
 /** Returns whether the running compaction may write more than it reads, which no reserve covers. */
@@ -126,12 +125,16 @@ int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
     bool fast = l->compression != KV_COMPRESS_NONE && may_grow(l);
 
-    return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression, false);
+    return open_output(o, l, level, fast ? KV_COMPRESS_FAST : l->compression);
 }
 
 int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 {
-    return open_output(o, l, level, l->ephemeral ? KV_COMPRESS_NONE : KV_COMPRESS_FAST, true);
+    int r = open_output(o, l, level, l->ephemeral ? KV_COMPRESS_NONE : KV_COMPRESS_FAST);
+
+    if (r == KV_OK)
+        kvi_sst_builder_mark_loose(o->builder);
+    return r;
 }
 
 uint64_t kvi_lsm_output_loosen_bytes(const kvi_lsm *l)
@@ -158,7 +161,7 @@ int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l, bool alone)
 {
     bool fast = l->compression != KV_COMPRESS_NONE && (!alone || l->compression > FLUSH_LEVEL_MAX);
 
-    return open_output(o, l, 0, fast ? KV_COMPRESS_FAST : l->compression, false);
+    return open_output(o, l, 0, fast ? KV_COMPRESS_FAST : l->compression);
 }
 
 void kvi_lsm_output_pause_compression(kvi_lsm_output *o, bool paused)
@@ -285,7 +288,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     f->value_seq_max = o->value_seq_max;
     f->new_keys = o->work == KVI_LSM_BUILDING_INGESTION ? f->entries : 0;
     f->has_compression = o->compression == l->compression && !o->was_paused;
-    f->loose = o->loose;
+    f->loose = built.loose;
     if (o->compression != KV_COMPRESS_NONE)
         f->plain_size = built.raw_bytes + built.entries * (KVI_SST_SLOT_LEN + KVI_SST_ENTRY_MIN);
     f->read_cost_before = atomic_load(&l->read_cost);

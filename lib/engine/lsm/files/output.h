@@ -23,7 +23,6 @@ typedef struct kvi_lsm_output {
     kvi_os_file *file;
     kvi_os_file null_file; /* takes the bytes of a dry run; its file number is 0 */
     int compression;
-    bool loose;              /* as in kvi_version_file */
     bool paused, was_paused; /* compression is paused now, or was at some time */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;

@@ -15,28 +15,30 @@ static bool is_usable(const kvi_version_file *f)
     return !atomic_load_explicit(&f->incomplete, memory_order_relaxed);
 }
 
-/* Reads when a table expires. After KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot
- * be read never expires: damage.h handles it. */
+/* Reads when a table expires, and whether it is loose, which the manifest does not record. After
+ * KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot be read never expires: damage.h
+ * handles it. */
 static int learn(kvi_lsm *l, kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
     int64_t now_ms = kvi_lsm_now_ms(l);
-    kvi_sst_expiry e = {0, 0};
+    kvi_sst_meta meta = {};
     kvi_os_file *file;
     int err = kvi_lsm_tables_open_file(&l->tables, f, &file);
 
     if (!err) {
-        err = kvi_sst_expiry_read(&l->sst, file, f->number, &e);
-        if (!err && e.dead_ms == 0)
-            err = kvi_sst_expiry_sample(&l->sst, file, f->number, &recorded, now_ms, &e);
+        err = kvi_sst_meta_read(&l->sst, file, f->number, &meta);
+        if (!err && meta.expiry.dead_ms == 0)
+            err = kvi_sst_expiry_sample(&l->sst, file, f->number, &recorded, now_ms, &meta.expiry);
         (void)file->ops->close(file); /* it was only read */
     }
     if (err == KV_EMFILE || err == KV_ENOMEM)
         return err;
     if (err)
-        e = (kvi_sst_expiry){KVI_SST_EXPIRY_NEVER, KVI_SST_EXPIRY_NEVER};
-    atomic_store(&f->stale_ms, e.stale_ms);
-    atomic_store(&f->dead_ms, e.dead_ms);
+        meta.expiry = (kvi_sst_expiry){KVI_SST_EXPIRY_NEVER, KVI_SST_EXPIRY_NEVER};
+    f->loose = meta.loose && l->compression > 0; /* only a zstd level would make it smaller */
+    atomic_store(&f->stale_ms, meta.expiry.stale_ms);
+    atomic_store(&f->dead_ms, meta.expiry.dead_ms);
     return KV_OK;
 }
 

@@ -154,6 +154,36 @@ Test(read_work, only_tables_that_readers_keep_decompressing_grow_and_only_once, 
     cr_assert_lt(table_bytes(), small + small / 32);
 }
 
+/* The size of tables is fixed, so that none is rewritten only to fit the small disk (sizes.h). */
+static void reopen_on_low_disk(int compression)
+{
+    const kvi_lsm_sizes sizes = {.table_bytes = MIB};
+
+    options.disk = table_bytes() + 4 * MIB;
+    options.compression = compression;
+    OK(kv_close(t.db));
+    OK(kvi_api_open("store", &options, &t.env.os, &sizes, &t.db));
+    kvt_pass_ms(&t, 100);
+    work();
+}
+
+Test(read_work, a_later_session_compresses_loose_tables_when_the_disk_is_low, .fini = end)
+{
+    uint64_t small, loose;
+
+    begin_at("store", 4 * MIB, 0);
+    load(0, KEYS);
+    compact();
+    small = table_bytes();
+    get_some(GETS, KEYS);
+    loose = table_bytes();
+    cr_assert_gt(loose, small + small / 4);
+    reopen_on_low_disk(KV_COMPRESS_NONE); /* a rewrite would make them larger */
+    cr_assert_eq(table_bytes(), loose);
+    reopen_on_low_disk(0);
+    cr_assert_lt(table_bytes(), small + (loose - small) / 2);
+}
+
 static void check_tables_stay_small(int compression, uint64_t disk)
 {
     uint64_t small;

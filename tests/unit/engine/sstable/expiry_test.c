@@ -102,7 +102,8 @@ Test(sst_expiry, a_table_is_stale_when_half_of_it_has_expired)
 Test(sst_expiry, a_table_has_it_recorded_and_a_sample_is_near)
 {
     kvi_sst_builder_options o = {FILE_NO, 512, KV_COMPRESS_NONE};
-    kvi_sst_expiry e = {0, 0}, sampled = {0, 0};
+    kvi_sst_expiry sampled = {0, 0};
+    kvi_sst_meta meta;
     kvi_sst_builder *b;
     kvi_sst_built built;
     kvt_memfile f;
@@ -124,8 +125,8 @@ Test(sst_expiry, a_table_has_it_recorded_and_a_sample_is_near)
     }
     cr_assert_eq(kvi_sst_builder_finish(b, &built), KV_OK);
     SAME(built.expiry, together(ENTRIES - 1), together(ENTRIES - 1));
-    cr_assert_eq(kvi_sst_expiry_read(&s.ctx, &f.base, FILE_NO, &e), KV_OK);
-    SAME(e, together(ENTRIES - 1), together(ENTRIES - 1));
+    cr_assert_eq(kvi_sst_meta_read(&s.ctx, &f.base, FILE_NO, &meta), KV_OK);
+    SAME(meta.expiry, together(ENTRIES - 1), together(ENTRIES - 1));
     cr_assert_eq(kvi_sst_expiry_sample(&s.ctx, &f.base, FILE_NO, &built, NOW, &sampled), KV_OK);
     cr_assert(sampled.stale_ms > together(0) && sampled.stale_ms < together(0) + 20 * SECOND);
     cr_assert_eq(sampled.dead_ms, KVI_SST_EXPIRY_NEVER, "the rest of it may stay");
