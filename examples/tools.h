@@ -62,7 +62,8 @@ void tool_keep_modes(const char *dir, kv_options *options);
 uint64_t tool_largest_table(const char *dir);
 
 /** Like tool_open() with KV_READ_ONLY, or with KV_FROZEN if the directory is in use. Sets *frozen
- *  to whether it is. frozen may be NULL. */
+ *  to whether it is. frozen may be NULL. The store has no threads: it is for the blocking calls of
+ *  one thread. */
 int tool_open_to_read(const char *dir, kv_options options, kv **out, bool *frozen);
 
 /** Returns whether dir is known to have no store. */

@@ -27,6 +27,14 @@ TEST(answer_comes_before_the_next_line_and_needs_no_new_connection, TAGS(clock))
                      "printf 'get a\\nquit\\n' >&3; cat <&4; wait $!");
 }
 
+TEST(reading_a_directory_starts_no_thread, TAGS(clock))
+{
+    PRINTS("v\nkvctl\n", "kvctl put -d data k v; mkfifo in out;"
+                         "kvctl shell -d data <in >out & exec 3>in 4<out;"
+                         "echo get k >&3; head -n 1 <&4; sort -u /proc/$!/task/*/comm;"
+                         "exec 3>&-; wait $!");
+}
+
 TEST(words_are_those_of_sh_and_nothing_is_expanded, TAGS(clock))
 {
 #define WORDS "'a \\b'\"c\\\"\\d\\$\"e\\ #f '' # comment\n"
