@@ -110,8 +110,10 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_pick step;
 
+    /* A table that has become loose since the request began stays so. Otherwise the request and the
+     * policy could undo each other's work without end. */
     if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file &&
-        ((*f)->has_compression || !r->waiter))
+        ((*f)->has_compression || (*f)->loose || !r->waiter))
         return false;
     kvi_lsm_pick_merge(v, level, level == 0 ? kvi_lsm_run_of(v, 0) : (kvi_lsm_run){f, 1}, level + 1,
                        &step);

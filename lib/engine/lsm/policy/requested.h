@@ -16,7 +16,8 @@
  *    the caller would report that nothing was freed.
  * 6. A request with a caller also applies the compression of this session. No table records its
  *    setting, so a dry run builds the table again (output.h). It is rewritten if its size would
- *    change, or if it has too many keys to be built within the budget.
+ *    change, or if it has too many keys to be built within the budget. A table that the policy
+ *    has made loose (COMPACTION.md) after the first step stays so.
  * 7. It also rewrites each table of an encrypted store that lacks the newest secret: within its
  *    level if it is blocked (4). One with missing ranges is rewritten by its quarantine.
  * 8. It ends when the deletions of these tables are durable, and fails if one of them fails. It

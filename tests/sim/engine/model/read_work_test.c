@@ -219,3 +219,26 @@ Test(read_work, a_store_in_memory_compresses_only_when_it_must, .fini = end)
     cr_assert_lt(table_bytes(), MOST * ENTRY / 2);
     get_some(1000, MOST);
 }
+
+static int count_down(void *steps_left, const kv_compact_report *)
+{
+    return --*(unsigned *)steps_left > 0 ? KV_OK : KV_ECANCELED;
+}
+
+/* The request compresses a table and splits it, and the policy joins the parts into a plain one. */
+Test(read_work, a_compaction_in_memory_ends_beside_joins, .fini = end)
+{
+    const kvi_lsm_sizes sizes = {.table_bytes = 6144, .level_tables = 2};
+
+    options = (kv_options)KV_OPTIONS_INIT;
+    options.durability = KV_MEMORY;
+    kvt_machine_start(&t);
+    OK(kvi_api_open(NULL, &options, &t.env.os, &sizes, &t.db));
+    for (unsigned keys = 0; keys < 2000; keys += 50) {
+        unsigned steps_left = 1000;
+
+        load(keys, 50);
+        OK(kv_compact(t.db, NULL, count_down, &steps_left, NULL));
+    }
+    get_some(1000, 2000);
+}
