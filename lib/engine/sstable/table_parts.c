@@ -200,7 +200,7 @@ int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_n
                       kvi_sst_meta *out)
 {
     kvi_sst_table t = {.ctx = ctx, .file = file, .file_no = file_no};
-    kvi_sst_parts parts;
+    kvi_sst_parts parts = {};
     int err = kvi_sst_table_read_footer(&t, &parts);
 
     if (!err)
