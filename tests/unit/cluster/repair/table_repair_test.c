@@ -7,14 +7,12 @@
 
 #include "api/wait.h"
 #include "cluster/node/impl.h"
-#include "engine/manifest/file_names.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/rot.h"
-#include "unit/api/machines.h"
+#include "unit/cluster/repair/tables.h"
 
 #define KEYS 600u
-#define PATH "store"
 
 #define WORTH 20u /* costs as much as this many seeds of the cluster swarm (sim/scale.h) */
 
@@ -71,25 +69,6 @@ static void check_all(void)
 
 /* --- damage ------------------------------------------------------------------------------- */
 
-typedef struct tables {
-    kvi_file_name names[64];
-    size_t count;
-} tables;
-
-static void take_table(void *user, const char *name)
-{
-    tables *t = user;
-    uint64_t number;
-
-    if (kvi_file_name_parse(name, &number) == KVI_FILE_NAME_IS_TABLE && t->count < 64)
-        (void)snprintf(t->names[t->count++], sizeof(kvi_file_name), "%s", name);
-}
-
-static kvi_sim_fs *disk(unsigned machine)
-{
-    return sim->machines[machine].env.fs;
-}
-
 static void flip(unsigned machine, const char *name, uint64_t at)
 {
     kvt_rot_flip(disk(machine), PATH, name, at);
@@ -101,14 +80,6 @@ static void reopen(unsigned machine)
     OK(kv_close(machines[machine]));
     open_machine(machine);
     kv_sim_run(sim, 3 * SECOND);
-}
-
-static kv_statistics stats_of(unsigned machine)
-{
-    kv_statistics s = KV_STATISTICS_INIT;
-
-    OK(kv_stats(machines[machine], &s));
-    return s;
 }
 
 static void expect_equal_versions(unsigned machine)
@@ -344,19 +315,6 @@ REFETCH_TEST(all_others_are_asked_before_anything_is_written)
 }
 
 /* Truncates all tables of this machine to 0 bytes. */
-static void lose_tables(unsigned machine)
-{
-    tables t = {.count = 0};
-    kv_verify_report report = KV_VERIFY_REPORT_INIT;
-
-    OK(kv_flush(machines[machine]));
-    OK(kvi_sim_fs_each_file(disk(machine), PATH, take_table, &t));
-    cr_assert_gt(t.count, 0);
-    for (size_t i = 0; i < t.count; i++)
-        OK(kvi_sim_fs_truncate(disk(machine), PATH, t.names[i], 0));
-    cr_assert_eq(kv_verify(machines[machine], &report), KV_ECORRUPT);
-}
-
 REFETCH_TEST(two_that_have_lost_the_same_do_not_wait_for_each_other)
 {
     put_all(1);
@@ -563,11 +521,6 @@ static void begin_cluster_with_rate(void)
 {
     machines_rate = 64 << 10;
     begin_cluster();
-}
-
-static bool is_mended(unsigned machine)
-{
-    return stats_of(machine).damaged_mended > 0 && stats_of(machine).damaged_places == 0;
 }
 
 /* Two replicas send each lost value. No second brings much more than the rate allows. */
