@@ -231,15 +231,35 @@ static void send_generations(slice *s)
     s->resume_ns = r->cluster->now_ns + KVI_REFETCH_OUTDATED_NS;
 }
 
+/* Finds the primaries of a token. There are none if the keyspace is gone. */
+static void find_replicas(const kvi_refetch *f, uint64_t token, kvi_preflist *out)
+{
+    if (kvi_preflist_init(cluster_of(f), f->space, 0, 0, out))
+        out->n = 0;
+    else
+        kvi_preflist_fill(cluster_of(f), token, out);
+}
+
+static uint64_t page_timeout_ns(const kvi_refetch *f, uint64_t token)
+{
+    const kvi_cluster *c = cluster_of(f);
+    kvi_preflist replicas;
+
+    find_replicas(f, token, &replicas);
+    for (unsigned i = 0; i < replicas.n; i++)
+        if (!kvi_node_reachable(c, replicas.nodes[i]) &&
+            !kvi_ring_is_lost_or_missed(c->ring, replicas.nodes[i]))
+            return KVI_REFETCH_OFFLINE_NS;
+    return KVI_REFETCH_PAGE_TIMEOUT_NS;
+}
+
 /* Returns the bytes that may be in flight from each replica of a token, at most `most`. */
 static size_t allowed_bytes(const kvi_refetch *f, uint64_t token, size_t most)
 {
     const kvi_cluster *c = cluster_of(f);
     kvi_preflist replicas;
 
-    if (kvi_preflist_init(c, f->space, 0, 0, &replicas))
-        return most;
-    kvi_preflist_fill(c, token, &replicas);
+    find_replicas(f, token, &replicas);
     for (unsigned i = 0; i < replicas.n; i++)
         if (replicas.nodes[i] != c->self && kvi_node_reachable(c, replicas.nodes[i]))
             most = kvi_background_bytes(c, replicas.nodes[i], most);
@@ -312,7 +332,7 @@ static int ask_page(slice *s)
         return KV_ENOMEM;
     q->call = KVI_REQUEST_SCAN;
     q->space = f->space;
-    q->timeout_ns = KVI_REFETCH_PAGE_TIMEOUT_NS;
+    q->timeout_ns = page_timeout_ns(f, s->token);
     q->scan.has_after = q->scan.after_is_position = q->scan.others = q->scan.has_last = true;
     q->scan.after = kvi_buf_slice(&s->after);
     q->scan.last = kvi_min_u64(partition_end(c->ring, s->token), s->last);

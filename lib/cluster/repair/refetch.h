@@ -12,7 +12,10 @@
  *    object. So few pages are requested at first, and the largest one so far limits their number.
  * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate
  *    limit when it is requested, so that no burst of them exceeds the rate.
- * 4. The first failure ends all slices. Nothing is synced here.
+ * 4. The first failure ends all slices, and the next pass begins anew. So a page waits long for a
+ *    replica that is reachable: one with a slow disk pauses between pages (storage/scan.c), and may
+ *    have those of all slices in its queue. An unreachable one must not delay the other tables.
+ * 5. Nothing is synced here.
  *
  * Runs on the node's owner thread.
  */
@@ -27,7 +30,8 @@
 #define KVI_REFETCH_BUDGET_DIVISOR  16u
 #define KVI_REFETCH_PAGE_ENTRIES    1024u
 #define KVI_REFETCH_PAGE_BYTES_MAX  ((size_t)256 << 10)
-#define KVI_REFETCH_PAGE_TIMEOUT_NS (10 * KVI_SECOND_NS)
+#define KVI_REFETCH_PAGE_TIMEOUT_NS KVI_MINUTE_NS
+#define KVI_REFETCH_OFFLINE_NS      (10 * KVI_SECOND_NS) /* the same if a replica is unreachable */
 /* A page with an earlier tombstone generation than this node's is requested again after
  * OUTDATED_NS, at most OUTDATED_TRIES times. Each time, the replicas are told the generations of
  * OUTDATED_AHEAD partitions. */

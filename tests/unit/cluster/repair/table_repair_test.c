@@ -548,3 +548,32 @@ Test(repair_table_repair, a_repair_keeps_to_the_transfer_rate, .init = begin_clu
     cr_assert_geq(total, seconds * machines_rate * 3 / 4, "the repair does not use its rate");
     expect_whole(0);
 }
+
+/* A replica stalls for a while when most of the values have arrived. */
+Test(repair_table_repair, a_slow_replica_costs_no_progress, .init = begin_cluster_with_rate,
+     .fini = end_strong_cluster)
+{
+    static const char value[2000];
+    const unsigned keys = 200;
+    const uint64_t needed = 2 * keys * sizeof value;
+    uint64_t before, bytes;
+
+    for (unsigned i = 0; i < keys; i++)
+        OK(kv_put(machines[0], &i, sizeof i, value, sizeof value, NULL, NULL));
+    kv_sim_run(sim, 12 * SECOND);
+    OK(kv_compact(machines[0], NULL, NULL, NULL, NULL));
+    lose_tables(0);
+    before = stats_of(0).bytes_received;
+    for (unsigned i = 0; i < 200 && stats_of(0).bytes_received - before < needed * 3 / 4; i++)
+        kv_sim_run(sim, SECOND);
+    cr_assert_not(is_mended(0));
+    kv_sim_pause(sim, 1, true);
+    kv_sim_run(sim, 25 * SECOND);
+    kv_sim_pause(sim, 1, false);
+    for (unsigned i = 0; i < 200 && !is_mended(0); i++)
+        kv_sim_run(sim, SECOND);
+    bytes = stats_of(0).bytes_received - before;
+    cr_assert_lt(bytes, needed * 3 / 2, "the repair has begun again: %llu bytes",
+                 (unsigned long long)bytes);
+    expect_whole(0);
+}
