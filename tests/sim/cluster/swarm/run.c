@@ -36,6 +36,7 @@
 #define LOSSY_STEPS  10u
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
 #define DISK_PASSES  12u  /* I/Os of a value: log, flush, compactions, rebalancing */
+#define PAGE_PASSES  4u   /* the time of a page and of the pause after it, in times of the page */
 #define REPAIR_NS    (2 * C1_S)
 #define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
 #define RETURN_NS    (50 * C1_MS)
@@ -235,6 +236,24 @@ static unsigned disk_steps(const run *r)
     return (unsigned)(bytes * DISK_PASSES / r->plan.disk_rate * (C1_S / CALM_STEP_NS));
 }
 
+/* Returns the steps that slow disks need for the repair of a damaged table, which a plan may have
+ * to await. Its replicas read a block of each partition of each keyspace, and pause in between. */
+static unsigned repair_steps(const run *r)
+{
+    const kvi_ring *ring = c1_cluster_ring(&r->cluster);
+    bool damaged = false;
+    uint32_t spaces;
+    uint64_t bytes;
+
+    for (unsigned i = 0; i < r->plan.machines; i++)
+        damaged = damaged || r->cluster.machines[i].rotten;
+    if (!damaged || r->plan.slow_disks == 0 || !ring)
+        return 0;
+    (void)kvi_ring_spaces(ring, &spaces);
+    bytes = (uint64_t)spaces * c1_tiny.block_bytes << kvi_ring_bits(ring);
+    return (unsigned)(bytes * PAGE_PASSES * (C1_S / CALM_STEP_NS) / r->plan.disk_rate);
+}
+
 /* Checks that the ring settles in a limited time, in whatever state the faults have left it. */
 static bool settle(run *r)
 {
@@ -244,7 +263,7 @@ static bool settle(run *r)
 
     if (!r->plan.changes)
         return true;
-    steps += disk_steps(r);
+    steps += disk_steps(r) + repair_steps(r);
     c1_changes_end(&r->changes);
     for (unsigned i = 0; i < steps; i++) {
         if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
