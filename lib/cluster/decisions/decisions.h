@@ -134,7 +134,8 @@ struct kvi_decisions {
     uint64_t plan, plan_epoch;
     uint64_t log_blocked_at; /* the earliest time to log again which member a plan waits for */
     uint64_t ask_adopted_at; /* next time to ask if all members have this node's document */
-    int adopt_err;           /* result of this node's last attempt to adopt a document */
+    uint64_t adopt_tried_at; /* when this node last tried to adopt a document */
+    int adopt_err;           /* the result of that attempt, while it is reported (own_disk.c) */
     struct {
         int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
         uint64_t sync, sync_seen_at; /* id of the running sync or 0, and when it was first seen */

@@ -8,6 +8,10 @@
  *    That newcomer could not store the document with the abort, and would act on the old one. So it
  *    stops trusting its document (replica/cut_off.h) before it first reports the error. It resumes
  *    when the error is over and no newer document waits to be written.
+ * 3. The failed write of a document is reported for KVI_OWN_DISK_REFUSED_NS. A member that has the
+ *    document sends it again sooner, which renews the error. If no member has it, only the next
+ *    proposal finds it, and a lasting error would keep the driver from making one. A newcomer keeps
+ *    its error (2), because the voters propose the end of its plan.
  */
 #include "cluster/decisions/impl.h"
 
@@ -33,4 +37,7 @@ void kvi_own_disk_check(kvi_decisions *d)
     d->cluster->may_be_abandoned =
         self && kvi_ring_is_newcomer(d->cluster->ring, self) &&
         (d->disk.err || d->adopt_err || (d->cluster->may_be_abandoned && d->local->next));
+    if (!d->cluster->may_be_abandoned &&
+        d->cluster->now_ns - d->adopt_tried_at >= KVI_OWN_DISK_REFUSED_NS)
+        d->adopt_err = KV_OK;
 }

@@ -137,6 +137,7 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
     uint64_t epoch = d->cluster->ring ? kvi_ring_epoch(d->cluster->ring) : 0;
 
     d->adopt_err = err;
+    d->adopt_tried_at = d->cluster->now_ns;
     if (p->epoch != 0 && p->foreign) {
         end(d, KV_ECONFLICT);
         return;

@@ -219,3 +219,46 @@ Test(decisions_advance, any_voter_goes_on)
         end();
     }
 }
+
+/* The voters decide on an abort, but only its proposer learns that, and its full disk refuses the
+ * sync of the document. So no member sends that document again when the disk has space. */
+Test(decisions_advance, unwritten_document_blocks_no_plan_when_the_disk_works_again)
+{
+    const kvi_sim_fs_faults full = {
+        .error = KV_ENOSPC, .copies_on_write = true, .error_ppm[KVI_SIM_CALL_SYNC] = 1000000};
+    const kvi_decisions *d;
+    kvi_wire_step more;
+    unsigned voter;
+    planning p;
+
+    begin_four();
+    voter = driver();
+    d = &n->m[voter].node->decisions;
+    more = weight(0, 200);
+    moving.stuck = true;
+    plan(&p, 0, &more);
+    OK(wait_for(&p));
+    run(2000);
+    step_of(&p, NULL);
+    p.ask.plan.what = KVI_WIRE_PLAN_ABORT;
+    p.ask.plan.plan = kvi_ring_plan_id(d->cluster->ring);
+    ask_begin(&p, voter, KVI_PLAN_REQUEST_CHANGE, 2000);
+    for (unsigned ms = 0; !kvi_propose_is_busy(d) || !d->proposal.sent || d->votes_unsynced; ms++) {
+        cr_assert_lt(ms, 2000, "the abort is not proposed");
+        run(1);
+    }
+    kvi_sim_fs_set_faults(n->m[voter].env.fs, &full);
+    run(5);
+    cr_assert_eq(d->adopt_err, KV_EIO);
+    for (unsigned i = 0; i < 4; i++)
+        n->net.cuts[voter * 4 + i] = true;
+    cr_assert_neq(wait_for(&p), KV_OK);
+    run(8000);
+    memset(n->net.cuts, 0, sizeof *n->net.cuts * 16);
+    kvi_sim_fs_set_faults(n->m[voter].env.fs, NULL);
+    moving.stuck = false;
+    run(20000);
+    for (unsigned i = 0; i < 4; i++)
+        cr_assert(phase(n->m[i].node->cluster.ring) == 0 && weight_of(i, 0) == 100, "node %u", i);
+    end();
+}
