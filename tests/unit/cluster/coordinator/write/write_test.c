@@ -136,6 +136,38 @@ Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
 }
 
 /* A put that was repeated after an uncertain outcome leaves equal siblings. */
+/* The origin is no primary, and cannot reach the third one. Returns the hints that it keeps. */
+static uint64_t miss_a_primary(bool cut_off)
+{
+    kvt_cluster *cl = kvt_cluster_new(4, 5, 3, NULL);
+    unsigned nodes[16], origin;
+    uint64_t hints;
+    cl_request q;
+
+    cl_preflist(cl, "key", 3, nodes);
+    origin = nodes[4];
+    cl->cut[origin][nodes[2]] = true;
+    put(cl, &q, "key", "value");
+    q.r.flags = KV_PRIMARIES_ONLY;
+    cr_assert_eq(kvt_cluster_call(cl, origin, &q), KV_OK, "%s", q.r.detail);
+    cl_isolate(cl, origin, cut_off);
+    cl->cut[origin][nodes[2]] = true;
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    hints = kvi_hints_kept_for(&cl->nodes[origin].r->replica.hints, nodes[2] + 1);
+    cl_isolate(cl, origin, false);
+    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+    return hints;
+}
+
+Test(coordinator_write, to_primaries_only_leaves_a_hint_at_its_origin_if_no_primary_can_keep_it)
+{
+    cr_assert_eq(miss_a_primary(false), 0);
+    cr_assert_eq(miss_a_primary(true), 1);
+}
+
 Test(coordinator_write, over_equal_siblings_is_taken)
 {
     kvt_cluster *cl = kvt_cluster_new(5, 3, 3, NULL);
