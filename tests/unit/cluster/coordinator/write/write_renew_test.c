@@ -190,6 +190,7 @@ static void collect_before_renewal(void)
     removal.key = kvi_buf_slice(&physical);
     fx->port.ops->write(&fx->port, &write);
     begin_generation();
+    cl_set_generation(t.cl, t.nodes[3], "key", 1); /* a removal needs every possible holder */
     cr_assert_eq(cl_await(t.cl, &t.q), KV_EUNCERTAIN, "%s", t.q.r.detail);
     kvt_cluster_run_ns(t.cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(t.cl, 1, t.q.r.key, "value"), 0);
