@@ -528,8 +528,26 @@ static void deleted(kvi_store_write *w)
     }
 }
 
+/* Keeps the partitions of the owners for which this node has hints. */
+static void spare_hinted(kvi_orphans *s)
+{
+    const kvi_ring *ring = cluster_of(s)->ring;
+
+    for (kvi_orphan *o = s->batch.entries + s->batch.next; o < s->batch.entries + s->batch.count;
+         o++) {
+        uint64_t nodes[KVI_RING_N_MAX];
+        unsigned placement = kvi_ring_space_of(ring, o->space)->placement;
+        unsigned count = kvi_ring_primaries(ring, o->partition, placement, nodes);
+
+        for (unsigned k = 0; k < count; k++)
+            o->stays = o->stays || kvi_hints_kept_for(&s->replica->hints, nodes[k]) > 0;
+    }
+}
+
 static void run_deleting(kvi_orphans *s)
 {
+    if (kvi_hints_kept_for(&s->replica->hints, 0) > 0)
+        spare_hinted(s);
     if (s->batch.next == s->batch.count)
         end_batch(s);
     else

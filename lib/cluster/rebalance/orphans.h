@@ -21,8 +21,8 @@
  *    outdated versions differ, and are sent, in every comparison.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
- * keeps as a fallback replica are compared like all others. Once every owner has them, they are not
- * needed any more, and their hints refer to nothing.
+ * keeps as a fallback replica are compared like all others. But a partition stays while one of its
+ * owners has hints here: a comparison also finds the objects that the owner has failed to sync.
  *
  * Only replication uses this module. It runs on the node's owner thread.
  */

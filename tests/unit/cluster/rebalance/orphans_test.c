@@ -101,6 +101,31 @@ Test(rebalance_orphans, data_stays_that_an_owner_has_refused)
     expect_refused_data_stays(KV_ENOSPC);
 }
 
+/* The owner has written its copy, so a comparison finds no difference. */
+Test(rebalance_orphans, copy_with_a_hint_stays_while_its_owner_cannot_sync)
+{
+    kvt_cluster *cl = kvt_cluster_new(1, 4, 3, NULL);
+    unsigned nodes[KVI_RING_LIST_MAX];
+    cl_request q;
+
+    cl->compares = true;
+    cl_preflist(cl, "key", 3, nodes);
+    kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_SYNC, 0, SIZE_MAX, KV_EIO);
+    cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", "value");
+    q.r.w = KV_ALL;
+    OK(kvt_cluster_call(cl, nodes[1], &q));
+    cl_isolate(cl, nodes[0], true); /* so that a scan begins in spite of the hint */
+    kvt_cluster_run_ns(cl, 2 * KVI_ORPHANS_PERIOD_NS);
+    cl_isolate(cl, nodes[0], false);
+    kvt_cluster_run_ns(cl, 3 * KVI_ORPHANS_PERIOD_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 4);
+    kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_SYNC, 0, 0, KV_OK);
+    kvt_cluster_run_ns(cl, 2 * KVI_ORPHANS_PERIOD_NS);
+    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
+    cl_request_deinit(&q);
+    kvt_cluster_free(cl);
+}
+
 /* Lets node 0 refuse one of this many reads, for a minute at most. Returns whether the leaving node
  * has sent all its data by then. */
 static bool leaves_although_refused(kvt_change *c, size_t one_in)
