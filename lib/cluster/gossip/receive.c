@@ -148,10 +148,11 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
 
     switch (m->kind) {
     case KVI_GOSSIP_PING:
-        answer_ping(g, m, to, port);
-        break;
     case KVI_GOSSIP_PONG:
-        take_pong(g, m, to->slot, port);
+        if (m->kind == KVI_GOSSIP_PING)
+            answer_ping(g, m, to, port);
+        else
+            take_pong(g, m, to->slot, port);
         if (fresh && g->fetches == 0)
             fetch(g, to->slot, port);
         break;
