@@ -1,0 +1,71 @@
+/*
+ * A commit in memory: its bytes (commit_format.h), which never change, and what this node knows of
+ * it. It is charged to the memory budget. Its references belong to the node's owner thread.
+ */
+#ifndef KVI_COMMITS_COMMIT_H
+#define KVI_COMMITS_COMMIT_H
+
+#include "cluster/commits/commit_format.h"
+#include "system/base/budget.h"
+#include "system/base/hash.h"
+#include "system/base/list.h"
+
+typedef struct kvi_commit {
+    kvi_list link; /* in a list of kvi_copy */
+    kvi_commit_summary summary;
+    kvi_slice entries;
+    uint32_t op_count;
+    uint32_t refs;
+    bool decided;
+    bool stored; /* this node's log has it at its offset */
+    kvi_buf bytes;
+    kvi_budget *budget;
+} kvi_commit;
+
+/** Makes a commit with one reference, which takes over the memory of bytes, also after a failure.
+ *  KV_ECORRUPT, KV_EFORMAT, KV_ENOMEM. */
+int kvi_commit_take(kvi_budget *budget, kvi_buf *bytes, kvi_commit **out) KVI_NODISCARD;
+/** Like kvi_commit_take(), but copies the bytes. */
+int kvi_commit_new(const kvi_mem *mem, kvi_budget *budget, kvi_slice bytes, kvi_commit **out)
+    KVI_NODISCARD;
+/** Makes a commit without entries. */
+int kvi_commit_new_empty(const kvi_mem *mem, kvi_budget *budget, const kvi_commit_summary *s,
+                         kvi_commit **out) KVI_NODISCARD;
+
+/** Replaces the reference in *held. Either commit may be NULL. */
+void kvi_commit_hold(kvi_commit **held, kvi_commit *c);
+
+/** Returns the bytes of the commit without its entries, which are a valid commit, too. */
+static inline kvi_slice kvi_commit_without_entries(const kvi_commit *c)
+{
+    return kvi_slice_of(c->bytes.data + c->entries.len, c->bytes.len - c->entries.len);
+}
+
+/** Returns the position of an offset of the log. An era that follows a restore repeats the offsets
+ *  of lost commits, but not their positions. So no context of a lost value matches a later one. */
+static inline uint64_t kvi_commit_position(uint64_t era, uint64_t offset)
+{
+    return (era ? kvi_mix64(era) >> 1 : 0) + offset;
+}
+
+/** Returns the offset of a node's slot in `slots`, or slots.len if it has none. */
+size_t kvi_commit_find_slot(kvi_slice slots, uint64_t node);
+/** Returns the value of a node's slot; 0 if it has none. */
+uint64_t kvi_commit_slot(kvi_slice slots, uint64_t node);
+
+/** The intervals of kvi_commit_summary.expiries while a commit is made. */
+typedef struct kvi_expiries {
+    size_t count;
+    uint8_t bytes[(KVI_COMMIT_SPANS_MAX + 1) * KVI_COMMIT_SPAN_LEN];
+} kvi_expiries;
+
+/** Begins with the intervals of the previous commit that end after time_ms. */
+void kvi_expiries_init(kvi_expiries *x, kvi_slice previous, int64_t time_ms);
+/** Makes the intervals cover a time. If they are too many, the two closest ones are merged. */
+void kvi_expiries_add(kvi_expiries *x, int64_t expires_ms);
+
+/** Returns the time from which a reader needs a newer commit, or INT64_MAX. That is the next
+ *  expiry. If it is known only by an interval that has begun, it is slack_ms after this commit. */
+int64_t kvi_commit_outdated_ms(const kvi_commit_summary *s, int64_t slack_ms);
+
+#endif

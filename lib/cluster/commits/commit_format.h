@@ -1,0 +1,173 @@
+/*
+ * The bytes of requests and commits, in messages and on disk, and the records of the commit log
+ * (commit_log.h). Fixed-width numbers are little-endian. A varint is LEB128, and a string is its
+ * length as a varint, followed by its bytes.
+ *
+ *   operation  kind u8, number varint (two's complement), key string, value string
+ *   request    id u64, base u64, its operations as one string
+ *   entry      id u64, result u8, length u32, and that many bytes. The result is 0, an error code
+ *              without its sign, or KVI_ENTRY_VALIDATE. With 0 the bytes are operations, otherwise
+ *              the error detail.
+ *   commit     the entries, the summary, the length of the summary u32
+ *   summary    version u8, then the fields of kvi_commit_summary in their order, as u64 each,
+ *              except: synced u8, slots and expiries as strings
+ *   page       operations of the kind KVI_OP_PUT, in the order of their keys
+ *
+ * A request has its conditions before its writes. Entries and pages have only puts, deletes and
+ * range deletes, and their values end with a *version*, u64: the position of the put in the log.
+ * The copy stores them like that, under the physical keys of a standalone store with the byte
+ * KVI_KEYSPACE_SERIAL before them.
+ *
+ * The keyspace KVI_KEYSPACE_COMMITS has these records:
+ *
+ *   'c', start u64 big-endian  a commit. That at the end of the last applied one is only accepted.
+ *   's'  the state of the copy: version u8; the offset below which the log is deleted, u64; the key
+ *        at which a transfer continues as a string, empty if the copy is whole; the last applied
+ *        commit without its entries, as a string
+ *   'v'  the vote: version u8, restored u8, then the other fields of kvi_vote_record as u64 each
+ */
+#ifndef KVI_COMMITS_COMMIT_FORMAT_H
+#define KVI_COMMITS_COMMIT_FORMAT_H
+
+#include "cluster/paxos/acceptor.h"
+#include "engine/lsm/keyspace.h"
+#include "system/base/field.h"
+
+#define KVI_COMMIT_FORMAT     1u
+#define KVI_COMMIT_RECORD     'c'
+#define KVI_COMMIT_STATE      's'
+#define KVI_COMMIT_VOTE       'v'
+#define KVI_COMMIT_RECORD_LEN 10u /* bytes of the key of a commit */
+#define KVI_COMMIT_SLOT_LEN   16u /* a node id, and the value of its slot */
+#define KVI_COMMIT_SPAN_LEN   16u /* the first and the last time of an interval */
+#define KVI_COMMIT_SPANS_MAX  16u
+#define KVI_ENTRY_HEAD_LEN    13u
+/* The sequencer could not tell whether the reads of the request still hold. */
+#define KVI_ENTRY_VALIDATE    255u
+
+enum kvi_op_kind {
+    KVI_OP_PUT = 1, /* number: the expiry as kvi_lsm_expiry_after() returns it, or 0 */
+    KVI_OP_DELETE,
+    KVI_OP_DELETE_RANGE, /* value: the end of the range, exclusive */
+    KVI_OP_ADD,          /* value: the delta u64. number: as in a put, for a new key */
+    KVI_OP_TOUCH,        /* number: as in a put */
+    KVI_OP_IF_ABSENT,
+    KVI_OP_IF_PRESENT,
+    KVI_OP_IF_VERSION,  /* number: the version of the key; 0: it has no value */
+    KVI_OP_IF_KEYSPACE, /* the key, which exists as long as a keyspace does, has a value */
+    KVI_OP_IF_UNCHANGED, /* since the base, nothing has changed from the key to below the value */
+    KVI_OP_IF_BEFORE,    /* the commit's time is below the number, at which a read value expires */
+    KVI_OP_NEEDED        /* the request is accepted on a full disk, too */
+};
+
+typedef struct kvi_commit_op {
+    uint8_t kind; /* enum kvi_op_kind */
+    int64_t number;
+    kvi_slice key, value;
+} kvi_commit_op;
+
+typedef struct kvi_commit_request {
+    uint64_t id;
+    uint64_t base; /* the position in the log at which its reads were made or validated */
+    kvi_slice ops;
+} kvi_commit_request;
+
+typedef struct kvi_commit_entry {
+    uint64_t id;
+    uint8_t result;
+    kvi_slice body;
+} kvi_commit_entry;
+
+/** All that a node needs of its last commit, once it has applied the entries. */
+typedef struct kvi_commit_summary {
+    uint64_t number;       /* from 1; 0: the state of a new cluster */
+    uint64_t id, previous; /* random, and the id of the commit before */
+    uint64_t era;          /* the ballot counter of the last recovery; 0: there was none */
+    uint64_t start, end;   /* its offsets in the log; `end` is the `start` of the next one */
+    uint64_t keep;         /* every member has durably applied the log up to this offset */
+    uint64_t epoch;        /* of the ring under which it was first proposed */
+    /* The time by which values expire. It never goes back, and is ahead of the wall clock by the
+     * offset. */
+    int64_t time_ms, offset_ms;
+    bool synced;        /* the voters have write-ahead logs */
+    kvi_slice slots;    /* for each member that has written, what its next request must follow */
+    kvi_slice expiries; /* ascending intervals that cover each expiry after time_ms */
+} kvi_commit_summary;
+
+typedef struct kvi_state_record {
+    uint64_t trimmed;
+    kvi_slice cursor, last;
+} kvi_state_record;
+
+typedef struct kvi_vote_record {
+    bool restored;
+    /* Of the session that wrote it: the node id, a hash of the cluster's UUID, kvi_lsm_copy(). */
+    uint64_t node, cluster, copy;
+    kvi_paxos_ballot promised, accepted;
+    uint64_t number, id; /* of the accepted commit */
+} kvi_vote_record;
+
+/* The functions that append return KV_OK or KV_ENOMEM. Those that read the next item return false
+ * at the end of the bytes, and for a malformed item, which also sets r->why. */
+
+/** Appends an operation. version: 0, or what is appended to the value. */
+int kvi_commit_op_append(kvi_buf *out, const kvi_commit_op *op, uint64_t version) KVI_NODISCARD;
+bool kvi_commit_op_next(kvi_field_reader *r, kvi_commit_op *op) KVI_NODISCARD;
+int kvi_commit_request_append(kvi_buf *out, const kvi_commit_request *q) KVI_NODISCARD;
+bool kvi_commit_request_next(kvi_field_reader *r, kvi_commit_request *q) KVI_NODISCARD;
+bool kvi_commit_entry_next(kvi_field_reader *r, kvi_commit_entry *e) KVI_NODISCARD;
+int kvi_commit_string_append(kvi_buf *out, kvi_slice string) KVI_NODISCARD;
+
+/** Completes a commit whose entries are in out. */
+int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s) KVI_NODISCARD;
+
+/* The outputs of the next functions borrow from the bytes. They return KV_ECORRUPT or KV_EFORMAT
+ * for bytes that they cannot take. */
+
+/** Decodes a commit, and checks its summary but not its entries. */
+int kvi_commit_decode(kvi_slice bytes, kvi_commit_summary *s, kvi_slice *entries) KVI_NODISCARD;
+int kvi_state_record_decode(kvi_slice bytes, kvi_state_record *out) KVI_NODISCARD;
+int kvi_vote_record_decode(kvi_slice bytes, kvi_vote_record *out) KVI_NODISCARD;
+
+/** Check that a copy can apply the entries of a commit, or a page, and count the operations. */
+int kvi_commit_check_entries(kvi_slice entries, uint32_t *count) KVI_NODISCARD;
+int kvi_commit_check_page(kvi_slice page, uint32_t *count) KVI_NODISCARD;
+/** Checks that the sequencer can evaluate these requests. */
+int kvi_commit_check_requests(kvi_slice requests) KVI_NODISCARD;
+
+/** These two replace the contents of out. */
+int kvi_state_record_encode(const kvi_state_record *record, kvi_buf *out) KVI_NODISCARD;
+int kvi_vote_record_encode(const kvi_vote_record *record, kvi_buf *out) KVI_NODISCARD;
+
+/** Writes the key of the commit that begins at an offset. */
+static inline kvi_slice kvi_commit_key(uint8_t key[KVI_COMMIT_RECORD_LEN], uint64_t start)
+{
+    key[0] = KVI_KEYSPACE_COMMITS;
+    key[1] = KVI_COMMIT_RECORD;
+    kvi_put_be64(key + 2, start);
+    return kvi_slice_of(key, KVI_COMMIT_RECORD_LEN);
+}
+
+static inline kvi_slice kvi_commit_state_key(void)
+{
+    static const uint8_t key[] = {KVI_KEYSPACE_COMMITS, KVI_COMMIT_STATE};
+
+    return kvi_slice_of(key, sizeof key);
+}
+
+static inline kvi_slice kvi_commit_vote_key(void)
+{
+    static const uint8_t key[] = {KVI_KEYSPACE_COMMITS, KVI_COMMIT_VOTE};
+
+    return kvi_slice_of(key, sizeof key);
+}
+
+/** Returns the first physical key of the copy or, with `end`, the first one after it. */
+static inline kvi_slice kvi_commit_copy_bound(bool end)
+{
+    static const uint8_t bounds[] = {KVI_KEYSPACE_SERIAL, KVI_KEYSPACE_SERIAL + 1};
+
+    return kvi_slice_of(&bounds[end], 1);
+}
+
+#endif

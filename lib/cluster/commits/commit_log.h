@@ -1,0 +1,170 @@
+/*
+ * The commit log of a KV_SERIALIZABLE cluster: state machine replication by Paxos, with one commit
+ * in flight. Each member applies the log to a *copy* of all data, and reads that like a standalone
+ * store. A *commit* has an *entry* for each of its requests: the result, and plain writes.
+ *
+ *  1. Order. The *head* is one register, whose value is the last commit. Its voters are the
+ *     primaries of the first partition, with the joint quorums of strong keyspaces. A *sequencer*
+ *     holds a ballot, and proposes the commit after the one that it has applied (sequencer.c).
+ *  2. Copies. A member applies only decided commits, in order, each as one write (copy.c).
+ *  3. The gate. A member accepts a commit only if its copy is whole and has the previous one. The
+ *     sync of that vote covers the copy. So a majority has all commits on disk (acceptor.c).
+ *  4. Requests. The sequencer evaluates conditions, additions and reads, and the outcome is an
+ *     entry, even a refusal. No answer is sent: the *origin* finds the entry when it applies it.
+ *  5. Exactly once, in order. Each commit has a *slot* for each member, with the id of its last
+ *     request. A request names the value that it follows, and is admitted only while the slot has
+ *     that. So it can be resent freely, and one that its origin has given up cannot take effect
+ *     after a later one (admission.c).
+ *  6. Transactions. A request names the ranges that it has read, and their position in the log. The
+ *     sequencer checks them against its recent writes (recent.h). If that proves nothing, its
+ *     entry sends the request back, and the origin validates it on its own copy. An origin that has
+ *     lost a conflict goes first on that key (priority.h).
+ *  7. Reads. The calls of an origin form one queue. A read gets a *view* of the copy immediately
+ *     before the next write of that queue is applied, which was sent after the read began. Without
+ *     such a write it needs a *barrier*: it waits until the copy has the last commit that a quorum
+ *     has applied or accepted (origin.c, barrier.c).
+ *  8. No election. Origins send to the holder of the highest ballot. If that is unreachable or
+ *     makes no progress, they take over themselves. Two sequencers are slow, but safe.
+ *  9. Time. Values expire by the time of the last commit, so all copies agree. A read that follows
+ *     an expiry commits an empty request first, and so does an idle cluster.
+ * 10. Catching up. A member fetches missing commits from any other. If they were deleted, it
+ *     deletes its copy, and a *transfer* fetches it page by page (follow.c, donor.c). Pages also
+ *     replace keys that the disk has damaged.
+ * 11. Ring changes. Votes count only in the voter's own epoch. A plan begins when its newcomers
+ *     have copies, and advances when each member has applied a commit of its epoch.
+ * 12. Recovery. A *restored* member may have forgotten votes, and its copy may belong to an
+ *     abandoned history. Its votes do not count, and it serves nothing, until it has decided a
+ *     commit itself. If restores or losses leave no majority, a sequencer needs the promises of all
+ *     members, and continues from the furthest copy. Each recovery begins an *era*, and copies
+ *     follow the highest era.
+ * 13. Full disks. The log and the copies may use the reserve of disk space. The sequencer refuses
+ *     puts while a member that keeps up is low on space, so deletes always find some.
+ *
+ * All functions run on the node's owner thread, unless their comments say otherwise.
+ */
+#ifndef KVI_COMMITS_COMMIT_LOG_H
+#define KVI_COMMITS_COMMIT_LOG_H
+
+#include <stdatomic.h>
+
+#include "cluster/port/cluster.h"
+#include "cluster/storage/storage.h"
+
+typedef struct kvi_commit_log kvi_commit_log;
+
+/** Returns the bytes of the largest commit that a member with this limit for values takes. */
+static inline size_t kvi_commit_bytes_max(size_t value_max)
+{
+    return value_max + value_max / 2 + ((size_t)512 << 10);
+}
+
+/** The limit for the commits in one answer to a member that catches up, and for its page. */
+#define KVI_COMMIT_FETCH_MAX ((size_t)2 << 20)
+
+/** One state of the copy. It is reference-counted, and any thread may release it. */
+typedef struct kvi_commit_view {
+    kvi_lsm_snapshot snapshot;
+    uint64_t position; /* it has the writes before this position of the log */
+    /* private */
+    _Atomic uint32_t refs;
+    kvi_lsm *lsm;
+    const kvi_mem *mem;
+} kvi_commit_view;
+
+/** Drops a reference. view may be NULL. */
+void kvi_commit_view_unref(kvi_commit_view *view);
+
+enum kvi_commit_call_kind {
+    KVI_COMMIT_READ,  /* gets a view that has every write acknowledged before the call */
+    KVI_COMMIT_WRITE, /* commits a request */
+    KVI_COMMIT_FOLLOW /* only waits for the earlier calls of this node */
+};
+
+/** A call in the queue of the origin. It belongs to the caller, who zeroes it and sets the first
+ *  fields. It stays in place, like the bytes of `ops`, until `done` has begun. */
+typedef struct kvi_commit_call {
+    enum kvi_commit_call_kind kind;
+    uint64_t timeout_ns; /* counts from the beginning, or from the end of an earlier write */
+    kvi_slice ops;       /* commit_format.h */
+    uint32_t op_count;
+    bool changes;    /* some of the operations write, so the outcome can be uncertain */
+    bool wants_view; /* a write that is refused gets the view in which that happened */
+    uint64_t base;   /* kvi_commit_view.position of the reads in `ops` */
+    /* Compares those reads with the latest state of the copy: KV_OK, KV_ECONFLICT, or the error of
+     * a read. Runs in a job. */
+    int (*validate)(struct kvi_commit_call *call);
+    /* Any thread may set this, and then calls kvi_commit_log_cancel_due() on the owner thread. The
+     * call then ends with KV_ECANCELED, unless it was sent. */
+    atomic_bool canceled;
+    void (*done)(struct kvi_commit_call *call);
+
+    /* The outcome. */
+    int err;
+    char detail[KVI_ERROR_DETAIL_MAX];
+    kvi_commit_view *view; /* NULL, or a reference for the caller */
+    uint64_t version;      /* of the first write if that is a put; otherwise 0 */
+    int64_t sum;           /* its value, if that is a number */
+    bool synced;           /* a majority has the commit on disk */
+
+    /* private */
+    kvi_list link;
+    uint64_t id, after;
+    uint64_t begun_ns;
+    int64_t begun_ms;
+    uint64_t target; /* a read: 1 + the number of the commit that its barrier has found; 0: none */
+    uint8_t validations;
+    bool chained;  /* it is among the requests that the present sequencer was sent */
+    bool sent;     /* a sequencer may still admit it */
+    bool returned; /* the sequencer has sent it back for validation */
+} kvi_commit_call;
+
+typedef struct kvi_commit_log_config {
+    kvi_cluster *cluster; /* all pointers are borrowed */
+    kvi_effects *effects;
+    kvi_storage *storage;
+    kvi_budget *budget;
+    bool read_only; /* reads take the copy as it is, and nothing is sent or written */
+    bool salvaged;  /* a salvage may have dropped data from this directory */
+} kvi_commit_log_config;
+
+/** Reads the records of the log, and gives the engine its time. May wait for the disk. KV_EIO,
+ *  KV_EFORMAT, KV_ECORRUPT, KV_ENOMEM. */
+int kvi_commit_log_open(const kvi_commit_log_config *config, kvi_commit_log **out) KVI_NODISCARD;
+/** Ends all calls, and begins no further work. */
+void kvi_commit_log_stop(kvi_commit_log *log);
+/** Frees a log that was stopped, once the storage is idle. log may be NULL. */
+void kvi_commit_log_close(kvi_commit_log *log);
+
+/** Does the work that is possible now. Receiving and beginning only prepare it. */
+void kvi_commit_log_tick(kvi_commit_log *log);
+/** Returns when the tick is due, monotonic ns. */
+uint64_t kvi_commit_log_deadline(const kvi_commit_log *log);
+void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
+
+/** Queues a call. `done` may run inside this function. */
+void kvi_commit_log_begin(kvi_commit_log *log, kvi_commit_call *call);
+void kvi_commit_log_cancel_due(kvi_commit_log *log);
+
+/** Returns a number that is even while the copy is whole, and changes when that begins or ends. Any
+ *  thread. */
+uint64_t kvi_commit_log_generation(const kvi_commit_log *log);
+
+/** Returns whether this member lets a plan begin or advance (11). Requires a ring. */
+bool kvi_commit_log_allows_plan(const kvi_commit_log *log);
+
+/** Fetches the keys that this node cannot read in a range, both inclusive, and writes the log's own
+ *  records again. Calls done once, later. Only one repair runs at a time. KV_ENOMEM. */
+int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
+                        void (*done)(void *user, int err), void *user) KVI_NODISCARD;
+
+typedef struct kvi_commit_log_stats {
+    uint64_t applied;   /* the number of the last commit that the copy has */
+    uint64_t behind;    /* decided commits that it is known to lack */
+    bool serves;        /* the copy is whole, and not that of a restored member */
+    uint64_t sequencer; /* the node that holds the highest known ballot; 0: none */
+    uint64_t copied_bytes, timeouts;
+} kvi_commit_log_stats;
+
+kvi_commit_log_stats kvi_commit_log_stats_of(const kvi_commit_log *log);
+
+#endif

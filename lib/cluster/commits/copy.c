@@ -1,0 +1,384 @@
+/*
+ * This node's copy: applies decided commits and the pages of a transfer (commit_log.h, 2 and 10).
+ *
+ * One write runs at a time. It is atomic, and includes the state record. So after a crash the copy
+ * is at some earlier commit, or at some earlier page of its transfer.
+ */
+#include "cluster/commits/impl.h"
+
+#define AHEAD_MAX     64u
+#define AHEAD_DIVISOR 16u /* the part of the memory budget for proposed commits */
+#define LOG_MIN       ((uint64_t)4 << 20)
+#define PUTS_KEPT     ((size_t)64 << 10)
+#define RETRY_NS      (100 * KVI_MS_NS)
+/* More than the commits that a salvage can have lost, so that no later put repeats a version. */
+#define SALVAGE_GAP   (UINT64_C(1) << 40)
+
+/* --- opening ---------------------------------------------------------------------------------- */
+
+/** Gives a copy that may lack keys a head of its own. No log continues that, and in a recovery any
+ *  other copy is further. So the copy survives only if it is the last one. */
+static int leave_history(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+    kvi_commit_summary s = *kvi_commits_head(log);
+    kvi_commit *own = NULL;
+    int err;
+
+    s.number = 1;
+    s.era = s.epoch = 0;
+    s.id = kvi_rng_next(&log->cluster->rng) | 1;
+    s.start = s.end = s.end + SALVAGE_GAP;
+    err = kvi_commit_new_empty(log->mem, log->budget, &s, &own);
+    if (err)
+        return err;
+    kvi_commit_hold(&y->head, NULL);
+    y->head = own;
+    y->dirty = true;
+    return KV_OK;
+}
+
+static int load(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+    kvi_state_record record;
+    int err = kvi_storage_get(log->lsm, kvi_commit_state_key(), false, &y->record);
+
+    if (!err)
+        err = kvi_state_record_decode(kvi_buf_slice(&y->record), &record);
+    if (!err)
+        err = kvi_commit_new(log->mem, log->budget, record.last, &y->head);
+    if (err)
+        return err;
+    y->trimmed = record.trimmed;
+    return kvi_buf_set(&y->cursor, record.cursor.data, record.cursor.len);
+}
+
+static void give_time(kvi_commit_log *log, const kvi_commit_summary *s)
+{
+    kvi_lsm_give_time(log->lsm, s->time_ms > 0 ? s->time_ms : 1, s->offset_ms);
+}
+
+int kvi_copy_open(kvi_commit_log *log, bool salvaged, bool *unreadable)
+{
+    kvi_copy *y = &log->copy;
+    int err = load(log);
+
+    *unreadable = err == KV_ECORRUPT;
+    if (err == KV_ENOTFOUND || *unreadable)
+        err = kvi_commit_new_empty(log->mem, log->budget, &(kvi_commit_summary){.number = 0},
+                                   &y->head);
+    if (!err && (salvaged || *unreadable))
+        err = leave_history(log);
+    if (err)
+        return err;
+    atomic_init(&y->generation, y->cursor.len > 0);
+    give_time(log, kvi_commits_head(log));
+    return KV_OK;
+}
+
+/* --- commits that wait ------------------------------------------------------------------------ */
+
+static void drop(kvi_commit *c)
+{
+    kvi_list_remove(&c->link);
+    kvi_commit_hold(&c, NULL);
+}
+
+static void drop_proposed(kvi_copy *y, kvi_commit *c)
+{
+    y->ahead_bytes -= c->bytes.len;
+    y->ahead_count--;
+    drop(c);
+}
+
+static void drop_all(kvi_copy *y)
+{
+    KVI_LIST_EACH_SAFE(l, &y->fetched)
+        drop(KVI_CONTAINER_OF(l, kvi_commit, link));
+    KVI_LIST_EACH_SAFE(l, &y->ahead)
+        drop_proposed(y, KVI_CONTAINER_OF(l, kvi_commit, link));
+}
+
+void kvi_copy_close(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+
+    drop_all(y);
+    kvi_commit_hold(&y->head, NULL);
+    kvi_buf_deinit(&y->cursor);
+    kvi_buf_deinit(&y->puts);
+    kvi_buf_deinit(&y->record);
+    kvi_buf_deinit(&y->next_cursor);
+}
+
+kvi_commit *kvi_copy_find(const kvi_commit_log *log, uint64_t id)
+{
+    for (kvi_list *l = log->copy.ahead.prev; l != &log->copy.ahead; l = l->prev)
+        if (KVI_CONTAINER_OF(l, kvi_commit, link)->summary.id == id)
+            return KVI_CONTAINER_OF(l, kvi_commit, link);
+    return NULL;
+}
+
+void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c)
+{
+    kvi_copy *y = &log->copy;
+
+    if (!kvi_list_empty(&c->link) || !kvi_commits_is_whole(log))
+        return;
+    /* The last two stay, because a proposal is what tells that the one before it is decided. */
+    while (y->ahead_count >= AHEAD_MAX ||
+           (y->ahead_count > 1 && y->ahead_bytes > log->budget->limit / AHEAD_DIVISOR))
+        drop_proposed(y, KVI_LIST_FIRST(&y->ahead, kvi_commit, link));
+    c->refs++;
+    kvi_list_push_back(&y->ahead, &c->link);
+    y->ahead_bytes += c->bytes.len;
+    y->ahead_count++;
+}
+
+void kvi_copy_add_fetched(kvi_commit_log *log, kvi_commit *c)
+{
+    c->refs++;
+    kvi_list_push_back(&log->copy.fetched, &c->link);
+}
+
+void kvi_copy_learn(kvi_commit_log *log, uint64_t node, uint64_t era, uint64_t number, uint64_t id)
+{
+    kvi_copy *y = &log->copy;
+    kvi_commit *voted = log->acceptor.voted;
+
+    y->verified |= id == kvi_commits_head(log)->id;
+    if (!kvi_commits_precedes(era, number, y->known_era, y->known)) {
+        y->known_era = era;
+        y->known = number;
+        y->known_at = node;
+    }
+    if (voted && voted->summary.id == id && voted->summary.previous == kvi_commits_head(log)->id)
+        kvi_copy_add_proposed(log, voted);
+    for (kvi_commit *c; (c = kvi_copy_find(log, id)) && !c->decided; id = c->summary.previous)
+        c->decided = true;
+}
+
+static bool follows(const kvi_commit *c, const kvi_commit_summary *head)
+{
+    return c->summary.previous == head->id && c->summary.number == head->number + 1 &&
+           c->summary.start == head->end;
+}
+
+kvi_commit *kvi_copy_next(kvi_commit_log *log)
+{
+    const kvi_commit_summary *head = kvi_commits_head(log);
+    kvi_copy *y = &log->copy;
+
+    KVI_LIST_EACH_SAFE(l, &y->fetched) {
+        kvi_commit *c = KVI_CONTAINER_OF(l, kvi_commit, link);
+
+        if (follows(c, head))
+            return c;
+        drop(c);
+    }
+    KVI_LIST_EACH_SAFE(l, &y->ahead) {
+        kvi_commit *c = KVI_CONTAINER_OF(l, kvi_commit, link);
+
+        if (c->decided && follows(c, head))
+            return c;
+        if (c->summary.number <= head->number && c->summary.era <= head->era)
+            drop_proposed(y, c);
+    }
+    return NULL;
+}
+
+/* --- writing ---------------------------------------------------------------------------------- */
+
+static void add(kvi_copy *y, kvi_slice key, kvi_slice value, bool remove, int64_t expires_ms)
+{
+    kvi_store_put put = {.key = key, .value = value, .remove = remove, .expires_ms = expires_ms};
+
+    memcpy(y->puts.data + y->puts.len, &put, sizeof put);
+    y->puts.len += sizeof put;
+}
+
+static void add_ops(kvi_copy *y, kvi_slice ops)
+{
+    kvi_field_reader r = kvi_field_reader_of(ops);
+    kvi_commit_op op;
+
+    while (kvi_commit_op_next(&r, &op))
+        add(y, op.key, op.value, op.kind != KVI_OP_PUT, op.kind == KVI_OP_PUT ? op.number : 0);
+}
+
+/** Makes the state that was written the current one. */
+static void advance(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+    bool was_whole = atomic_load(&y->generation) % 2 == 0;
+
+    kvi_commit_hold(&y->head, y->next);
+    kvi_buf_swap(&y->cursor, &y->next_cursor);
+    y->trimmed = y->next_trimmed;
+    y->dirty = false;
+    y->applied_ns = log->cluster->now_ns;
+    y->verified |= y->writing != KVI_COPY_PAGE;
+    if (y->writing == KVI_COPY_RESET) {
+        drop_all(y);
+        y->known_era = y->head->summary.era;
+        y->known = y->head->summary.number;
+        kvi_calls_skipped(log);
+    } else if (y->writing == KVI_COPY_COMMIT) {
+        kvi_calls_applied(log, y->head, y->write.seq - y->write.count + 1);
+    }
+    if (!was_whole && y->cursor.len == 0)
+        kvi_effects_log(log->effects, KV_LOG_INFO, "copy.transferred",
+                        kvi_log_number("commit", y->head->summary.number));
+}
+
+static void end_write(kvi_commit_log *log, int err)
+{
+    kvi_copy *y = &log->copy;
+
+    if (err && y->writing != KVI_COPY_COMMIT)
+        y->page_err = err;
+    if (err) {
+        y->retry_ns = log->cluster->now_ns + RETRY_NS;
+        give_time(log, kvi_commits_head(log));
+    } else {
+        advance(log);
+    }
+    if (y->has_before)
+        kvi_lsm_snapshot_drop_brief(log->lsm, &y->before);
+    y->has_before = false;
+    y->writing = KVI_COPY_IDLE;
+    if (atomic_load(&y->generation) % 2 != (y->cursor.len > 0))
+        atomic_fetch_add(&y->generation, 1);
+    kvi_commit_hold(&y->next, NULL);
+    if (y->puts.cap > PUTS_KEPT)
+        kvi_buf_deinit(&y->puts);
+    kvi_commits_due(log, 0);
+}
+
+static void written(kvi_store_write *w)
+{
+    end_write(KVI_CONTAINER_OF(w, kvi_commit_log, copy.write), w->err);
+}
+
+/** Prepares a write of up to `count` changes besides the log's records. Returns false if that has
+ *  failed, which ends the write. */
+static bool begin_write(kvi_commit_log *log, enum kvi_copy_write what, kvi_commit *next,
+                        kvi_slice cursor, size_t count)
+{
+    kvi_copy *y = &log->copy;
+    kvi_state_record record = {y->next_trimmed, cursor, kvi_commit_without_entries(next)};
+    int err = kvi_state_record_encode(&record, &y->record);
+
+    y->writing = what;
+    kvi_commit_hold(&y->next, next);
+    kvi_buf_clear(&y->puts);
+    if (!err)
+        err = kvi_buf_set(&y->next_cursor, cursor.data, cursor.len);
+    if (!err)
+        err = kvi_buf_reserve(&y->puts, (count + 3) * sizeof(kvi_store_put));
+    if (err)
+        end_write(log, err);
+    return !err;
+}
+
+static void submit_write(kvi_commit_log *log, bool needed)
+{
+    kvi_copy *y = &log->copy;
+
+    add(y, kvi_commit_state_key(), kvi_buf_slice(&y->record), false, 0);
+    y->write = (kvi_store_write){.puts = (const void *)y->puts.data,
+                                 .count = (uint32_t)(y->puts.len / sizeof(kvi_store_put)),
+                                 .needed = needed,
+                                 .for_client = true,
+                                 .done = written};
+    /* Before the write, so that whoever sees its values also sees its time. */
+    give_time(log, &y->next->summary);
+    log->effects->ops->write(log->effects, &y->write);
+}
+
+/** Returns the offset below which the log is deleted with a commit. The log keeps what some member
+ *  lacks, as long as that is cheaper than a transfer. It is deleted in steps, because each step
+ *  leaves a range tombstone. */
+static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
+{
+    uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64, limit = LOG_MIN;
+    uint64_t below = kvi_min_u64(s->keep, s->start);
+
+    if (s->start < trimmed + step)
+        return trimmed;
+    if (below < trimmed + step && s->start > trimmed + 2 * step) {
+        limit = kvi_storage_disk_is_low(log->storage) ? step
+                                                      : kvi_max_u64(limit, kvi_lsm_size(log->lsm) / 4);
+        below = s->start - kvi_min_u64(s->start, limit);
+    }
+    return below < trimmed + step ? trimmed : below;
+}
+
+static void apply(kvi_commit_log *log, kvi_commit *c)
+{
+    kvi_copy *y = &log->copy;
+    kvi_field_reader r = kvi_field_reader_of(c->entries);
+    kvi_commit_entry e;
+
+    y->next_trimmed = trim_offset(log, &c->summary);
+    if (!begin_write(log, KVI_COPY_COMMIT, c, kvi_buf_slice(&y->cursor), c->op_count))
+        return;
+    while (kvi_commit_entry_next(&r, &e))
+        if (e.result == 0)
+            add_ops(y, e.body);
+    if (!c->stored)
+        add(y, kvi_commit_key(y->keys[0], c->summary.start), kvi_buf_slice(&c->bytes), false, 0);
+    if (y->next_trimmed > y->trimmed)
+        add(y, kvi_commit_key(y->keys[1], y->trimmed), kvi_commit_key(y->keys[2], y->next_trimmed),
+            true, 0);
+    y->has_before = log->origin.viewers > 0;
+    if (y->has_before)
+        kvi_lsm_snapshot_take_keeping(log->lsm, &y->before);
+    submit_write(log, true);
+}
+
+void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last)
+{
+    kvi_copy *y = &log->copy;
+
+    if (atomic_load(&y->generation) % 2 == 0)
+        atomic_fetch_add(&y->generation, 1);
+    y->next_trimmed = last->summary.end;
+    if (!begin_write(log, KVI_COPY_RESET, last, kvi_commit_copy_bound(false), 0))
+        return;
+    add(y, kvi_commit_copy_bound(false), kvi_commit_copy_bound(true), true, 0);
+    add(y, kvi_commit_key(y->keys[1], 0), kvi_commit_key(y->keys[2], UINT64_MAX), true, 0);
+    submit_write(log, true);
+}
+
+void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor)
+{
+    kvi_copy *y = &log->copy;
+    uint32_t count;
+    int err = kvi_commit_check_page(page, &count);
+
+    y->next_trimmed = y->trimmed;
+    if (err) {
+        end_write(log, err);
+    } else if (begin_write(log, KVI_COPY_PAGE, y->head, cursor, count)) {
+        add_ops(y, page);
+        submit_write(log, y->cursor.len == 0);
+    }
+}
+
+void kvi_copy_tick(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+    kvi_commit *c;
+
+    if (y->writing || kvi_lsm_is_broken(log->lsm))
+        return;
+    c = kvi_copy_next(log);
+    if ((!c && !y->dirty) || !kvi_commits_reached(log, y->retry_ns))
+        return;
+    if (c)
+        apply(log, c);
+    else
+        kvi_copy_write_page(log, kvi_slice_of(NULL, 0), kvi_buf_slice(&y->cursor));
+}

@@ -1,0 +1,353 @@
+/*
+ * The state of the commit log, and what its files offer each other. The numbers in parentheses are
+ * the rules of commit_log.h.
+ *
+ * Messages and completions only change this state, and ask for a tick. The ticks act on it, so no
+ * file calls back into one that has called it.
+ */
+#ifndef KVI_COMMITS_IMPL_H
+#define KVI_COMMITS_IMPL_H
+
+#include "cluster/commits/admission.h"
+#include "cluster/commits/commit_log.h"
+#include "cluster/storage/job.h"
+#include "cluster/strong/electorate.h"
+#include "system/base/retry.h"
+
+/** What a member has said of itself, and its part in the sequencer's round. */
+typedef struct kvi_commit_member {
+    uint64_t node;
+    uint64_t synced_end, heard_ns;
+    bool full, unlogged, partial;
+    bool granted;  /* it has granted the request of this round */
+    bool trusted;  /* and was not restored then */
+    bool promised; /* it has promised the sequencer's ballot, when it was restored */
+} kvi_commit_member;
+
+enum kvi_copy_write { KVI_COPY_IDLE, KVI_COPY_COMMIT, KVI_COPY_PAGE, KVI_COPY_RESET, KVI_COPY_MEND };
+
+typedef struct kvi_copy {
+    kvi_commit *head; /* the last applied commit, possibly without its entries */
+    uint64_t trimmed; /* the log is deleted below this offset */
+    kvi_buf cursor;   /* the key at which the transfer continues; empty: the copy is whole */
+    bool dirty;       /* the state record has to be written again */
+    bool verified;    /* in this session, the head was found to be in the cluster's history */
+    uint64_t applied_ns;
+    uint64_t known_era, known; /* the furthest commit that is known to be decided */
+    uint64_t known_at;         /* a member that has it */
+    kvi_list fetched;          /* decided commits, in their order */
+    kvi_list ahead;            /* proposed commits, in the order of their arrival */
+    size_t ahead_bytes;
+    unsigned ahead_count;
+    _Atomic uint64_t generation;
+    /* The write in progress, and the state that it leads to. */
+    enum kvi_copy_write writing;
+    kvi_store_write write;
+    kvi_buf puts, record, next_cursor;
+    kvi_commit *next;
+    uint64_t next_trimmed;
+    uint8_t keys[3][KVI_COMMIT_RECORD_LEN];
+    kvi_lsm_snapshot before; /* keeps the states within the commit, for views */
+    bool has_before;
+    int page_err; /* the last error in writing a page */
+    uint64_t retry_ns;
+} kvi_copy;
+
+/** A PREPARE or an ACCEPT. */
+typedef struct kvi_vote_request {
+    uint64_t id; /* 0: there is none */
+    kvi_paxos_ballot ballot;
+    kvi_commit *commit; /* NULL: a PREPARE */
+} kvi_vote_request;
+
+typedef struct kvi_acceptor {
+    /* Its promise is the highest ballot that this node has heard of, and may be above the stored
+     * one, because raising a promise is always safe. */
+    kvi_vote_record vote;
+    kvi_commit *voted;
+    uint64_t promised_ns;     /* when the promise last rose */
+    uint64_t voted_ns;        /* when the last commit was accepted */
+    uint64_t synced_number;   /* of the last accepted commit that is on disk */
+    uint64_t synced_end, end; /* the end of the head at the last sync, and at the running one */
+    kvi_vote_request asked, storing;
+    bool dirty, busy;
+    uint64_t retry_ns;
+    kvi_store_write write;
+    kvi_store_sync sync;
+    kvi_store_put puts[2];
+    kvi_buf record;
+    uint8_t key[KVI_COMMIT_RECORD_LEN];
+} kvi_acceptor;
+
+enum kvi_sequencer_state {
+    KVI_SEQUENCER_IDLE,
+    KVI_SEQUENCER_PREPARING,
+    KVI_SEQUENCER_PREPARED, /* it has the promises, and catches up with the furthest copy */
+    KVI_SEQUENCER_LEADING,
+    KVI_SEQUENCER_PROPOSING
+};
+
+typedef struct kvi_sequencer {
+    enum kvi_sequencer_state state;
+    kvi_paxos_ballot ballot;
+    bool wanted;     /* an origin needs this node to take over */
+    bool begins_era; /* the ballot is that of a recovery, and becomes the era of its commits */
+    bool recovers;   /* all members have promised it, because there is no trusted quorum */
+    bool leaderless; /* the last attempt has found that a recovery is needed */
+    uint64_t round, round_ns;
+    kvi_retry resend;
+    unsigned failures;
+    uint64_t pause_ns; /* how long a new ballot of another node is left alone */
+    /* The furthest copy that the promises of trusted members have shown, and the furthest whole one
+     * of any member. Each has the highest vote for the commit that follows it. */
+    struct kvi_furthest {
+        uint64_t node;
+        kvi_wire_copy_state state;
+        kvi_commit *accepted;
+        kvi_paxos_ballot ballot;
+    } trusted, any;
+    kvi_commit *proposal;
+    /* Making commits. */
+    kvi_admission admission;
+    kvi_list arrived; /* submissions that the admission does not have yet */
+    size_t queued_bytes;
+    bool has_work, forced, building, built;
+    int build_err;
+    uint64_t built_for; /* the counter of the ballot */
+    uint64_t made_id, made_ns, refreshed_ns;
+    kvi_storage_job job;
+    char full[96];
+} kvi_sequencer;
+
+typedef struct kvi_barrier {
+    uint64_t id; /* 0: none runs */
+    uint64_t calls_before, number;
+    uint32_t answered; /* bits of the voters */
+    kvi_retry resend;
+} kvi_barrier;
+
+typedef struct kvi_origin {
+    kvi_list calls;
+    kvi_list *unsent; /* the first call that sending has not passed yet, or &calls */
+    uint64_t first_id, next_id, sent_id;
+    uint32_t viewers;     /* calls that may need a view */
+    uint32_t unbarred;    /* reads without a target */
+    uint32_t chained;     /* requests that the present sequencer was sent */
+    size_t chained_bytes; /* their size */
+    uint64_t tail;        /* the id of the last of them */
+    kvi_paxos_ballot sent_to;
+    uint64_t progress_ns; /* when an own request was last applied */
+    uint64_t waits_ns;    /* since when the chained requests have waited; 0: they do not */
+    uint64_t stalled_ns;  /* since when the sequencer is to blame for that */
+    uint64_t latency_ns;  /* the usual wait */
+    uint64_t submit_id;   /* of the last message */
+    unsigned takeovers;
+    kvi_retry resend;
+    uint64_t timeout_ns; /* no call times out before this */
+    uint64_t blocked_ns; /* since when the first read has waited for a commit; 0: it does not */
+    uint64_t timeouts;
+    kvi_commit_call pulse; /* an empty request, for when any new commit is needed */
+    bool pulsing;
+    kvi_commit_call *validating;
+    uint64_t validated_generation;
+    kvi_storage_job job;
+    kvi_buf requests;
+} kvi_origin;
+
+typedef struct kvi_follower {
+    uint64_t id, donor; /* of the FETCH that is awaited; id 0: none is */
+    uint64_t due_ns;    /* its timeout, or the earliest time of the next one */
+    uint64_t asked_after; /* the id of the head when it was sent */
+    uint64_t poll_ns, behind_ns;
+    unsigned failures, misses;
+    uint64_t source; /* a member whose copy counts although it may be restored */
+    bool insists;    /* a copy that is not in the history of the source is given up */
+    bool continues;  /* the last answer has brought something, so ask the same donor again */
+    kvi_commit *reset; /* a transfer has to begin at this commit */
+    bool has_page, page_mends;
+    kvi_buf page, page_next;
+    uint64_t page_number;
+    uint64_t copied_bytes;
+    struct {
+        void (*done)(void *user, int err); /* NULL: no repair runs */
+        void *user;
+        kvi_buf from, to; /* what is left; `from` is empty at the end */
+        kvi_storage_job job;
+        int err;
+    } mend;
+    unsigned donations; /* FETCH requests of others that jobs are answering */
+} kvi_follower;
+
+struct kvi_commit_log {
+    kvi_cluster *cluster;
+    kvi_effects *effects;
+    kvi_storage *storage;
+    kvi_budget *budget;
+    const kvi_mem *mem;
+    kvi_lsm *lsm;
+    bool read_only, stopped;
+    bool node_restored; /* kvi_cluster.restored at the last tick */
+    uint64_t due_ns, last_id;
+    void (*receive)(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
+    /* Of the ring's epoch, unless there is no ring, or no memory. */
+    kvi_electorate voters;
+    uint64_t epoch_ns;
+    kvi_commit_member *members; /* without those that are lost or missed */
+    uint32_t member_count;
+    kvi_copy copy;
+    kvi_acceptor acceptor;
+    kvi_sequencer sequencer;
+    kvi_barrier barrier;
+    kvi_origin origin;
+    kvi_follower follower;
+};
+
+/** Asks for a tick at a time; 0: at once. */
+static inline void kvi_commits_due(kvi_commit_log *log, uint64_t at_ns)
+{
+    log->due_ns = kvi_min_u64(log->due_ns, at_ns);
+}
+
+/** Returns whether a time has come, and otherwise asks for a tick then. */
+static inline bool kvi_commits_reached(kvi_commit_log *log, uint64_t at_ns)
+{
+    if (at_ns > log->cluster->now_ns)
+        kvi_commits_due(log, at_ns);
+    return at_ns <= log->cluster->now_ns;
+}
+
+static inline uint64_t kvi_commits_new_id(kvi_commit_log *log)
+{
+    log->last_id = log->last_id % (KVI_BACKGROUND_ID - 1) + 1;
+    return log->last_id;
+}
+
+static inline void kvi_commits_send(kvi_commit_log *log, uint64_t node, const kvi_wire_message *m)
+{
+    if (node == log->cluster->self)
+        log->receive(log, node, m);
+    else
+        log->effects->ops->send(log->effects, node, m);
+}
+
+static inline const kvi_commit_summary *kvi_commits_head(const kvi_commit_log *log)
+{
+    return &log->copy.head->summary;
+}
+
+static inline bool kvi_commits_is_whole(const kvi_commit_log *log)
+{
+    return log->copy.cursor.len == 0 && log->copy.writing != KVI_COPY_RESET;
+}
+
+/** Returns whether the first commit, by era and number, comes before the second. */
+static inline bool kvi_commits_precedes(uint64_t era, uint64_t number, uint64_t era2,
+                                        uint64_t number2)
+{
+    return era < era2 || (era == era2 && number < number2);
+}
+
+static inline bool kvi_commits_is_behind(const kvi_commit_log *log)
+{
+    const kvi_commit_summary *head = kvi_commits_head(log);
+
+    return kvi_commits_precedes(head->era, head->number, log->copy.known_era, log->copy.known);
+}
+
+/* members.c */
+
+/** Follows a new ring. Returns true if the epoch has changed. */
+bool kvi_members_update(kvi_commit_log *log);
+/** Returns whether this node takes part in the protocol now. */
+bool kvi_members_ready(const kvi_commit_log *log);
+kvi_commit_member *kvi_members_find(const kvi_commit_log *log, uint64_t node);
+/** Returns the bit of a voter, or 0. */
+uint32_t kvi_members_bit(const kvi_commit_log *log, uint64_t node);
+/** Returns whether these are majorities of all voters, including the lost ones. */
+bool kvi_members_are_majority(const kvi_commit_log *log, uint32_t voters);
+/** Returns whether the voters that are not lost are a majority. */
+bool kvi_members_have_majority(const kvi_commit_log *log);
+bool kvi_members_is_reachable(const kvi_commit_log *log, uint64_t node);
+bool kvi_members_quorum_is_reachable(const kvi_commit_log *log);
+/** Returns the longest round trip to a reachable voter. */
+uint64_t kvi_members_round_trip_ns(const kvi_commit_log *log);
+/** Returns this node's account of itself. */
+kvi_wire_copy_state kvi_members_own_state(const kvi_commit_log *log);
+
+/* copy.c */
+
+int kvi_copy_open(kvi_commit_log *log, bool salvaged, bool *unreadable) KVI_NODISCARD;
+void kvi_copy_close(kvi_commit_log *log);
+/** Returns the proposed commit with this id, or NULL. */
+kvi_commit *kvi_copy_find(const kvi_commit_log *log, uint64_t id);
+void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c);
+void kvi_copy_add_fetched(kvi_commit_log *log, kvi_commit *c);
+/** Notes that a member has applied a commit, which is therefore decided. */
+void kvi_copy_learn(kvi_commit_log *log, uint64_t node, uint64_t era, uint64_t number, uint64_t id);
+/** Returns the decided commit that follows the head, or NULL. */
+kvi_commit *kvi_copy_next(kvi_commit_log *log);
+/** Applies the next commit, if there is one. */
+void kvi_copy_tick(kvi_commit_log *log);
+/** These two begin a write, and require that none runs. The page stays in place until it ends. */
+void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last);
+void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor);
+
+/* acceptor.c */
+
+int kvi_acceptor_open(kvi_commit_log *log, bool *salvaged) KVI_NODISCARD;
+/** Loads the accepted commit, once the copy is open. */
+int kvi_acceptor_load_commit(kvi_commit_log *log) KVI_NODISCARD;
+void kvi_acceptor_close(kvi_commit_log *log);
+/** Takes note of what a member has said of itself. */
+void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_state *state);
+void kvi_acceptor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_head *m);
+/** Sends the state of this node, without granting anything. */
+void kvi_acceptor_refuse(kvi_commit_log *log, uint64_t to, uint64_t id);
+void kvi_acceptor_set_restored(kvi_commit_log *log, bool restored);
+void kvi_acceptor_tick(kvi_commit_log *log);
+
+/* sequencer.c and maker.c */
+
+void kvi_sequencer_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_head_answer *m);
+void kvi_sequencer_step_down(kvi_commit_log *log);
+void kvi_sequencer_tick(kvi_commit_log *log);
+void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit *m);
+/** Works on the commit after the head. Returns it with a reference when it is made, or NULL. */
+kvi_commit *kvi_maker_tick(kvi_commit_log *log);
+/** Drops the waiting requests, unless a job is using them. */
+void kvi_maker_clear(kvi_commit_log *log);
+
+/* calls.c, barrier.c and origin.c */
+
+static inline kvi_commit_call *kvi_calls_first(const kvi_commit_log *log)
+{
+    const kvi_list *calls = &log->origin.calls;
+
+    return kvi_list_empty(calls) ? NULL : KVI_LIST_FIRST(calls, kvi_commit_call, link);
+}
+
+/** Ends a call. An error takes this thread's error detail. */
+void kvi_calls_end(kvi_commit_log *log, kvi_commit_call *call, int err);
+/** Ends a call that cannot go on: with KV_EUNCERTAIN if it may still take effect, else with err. */
+void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err);
+/** Forgets what was sent, so that the requests are sent again from the present slot on. */
+void kvi_calls_unchain(kvi_commit_log *log);
+/** Ends the first call, a read, with the view in *shared, or else with a new one of the head. */
+void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_view **shared);
+/** Ends the calls that a commit has decided, right after it was written with sequences from
+ *  first_seq on. */
+void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_seq);
+/** Ends the calls whose outcome this node will not learn, because it skips commits. */
+void kvi_calls_skipped(kvi_commit_log *log);
+void kvi_barrier_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_head_answer *m);
+/** Returns true if reads need an own commit, because a barrier does not get its quorum. */
+bool kvi_barrier_tick(kvi_commit_log *log);
+void kvi_origin_tick(kvi_commit_log *log);
+
+/* follow.c and donor.c */
+
+void kvi_follower_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fetched *m);
+void kvi_follower_tick(kvi_commit_log *log);
+void kvi_donor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fetch *m);
+
+#endif

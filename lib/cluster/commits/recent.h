@@ -1,0 +1,53 @@
+/*
+ * The recent writes of a sequencer: the last write of each key, and the deleted ranges, from some
+ * offset of the log on. They decide whether the reads of a transaction still hold, and overlay the
+ * copy with the commit that is being made. When they are full, they are cleared between two
+ * commits. That only makes some origins validate on their own copies.
+ *
+ * Used by one thread at a time: the one that makes the commit.
+ */
+#ifndef KVI_COMMITS_RECENT_H
+#define KVI_COMMITS_RECENT_H
+
+#include "cluster/commits/commit_format.h"
+#include "system/base/key_map.h"
+
+#define KVI_RECENT_RANGES_MAX 64u
+
+typedef struct kvi_recent {
+    kvi_key_pool pool;
+    kvi_key_map keys; /* note: the offset of the write. value: its expiry, or empty for a delete */
+    struct kvi_recent_range {
+        kvi_slice from, to;
+        uint64_t offset;
+    } ranges[KVI_RECENT_RANGES_MAX];
+    unsigned range_count;
+    uint64_t since; /* it has all writes from this offset on, unless it is full */
+    bool full;      /* it lacks a write, so no further request can be judged */
+} kvi_recent;
+
+/** bytes: the limit for its memory. Does not allocate. */
+void kvi_recent_init(kvi_recent *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes);
+void kvi_recent_deinit(kvi_recent *r);
+void kvi_recent_clear(kvi_recent *r, uint64_t since);
+
+/** Adds a put, a delete or a range delete, or sets `full`. */
+void kvi_recent_add(kvi_recent *r, const kvi_commit_op *op, uint64_t offset);
+
+enum kvi_recent_found {
+    KVI_RECENT_UNCHANGED,
+    KVI_RECENT_CHANGED, /* a key has a value that is newer than the offset */
+    /* Keys were deleted, or their new values have expired. That is a change only if they had values
+     * at the offset. */
+    KVI_RECENT_DELETED
+};
+
+/** Searches the keys from <= key < to for writes from an offset on, which is not below `since`.
+ *  Unless they are unchanged, *key is one that was written, valid until the next call. */
+enum kvi_recent_found kvi_recent_find_change(const kvi_recent *r, kvi_slice from, kvi_slice to,
+                                             uint64_t offset, int64_t now_ms, kvi_slice *key);
+
+/** Returns the offset of the last put, delete or range delete of a key; 0: there is none. */
+uint64_t kvi_recent_last_write(const kvi_recent *r, kvi_slice key);
+
+#endif
