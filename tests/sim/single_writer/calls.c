@@ -12,7 +12,8 @@
 
 void kvt_program_fail(kvt_program *p, const kvt_call *c, const char *format, ...)
 {
-    static const char *const KINDS[] = {"standalone", "siblings", "last write wins", "strong"};
+    static const char *const KINDS[] = {"standalone", "siblings", "last write wins",
+                                        "strong", [KVT_SERIALIZABLE] = "serializable"};
     const kvt_stage *s = p->stage;
     char what[512];
     va_list args;

@@ -142,9 +142,10 @@ static inline bool kvt_one_in(kvt_program *p, size_t n)
     return kvt_draw(p, n) == 0;
 }
 
-static inline bool kvt_is_cluster(const kvt_program *p)
+/** Returns whether the store partitions its keys by their hashes. */
+static inline bool kvt_is_hashed(const kvt_program *p)
 {
-    return p->stage->kind != KVT_STANDALONE;
+    return p->stage->kind != KVT_STANDALONE && p->stage->kind != KVT_SERIALIZABLE;
 }
 
 static inline kv *kvt_space_of(const kvt_program *p, size_t slot)

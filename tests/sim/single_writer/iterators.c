@@ -94,7 +94,7 @@ static kvt_call *begin_move(kvt_program *p, kvt_cursor *w, bool reverse, const c
     c->only_reads = true;
     if (c->expected)
         return c;
-    if (!kvt_is_cluster(p) || w->in_copy)
+    if (!kvt_is_hashed(p) || w->in_copy)
         c->state = w->state;
     else if (!w->moved || reverse != w->reverse)
         w->state = c->state;
@@ -182,7 +182,7 @@ static void open_cursor(kvt_program *p, kvt_cursor *w)
                   s.low, s.high, snapshot ? ", at a snapshot" : ""))
         return;
     w->span = s;
-    w->unordered = s.wide && kvt_is_cluster(p);
+    w->unordered = s.wide && kvt_is_hashed(p);
     w->on_snapshot = snapshot != NULL;
     w->state = snapshot ? snapshot->state : p->h.writes;
     w->reverse = !w->unordered && kvt_one_in(p, 3);
@@ -217,7 +217,7 @@ void kvt_program_scan(kvt_program *p, kv *db, unsigned space)
     kvt_cursor w = {.number = KVT_CURSORS, .state = p->h.writes, .in_copy = db != p->spaces[space]};
 
     w.span = (kvt_span){.space = space, .low = space * KVT_KEYS, .high = (space + 1) * KVT_KEYS};
-    w.unordered = kvt_is_cluster(p) && !w.in_copy;
+    w.unordered = kvt_is_hashed(p) && !w.in_copy;
     if (!KVT_CALL(p, KV_OK, kv_iter_open(db, NULL, &w.it), "scan keyspace %u%s", space,
                   w.in_copy ? " of the copy" : ""))
         return;

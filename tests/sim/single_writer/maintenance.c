@@ -1,6 +1,6 @@
 /*
  * The maintenance calls of a program. None of them changes the map, except a load. A dump, and the
- * checkpoint of a standalone store, must have all writes that were made before them.
+ * checkpoint of a store with all keys, must have all writes that were made before them.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -133,7 +133,7 @@ static void checkpoint(kvt_program *p)
     (void)snprintf(dir, sizeof dir, "%scheckpoint-%llu", p->stage->dir,
                    (unsigned long long)p->made);
     if (KVT_CALL(p, p->codes[KVT_ROW_FILES], kv_checkpoint(p->spaces[0], dir), "checkpoint") &&
-        !kvt_is_cluster(p))
+        !kvt_is_hashed(p))
         compare_copy(p, dir);
 }
 

@@ -146,7 +146,9 @@ kv_policy kvt_policy_of(enum kvt_column kind)
 {
     kv_policy policy = KV_POLICY_INIT;
 
-    policy.mode = kind == KVT_STRONG ? KV_STRONG : KV_AP;
+    policy.mode = kind == KVT_SERIALIZABLE ? KV_SERIALIZABLE
+                  : kind == KVT_STRONG     ? KV_STRONG
+                                           : KV_AP;
     policy.conflict = kind == KVT_LAST_WRITE_WINS ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
     return policy;
 }

@@ -12,6 +12,8 @@
  * 4. The seed alone decides which calls are made, because answers are judged only when the program
  *    awaits them.
  * 5. Times to live are whole days, so no value expires.
+ * 6. A node of a KV_SERIALIZABLE cluster must answer like a standalone store. The exception in 2,
+ *    and 3, do not apply to it.
  *
  * LOG=1 prints each call. PENDING=n limits the requests that are not awaited; with 0, a failure
  * is not one of order. One thread, besides that of the callbacks.
@@ -21,8 +23,16 @@
 
 #include <kv.h>
 
-/** The columns of the manual's table. All but the last are kinds of keyspace. */
-enum kvt_column { KVT_STANDALONE, KVT_SIBLINGS, KVT_LAST_WRITE_WINS, KVT_STRONG, KVT_CLIENT };
+/** The columns of the manual's table. All but KVT_CLIENT are kinds of keyspace. KVT_SERIALIZABLE
+ *  shares the column of KVT_STANDALONE. */
+enum kvt_column {
+    KVT_STANDALONE,
+    KVT_SIBLINGS,
+    KVT_LAST_WRITE_WINS,
+    KVT_STRONG,
+    KVT_CLIENT,
+    KVT_SERIALIZABLE
+};
 
 /** The store on which a program runs. */
 typedef struct kvt_stage {

@@ -18,7 +18,7 @@
 
 static bool has_limit(const kvt_program *p)
 {
-    return kvt_is_cluster(p) && p->stage->step;
+    return kvt_is_hashed(p) && p->stage->step;
 }
 
 static bool must_follow(const kvt_call *c, const kvt_call *earlier)

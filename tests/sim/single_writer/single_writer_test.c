@@ -21,6 +21,7 @@
 typedef struct world {
     kv_sim *sim;
     kvt_rng rng;
+    enum kvt_column kind;
     unsigned writer, spare; /* machines; the spare one opens copies */
     kv *stores[NODES_MAX + 1];
 } world;
@@ -34,8 +35,10 @@ static void step(void *user)
 
 static int open_copy(void *user, const char *checkpoint, kv **out)
 {
-    const kv_options o = {.size = sizeof o, .memory = DEFAULT_MEMORY};
     world *w = user;
+    const kv_options o = {.size = sizeof o,
+                          .flags = checkpoint && w->kind == KVT_SERIALIZABLE ? KV_READ_ONLY : 0,
+                          .memory = DEFAULT_MEMORY};
     int err = checkpoint ? kv_sim_restore(w->sim, w->writer, checkpoint, w->spare)
                          : kv_sim_wipe(w->sim, w->spare);
 
@@ -72,7 +75,7 @@ static void open_store(world *w, unsigned machine, const kvt_stage *stage)
     if (stage->kind != KVT_STANDALONE) {
         o.listen = "m";
         o.start = machine ? KV_JOIN : KV_CREATE;
-        o.policy = machine ? NULL : &policy;
+        o.policy = machine && stage->kind != KVT_SERIALIZABLE ? NULL : &policy;
         o.seeds = FOUNDER;
         o.seed_count = machine ? 1 : 0;
         o.flags = stage->client && machine == w->writer ? KV_CLIENT : 0;
@@ -80,9 +83,18 @@ static void open_store(world *w, unsigned machine, const kvt_stage *stage)
     OK(kv_sim_open(w->sim, machine, &o, &w->stores[machine]));
 }
 
+static unsigned draw_nodes(world *w)
+{
+    unsigned least = w->kind == KVT_SERIALIZABLE ? 1 : 3;
+
+    if (w->kind == KVT_STANDALONE)
+        return 1;
+    return least + (unsigned)kvt_rng_below(&w->rng, NODES_MAX - least + 1);
+}
+
 static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
 {
-    world w = {.sim = NULL};
+    world w = {.kind = kind};
     kvt_stage stage = {.kind = kind,
                        .client = client,
                        .mode = seed % 2 ? "stepped with workers" : "stepped",
@@ -96,7 +108,7 @@ static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
     bool passed;
 
     kvt_rng_init(&w.rng, ~seed);
-    nodes = kind == KVT_STANDALONE ? 1 : 3 + (unsigned)kvt_rng_below(&w.rng, NODES_MAX - 2);
+    nodes = draw_nodes(&w);
     w.writer = client ? nodes : (unsigned)kvt_rng_below(&w.rng, nodes);
     w.spare = nodes + client;
     begin_world(&w, seed);
@@ -105,7 +117,7 @@ static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
     kv_sim_run(w.sim, 5 * KVI_SECOND_NS);
     stage.db = w.stores[w.writer];
     (void)snprintf(address, sizeof address, "m%u", w.writer);
-    stage.address = nodes > 3 ? address : NULL;
+    stage.address = nodes > 3 && kind != KVT_SERIALIZABLE ? address : NULL;
     passed = kvt_program_run(&stage, seed, CALLS);
     for (unsigned i = w.spare; i-- > 0;)
         OK(kv_close(w.stores[i]));
@@ -143,6 +155,11 @@ Test(single_writer, a_node_with_last_write_wins_answers_like_a_map)
 Test(single_writer, a_node_with_strong_keys_answers_like_a_map)
 {
     run_seeds(KVT_STRONG, false);
+}
+
+Test(single_writer, a_serializable_node_answers_like_a_standalone_store)
+{
+    run_seeds(KVT_SERIALIZABLE, false);
 }
 
 Test(single_writer, a_client_with_siblings_answers_like_a_map)

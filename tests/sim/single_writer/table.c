@@ -64,6 +64,8 @@ static int read_row(const kvt_stage *stage, const char *line, const char *call)
         kvi_check_failed("the table of " MANUAL " has an unknown row", __FILE__, __LINE__);
     for (unsigned i = 0; i <= KVT_CLIENT; i++)
         cells[i] = take_code(&line);
+    if (stage->kind == KVT_SERIALIZABLE)
+        return cells[KVT_STANDALONE];
     return stage->client && cells[KVT_CLIENT] ? cells[KVT_CLIENT] : cells[stage->kind];
 }
 
