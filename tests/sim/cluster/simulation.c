@@ -4,7 +4,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "sim/sim_cluster.h"
 #include "support/check.h"
+
+#define SETUP_NS (3 * KVI_MS_NS)
 
 static kv_sim *logged; /* the last simulation that was created */
 
@@ -34,6 +37,17 @@ void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count)
     for (unsigned i = 0; i < count; i++)
         OK(kv_close(stores[i]));
     kv_sim_free(sim);
+}
+
+void kvt_use_connections(kv_sim *sim)
+{
+    kvi_sim_links *links = &sim->net.links;
+
+    sim->net.like_tcp = true;
+    OK(kvi_sim_links_shape(links, &(kvi_sim_link_shape){}));
+    for (unsigned from = 0; from < sim->count; from++)
+        for (unsigned to = 0; to < sim->count; to++)
+            kvi_sim_links_set_times(links, from, to, (kvi_sim_link_times){.setup_ns = SETUP_NS});
 }
 
 void kvt_cut_link(kv_sim *sim, unsigned a, unsigned b, bool cut)

@@ -14,6 +14,10 @@ kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);
 /** Closes the first count stores in their order, and frees the simulation. A store may be NULL. */
 void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count);
 
+/** Lets messages travel over connections, whose resets and refusals the senders report, as with TCP
+ *  in a LAN. No store may be open yet. */
+void kvt_use_connections(kv_sim *sim);
+
 /** Cuts the link between two machines in both directions, or restores it. */
 void kvt_cut_link(kv_sim *sim, unsigned a, unsigned b, bool cut);
 

@@ -85,15 +85,17 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     for (unsigned i = 0; i < c->plan->machines; i++)
         seeds[i] = c->machines[i].address;
     policy.n = (uint8_t)c->plan->n;
+    policy.mode = c->plan->serializable ? KV_SERIALIZABLE : KV_AP;
     policy.conflict = c->plan->lww ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
     o.durability = c->plan->durability;
     o.listen = m->address;
     o.seeds = seeds;
-    o.seed_count = c->plan->changes || c->plan->days ? c->plan->machines : 2;
+    o.seed_count =
+        c->plan->changes || c->plan->days || c->plan->serializable ? c->plan->machines : 2;
     o.compression = KV_COMPRESS_NONE;
     if (machine == 0 && !m->renewed)
         o.start = KV_CREATE;
-    if (o.start == KV_CREATE || c->plan->policies)
+    if (o.start == KV_CREATE || c->plan->policies || c->plan->serializable)
         o.policy = &policy;
     o.memory = c->plan->large ? ROOMY_MEMORY : 0;
     if (!c->plan->large && c->opens % 4 == 3)
@@ -107,6 +109,8 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     }
     c1_keys_set(c->sim, machine, &o);
     o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
+    o.flags |= m->open_flags;
+    m->open_flags = 0;
     err = kvi_sim_open_sized(c->sim, machine, &o,
                              c->plan->large          ? &ROOMY
                              : c1_plan_tiny(c->plan) ? &c1_tiny
@@ -132,7 +136,7 @@ static kv_policy strong_policy(const c1_cluster *c)
 {
     kv_policy policy = KV_POLICY_INIT;
 
-    policy.mode = KV_STRONG;
+    policy.mode = c->plan->serializable ? KV_SERIALIZABLE : KV_STRONG;
     policy.n = (uint8_t)c->plan->n;
     return policy;
 }

@@ -38,13 +38,14 @@ typedef struct c1_machine {
     uint64_t down_at;    /* time of the last one */
     uint64_t up_at;      /* when it is to restart */
     int64_t jumped_ms;
-    bool ailing;   /* its disk returns errors */
-    bool full;     /* other files have taken the space of its disk */
-    bool rotten;   /* bits of its tables have flipped, and not all is repaired yet */
-    bool dead;     /* its node never returns; the machine waits for a new one */
-    bool gone;     /* its node knew that it was removed when it went down */
-    bool renewed;  /* its node is not the original one */
-    bool unwarned; /* its disk was reset, and it could reach no member when it started */
+    uint32_t open_flags; /* further kv_options.flags for its next start only */
+    bool ailing;         /* its disk returns errors */
+    bool full;           /* other files have taken the space of its disk */
+    bool rotten;         /* bits of its tables have flipped, and not all is repaired yet */
+    bool dead;           /* its node never returns; the machine waits for a new one */
+    bool gone;           /* its node knew that it was removed when it went down */
+    bool renewed;        /* its node is not the original one */
+    bool unwarned;       /* its disk was reset, and it could reach no member when it started */
 } c1_machine;
 
 typedef struct c1_cluster {

@@ -66,7 +66,8 @@ static void crash(c1_nemesis *n)
     c1_cluster *c = n->cluster;
     unsigned i = any(n);
 
-    if (!c->machines[i].db || c->machines[i].rotten || c1_cluster_up(c) < 2)
+    if (!c->machines[i].db || c->machines[i].rotten ||
+        (c1_cluster_up(c) < 2 && !c->plan->serializable))
         return;
     c1_cluster_kill(c, i, c1_chance(&n->rng, 25));
     c->machines[i].up_at = kv_sim_now(c->sim) + c1_between(&n->rng, 10 * C1_MS, C1_DOWN_MAX);

@@ -2,8 +2,8 @@
  * The nemesis of the swarm: network partitions, crashes, pauses, clock errors, message loss, long
  * and narrow links, and full disks, as the plan allows.
  *
- * At least one machine stays up. Wall clocks stay within C1_JUMP_MAX_MS of each other, so that no
- * last-write-wins stamp is refused forever.
+ * At least one machine stays up, except in a serializable cluster. Wall clocks stay within
+ * C1_JUMP_MAX_MS of each other, so that no last-write-wins stamp is refused forever.
  */
 #ifndef KVT_SIM_C1_NEMESIS_H
 #define KVT_SIM_C1_NEMESIS_H

@@ -84,17 +84,18 @@ typedef struct c1_plan {
      * replicas (lsm/damage.h), so no machine may die permanently: it may have the only other
      * copy. */
     bool unreadable;
-    bool fills;    /* disks are full for a while */
-    bool sweeps;   /* tombstones are collected while the faults go on: collector.h */
-    bool splits;   /* the partitions are split: splits.h */
-    bool calls;    /* nodes make calls on each other: calls.h */
-    bool copies;   /* C1_COPIES */
-    bool changes;  /* the ring changes all the time */
-    bool policies; /* n, r and w change, too: policies.h */
-    bool single;   /* n or w may become 1, so no fault destroys a replica */
-    bool backups;  /* nodes forget: backups.h */
-    bool watches;  /* a client on one more machine watches keys: watches.h */
-    uint32_t days; /* bits of enum c1_day */
+    bool fills;        /* disks are full for a while */
+    bool sweeps;       /* tombstones are collected while the faults go on: collector.h */
+    bool splits;       /* the partitions are split: splits.h */
+    bool calls;        /* nodes make calls on each other: calls.h */
+    bool copies;       /* C1_COPIES */
+    bool changes;      /* the ring changes all the time */
+    bool policies;     /* n, r and w change, too: policies.h */
+    bool single;       /* n or w may become 1, so no fault destroys a replica */
+    bool backups;      /* nodes forget: backups.h */
+    bool watches;      /* a client on one more machine watches keys: watches.h */
+    bool serializable; /* the cluster is KV_SERIALIZABLE: ../serializable/run.h */
+    uint32_t days;     /* bits of enum c1_day */
 } c1_plan;
 
 #define C1_LONGEST (UINT32_C(2) << 20) /* the longest value that any store of the swarm accepts */

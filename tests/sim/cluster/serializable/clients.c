@@ -1,0 +1,346 @@
+/*
+ * Draws the operations of the clients, advances them, and judges their errors; see clients.h.
+ */
+#include <stdarg.h>
+#include <string.h>
+
+#include "sim/cluster/serializable/impl.h"
+#include "system/base/check.h"
+
+#define UNPROVEN_MAX 2u
+#define READS_MAX    4u
+#define HOT_SLOTS    2u
+#define DIGITS_MAX   18u
+
+void c12_clients_report(c12_clients *all, const char *format, ...)
+{
+    va_list args;
+
+    if (all->violation[0])
+        return;
+    va_start(args, format);
+    (void)vsnprintf(all->violation, sizeof all->violation, format, args);
+    va_end(args);
+}
+
+/* --- keys and values -------------------------------------------------------------------------- */
+
+kv_slice c12_key_name(unsigned key)
+{
+    static const char *const NAMES[C12_KEYS + 1] = {"key0", "key1", "key2", "key3",
+                                                    "key4", "key5", "key6"};
+
+    return kvi_slice_of(NAMES[key], strlen(NAMES[key]));
+}
+
+unsigned c12_key_named(kv_slice name)
+{
+    unsigned key = 0;
+
+    while (key < C12_KEYS && !kvi_slice_eq(name, c12_key_name(key)))
+        key++;
+    return key;
+}
+
+int64_t c12_number_of(c12_clients *all, const kv_value *value)
+{
+    char text[DIGITS_MAX + 1] = "", *end;
+    int64_t number;
+
+    if (value->len > 0 && value->len <= DIGITS_MAX)
+        memcpy(text, value->data, value->len);
+    number = strtoll(text, &end, 10);
+    if (number <= 0 || (size_t)(end - text) != value->len)
+        c12_clients_report(all, "a read has returned %zu bytes that no call has written",
+                           value->len);
+    return number;
+}
+
+unsigned c12_draw_slot(c12_client *c)
+{
+    return c12_draw(c, c12_draw(c, 100) < c->all->hot_percent ? HOT_SLOTS : C12_SLOTS);
+}
+
+c12_span c12_draw_span(c12_client *c)
+{
+    unsigned slot = c12_draw_slot(c), key = slot % C12_KEYS;
+    unsigned low = c12_draw(c, key + 1);
+
+    return (c12_span){slot / C12_KEYS, low, key + 1 + c12_draw(c, C12_KEYS - key)};
+}
+
+kv_range c12_range_of(c12_span span)
+{
+    kv_range range = KV_RANGE_INIT;
+
+    if (span.low > 0)
+        range.from = c12_key_name(span.low);
+    if (span.high < C12_KEYS)
+        range.to = c12_key_name(span.high);
+    else
+        range.prefix = kvi_slice_of("key", strlen("key"));
+    return range;
+}
+
+/* --- calls ------------------------------------------------------------------------------------ */
+
+/* The shortest timeouts end a request while its commit is in flight. */
+kv_op c12_draw_op(c12_client *c)
+{
+    static const uint32_t TIMEOUTS_MS[] = {0, 2, 40, 300, 300, 1000, 1000, 2000};
+    kv_op op = {.size = sizeof op, .snapshot = c->snapshot, .txn = c->txn};
+
+    if (!c->all->calm)
+        op.timeout_ms = TIMEOUTS_MS[c12_draw(c, sizeof TIMEOUTS_MS / sizeof *TIMEOUTS_MS)];
+    return op;
+}
+
+void c12_submit(c12_client *c, kv *db, const kv_request *request, kv_done_fn *done)
+{
+    int err = kv_submit(db, request, done, c, NULL);
+
+    c->waiting = true;
+    if (err)
+        done(c, 0, err, NULL);
+}
+
+static bool is_explained(const c12_client *c, int err)
+{
+    const c1_cluster *cluster = c->all->cluster;
+    const c1_plan *plan = cluster->plan;
+    const c1_machine *m = &cluster->machines[c->event.machine];
+    bool writes = (c->event.sets | c->event.adds) != 0;
+
+    switch (err) {
+    case KV_EUNAVAILABLE:
+        return !c->all->calm && (writes || !c->has_read);
+    case KV_EUNCERTAIN:
+        return !c->all->calm && writes;
+    case KV_ECANCELED:
+        return !m->db;
+    case KV_ENOSPC:
+        return plan->fills && writes;
+    case KV_EIO:
+        return m->ailing || plan->unreadable;
+    case KV_ECORRUPT:
+        return plan->rot || plan->unreadable;
+    default:
+        return false;
+    }
+}
+
+bool c12_succeeded(c12_client *c, int err)
+{
+    const c12_event *e = &c->event;
+
+    if (err == KV_OK)
+        return true;
+    c->failed = true;
+    if (c->all->logs)
+        fprintf(stderr, "    %x %s at m%u: %s: %s\n", e->id, e->call, e->machine, kv_strerror(err),
+                kv_error_detail());
+    if (!is_explained(c, err))
+        c12_clients_report(c->all, "%s %x at m%u has failed without cause: %s: %s", e->call, e->id,
+                           e->machine, kv_strerror(err), kv_error_detail());
+    return false;
+}
+
+size_t c12_record(c12_client *c)
+{
+    if (c->event.end == 0)
+        c->event.end = ++c->all->clock;
+    if (c->all->logs) {
+        fprintf(stderr, "%.4f", (double)kv_sim_now(c->all->cluster->sim) / 1e9);
+        c12_event_print(&c->event, stderr);
+    }
+    return c12_history_add(&c->all->history, &c->event);
+}
+
+/* --- operations ------------------------------------------------------------------------------- */
+
+static void begin_transaction(c12_client *c)
+{
+    c->reads_left = c12_draw(c, READS_MAX);
+    (void)c12_succeeded(c, kv_txn_new(c12_store_of(c, 0), &c->txn));
+}
+
+static void take_snapshot(c12_client *c)
+{
+    c->reads_left = 1 + c12_draw(c, READS_MAX);
+    if (!c12_succeeded(c, kv_snapshot(c12_store_of(c, 0), &c->snapshot)))
+        return;
+    c->event.end = ++c->all->clock;
+    c->has_read = true;
+}
+
+static const struct operation {
+    const char *name;
+    void (*begin)(c12_client *c);
+    unsigned weight;
+    bool unproven; /* it writes without a receipt */
+} OPERATIONS[] = {
+    {"transaction", begin_transaction, 30, false}, /* never left out */
+    {"get", c12_get, 20, false},
+    {"iteration", c12_iterate, 10, false},
+    {"snapshot", take_snapshot, 2, false},
+    {"batch", c12_batch, 15, false},
+    {"write", c12_put_or_delete, 10, true},
+    {"conditional write", c12_write_conditionally, 15, true},
+    {"addition", c12_add, 10, true},
+    {"range delete", c12_delete_range, 1, true},
+};
+
+#define OPERATION_COUNT (sizeof OPERATIONS / sizeof *OPERATIONS)
+
+static const struct operation *draw_operation(c12_client *c, unsigned machine)
+{
+    const struct operation *chosen = OPERATIONS;
+    unsigned total = 0;
+
+    for (unsigned i = 0; i < OPERATION_COUNT; i++) {
+        if (c->all->left_out >> i & 1 ||
+            (OPERATIONS[i].unproven && c->all->unproven[machine] >= UNPROVEN_MAX))
+            continue;
+        total += OPERATIONS[i].weight;
+        if (c12_draw(c, total) < OPERATIONS[i].weight)
+            chosen = &OPERATIONS[i];
+    }
+    return chosen;
+}
+
+static void begin_operation(c12_client *c)
+{
+    c12_clients *all = c->all;
+    unsigned machine = c12_draw(c, all->cluster->plan->machines);
+    const c1_machine *m = &all->cluster->machines[machine];
+    const struct operation *operation = draw_operation(c, machine);
+
+    c->operations--;
+    if (!m->strong || m->paused || all->ids == all->ids_max)
+        return;
+    *c = (c12_client){.all = all, .active = true, .operations = c->operations};
+    c->event = (c12_event){.call = operation->name,
+                           .id = ++all->ids,
+                           .machine = machine,
+                           .node = m->node,
+                           .begin = ++all->clock};
+    operation->begin(c);
+}
+
+static void release(c12_client *c)
+{
+    kv_iter_close(c->iterator);
+    kv_txn_free(c->txn);
+    kv_snapshot_free(c->snapshot);
+    kv_batch_free(c->batch);
+    c->iterator = NULL;
+    c->txn = NULL;
+    c->snapshot = NULL;
+    c->batch = NULL;
+}
+
+/* The reads of a transaction must be one state, whether it commits or not. */
+static void record_reads(c12_client *c)
+{
+    if (c->has_read)
+        (void)c12_record(c);
+    c->has_read = false;
+}
+
+static void continue_operation(c12_client *c)
+{
+    if (c->iterator && c->unread.low == c->unread.high) {
+        kv_iter_close(c->iterator);
+        c->iterator = NULL;
+    }
+    if (!c->failed && c->iterator) {
+        c12_read_page(c);
+    } else if (!c->failed && c->reads_left > 0) {
+        c->reads_left--;
+        (c12_draw(c, 3) == 0 ? c12_iterate : c12_get)(c);
+    } else if (!c->failed && c->txn && !c->has_receipt && c12_draw(c, 8) != 0) {
+        record_reads(c);
+        c12_commit(c);
+    } else {
+        record_reads(c);
+        release(c);
+        c->active = false;
+    }
+}
+
+/* Now and then a reader rests, so that its view outlives a fault or a transfer. */
+static uint64_t draw_rest(c12_client *c)
+{
+    bool is_long = c->has_read && c12_draw(c, 100) == 0;
+
+    return kvt_rng_below(&c->all->rng, 1 + (is_long ? 5 * C1_S : c->all->think_ns));
+}
+
+bool c12_clients_step(c12_clients *all)
+{
+    const c1_cluster *cluster = all->cluster;
+    bool busy = false;
+
+    for (c12_client *c = all->clients; c < all->clients + all->count; c++) {
+        busy = busy || c->active || c->operations > 0;
+        if (c->waiting || kv_sim_now(cluster->sim) < c->due_ns)
+            continue;
+        if (c->active && !cluster->machines[c->event.machine].paused)
+            continue_operation(c);
+        if (!c->active && c->operations > 0)
+            begin_operation(c);
+        c->due_ns = kv_sim_now(cluster->sim) + draw_rest(c);
+    }
+    return busy;
+}
+
+void c12_clients_allow(c12_clients *all, unsigned operations)
+{
+    for (unsigned i = 0; i < all->count; i++)
+        all->clients[i].operations = operations;
+}
+
+static void leave_machine(void *user, unsigned machine)
+{
+    c12_clients *all = user;
+    kv_statistics stats = KV_STATISTICS_INIT;
+
+    if (kv_stats(all->cluster->machines[machine].db, &stats) == KV_OK)
+        all->transfers += stats.copied_bytes > 0;
+    for (c12_client *c = all->clients; c < all->clients + all->count; c++)
+        if (c->active && c->event.machine == machine) {
+            release(c);
+            c->failed = true;
+        }
+}
+
+void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned ids_max)
+{
+    const c1_plan *plan = cluster->plan;
+    bool is_narrow = c1_plan_tiny(plan) || plan->links.rate > 0 || plan->slow_disks != 0;
+    kvt_rng *r = &all->rng;
+
+    *all = (c12_clients){.cluster = cluster,
+                         .receipts = calloc(ids_max + 1, sizeof *all->receipts),
+                         .ids_max = ids_max,
+                         .calm = calm,
+                         .logs = kvt_env_u64("LOG", 0) != 0};
+    KVI_ASSERT(all->receipts);
+    kvt_rng_init(r, plan->seed ^ UINT64_C(0x436c69656e74));
+    all->count = (unsigned)c1_between(r, 2, C12_CLIENTS_MAX);
+    all->hot_percent = c1_chance(r, 30) ? 70 : 0;
+    all->padding = is_narrow || c1_chance(r, 30) ? 400 : C12_PADDING_MAX;
+    all->think_ns = c1_chance(r, 60) ? 0 : 10 * C1_MS;
+    for (unsigned i = 1; i < OPERATION_COUNT; i++)
+        all->left_out |= (uint32_t)c1_chance(r, 20) << i;
+    for (unsigned i = 0; i < all->count; i++)
+        all->clients[i].all = all;
+    cluster->before_kill = leave_machine;
+    cluster->before_kill_user = all;
+}
+
+void c12_clients_deinit(c12_clients *all)
+{
+    c12_history_deinit(&all->history);
+    free(all->receipts);
+}

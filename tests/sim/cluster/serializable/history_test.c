@@ -1,0 +1,65 @@
+/*
+ * The check of histories (history.h) must find the known anomalies, and accept their legal twins.
+ */
+#include "sim/cluster/serializable/history.h"
+
+#include <criterion/criterion.h>
+
+enum { X, Y };
+
+#define SEES(slot, value) .equal = 1u << (slot), .seen[slot] = (value)
+#define SETS(slot, value) .sets = 1u << (slot), .written[slot] = (value)
+#define AT(from, to)      .begin = (from), .end = (to)
+
+#define EXPECT(verdict, ...)                                                               \
+    do {                                                                                   \
+        c12_event events[] = {__VA_ARGS__};                                                \
+        const c12_history h = {.events = events, .count = sizeof events / sizeof *events}; \
+                                                                                           \
+        cr_assert_eq(c12_history_check(&h, NULL), (verdict));                              \
+    } while (0)
+
+Test(c12_history, a_read_has_every_write_that_ended_before_it)
+{
+    EXPECT(C12_SERIALIZABLE, {AT(1, 3), SETS(X, 1)}, {AT(2, 4), SEES(X, 0)});
+    EXPECT(C12_VIOLATED, {AT(1, 2), SETS(X, 1)}, {AT(3, 4), SEES(X, 0)});
+    EXPECT(C12_VIOLATED, {AT(3, 4), SETS(X, 1)}, {AT(1, 2), SEES(X, 1)});
+}
+
+Test(c12_history, write_skew_is_found)
+{
+    EXPECT(C12_SERIALIZABLE, {AT(1, 3), SEES(X, 2), SETS(Y, 1)},
+           {AT(2, 4), SEES(Y, 0), SETS(X, 2)});
+    EXPECT(C12_VIOLATED, {AT(1, 3), SEES(X, 0), SETS(Y, 1)}, {AT(2, 4), SEES(Y, 0), SETS(X, 2)});
+}
+
+Test(c12_history, all_readers_see_one_order)
+{
+    EXPECT(C12_VIOLATED, {AT(1, 5), SETS(X, 1)}, {AT(2, 6), SETS(Y, 2)},
+           {AT(3, 7), .equal = 3, .seen = {1, 0}}, {AT(4, 8), .equal = 3, .seen = {0, 2}});
+}
+
+Test(c12_history, a_refusal_needs_a_reason)
+{
+    EXPECT(C12_SERIALIZABLE, {AT(1, 4), SETS(X, 1)}, {AT(2, 3), .unequal = 1u << X});
+    EXPECT(C12_VIOLATED, {AT(3, 4), SETS(X, 1)}, {AT(1, 2), .unequal = 1u << X});
+}
+
+Test(c12_history, an_uncertain_write_takes_effect_once_or_never)
+{
+    const c12_event add = {AT(1, 2), .fate = C12_MAYBE, .adds = 1u << X, .written[X] = 5};
+
+    EXPECT(C12_SERIALIZABLE, add, {AT(3, 4), SEES(X, 0)});
+    EXPECT(C12_SERIALIZABLE, add, {AT(3, 4), SEES(X, 0)}, {AT(5, 6), SEES(X, 5)});
+    EXPECT(C12_VIOLATED, add, {AT(3, 4), SEES(X, 10)});
+    EXPECT(C12_VIOLATED, {AT(1, 2), .fate = C12_NOTHING, SETS(X, 1)}, {AT(3, 4), SEES(X, 1)});
+}
+
+Test(c12_history, an_uncertain_write_precedes_later_writes_of_its_node)
+{
+    for (enum c12_fate fate = C12_LATE; fate <= C12_MAYBE; fate++)
+        for (uint64_t node = 0; node < 2; node++)
+            EXPECT(node == 0 ? C12_VIOLATED : C12_SERIALIZABLE,
+                   {AT(1, 2), .fate = fate, SETS(X, 1)}, {AT(3, 4), .node = node, SETS(Y, 2)},
+                   {AT(5, 6), SEES(X, 0)}, {AT(7, 8), SEES(X, 1)});
+}

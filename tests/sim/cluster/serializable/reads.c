@@ -1,0 +1,215 @@
+/*
+ * The gets and iterations of the clients, and the final reads; see clients.h. All reads of an
+ * operation are one event, which ends with the first answer.
+ */
+#include <string.h>
+
+#include "sim/cluster/serializable/impl.h"
+#include "system/base/check.h"
+#include "system/base/hash.h"
+
+#define PAGE_MAX 4u
+
+static void see(c12_client *c, unsigned slot, int64_t value)
+{
+    c12_event *e = &c->event;
+
+    if (e->equal >> slot & 1 && e->seen[slot] != value)
+        c12_clients_report(c->all, "%s %x at m%u has read %llx, and then %llx", e->call, e->id,
+                           e->machine, (long long)e->seen[slot], (long long)value);
+    c12_event_see(e, slot, value);
+}
+
+static void note_answer(c12_client *c)
+{
+    if (!c->has_read)
+        c->event.end = ++c->all->clock;
+    c->has_read = true;
+}
+
+/* --- gets ------------------------------------------------------------------------------------- */
+
+static void on_get(void *user, uint64_t, int err, const kv_result *r)
+{
+    c12_client *c = user;
+    c12_context *context = &c->all->contexts[c->slot];
+    int64_t value;
+
+    c->waiting = false;
+    if (!c12_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
+        return;
+    value = err == KV_OK ? c12_number_of(c->all, r->values) : 0;
+    note_answer(c);
+    see(c, c->slot, value);
+    if (c->txn || c->snapshot || c->failed)
+        return;
+    KVI_ASSERT(r->context.len > 0 && r->context.len <= sizeof context->bytes);
+    *context = (c12_context){.len = r->context.len, .value = value};
+    memcpy(context->bytes, r->context.data, r->context.len);
+}
+
+/* A snapshot must outlive a submitted get, but its machine may crash at any time. */
+void c12_get(c12_client *c)
+{
+    const kv_op op = c12_draw_op(c);
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_GET, .op = &op};
+    kv_result r = KV_RESULT_INIT;
+
+    c->slot = c12_draw_slot(c);
+    q.key = c12_key_name(c->slot % C12_KEYS);
+    if (!c->snapshot) {
+        c12_submit(c, c12_store_of(c, c->slot), &q, on_get);
+        return;
+    }
+    on_get(c, 0, kv_get(c12_store_of(c, c->slot), q.key.data, q.key.len, &op, &r), &r);
+    kv_result_free(&r);
+}
+
+/* --- iterations ------------------------------------------------------------------------------- */
+
+/** Passes the unread keys up to this one, or all if it is C12_KEYS. The others have no value. */
+static void pass_keys(c12_client *c, unsigned last, int64_t value)
+{
+    c12_span *s = &c->unread;
+
+    while (s->low < s->high) {
+        unsigned key = c->reverse ? --s->high : s->low++;
+
+        see(c, s->space * C12_KEYS + key, key == last ? value : 0);
+        if (key == last)
+            break;
+    }
+}
+
+static void on_page(void *user, uint64_t, int err, const kv_result *r)
+{
+    c12_client *c = user;
+
+    c->waiting = false;
+    if (!c12_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
+        return;
+    note_answer(c);
+    for (uint32_t i = 0; i < r->count; i++) {
+        kv_entry e = KV_ENTRY_INIT;
+        unsigned key = kv_result_entry(r, i, &e) ? C12_KEYS : c12_key_named(e.key);
+
+        if (key < c->unread.low || key >= c->unread.high) {
+            c12_clients_report(c->all, "%s %x has returned a key out of its range or order",
+                               c->event.call, c->event.id);
+            return;
+        }
+        pass_keys(c, key, c12_number_of(c->all, &e.value));
+    }
+    if (err == KV_ENOTFOUND || r->flags & KV_RESULT_LAST)
+        pass_keys(c, C12_KEYS, 0);
+    else if (c12_draw(c, 5) == 0)
+        c->unread.high = c->unread.low; /* the reader stops early */
+}
+
+void c12_read_page(c12_client *c)
+{
+    const kv_request q = {.size = sizeof q,
+                          .call = c->reverse ? KV_REQUEST_PREV : KV_REQUEST_NEXT,
+                          .limit = c12_draw(c, PAGE_MAX),
+                          .iter = c->iterator};
+
+    c12_submit(c, c12_store_of(c, c->unread.space * C12_KEYS), &q, on_page);
+}
+
+void c12_iterate(c12_client *c)
+{
+    kv_range range;
+
+    c->unread = c12_draw_span(c);
+    c->reverse = c12_draw(c, 2);
+    range = c12_range_of(c->unread);
+    range.txn = c->txn;
+    range.snapshot = c->snapshot;
+    if (c12_succeeded(
+            c, kv_iter_open(c12_store_of(c, c->unread.space * C12_KEYS), &range, &c->iterator)))
+        c12_read_page(c);
+}
+
+/* --- the final reads -------------------------------------------------------------------------- */
+
+typedef struct audit {
+    c12_clients *all;
+    c12_event event;
+    bool *found; /* by c12_event.id: its receipt */
+    uint64_t digest;
+} audit;
+
+static uint64_t digest_bytes(uint64_t digest, const void *data, size_t len)
+{
+    for (size_t i = 0; i < len; i++)
+        digest = digest * 31 + ((const uint8_t *)data)[i];
+    return kvi_mix64(digest + len);
+}
+
+static void note_entry(audit *a, unsigned space, const kv_entry *e)
+{
+    unsigned key = c12_key_named(e->key);
+    char name[32] = "";
+
+    a->digest = digest_bytes(a->digest + space, e->key.data, e->key.len);
+    a->digest = digest_bytes(a->digest + (e->value.expires_ms != 0), e->value.data, e->value.len);
+    memcpy(name, e->key.data, kvi_min_size(e->key.len, sizeof name - 1));
+    if (key < C12_KEYS) {
+        c12_event_see(&a->event, space * C12_KEYS + key, c12_number_of(a->all, &e->value));
+    } else if (strncmp(name, C12_RECEIPTS, strlen(C12_RECEIPTS)) == 0) {
+        unsigned long id = strtoul(name + strlen(C12_RECEIPTS), NULL, 16);
+
+        KVI_ASSERT(id <= a->all->ids);
+        a->found[id] = true;
+    }
+}
+
+static int audit_space(audit *a, unsigned space)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it = NULL;
+    int err = kv_iter_open(c12_space_of(a->all, a->event.machine, space), NULL, &it);
+
+    while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
+        note_entry(a, space, &e);
+    kv_iter_close(it);
+    return err == KV_ENOTFOUND ? KV_OK : err;
+}
+
+static void settle_receipts(c12_clients *all, const bool *found)
+{
+    for (unsigned id = 1; id <= all->ids; id++) {
+        c12_event *e = all->receipts[id] ? &all->history.events[all->receipts[id] - 1] : NULL;
+
+        if (e && e->fate == C12_MAYBE)
+            e->fate = found[id] ? C12_LATE : C12_NOTHING;
+        else if (e && e->fate == C12_DONE && !found[id])
+            c12_clients_report(all, "%s %x at m%u was acknowledged, but is lost", e->call, id,
+                               e->machine);
+        else if (found[id] && (!e || e->fate == C12_NOTHING))
+            c12_clients_report(all, "operation %x has failed, but has taken effect", id);
+    }
+}
+
+int c12_clients_audit(c12_clients *all, unsigned machine, bool settles, uint64_t *digest)
+{
+    audit a = {.all = all,
+               .event = {.call = "final read",
+                         .machine = machine,
+                         .begin = ++all->clock,
+                         .equal = (1u << C12_SLOTS) - 1},
+               .found = calloc(all->ids + 1, sizeof(bool))};
+    int err = KV_OK;
+
+    KVI_ASSERT(a.found);
+    for (unsigned space = 0; !err && space < C12_SPACES; space++)
+        err = audit_space(&a, space);
+    a.event.end = ++all->clock;
+    if (!err)
+        (void)c12_history_add(&all->history, &a.event);
+    if (!err && settles)
+        settle_receipts(all, a.found);
+    free(a.found);
+    *digest = a.digest;
+    return err;
+}

@@ -1,0 +1,390 @@
+/*
+ * See run.h. Clients work in bursts, most of which begin just before a fault. So faults meet
+ * commits in flight, and a seed needs few operations.
+ */
+#include "sim/cluster/serializable/run.h"
+
+#include <string.h>
+
+#include "sim/cluster/serializable/clients.h"
+#include "sim/cluster/serializable/restores.h"
+#include "sim/cluster/simulation.h"
+#include "sim/cluster/swarm/changes.h"
+#include "sim/cluster/swarm/nemesis.h"
+#include "support/secrecy.h"
+#include "system/base/check.h"
+
+#define MACHINES_MAX   6u
+#define FAULTY_NS      (40 * C1_S)
+#define OPERATIONS_MAX 2500u
+#define BURST_MAX      12u          /* operations of a client */
+#define BURST_NS       (20 * C1_MS) /* about how long it takes without faults */
+#define BURST_PAUSE_NS (2 * C1_S)
+#define BUSY_STEP_NS   (C1_MS / 2)
+#define IDLE_STEP_NS   (10 * C1_MS)
+#define CALM_STEP_NS   (100 * C1_MS)
+#define RESTORE_NS     (8 * C1_S)   /* the longest pause between backups and restores */
+#define SETTLE_NS      (240 * C1_S) /* as in the safety swarm */
+#define REQUESTS_NS    (30 * C1_S)
+#define SERVES_NS      (30 * C1_S)
+#define IN_FLIGHT_NS   (3 * C1_S) /* longer than the network delays a message */
+
+typedef struct run {
+    c1_plan plan;
+    bool calm, restores, like_tcp;
+    c1_cluster cluster;
+    c1_nemesis nemesis;
+    c1_changes changes;
+    c12_clients clients;
+    c12_backup backup;
+    kvt_rng rng;
+    uint64_t change_at, restore_at, burst_at, busy_until;
+    c12_totals *totals;
+} run;
+
+/* --- the plan --------------------------------------------------------------------------------- */
+
+static void remove_faults(c1_plan *p)
+{
+    p->cuts = p->crashes = p->pauses = p->clocks = p->weather = p->disks = p->fills = false;
+    p->rot = p->changes = false;
+    p->network = (kv_sim_network)KV_SIM_NETWORK_INIT;
+    p->links = (kvi_sim_link_shape){};
+    p->slow_disks = 0;
+}
+
+/* Disks lose data only where a majority of the voters remains, and for one cause in each run. */
+static void draw_plan(run *r, uint64_t seed)
+{
+    static const unsigned VOTERS[] = {1, 2, 3, 3, 3, 3, 3, 5},
+                          MACHINES[] = {1, 2, 3, 3, 3, 4, 4, 5, MACHINES_MAX};
+    c1_plan *p = &r->plan;
+    bool redundant;
+
+    kvt_rng_init(&r->rng, seed ^ UINT64_C(0x53657269616c));
+    c1_plan_draw(p, seed);
+    c1_plan_mode(p, C1_PLAIN);
+    p->serializable = true;
+    p->lww = p->calls = p->watches = p->sweeps = p->splits = false;
+    p->days = 0;
+    p->ring_bits = 7;
+    p->machines = MACHINES[kvt_rng_below(&r->rng, sizeof MACHINES / sizeof *MACHINES)];
+    p->n = VOTERS[kvt_rng_below(&r->rng, sizeof VOTERS / sizeof *VOTERS)];
+    redundant = p->n >= 3 && p->machines >= 3;
+    r->like_tcp = c1_chance(&r->rng, 50);
+    r->calm = c1_chance(&r->rng, 8);
+    r->restores = !r->calm && redundant && c1_chance(&r->rng, 30);
+    p->changes = r->restores || (p->machines >= 3 && c1_chance(&r->rng, 40));
+    p->single = !redundant;
+    p->rot = p->rot && redundant && !r->restores;
+    p->unreadable = p->unreadable && redundant && !r->restores && c1_chance(&r->rng, 50);
+    if (r->calm)
+        remove_faults(p);
+}
+
+static void print_plan(const run *r)
+{
+    const c1_plan *p = &r->plan;
+    const struct {
+        bool is_set;
+        const char *name;
+    } FEATURES[] = {
+        {r->calm, "calm"},
+        {r->like_tcp, "resets"},
+        {c1_plan_tiny(p), "tiny"},
+        {p->durability == KV_OS, "KV_OS"},
+        {p->cuts, "cuts"},
+        {p->crashes, "crashes"},
+        {p->pauses, "pauses"},
+        {p->clocks, "clocks"},
+        {p->weather, "storms"},
+        {p->disks, "failing disks"},
+        {p->unreadable, "failing reads"},
+        {p->rot, "flipped bits"},
+        {p->fills, "full disks"},
+        {p->slow_disks != 0, "slow disks"},
+        {p->links.far_ns > 0, "far"},
+        {p->links.rate > 0, "narrow"},
+        {p->changes, "changes"},
+        {r->restores, "restores"},
+    };
+
+    fprintf(stderr, "c12: SEED=%llu: %u machines, n %u, %u clients", (unsigned long long)p->seed,
+            p->machines, p->n, r->clients.count);
+    for (size_t i = 0; i < sizeof FEATURES / sizeof *FEATURES; i++)
+        if (FEATURES[i].is_set)
+            fprintf(stderr, ", %s", FEATURES[i].name);
+    fprintf(stderr, "\n");
+}
+
+/* --- time ------------------------------------------------------------------------------------- */
+
+static uint64_t now_of(const run *r)
+{
+    return kv_sim_now(r->cluster.sim);
+}
+
+/** Returns whether the run goes on. `worked` is the result of a step of the cluster. */
+static bool goes_on(run *r, bool worked)
+{
+    if (!worked)
+        c12_clients_report(&r->clients, "%s", r->cluster.why);
+    return !r->clients.violation[0];
+}
+
+static bool change_ring(run *r)
+{
+    uint64_t pause;
+
+    if (!r->plan.changes || now_of(r) < r->change_at)
+        return true;
+    pause = c1_changes_step(&r->changes);
+    r->change_at = now_of(r) + pause;
+    return pause != UINT64_MAX;
+}
+
+static void begin_burst(run *r)
+{
+    c12_clients_allow(&r->clients, (unsigned)c1_between(&r->rng, 1, BURST_MAX));
+    r->burst_at = now_of(r) + c1_between(&r->rng, BURST_NS, BURST_PAUSE_NS);
+}
+
+/** Lets the clients and the machines run for a moment, which is short while calls are made. Returns
+ *  whether a client has more to do. */
+static bool step(run *r)
+{
+    uint64_t clock = r->clients.clock;
+    bool busy;
+
+    c1_cluster_open_strong(&r->cluster);
+    busy = c12_clients_step(&r->clients);
+    if (clock != r->clients.clock)
+        r->busy_until = now_of(r) + BURST_NS;
+    kv_sim_run(r->cluster.sim,
+               c1_between(&r->rng, 1, now_of(r) < r->busy_until ? BUSY_STEP_NS : IDLE_STEP_NS));
+    return busy;
+}
+
+static void run_burst(run *r, uint64_t ns)
+{
+    uint64_t end = now_of(r) + ns;
+
+    begin_burst(r);
+    while (now_of(r) < end)
+        (void)step(r);
+}
+
+/* --- recovery --------------------------------------------------------------------------------- */
+
+static bool settle_ring(run *r)
+{
+    char why[256] = "";
+
+    for (uint64_t end = now_of(r) + SETTLE_NS; r->plan.changes && now_of(r) < end;) {
+        if (!goes_on(r, change_ring(r)))
+            return false;
+        if (c1_changes_settled(&r->changes, why, sizeof why))
+            return true;
+        (void)c12_clients_step(&r->clients);
+        kv_sim_run(r->cluster.sim, 5 * CALM_STEP_NS);
+    }
+    if (r->plan.changes)
+        c12_clients_report(&r->clients, "the ring does not settle: %s", why);
+    return !r->plan.changes;
+}
+
+static bool end_requests(run *r)
+{
+    uint64_t end = now_of(r) + REQUESTS_NS;
+
+    c12_clients_allow(&r->clients, 0);
+    while (step(r))
+        if (now_of(r) > end) {
+            c12_clients_report(&r->clients, "a request does not end");
+            break;
+        }
+    return goes_on(r, true);
+}
+
+/* The put is not part of the history. It also ends the uncertain writes of its node. */
+static bool all_serve(run *r)
+{
+    uint64_t end = now_of(r) + SERVES_NS;
+
+    for (unsigned i = 0; i < r->plan.machines;) {
+        const c1_machine *m = &r->cluster.machines[i];
+        int err = kv_put(m->db, "probe", strlen("probe"), "", 0, NULL, NULL);
+        bool is_late = now_of(r) > end;
+
+        if (is_late)
+            c12_clients_report(&r->clients, "m%u does not serve after the faults: %s", i,
+                               err ? kv_error_detail() : "it is late, or has damaged data");
+        c1_cluster_open_strong(&r->cluster);
+        if (is_late)
+            return false;
+        if (!err && m->strong && c1_cluster_is_repaired(&r->cluster, i))
+            i++;
+        else
+            kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+    }
+    return true;
+}
+
+/** Ends the faults, and waits until all nodes are members that serve. */
+static bool recover(run *r)
+{
+    if (!goes_on(r, c1_nemesis_end(&r->nemesis)))
+        return false;
+    c1_nemesis_set_network(&r->nemesis, false);
+    c1_changes_end(&r->changes);
+    return settle_ring(r) && end_requests(r) && all_serve(r);
+}
+
+/* --- faults ----------------------------------------------------------------------------------- */
+
+static bool back_up_or_restore(run *r)
+{
+    bool ends = r->changes.ends;
+
+    if (!c12_backup_is_usable(&r->backup, &r->cluster)) {
+        c12_backup_take(&r->backup, &r->cluster, &r->rng);
+        return true;
+    }
+    if (!recover(r))
+        return false;
+    if (c12_backup_is_usable(&r->backup, &r->cluster)) {
+        if (c1_chance(&r->rng, 50))
+            kvt_cut_off(r->cluster.sim, (unsigned)kvt_rng_below(&r->rng, r->plan.machines),
+                        r->plan.machines);
+        run_burst(r, c1_between(&r->rng, 1, 2 * BURST_NS));
+        r->totals->restores++;
+        if (!goes_on(r, c12_backup_restore(&r->backup, &r->cluster, &r->rng)))
+            return false;
+        kv_sim_heal(r->cluster.sim);
+    }
+    r->changes.ends = ends;
+    c1_nemesis_set_network(&r->nemesis, true);
+    return true;
+}
+
+static bool run_faults(run *r)
+{
+    uint64_t end = now_of(r) + FAULTY_NS, fault_at = now_of(r) + r->plan.pause_ms * C1_MS;
+
+    c1_nemesis_set_network(&r->nemesis, true);
+    while (now_of(r) < end && goes_on(r, c1_nemesis_return(&r->nemesis) && change_ring(r))) {
+        c1_nemesis_fill(&r->nemesis);
+        if (now_of(r) >= fault_at) {
+            run_burst(r, c1_between(&r->rng, 1, BURST_NS));
+            fault_at = now_of(r) + c1_nemesis_step(&r->nemesis);
+        }
+        if (r->restores && now_of(r) >= r->restore_at) {
+            if (!back_up_or_restore(r))
+                return false;
+            r->restore_at = now_of(r) + c1_between(&r->rng, C1_S, RESTORE_NS);
+        }
+        if (now_of(r) >= r->burst_at)
+            begin_burst(r);
+        (void)step(r);
+    }
+    return goes_on(r, true);
+}
+
+/* --- the verdict ------------------------------------------------------------------------------ */
+
+static bool compare_copies(run *r)
+{
+    uint64_t first = 0, digest, end;
+
+    kv_sim_run(r->cluster.sim, IN_FLIGHT_NS);
+    end = now_of(r) + SERVES_NS;
+    for (unsigned i = 0; i < r->plan.machines && goes_on(r, true); i++) {
+        int err;
+
+        /* A block that could not be read is fetched again, which takes a moment. */
+        while ((err = c12_clients_audit(&r->clients, i, i == 0, &digest)) == KV_ECORRUPT &&
+               r->plan.unreadable && now_of(r) < end)
+            kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+        if (i == 0)
+            first = digest;
+        if (err)
+            c12_clients_report(&r->clients, "m%u cannot read its data: %s", i, kv_error_detail());
+        else if (digest != first)
+            c12_clients_report(&r->clients, "m%u has other data than m0", i);
+    }
+    return goes_on(r, true);
+}
+
+static void check_history(run *r)
+{
+    enum c12_verdict verdict = c12_history_check(&r->clients.history, stderr);
+
+    if (verdict == C12_VIOLATED)
+        c12_clients_report(&r->clients, "the history is not strictly serializable");
+    else if (verdict == C12_UNDECIDED)
+        c12_clients_report(&r->clients, "the search has found no serial order within its limit");
+}
+
+static void add_totals(const run *r)
+{
+    const c12_history *h = &r->clients.history;
+    const uint64_t *outcomes = r->clients.outcomes;
+    c12_totals *t = r->totals;
+
+    t->seeds++;
+    t->events += h->count;
+    t->acknowledged += outcomes[-KV_OK];
+    t->conflicts += outcomes[-KV_ECONFLICT];
+    t->uncertain += outcomes[-KV_EUNCERTAIN];
+    t->unavailable += outcomes[-KV_EUNAVAILABLE];
+    for (size_t i = 0; i < h->count; i++)
+        t->late += h->events[i].fate == C12_LATE;
+    t->crashes += r->cluster.crashes;
+    t->plans += r->changes.plans;
+    t->deaths += r->changes.deaths;
+    t->transfers += r->clients.transfers;
+}
+
+static void begin_secrecy(uint64_t seed)
+{
+    char filling[8];
+
+    kvt_secrecy_begin(seed);
+    memset(filling, C12_FILLING, sizeof filling);
+    kvt_secrecy_mark(kvi_slice_of(filling, sizeof filling));
+    kvt_secrecy_mark(kvi_slice_of(C12_RECEIPTS, strlen(C12_RECEIPTS)));
+}
+
+bool c12_run(uint64_t seed, c12_totals *totals)
+{
+    run r = {.totals = totals};
+    bool passed;
+
+    draw_plan(&r, seed);
+    begin_secrecy(seed);
+    passed = c1_cluster_init(&r.cluster, &r.plan);
+    KVI_ASSERT(passed);
+    if (r.like_tcp)
+        kvt_use_connections(r.cluster.sim);
+    c1_nemesis_init(&r.nemesis, &r.cluster, seed);
+    c1_changes_init(&r.changes, &r.cluster, seed);
+    r.changes.died = r.restores;
+    c12_clients_init(&r.clients, &r.cluster, r.calm, OPERATIONS_MAX);
+    if (r.clients.logs)
+        print_plan(&r);
+    if (goes_on(&r, c1_cluster_form(&r.cluster)) && all_serve(&r) && run_faults(&r) &&
+        recover(&r) && compare_copies(&r))
+        check_history(&r);
+    totals->traces = totals->traces * 31 + kv_sim_trace(r.cluster.sim);
+    c1_cluster_deinit(&r.cluster);
+    kvt_secrecy_end();
+    add_totals(&r);
+    passed = goes_on(&r, true);
+    if (!passed) {
+        print_plan(&r);
+        fprintf(stderr, "c12:   %s\n", r.clients.violation);
+    }
+    c1_changes_deinit(&r.changes);
+    c12_clients_deinit(&r.clients);
+    return passed;
+}
