@@ -227,6 +227,8 @@ static int check_space(reader *r, uint32_t i)
         return corrupt("its first keyspace is not the default one, or another one is");
     if (i == 0)
         return KV_OK;
+    if (s->policy.mode == KV_SERIALIZABLE || r->spaces[0].policy.mode == KV_SERIALIZABLE)
+        return corrupt("it has both a named keyspace and the mode KV_SERIALIZABLE");
     if (s->id < KVI_RING_SPACE_NAMED || s->id >= r->head.next_space_id || s->id <= s[-1].id)
         return corrupt("the ids of its keyspaces are out of order or out of range");
     return add_name(r, i) ? KV_OK : corrupt("two keyspaces have the same name");

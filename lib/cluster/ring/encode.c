@@ -14,6 +14,8 @@ uint32_t kvi_ring_format(const kvi_ring *ring)
 {
     uint32_t format = ring->turned || ring->head.plan != 0 ? 2 : 1;
 
+    if (kvi_ring_is_serializable(ring))
+        return 7;
     if (kvi_ring_has_changed_policy(ring))
         return 6;
     if (ring->head.splits > 0)

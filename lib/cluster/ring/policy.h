@@ -16,6 +16,8 @@
  * 6. In a policy that a program passes, an n of 0 stands for the n of the keyspace. A new keyspace
  *    then gets that of the default keyspace, and a new default keyspace KVI_RING_N_DEFAULT. No
  *    other field depends on another keyspace.
+ * 7. KV_SERIALIZABLE is a mode of the default keyspace only, which is then the only one of the
+ *    document. Its ttl_ms is fixed, because each member takes it from its own options.
  *
  * These functions are pure, and run on any thread.
  */
@@ -25,6 +27,14 @@
 #include "cluster/ring/ring.h"
 
 #define KVI_RING_N_DEFAULT 3u
+
+/* Why a node cannot be a member of a cluster, and what the operator can do. */
+#define KVI_RING_NEEDS_MODE                                                               \
+    "the cluster has the mode KV_SERIALIZABLE, but this node does not: set that mode in " \
+    "kv_options.policy, which needs a release after 0.5.0"
+#define KVI_RING_LACKS_MODE                                                                     \
+    "this node has the mode KV_SERIALIZABLE, but the cluster does not: pass the policy of the " \
+    "cluster in kv_options.policy, or use other seeds"
 
 /** Returns the policy `wanted`, with this n unless it names its own (6). */
 static inline kvi_ring_policy kvi_ring_policy_with_n(kvi_ring_policy wanted, uint8_t n)
@@ -53,7 +63,15 @@ static inline bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring
 /** Compares the fields that determine how values are stored. No plan changes them. */
 static inline bool kvi_ring_same_kind(const kvi_ring_policy *a, const kvi_ring_policy *b)
 {
-    return a->mode == b->mode && a->conflict == b->conflict;
+    return a->mode == b->mode && a->conflict == b->conflict &&
+           (a->mode != KV_SERIALIZABLE || a->ttl_ms == b->ttl_ms);
+}
+
+/** Returns true if losing a majority of the primaries can lose acknowledged writes, and no fallback
+ *  replica stands in for them. */
+static inline bool kvi_ring_needs_majority(const kvi_ring_policy *policy)
+{
+    return policy->mode == KV_STRONG || policy->mode == KV_SERIALIZABLE;
 }
 
 /** Returns true if the policy of a keyspace was ever changed, or the plan in progress changes it.
@@ -68,7 +86,7 @@ static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t spa
 bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 
 /** Returns true if a program may open the keyspace with the policy `wanted`. That must equal the
- *  keyspace's policy. Once the policy was changed, only mode and conflict must match. */
+ *  keyspace's policy. Once the policy was changed, only kvi_ring_same_kind() must hold. */
 bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted);
 
@@ -85,13 +103,20 @@ kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted) KVI_NODISCARD;
 
+/** Returns err, with a detail that has the differences in the fields of kvi_ring_same_kind(). */
+int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
+    KVI_NODISCARD;
+
+/** Returns KV_ECONFLICT if the cluster is KV_SERIALIZABLE and a node is not, or the reverse. Such a
+ *  node cannot be a member, because it stores its data in another way. */
+int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable) KVI_NODISCARD;
+
+/** Returns KV_ENOTSUP, for a client that uses the data of a KV_SERIALIZABLE cluster. */
+int kvi_ring_serializable_error(void) KVI_NODISCARD;
+
 /* --- for this folder -------------------------------------------------------------------------- */
 
 int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
-    KVI_NODISCARD;
-
-/** Like kvi_ring_policy_error(), but reports only differences in mode and conflict. */
-int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 
 /** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no

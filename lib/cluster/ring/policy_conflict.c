@@ -13,6 +13,7 @@
 #define ADVICE_OF_KIND                                                              \
     "pass the stored policy; mode and conflict are fixed, so to change them, copy " \
     "the keys to a new keyspace"
+#define ADVICE_OF_LOG  "pass the stored policy; with KV_SERIALIZABLE, only n can change"
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
 #define FRAME_BYTES    48u /* fixed text of an error detail, without name, differences, advice */
 
@@ -36,6 +37,8 @@ static value_text text_of(enum field field, uint64_t value)
         return value == KV_ALL ? (value_text){"KV_ALL"} : (value_text){"KV_QUORUM"};
     if (field == FIELD_MODE && value <= KV_STRONG)
         return value == KV_AP ? (value_text){"KV_AP"} : (value_text){"KV_STRONG"};
+    if (field == FIELD_MODE && value == KV_SERIALIZABLE)
+        return (value_text){"KV_SERIALIZABLE"};
     if (field == FIELD_CONFLICT && value <= KV_LAST_WRITE_WINS)
         return value == KV_SIBLINGS ? (value_text){"KV_SIBLINGS"}
                                     : (value_text){"KV_LAST_WRITE_WINS"};
@@ -71,8 +74,9 @@ kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
 int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
 {
     const kvi_ring_differences differences = kvi_ring_policy_differences(&space->policy, wanted);
-    const char *advice =
-        kvi_ring_same_kind(&space->policy, wanted) ? ADVICE_OF_PLAN : ADVICE_OF_KIND;
+    const char *advice = kvi_ring_same_kind(&space->policy, wanted) ? ADVICE_OF_PLAN
+                         : space->policy.mode == KV_SERIALIZABLE    ? ADVICE_OF_LOG
+                                                                    : ADVICE_OF_KIND;
     size_t name_max =
         KVI_ERROR_DETAIL_MAX - FRAME_BYTES - strlen(differences.text) - strlen(advice);
     char name[KVI_ERROR_DETAIL_MAX];
@@ -91,6 +95,8 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
 
     compared.mode = wanted->mode;
     compared.conflict = wanted->conflict;
+    if (compared.mode == KV_SERIALIZABLE)
+        compared.ttl_ms = wanted->ttl_ms;
     return kvi_ring_policy_error(err, space, &compared);
 }
 
@@ -104,6 +110,20 @@ int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
     if (kvi_ring_policy_is_changed(ring, space->id))
         return kvi_ring_kind_error(KV_ECONFLICT, space, &whole);
     return kvi_ring_policy_error(KV_ECONFLICT, space, &whole);
+}
+
+int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable)
+{
+    if (kvi_ring_is_serializable(ring) == serializable)
+        return KV_OK;
+    return kvi_error_set(KV_ECONFLICT, "%s",
+                         serializable ? KVI_RING_LACKS_MODE : KVI_RING_NEEDS_MODE);
+}
+
+int kvi_ring_serializable_error(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "a client can only administer a KV_SERIALIZABLE cluster: read "
+                                     "and write its data at a member");
 }
 
 static int check_count(const char *field, uint8_t count, uint8_t n)

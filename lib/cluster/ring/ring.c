@@ -236,6 +236,11 @@ bool kvi_ring_has_strong(const kvi_ring *ring)
     return false;
 }
 
+bool kvi_ring_is_serializable(const kvi_ring *ring)
+{
+    return ring->spaces[0].policy.mode == KV_SERIALIZABLE;
+}
+
 const uint64_t *kvi_ring_voters(const kvi_ring *ring, uint32_t *count)
 {
     *count = ring->head.voter_count;

@@ -1,5 +1,5 @@
 /*
- * The format of a ring document, on disk and in messages: formats 1 to 6. All numbers are
+ * The format of a ring document, on disk and in messages: formats 1 to 7. All numbers are
  * little-endian.
  *
  *   head (72 bytes)
@@ -23,8 +23,9 @@
  * Format 4 is needed for a strong keyspace, which an older library would serve as an AP one. Format
  * 5 is needed after a split: the upper bits of the `bits` byte count the splits, and the owners are
  * ordered by place (kvi_ring_place()). Format 6 is needed once a policy has changed, here or in the
- * target: the top bit of the keyspace's mode is then set. Every later format will begin with magic
- * and format and end with the checksum.
+ * target: the top bit of the keyspace's mode is then set. Format 7 is needed if the default
+ * keyspace has the mode KV_SERIALIZABLE; there is then no other keyspace. Every later format will
+ * begin with magic and format and end with the checksum.
  */
 #ifndef KVI_RING_RING_FORMAT_H
 #define KVI_RING_RING_FORMAT_H
@@ -32,7 +33,7 @@
 #include "system/base/base.h"
 
 #define KVI_RING_MAGIC  UINT32_C(0x6772766b) /* "kvrg" */
-#define KVI_RING_FORMAT 6u                   /* the newest format */
+#define KVI_RING_FORMAT 7u                   /* the newest format */
 
 /* Offsets in the head. */
 enum {

@@ -99,6 +99,12 @@ static int check_space(const kvi_ring *ring, const char *name, const kvi_ring_po
     if (len == 0 || len > KVI_RING_NAME_MAX)
         return kvi_error_set(KV_EINVAL, "the name of a keyspace must have 1 to %u bytes",
                              KVI_RING_NAME_MAX);
+    if (kvi_ring_is_serializable(ring))
+        return kvi_ring_serializable_error();
+    if (policy->mode == KV_SERIALIZABLE)
+        return kvi_error_set(KV_EINVAL,
+                             "KV_SERIALIZABLE is the mode of a whole cluster, not of one "
+                             "keyspace: set it in kv_options.policy of a new cluster");
     if (ring->space_count >= KVI_RING_SPACES_MAX)
         return kvi_error_set(KV_ETOOBIG,
                              "the ring has %" PRIu32 " keyspaces already, which is the fixed limit",

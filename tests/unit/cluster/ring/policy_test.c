@@ -155,3 +155,41 @@ POLICY_TEST(impossible_changes_are_refused)
     adopt(kvi_ring_mark_lost(ring, id_of(1), &made));
     expect_refused(plan(step_to("two", 1)), KV_EINVAL, "is lost");
 }
+
+static const kvi_ring_policy SERIALIZABLE = {3, KV_QUORUM, KV_QUORUM, KV_SERIALIZABLE, 0, 0};
+
+static void begin_serializable(void)
+{
+    kvi_ring_params p = params(7, 3);
+
+    kvi_mem_init(&mem, NULL);
+    p.policy = SERIALIZABLE;
+    OK(kvi_ring_create(&mem, &p, &ring));
+}
+
+Test(ring_policy, a_serializable_ring_has_format_7_and_one_keyspace, .init = begin_serializable,
+     .fini = end)
+{
+    kvi_ring_step step = step_to("", 5);
+
+    cr_assert_eq(adopt(kvi_ring_serve(ring, &made)), 7);
+    expect_refused(kvi_ring_add_space(ring, "named", &step.policy, &made), KV_ENOTSUP, "a member");
+    expect_refused(plan(step), KV_EINVAL, "mode (stored KV_SERIALIZABLE, requested KV_AP)");
+    step.policy.mode = KV_SERIALIZABLE;
+    cr_assert_eq(adopt(plan(step)), 7);
+    cr_assert(kvi_ring_is_serializable(ring) && kvi_ring_has_changed_policy(ring));
+    OK(kvi_ring_match_policy(ring, kvi_ring_space_named(ring, ""), &SERIALIZABLE));
+    step.policy.ttl_ms = 1000;
+    expect_refused(plan(step), KV_EINVAL, "ttl_ms (stored 0, requested 1000)");
+    expect_refused(kvi_ring_match_policy(ring, kvi_ring_space_named(ring, ""), &step.policy),
+                   KV_ECONFLICT, "only n can change");
+    OK(kvi_ring_match_serializable(ring, true));
+    expect_refused(kvi_ring_match_serializable(ring, false), KV_ECONFLICT, "this node does not");
+}
+
+POLICY_TEST(no_named_keyspace_is_serializable)
+{
+    expect_refused(kvi_ring_add_space(ring, "named", &SERIALIZABLE, &made), KV_EINVAL,
+                   "a whole cluster");
+    expect_refused(kvi_ring_match_serializable(ring, true), KV_ECONFLICT, "the cluster does not");
+}
