@@ -7,6 +7,7 @@
 
 #include "cluster/ring/policy.h"
 #include "system/base/bytes.h"
+#include "system/base/error.h"
 #include "system/base/hash.h"
 
 #define PROOF_SEED  UINT64_C(0x70726f6f66) /* "proof" in ASCII */
@@ -15,6 +16,8 @@
 
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring)
 {
+    if (kvi_ring_is_serializable(ring))
+        return KVI_JOIN_SERIALIZABLE;
     if (kvi_ring_has_changed_policy(ring))
         return KVI_JOIN_POLICY;
     if (kvi_ring_splits(ring) > 0 || kvi_ring_is_full(ring))
@@ -37,16 +40,23 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
 
 kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proof)
 {
+    static const int codes[] = {[KVI_JOIN_SPLIT] = KV_ENOTSUP,
+                                [KVI_JOIN_POLICY] = KV_EFORMAT,
+                                [KVI_JOIN_SERIALIZABLE] = KV_ELAYOUT};
+
     if (level >= KVI_JOIN_SPLIT)
-        return (kvi_wire_join_answer){.err = level == KVI_JOIN_SPLIT ? KV_ENOTSUP : KV_EFORMAT,
-                                      .proof = proof ^ FLIPPED_BIT};
+        return (kvi_wire_join_answer){.err = codes[level], .proof = proof ^ FLIPPED_BIT};
     return (kvi_wire_join_answer){.proof = level == KVI_JOIN_STRONG ? proof & ~STRONG_BIT : proof};
 }
 
-uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge)
+uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge, bool serializable)
 {
-    bool flipped = challenge->err == KV_ENOTSUP || challenge->err == KV_EFORMAT;
+    bool flipped = serializable || challenge->err == KV_ENOTSUP || challenge->err == KV_EFORMAT;
 
+    if (serializable != (challenge->err == KV_ELAYOUT)) {
+        kvi_error_note("%s", serializable ? KVI_RING_LACKS_MODE : KVI_RING_NEEDS_MODE);
+        return 0;
+    }
     return (challenge->proof ^ (flipped ? FLIPPED_BIT : 0)) | STRONG_BIT;
 }
 

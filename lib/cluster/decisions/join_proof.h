@@ -13,6 +13,8 @@
  *    the ring needs a higher level.
  * 2. A ring with too few partitions for another member demands KVI_JOIN_SPLIT before it is split,
  *    so that it is never split for a node that could not read the result.
+ * 3. Only a node with the mode KV_SERIALIZABLE proves KVI_JOIN_SERIALIZABLE, and it answers no other
+ *    challenge.
  *
  * The functions are pure. decisions/ and membership/ use them.
  */
@@ -27,7 +29,8 @@ enum kvi_join_level {
     KVI_JOIN_STRONG, /* reads ring format 4: the node sets bit 0, which the challenge lacks */
     /* Reads ring format 5: the challenge comes with KV_ENOTSUP, and the node flips its bit 1. */
     KVI_JOIN_SPLIT,
-    KVI_JOIN_POLICY /* reads ring format 6: like SPLIT, but with KV_EFORMAT */
+    KVI_JOIN_POLICY,      /* reads ring format 6: like SPLIT, but with KV_EFORMAT */
+    KVI_JOIN_SERIALIZABLE /* reads ring format 7, and has that mode: like SPLIT, with KV_ELAYOUT */
 };
 
 /** Returns the level, that is, the support for ring formats, that a joining node must prove. */
@@ -41,8 +44,9 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
 /** Returns the answer that asks a node for this proof. */
 kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proof);
 
-/** Returns the proof for a challenge that this node has received. */
-uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge);
+/** Returns the proof for a challenge that this node has received. Returns 0, with the reason as the
+ *  error detail, if the node and the cluster differ in being KV_SERIALIZABLE. */
+uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge, bool serializable);
 
 /** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,
  *  so its version is too old. KV_ENOTFOUND: the proof is not for this level. Sets no detail. */

@@ -18,6 +18,7 @@
 
 #include "cluster/decisions/impl.h"
 #include "cluster/peers/features.h"
+#include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
 typedef struct text {
@@ -93,7 +94,7 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
     return s;
 }
 
-/** Returns true if some strong keys may have no quorum without the absent (missed) members. */
+/** Returns true if strong keys or commits may have no quorum without the missed members. */
 static bool needs_missed(const kvi_ring *ring, const suspects *s)
 {
     uint32_t count, gone = s->missing;
@@ -104,7 +105,7 @@ static bool needs_missed(const kvi_ring *ring, const suspects *s)
         gone += members[i].lost && members[i].weight > 0;
     spaces = kvi_ring_spaces(ring, &count);
     for (uint32_t i = 0; s->missed != 0 && i < count; i++)
-        if (spaces[i].policy.mode == KV_STRONG &&
+        if (kvi_ring_needs_majority(&spaces[i].policy) &&
             (s->restored != 0 || 2 * gone >= kvi_ring_effective_n(ring, spaces[i].policy.n)))
             return true;
     return false;
@@ -202,6 +203,8 @@ static uint64_t tell_working(text *t, const kvi_ring *ring, const kvi_blocker *b
     add_node(t, blocker->node);
     if (blocker->why == KVI_BLOCKER_OUTDATED)
         add(t, " has not adopted the newest ring document yet");
+    else if (kvi_ring_is_serializable(ring))
+        add(t, kvi_ring_target(ring) ? " is catching up with the commits" : " is copying the data");
     else if (p->partitions_done < p->partitions)
         add(t, " is copying data: %" PRIu32 " of %" PRIu32 " partitions are complete",
             p->partitions_done, p->partitions);
@@ -229,5 +232,7 @@ uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker
         kvi_progress_report_of(d, s.bad_disk, &report);
         return tell_store_error(&t, s.bad_disk, report.store_err);
     }
+    if (kvi_ring_is_serializable(d->cluster->ring) && needs_missed(d->cluster->ring, &s))
+        return tell_silent(&t, s.missed);
     return s.failing != 0 ? tell_failing(&t, &s) : tell_working(&t, d->cluster->ring, blocker);
 }

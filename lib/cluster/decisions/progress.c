@@ -19,10 +19,12 @@ static void own_report(const kvi_decisions *d, kvi_report *out)
     }
     if (out->progress.err && d->mover && d->mover->unreached)
         out->source = d->mover->unreached(d->local->user);
-    /* Outside a plan, report a full disk, so that the next join gives this member no further
-     * replicas (advance.c). */
-    if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
-        d->cluster->disk_is_low(d->cluster->user)) {
+    if (d->mover && d->mover->allows_plan && !d->mover->allows_plan(d->local->user)) {
+        out->progress.complete = false;
+    } else if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
+               d->cluster->disk_is_low(d->cluster->user)) {
+        /* Outside a plan, report a full disk, so that the next join gives this member no further
+         * replicas (advance.c). */
         out->progress.complete = false;
         out->progress.err = KV_ENOSPC;
     }
@@ -71,6 +73,27 @@ static bool may_be_too_old(const kvi_decisions *d, const kvi_ring_member *member
            !kvi_features_has(d->local, member->node_id, KVI_FEATURES);
 }
 
+/** Returns true if a plan with these steps would give a member its first weight. */
+static bool gets_weight(const kvi_ring_member *member, const kvi_ring_step *steps, uint32_t count)
+{
+    bool gets = member->wanted > 0;
+
+    for (uint32_t i = 0; i < count; i++) {
+        if (steps[i].newcomer == member->node_id)
+            gets = true;
+        else if (steps[i].node_id == member->node_id && steps[i].what != KVI_RING_STEP_ZONE)
+            gets = steps[i].what == KVI_RING_STEP_WEIGHT && steps[i].weight > 0;
+    }
+    return gets && member->weight == 0;
+}
+
+/** Returns true if a member, outside a plan, reports that its copy of a commit log is not whole. As
+ *  a new voter it would stall the commits, which need a majority of the new voters, too. */
+static bool lacks_copy(const kvi_ring *ring, const kvi_wire_progress *progress)
+{
+    return kvi_ring_is_serializable(ring) && !progress->complete && !progress->err;
+}
+
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out)
 {
@@ -88,8 +111,9 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
         blocker.progress = report.progress;
         if (blocker.progress.epoch != kvi_ring_epoch(ring) || may_be_too_old(d, member))
             blocker.why = KVI_BLOCKER_OUTDATED;
-        else if (kvi_ring_target(ring) &&
-                 (!blocker.progress.complete || is_unfit_owner(d, member, &report)))
+        else if (kvi_ring_target(ring)
+                     ? !blocker.progress.complete || is_unfit_owner(d, member, &report)
+                     : lacks_copy(ring, &blocker.progress) && gets_weight(member, steps, count))
             blocker.why = KVI_BLOCKER_MOVING_DATA;
         else
             continue;

@@ -205,12 +205,13 @@ static void put_range(deletion *s, uint32_t i)
                                  .remove = true};
 }
 
-/** Lists the key ranges to delete besides user data: the hints and Merkle trees, which belong to
- *  the original node, and the reserved keyspaces. The tombstone generations are kept. */
+/** Lists the key ranges to delete besides user data: the hints, Merkle trees and reports, which
+ *  belong to the original node. The tombstone generations are kept. So is a commit log with its
+ *  copy, which is valid at any member, and may be the only one that is left. */
 static int own_ranges(deletion *s)
 {
     static const uint32_t bounds[] = {KVI_KEYSPACE_HINTS, KVI_KEYSPACE_GENERATIONS,
-                                      KVI_KEYSPACE_GENERATIONS + 1, KVI_KEYSPACE_PLACED_NAMED};
+                                      KVI_KEYSPACE_GENERATIONS + 1, KVI_KEYSPACE_SERIAL};
     int err = reserve(s, 2);
 
     for (uint32_t i = 0; !err && i < 4; i++) {

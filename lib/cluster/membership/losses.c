@@ -10,6 +10,7 @@
  * 3. A keyspace's n may change later, so n does not identify the affected keyspaces. A loss
  *    therefore has a 64-bit mask of these keyspaces. Unaffected keyspaces that share a set bit are
  *    listed as *exceptions*.
+ * 4. A KV_SERIALIZABLE cluster has no such loss, because each of its members has all keys.
  */
 #include "cluster/membership/impl.h"
 #include "engine/sstable/table.h"
@@ -98,6 +99,8 @@ static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring,
     uint32_t count = 0;
     bool is_new = false;
 
+    if (kvi_ring_is_serializable(ring))
+        return 0;
     for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++) {
         uint64_t token = kvi_ring_first_token(ring, p);
 

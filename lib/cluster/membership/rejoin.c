@@ -87,7 +87,7 @@ void kvi_rejoin_refused(kvi_membership *m, const kvi_wire_join_answer *answer)
     kvi_rejoin *r = &m->rejoin;
 
     if (answer->proof != 0) {
-        uint64_t proof = kvi_join_respond(answer);
+        uint64_t proof = kvi_join_respond(answer, m->local->serializable);
 
         if (proof != m->local->join.proof) { /* ask the same member again, with the proof */
             r->asked--;

@@ -76,6 +76,7 @@ typedef struct kvi_local {
     bool has_network;
     bool only_connects; /* a client that does not listen (clients/client_session.h, 9) */
     bool ephemeral;     /* the store ends with the process, so nothing is synced */
+    bool serializable;  /* the node keeps its data in a commit log (KV_SERIALIZABLE) */
     bool closing;
 
     /* The ring document that is being written (membership/document.c); NULL: none. */
