@@ -52,6 +52,8 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
 
     if (!s)
         return kvi_cluster_no_space_error(cluster, space);
+    if (KVI_UNLIKELY(s->policy.mode == KV_SERIALIZABLE))
+        return kvi_ring_serializable_error();
     if ((r | w) != 0 && (check_number(ring, s, r, "r") || check_number(ring, s, w, "w")))
         return KV_EINVAL;
     out->epoch = kvi_ring_epoch(ring);

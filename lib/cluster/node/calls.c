@@ -19,6 +19,11 @@ kvi_remote *kvi_node_remote(kvi_node *n)
     return &n->remote;
 }
 
+kvi_commit_log *kvi_node_commit_log(kvi_node *n)
+{
+    return n->commit_log;
+}
+
 const kvi_ring *kvi_node_ring(const kvi_node *n)
 {
     return n->cluster.ring;

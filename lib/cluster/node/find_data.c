@@ -49,6 +49,7 @@ static void search_run(kvi_storage_job *job)
 
     if (s->kind == KVI_DATA_ANY) {
         s->found = has_entries(lsm, KVI_KEYSPACE_DEFAULT, KVI_KEYSPACE_TREES) ||
+                   has_entries(lsm, KVI_KEYSPACE_SERIAL, KVI_KEYSPACE_SERIAL + 1) ||
                    has_entries(lsm, KVI_KEYSPACE_PLACED_NAMED, KVI_KEYSPACE_COPIES);
         return;
     }

@@ -40,7 +40,7 @@ static void keep_next(keeping *k)
                              &k->key, &k->value) != KV_OK;
     if (k->done)
         return;
-    k->put = (kvi_store_put){kvi_buf_slice(&k->key), kvi_buf_slice(&k->value), false};
+    k->put = (kvi_store_put){kvi_buf_slice(&k->key), kvi_buf_slice(&k->value), false, 0};
     k->write = (kvi_store_write){.puts = &k->put, .count = 1, .done = written};
     kvi_storage_write(&k->node->storage, &k->write);
 }

@@ -31,7 +31,8 @@
     X(received_foreign) X(received_strangers) X(received_misdirected) X(joins_refused)             \
     X(suspicions) X(deaths) X(returns) X(accusations)                                              \
     X(members) X(members_alive) X(ring_epoch) X(clock_ahead_ms) X(clock_behind_ms)                 \
-    X(forwards_moved) X(received_denied) X(reads_served) X(proposals_served) X(waits_for)
+    X(forwards_moved) X(received_denied) X(reads_served) X(proposals_served) X(waits_for)          \
+    X(last_commit) X(commits_behind) X(copied_bytes)
 /* clang-format on */
 
 enum kvi_node_stat {

@@ -153,6 +153,27 @@ static void sync_all(kvi_table_repair *r)
     r->local->effects->ops->sync(r->local->effects, &r->sync);
 }
 
+static void mended(void *user, int err)
+{
+    kvi_table_repair *r = user;
+
+    kvi_timers_invalidate(r->cluster);
+    if (err || r->local->closing)
+        end_table(r);
+    else
+        sync_all(r);
+}
+
+/* Repairs the part of the lost range that belongs to the commit log. */
+static void mend_commit_log(kvi_table_repair *r)
+{
+    if (!reaches(r, KVI_KEYSPACE_SERIAL) && !reaches(r, KVI_KEYSPACE_COMMITS))
+        sync_all(r);
+    else if (kvi_commit_log_mend(r->commit_log, kvi_buf_slice(&r->from), kvi_buf_slice(&r->to),
+                                 mended, r))
+        end_table(r);
+}
+
 static void next_space(kvi_table_repair *r);
 
 static void promises_renewed(kvi_generations_write *w)
@@ -212,6 +233,10 @@ static void next_space(kvi_table_repair *r)
     const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
     uint64_t first = 0, last = 0;
 
+    if (r->commit_log) { /* the keyspace of the ring has no keys then */
+        mend_commit_log(r);
+        return;
+    }
     while (next && ((next->policy.mode == KV_STRONG) != r->strong ||
                     !tokens_of(r, next->id, &first, &last)))
         next = kvi_ring_space_from(ring, next->id + 1);

@@ -261,7 +261,11 @@ static void await_start(explainer *x)
     const kvi_cluster *cluster = x->job.cluster;
     int err = KV_OK;
 
-    if (kvi_status_allows(cluster->status, KVI_STARTS_REQUESTS) && kvi_cluster_serves(cluster)) {
+    if (cluster->ring && kvi_ring_is_serializable(cluster->ring)) {
+        err = kvi_error_set(KV_ENOTSUP, "each member of a KV_SERIALIZABLE cluster has all keys: "
+                                        "kv_cluster_health() says how far its copy is behind");
+    } else if (kvi_status_allows(cluster->status, KVI_STARTS_REQUESTS) &&
+               kvi_cluster_serves(cluster)) {
         x->placed = true;
         err = place(x, x->ask);
     } else if (cluster->now_ns < x->deadline_ns) {

@@ -2,6 +2,7 @@
  * The topics of a node and their sources; see watch_sources.h for the contract.
  */
 #include "cluster/coordinator/watch/watch_sources.h"
+#include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
 #define SETTLE_ROUND_TRIPS 3u /* round trips to wait for new subscriptions, which need two */
@@ -119,6 +120,8 @@ int kvi_topic_follow_ring(kvi_topic *t)
     space = kvi_cluster_space_of(c, t->range.space);
     if (!space)
         return kvi_cluster_no_space_error(c, t->range.space);
+    if (space->policy.mode == KV_SERIALIZABLE)
+        return kvi_ring_serializable_error();
     document = document_of(c->ring);
     if (document == t->document)
         return KV_OK;
