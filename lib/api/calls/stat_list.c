@@ -173,9 +173,12 @@ static const row ROWS[] = {
     GAUGE(encrypted, "", "Whether the store encrypts the files that it writes: 1 or 0"),
     GAUGE(waits_for, "", "Why the store does not run requests yet: KV_WAITS_FOR_...; 0: it does"),
     GAUGE(table_format, "", "Format of new tables; releases before 0.5.0 read only format 1"),
+    GAUGE(last_commit, "", "Number of the last commit in the copy of a serializable cluster"),
+    GAUGE(commits_behind, "", "Known commits that the copy lacks"),
+    COUNTER(copied_bytes, "bytes", "Data fetched to replace or repair the copy"),
 };
 
-static_assert(AT(table_format) + sizeof(uint64_t) == sizeof(kv_statistics),
+static_assert(AT(copied_bytes) + sizeof(uint64_t) == sizeof(kv_statistics),
               "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in

@@ -45,6 +45,8 @@ const char *kvi_status_describe_wait(uint64_t waits_for)
         return "has started from an old directory, and awaits the newer ring document";
     case KV_WAITS_FOR_PEERS:
         return "has started, and has not yet heard from all members";
+    case KV_WAITS_FOR_COPY:
+        return "does not serve yet, because its copy of the data is incomplete or from a backup";
     default:
         return NULL;
     }

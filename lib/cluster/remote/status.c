@@ -129,6 +129,9 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
     numbers[KVI_WIRE_STATUS_MEETS] = c->status == KVI_STATUS_MEETING;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;
+    numbers[KVI_WIRE_STATUS_LAST_COMMIT] = stats->last_commit;
+    numbers[KVI_WIRE_STATUS_COMMITS_BEHIND] = stats->commits_behind;
+    numbers[KVI_WIRE_STATUS_AWAITS_COPY] = stats->waits_for == KV_WAITS_FOR_COPY;
     fill_members(local->gossip, hints, numbers);
     fill_losses(local, numbers);
 }

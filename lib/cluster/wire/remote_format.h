@@ -89,7 +89,11 @@ enum {
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     /* The first KVI_WIRE_TOO_OLD_MAX members that the node refuses as too old, then zeros. */
     KVI_WIRE_STATUS_TOO_OLD = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8,
-    KVI_WIRE_STATUS_NUMBERS = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX
+    /* The copy of a KV_SERIALIZABLE member, as in its statistics. */
+    KVI_WIRE_STATUS_LAST_COMMIT = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX,
+    KVI_WIRE_STATUS_COMMITS_BEHIND,
+    KVI_WIRE_STATUS_AWAITS_COPY,
+    KVI_WIRE_STATUS_NUMBERS
 };
 
 /** Returns the bit which says that the loss for the replication factor n has spared the keyspace

@@ -15,8 +15,9 @@
 #include "system/os/cancel.h"
 
 /* Problems of a member that have a sentence of their own, beside the KV_HEALTH_… bits. */
-#define DISK_HANGS (UINT32_C(1) << 31)
-#define TOO_OLD    (UINT32_C(1) << 30)
+#define DISK_HANGS  (UINT32_C(1) << 31)
+#define TOO_OLD     (UINT32_C(1) << 30)
+#define AWAITS_COPY (UINT32_C(1) << 29)
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
@@ -54,6 +55,7 @@ static uint32_t problems_of(const kvi_checkup *c, size_t i)
            (n[KVI_WIRE_STATUS_FORKED] ? KV_HEALTH_FORK : 0u) |
            (n[KVI_WIRE_STATUS_BEHIND] ? KV_HEALTH_REQUESTS : 0u) |
            (n[KVI_WIRE_STATUS_MEETS] ? KV_HEALTH_STARTING : 0u) |
+           (n[KVI_WIRE_STATUS_AWAITS_COPY] ? AWAITS_COPY : 0u) |
            (clock_differs ? KV_HEALTH_CLOCK : 0u) |
            (n[KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED] ? KV_HEALTH_CERTIFICATE : 0u) |
            (n[KVI_WIRE_STATUS_MEMBERS_ALIVE] < c->health.answered ? KV_HEALTH_LINKS : 0u);
@@ -73,6 +75,7 @@ static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicat
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
     uint32_t bit = problem == DISK_HANGS           ? KV_HEALTH_DISK
                    : problem == TOO_OLD            ? KV_HEALTH_UNKNOWN
+                   : problem == AWAITS_COPY        ? KV_HEALTH_STARTING
                    : problem == KV_HEALTH_REQUESTS ? problem | KV_HEALTH_STARTING
                                                    : problem;
     const kv_member *first = NULL, *other;
@@ -127,6 +130,24 @@ static void judge_cluster(kvi_checkup *c)
     }
 }
 
+/** Measures each copy of a commit log against the last commit that any member knows of, because a
+ *  member that is cut off does not know what it lacks. */
+static void measure_lag(kvi_checkup *c)
+{
+    uint64_t last = 0;
+
+    for (size_t i = 0; i < c->count; i++) {
+        const uint64_t *n = c->statuses[i].numbers;
+
+        last =
+            kvi_max_u64(last, n[KVI_WIRE_STATUS_LAST_COMMIT] + n[KVI_WIRE_STATUS_COMMITS_BEHIND]);
+    }
+    for (size_t i = 0; i < c->count; i++)
+        if (c->members[i].answered)
+            c->members[i].commits_behind =
+                last - c->statuses[i].numbers[KVI_WIRE_STATUS_LAST_COMMIT];
+}
+
 static void judge_forks(kvi_checkup *c)
 {
     char predicate[sizeof KVI_FORK_STEP + 32];
@@ -158,6 +179,7 @@ static void judge_requests(kvi_checkup *c, bool has_network)
 static void judge(kvi_checkup *c, bool has_network)
 {
     judge_cluster(c);
+    measure_lag(c);
     judge_forks(c);
     judge_members(c, TOO_OLD, KVI_TOO_OLD);
     judge_members(c, KV_HEALTH_UNREACHABLE, "is down or unreachable");
@@ -168,6 +190,7 @@ static void judge(kvi_checkup *c, bool has_network)
     judge_members(c, DISK_HANGS, "has a disk that hangs");
     judge_members(c, KV_HEALTH_REQUESTS, "has started, and awaits the newer ring document");
     judge_members(c, KV_HEALTH_STARTING, kvi_status_describe_wait(KV_WAITS_FOR_PEERS));
+    judge_members(c, AWAITS_COPY, kvi_status_describe_wait(KV_WAITS_FOR_COPY));
     judge_members(c, KV_HEALTH_DAMAGE, "has damaged data that is not repaired yet");
     judge_members(c, KV_HEALTH_LINKS, "does not reach all members that run");
     judge_members(c, KV_HEALTH_HINTS, "cannot deliver its hints to members that run");

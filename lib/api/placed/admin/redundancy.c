@@ -109,6 +109,22 @@ static replica_count fewer_of(replica_count a, replica_count b)
                            a.running < b.running ? a.running : b.running};
 }
 
+/** Counts the copies of a KV_SERIALIZABLE cluster: each member that stays has all keys. */
+static replica_count count_copies(const kvi_checkup *c, const kvi_ring *planned)
+{
+    const kvi_ring *last = kvi_ring_target(c->ring) ? kvi_ring_target(c->ring) : planned;
+    replica_count found = {0, 0};
+
+    for (size_t i = 0; i < c->count && found.left < UINT8_MAX; i++) {
+        if (c->members[i].state == KV_MEMBER_LOST ||
+            (last && !kvi_ring_member_of(last, c->members[i].node)))
+            continue;
+        found.left++;
+        found.running = (uint8_t)(found.running + c->statuses[i].runs);
+    }
+    return found;
+}
+
 /** Counts the replicas of a partition. planned: the result of the changes, or NULL. */
 static replica_count count_after(const kvi_checkup *c, const kvi_ring *planned, uint32_t p,
                                  uint32_t space)
@@ -132,11 +148,12 @@ static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, ui
 {
     uint8_t n = n_of(planned ? planned : c->ring, space);
     kv_redundancy all = KV_REDUNDANCY_INIT;
-    replica_count fewest = {n, n};
+    bool is_whole = kvi_ring_is_serializable(c->ring);
+    replica_count fewest = is_whole ? count_copies(c, planned) : (replica_count){n, n};
 
     all.partitions = UINT32_C(1) << kvi_ring_bits(c->ring);
     for (uint32_t p = 0; p < all.partitions; p++) {
-        replica_count one = count_after(c, planned, p, space);
+        replica_count one = is_whole ? fewest : count_after(c, planned, p, space);
 
         all.partitions_lost += one.left == 0;
         all.partitions_silent += one.left > 0 && one.running == 0;

@@ -5,6 +5,7 @@
 
 #include <kv.h>
 
+#include "cluster/ring/policy.h"
 #include "system/base/sort.h"
 
 /** The most that the keyspaces with one placement need of the nodes of a partition; 0: nothing. */
@@ -72,7 +73,7 @@ static needs needs_of(const kvi_ring *ring, const kvi_ring *document, unsigned p
     for (uint32_t i = 0; i < count; i++) {
         const kvi_ring_policy *p = &spaces[i].policy;
 
-        if (spaces[i].placement == placement && p->mode == KV_STRONG) {
+        if (spaces[i].placement == placement && kvi_ring_needs_majority(p)) {
             raise_to(&all.majority, KV_QUORUM, primaries);
         } else if (spaces[i].placement == placement) {
             raise_to(&all.w, p->w, primaries);
@@ -130,6 +131,7 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
         const kvi_member_status *s = &all->at[kvi_api_status_index(all, r->nodes[i])];
         bool is_usable =
             s->runs && !s->numbers[KVI_WIRE_STATUS_DISK_HANGS] &&
+            !s->numbers[KVI_WIRE_STATUS_AWAITS_COPY] &&
             !(origin && (reports_unreached(origin, s->node) || reports_unreached(s, origin->node)));
         bool accepts = is_usable && !s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES];
 
@@ -155,12 +157,15 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
 static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
                       const kvi_member_statuses *all, const kvi_member_status *origin, int surplus)
 {
+    uint32_t partitions =
+        kvi_ring_is_serializable(ring) ? 1 : UINT32_C(1) << kvi_ring_bits(document);
+
     for (unsigned placement = 1; placement < KVI_RING_PLACEMENTS; placement++) {
         needs need = needs_of(ring, document, placement);
 
         if (need.w == 0 && need.majority == 0)
             continue;
-        for (uint32_t p = 0; surplus >= 0 && p < UINT32_C(1) << kvi_ring_bits(document); p++) {
+        for (uint32_t p = 0; surplus >= 0 && p < partitions; p++) {
             replicas r = replicas_of(ring, document, p, placement);
 
             surplus = least(surplus, surplus_of(all, origin, &r, need));
@@ -178,17 +183,6 @@ static int surplus_in_ring(const kvi_ring *ring, const kvi_member_statuses *all,
     return target ? surplus_at(ring, target, all, origin, surplus) : surplus;
 }
 
-static bool has_strong_keyspace(const kvi_ring *ring)
-{
-    uint32_t count = 0;
-    const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
-
-    for (uint32_t i = 0; i < count; i++)
-        if (spaces[i].policy.mode == KV_STRONG)
-            return true;
-    return false;
-}
-
 /** Returns true if the member cannot store the current ring document, and so keeps an older one. */
 static bool is_left_behind(const kvi_ring *ring, const kvi_member_status *s)
 {
@@ -203,7 +197,8 @@ int kvi_api_tolerated_failures(const kvi_ring *ring, const kvi_member_statuses *
 
     for (size_t i = 0; i < all->count; i++)
         if (all->at[i].numbers[KVI_WIRE_STATUS_BEHIND] ||
-            (is_left_behind(ring, &all->at[i]) && has_strong_keyspace(ring)))
+            (is_left_behind(ring, &all->at[i]) &&
+             (kvi_ring_has_strong(ring) || kvi_ring_is_serializable(ring))))
             return -1;
     for (size_t i = 0; i < all->count && surplus >= 0; i++)
         if (kvi_api_first_unreached(all, i) < all->count)

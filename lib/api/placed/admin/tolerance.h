@@ -12,6 +12,8 @@
  *    is no fallback replica, and takes one if it is away. A node that leaves is none either.
  * 5. A member that cannot store the current ring document keeps an older one. The replicas of
  *    strong keyspaces refuse its requests. If it has started with the older one, all of them fail.
+ * 6. A KV_SERIALIZABLE cluster is like a strong keyspace whose keys are all in the first partition.
+ *    A member whose copy does not serve is not usable.
  *
  * Pure. Any thread.
  */
