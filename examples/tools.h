@@ -93,7 +93,8 @@ int tool_load_into(kv *db, tool_input *in, kv_dump_report *report);
 
 /**
  * Creates a store in dir from a dump. options: as for tool_open(), with the layout and without a
- * policy. Sets *policy, which was set up by KV_POLICY_INIT, to that of the default keyspace.
+ * policy. Sets *policy, which was set up by KV_POLICY_INIT, to that of the default keyspace. If
+ * the caller has set its mode to KV_SERIALIZABLE, that replaces the mode in the dump.
  *
  * A directory that does not exist is filled under another name, and then renamed, so not even a
  * crash leaves a part of the data there. One that exists may be a mount point, or have other files;

@@ -175,7 +175,8 @@ static int load_new_store(kvctl *ctl, const char *dir, tool_input *in, kv_dump_r
 
     if (code != KVCTL_OK)
         return code;
-    options.layout = kvctl_value(ctl, "placed") ? KV_PLACED : KV_ORDERED;
+    policy.mode = kvctl_value(ctl, "serializable") ? KV_SERIALIZABLE : KV_AP;
+    options.layout = policy.mode || kvctl_value(ctl, "placed") ? KV_PLACED : KV_ORDERED;
     err = tool_load(dir, options, in, &policy, report);
     code = kvctl_check(err, "load %s", dir);
     if (err == KV_ESIBLINGS)
@@ -216,6 +217,8 @@ static int run_load(kvctl *ctl)
         in.differs = ctl->json ? print_differing_json : print_differing;
     if (dir && (!in.differs || tool_lacks_store(dir)))
         code = load_new_store(ctl, dir, &in, &report);
+    else if (kvctl_value(ctl, "serializable"))
+        code = kvctl_usage(ctl, "--serializable needs --dir, without a store");
     else
         code = load_existing(ctl, &in, &report);
     if (path)
@@ -227,6 +230,7 @@ static int run_load(kvctl *ctl)
 
 static const kvctl_option LOAD_OPTIONS[] = {
     {"placed", 0, NULL, "make the new store a node of a new cluster"},
+    {"serializable", 0, NULL, "the same, for a cluster with the calls of a standalone store"},
     {"if-absent", 0, NULL, "keep existing keys, and list those that differ"},
     KVCTL_TABLE_FORMAT_OPTION,
     {0},
@@ -249,6 +253,7 @@ const kvctl_command kvctl_load_command = {
             "deleted since the dump return.\n",
     .examples = "kvctl load -d copy data.dump\n"
                 "kvctl load -d data --if-absent data.dump\n"
+                "kvctl dump -d data | kvctl load -d n1 --serializable\n"
                 "kvctl dump -d data | kvctl load -s 10.0.0.1:7000 --key-file cluster.key\n",
     .run = run_load,
 };

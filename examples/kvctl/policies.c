@@ -66,7 +66,8 @@ const char *kvctl_space_title(const char *name)
 
 static const char *kind_of(const kv_policy *p)
 {
-    return p->mode == KV_STRONG         ? "strong"
+    return p->mode == KV_SERIALIZABLE   ? "serializable"
+           : p->mode == KV_STRONG       ? "strong"
            : p->conflict == KV_SIBLINGS ? "siblings"
                                         : "last-write-wins";
 }

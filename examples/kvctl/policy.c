@@ -66,11 +66,11 @@ static int add_change(kvctl_draft *d, const kvctl_space *s, const kv_policy *giv
     p.r = given->r ? given->r : p.r;
     p.w = given->w ? given->w : p.w;
     p.ttl_ms = given->ttl_ms ? given->ttl_ms : p.ttl_ms;
-    if (p.mode == KV_STRONG && (p.r != s->policy.r || p.w != s->policy.w))
-        return kvctl_fail(KVCTL_FAILED,
-                          "keyspace %s is strong, so its quorums can only be most; "
-                          "name only keyspaces that are not strong",
-                          kvctl_space_title(s->name));
+    if (p.mode != KV_AP && (p.r != s->policy.r || p.w != s->policy.w))
+        return kvctl_fail(KVCTL_FAILED, "keyspace %s is %s", kvctl_space_title(s->name),
+                          p.mode == KV_STRONG ? "strong, so its quorums can only be most; "
+                                                "name only keyspaces that are not strong"
+                                              : "serializable, so its quorums can only be most");
     d->wanted[at] = p;
     d->changes[at] = (kv_ring_change){.size = sizeof *d->changes,
                                       .what = KV_RING_POLICY,

@@ -86,8 +86,12 @@ int kvctl_read_policy(const kvctl *ctl, kv_policy *policy)
         code = kvctl_number(ctl, "replicas", 1, KV_REPLICAS_MAX, &replicas);
     if (code == KVCTL_OK)
         code = read_counts(ctl, &policy->r, &policy->w);
+    if (code == KVCTL_OK && kvctl_value(ctl, "serializable") && kvctl_value(ctl, "strong"))
+        code = kvctl_usage(ctl, "--serializable and --strong exclude each other");
     policy->n = (uint8_t)replicas;
-    policy->mode = kvctl_value(ctl, "strong") ? KV_STRONG : KV_AP;
+    policy->mode = kvctl_value(ctl, "serializable") ? KV_SERIALIZABLE
+                   : kvctl_value(ctl, "strong")     ? KV_STRONG
+                                                    : KV_AP;
     policy->conflict = kvctl_value(ctl, "last-write-wins") ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
     return code;
 }

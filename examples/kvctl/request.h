@@ -23,6 +23,7 @@
     {"replicas", 0, "NUMBER", "policy in a cluster: the replication factor (3)"}, \
     {"read-quorum", 0, "COUNT", "replicas that answer a read: a number, most or all (most)"}, \
     {"write-quorum", 0, "COUNT", "replicas that store a write (most)"}, \
+    {"serializable", 0, NULL, "a whole cluster with the calls of a standalone store"}, \
     {"strong", 0, NULL, "linearizable, with compare-and-swap"}, \
     {"last-write-wins", 0, NULL, "keep one value of concurrent writes"}
 /* clang-format on */

@@ -331,6 +331,7 @@ const kvctl_command kvctl_serve_command = {
         "The same options are right for every later start, also after a lost disk, if each\n"
         "node has the others as seeds. Of the variables, only KVCTL_STORE_KEY_FILE counts.\n"
         "The policy is that of the default keyspace of a new cluster; kvctl policy changes it.\n"
+        "--serializable is the mode of the whole cluster, for good: give it to every node.\n"
         "\n"
         "kvctl restore --help has the steps after the loss of one disk, of most, or of all.\n",
     .examples =

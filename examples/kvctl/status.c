@@ -19,6 +19,7 @@ typedef struct view {
     kvctl_redundancy spaces;
     kv_op op;           /* for the reports of the members */
     bool awaits_hints;  /* hints count as a problem */
+    bool has_copies;    /* the cluster is serializable */
     char problem[3072]; /* why the cluster is not healthy; empty: it is */
 } view;
 
@@ -170,7 +171,14 @@ static void print_certificate_end(uint64_t ends)
     printf("%-20s  ", text);
 }
 
-static void print_report(const kv_member *m, bool certificates)
+static bool is_serializable(kv *db)
+{
+    kv_policy policy = KV_POLICY_INIT;
+
+    return kv_space_policy(db, &policy) == KV_OK && policy.mode == KV_SERIALIZABLE;
+}
+
+static void print_report(const kv_member *m, bool copies, bool certificates)
 {
     if (!m->answered) {
         putchar('\n');
@@ -179,6 +187,8 @@ static void print_report(const kv_member *m, bool certificates)
     printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
            m->refuses_writes ? "refused" : "taken");
     printf("%-9s  ", !m->answered ? "unknown" : m->encrypted ? "yes" : "no");
+    if (copies)
+        printf("%6" PRIu64 "  ", m->commits_behind);
     if (certificates)
         print_certificate_end(m->certificate_ends);
     kvctl_print_text(stdout, m->version);
@@ -199,9 +209,9 @@ static void print_members(const view *v)
         certificates = certificates || m->certificate_ends > 0;
     }
     printf("%-16s  %-*s  %-7s  %-*s  WEIGHT   SHARE  VOTER        USED        FREE  WRITES   "
-           "ENCRYPTED  %sVERSION\n",
+           "ENCRYPTED  %s%sVERSION\n",
            "NODE", (int)address_width, "ADDRESS", "STATE", (int)zone_width, "ZONE",
-           certificates ? "CERTIFICATE ENDS      " : "");
+           v->has_copies ? "BEHIND  " : "", certificates ? "CERTIFICATE ENDS      " : "");
     for (size_t i = 0; i < v->members.count; i++) {
         const kv_member *m = &v->members.at[i];
 
@@ -211,7 +221,7 @@ static void print_members(const view *v)
         kvctl_print_cell(m->zone[0] ? m->zone : "-", zone_width);
         printf("%6u  %5.1f%%  %-5s", (unsigned)m->weight, all ? 100.0 * m->partitions / all : 0.0,
                m->voter ? "yes" : "no");
-        print_report(m, certificates);
+        print_report(m, v->has_copies, certificates);
     }
 }
 
@@ -259,7 +269,7 @@ static void print_text(const view *v)
     putchar('\n');
 }
 
-static json_t *member_as_json(const kv_member *m)
+static json_t *member_as_json(const view *v, const kv_member *m)
 {
     json_t *object = kvctl_json_member(m);
 
@@ -276,6 +286,8 @@ static json_t *member_as_json(const kv_member *m)
                         m->certificate_ends > 0 && m->certificate_ends <= INT64_MAX
                             ? json_integer((json_int_t)m->certificate_ends)
                             : json_null());
+    if (v->has_copies)
+        json_object_set_new(object, "commits_behind", json_integer((json_int_t)m->commits_behind));
     kvctl_json_set_bytes(object, "version", m->version, strlen(m->version));
     return object;
 }
@@ -298,7 +310,7 @@ static void print_json(const view *v)
         json_object_set_new(ring, "plan", plan);
     }
     for (size_t i = 0; i < v->members.count; i++)
-        json_array_append_new(members, member_as_json(&v->members.at[i]));
+        json_array_append_new(members, member_as_json(v, &v->members.at[i]));
     if (v->problem[0])
         kvctl_json_set_bytes(all, "why", v->problem, strlen(v->problem));
     json_object_set_new(all, "hints", json_integer((json_int_t)v->health.hints));
@@ -334,6 +346,7 @@ static int run(kvctl *ctl)
     if (code == KVCTL_OK)
         code = kvctl_list_redundancy(ctl->store, NULL, 0, &v.op, &v.spaces);
     if (code == KVCTL_OK) {
+        v.has_copies = is_serializable(ctl->store);
         if (v.members.count > 1)
             qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);
         (ctl->json ? print_json : print_text)(&v);
@@ -358,7 +371,8 @@ const kvctl_command kvctl_status_command = {
         "Lists the members with their share of the ring, and shows the plan in progress. The\n"
         "exit code is 1 if the cluster is not healthy; the last line then says why. The lines\n"
         "before it say whether requests work, and give each problem with its nodes and the next\n"
-        "step. They also name keyspaces that have lost keys.\n",
+        "step. They also name keyspaces that have lost keys. In a serializable cluster, BEHIND is\n"
+        "the number of commits that a member's copy lacks.\n",
     .examples = "export KVCTL_SEEDS=10.0.0.1:7000 KVCTL_KEY_FILE=cluster.key\n"
                 "kvctl status\n"
                 "kvctl status --wait 10m    # follow a join\n",

@@ -49,7 +49,7 @@ static const struct term {
     {"kv_policy.mode (stored KV_STRONG, requested KV_AP)",
      "mode (stored strong, requested available)"},
     {"kv_policy.conflict", "--last-write-wins"},
-    {"kv_policy.mode", "--strong"},
+    {"kv_policy.mode", "the mode"},
     {"kv_policy.n", "--replicas"},
     {"kv_policy.r", "--read-quorum"},
     {"kv_policy.w", "--write-quorum"},
@@ -87,6 +87,7 @@ static const struct term {
     {"KV_ENCRYPT_EXISTING", "--encrypt-existing"},
     {"KV_QUORUM", "most"},
     {"KV_RESTORED", "kvctl serve --restored"},
+    {"KV_SERIALIZABLE", "--serializable"},
     {"KV_STRONG", "--strong"},
 };
 
