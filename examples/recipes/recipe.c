@@ -6,6 +6,7 @@
 #include <ftw.h>
 #include <netinet/in.h>
 #include <poll.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,6 +49,8 @@ void recipe_begin(void)
 {
     const char *top = getenv("TMPDIR");
 
+    if (owner)
+        return;
     (void)snprintf(directory, sizeof directory, "%s/kv-recipe.XXXXXX",
                    top && *top == '/' ? top : "/tmp");
     owner = getpid();
@@ -118,11 +121,32 @@ void recipe_await_members(kv *db, size_t count)
     }
 }
 
-static kv_slice player(unsigned number)
+recipe_key recipe_key_of(const char *format, ...)
 {
-    static char key[32];
+    recipe_key key;
+    va_list list;
 
-    return (kv_slice){key, (size_t)snprintf(key, sizeof key, "player/%u", number)};
+    va_start(list, format);
+    key.len = (size_t)vsnprintf(key.text, sizeof key.text, format, list);
+    va_end(list);
+    EXPECT(key.len < sizeof key.text);
+    return key;
+}
+
+size_t recipe_count_keys(kv *db, const char *prefix)
+{
+    kv_range range = KV_RANGE_INIT;
+    size_t count = 0;
+    kv_iter *iter;
+    int err;
+
+    range.prefix = (kv_slice){prefix, strlen(prefix)};
+    MUST(kv_iter_open(db, &range, &iter));
+    while ((err = kv_iter_next(iter, NULL)) == KV_OK)
+        count++;
+    EXPECT(err == KV_ENOTFOUND);
+    kv_iter_close(iter);
+    return count;
 }
 
 void recipe_put_players(kv *db, const char *value)
@@ -131,9 +155,9 @@ void recipe_put_players(kv *db, const char *value)
 
     replace.flags = KV_OVERWRITE;
     for (unsigned i = 0; i < PLAYERS; i++) {
-        kv_slice key = player(i);
+        recipe_key key = recipe_key_of("player/%u", i);
 
-        MUST(kv_put(db, key.data, key.len, value, strlen(value), &replace, NULL));
+        MUST(kv_put(db, key.text, key.len, value, strlen(value), &replace, NULL));
     }
 }
 
@@ -142,9 +166,9 @@ void recipe_expect_players(kv *db, const char *value)
     kv_result r = KV_RESULT_INIT;
 
     for (unsigned i = 0; i < PLAYERS; i++) {
-        kv_slice key = player(i);
+        recipe_key key = recipe_key_of("player/%u", i);
 
-        MUST(kv_get(db, key.data, key.len, NULL, &r));
+        MUST(kv_get(db, key.text, key.len, NULL, &r));
         EXPECT(r.values->len == strlen(value) && memcmp(r.values->data, value, r.values->len) == 0);
     }
     kv_result_free(&r);

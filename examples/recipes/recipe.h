@@ -20,7 +20,8 @@ void recipe_check(bool holds, const char *text, int line);
 /** Begins the message of a failed check, for example with the seed of a simulation. */
 extern char recipe_case[96];
 
-/** Changes to a new, empty directory, which is removed when this process exits. */
+/** Changes to a new, empty directory, which is removed when this process exits. Further calls do
+ *  nothing. */
 void recipe_begin(void);
 
 /** Returns a loopback address with a TCP port that no other program gets. */
@@ -34,6 +35,17 @@ int64_t recipe_now_ns(void);
 
 /** Waits until db sees this many members, all alive, keeps no hints, and no data is moving. */
 void recipe_await_members(kv *db, size_t count);
+
+typedef struct recipe_key {
+    char text[96]; /* ends with a NUL */
+    size_t len;
+} recipe_key;
+
+/** Formats a key as printf() does. */
+[[gnu::format(printf, 1, 2)]] recipe_key recipe_key_of(const char *format, ...);
+
+/** Returns the number of keys with this prefix. */
+size_t recipe_count_keys(kv *db, const char *prefix);
 
 /** Write, and expect, the keys "player/0" to "player/99" with this value. */
 void recipe_put_players(kv *db, const char *value);
