@@ -33,7 +33,7 @@ export class KvLevel<KDefault = string, VDefault = string>
 
     /**
      * Gives a value a new time to live in milliseconds; Infinity removes its expiry. Returns false
-     * if the key has no value. In a cluster, the keyspace must be strong.
+     * if the key has no value. In a cluster, the keyspace must be serializable or strong.
      */
     touch(key: KDefault, ttl: number): Promise<boolean>;
     touch<K = KDefault>(key: K, ttl: number, options: TouchOptions<K>): Promise<boolean>;
@@ -103,6 +103,11 @@ export interface Policy {
     lastWriteWins?: boolean | undefined;
     /** Makes each key linearizable, but not a get and a put atomic. There are no batches. */
     strong?: boolean | undefined;
+    /**
+     * Gives a cluster all calls of a standalone store, with snapshots and atomic batches. Each node
+     * has all data. Give it to the constructor of every node. There are no clients and no tags.
+     */
+    serializable?: boolean | undefined;
 }
 
 /** The credential is one of key, keyFile, and the three files of TLS. */
@@ -116,7 +121,7 @@ export interface ClusterOptions {
     /** Creates the cluster unless a seed knows one. Set it on one node only. */
     create?: boolean | undefined;
     zone?: string | undefined;
-    /** The hash tag, which names the database in the cluster; "level" by default. */
+    /** The hash tag, which names the database unless it is serializable; "level" by default. */
     tag?: string | undefined;
     /** The timeout of a request in milliseconds; 5,000 by default. */
     timeout?: number | undefined;

@@ -22,7 +22,7 @@ static libkv::store with_siblings(libkv::merge_function merge)
 }
 
 /** Opens nodes with the addresses "0", "1" and so on. The network outlives its C++ object. */
-static std::vector<libkv::store> open_cluster(size_t count)
+static std::vector<libkv::store> open_cluster(size_t count, uint8_t mode = KV_AP)
 {
     libkv::local_network network;
     std::vector<libkv::store> nodes;
@@ -36,6 +36,8 @@ static std::vector<libkv::store> open_cluster(size_t count)
         options.start = i == 0 ? KV_CREATE : KV_JOIN;
         options.seeds = {"0"};
         options.timeout_ms = 60000;
+        if (mode != KV_AP)
+            options.policy.emplace(libkv::default_policy).mode = mode;
         options.checkpoint_dir = std::filesystem::current_path();
         nodes.emplace_back(options.listen, options);
     }
@@ -130,6 +132,28 @@ TEST(a_hash_tag_is_reversed_and_erased_as_a_range)
     nodes[1].erase_range({"{t}c", {}, "{t}"}, request_options().w(KV_ALL));
     assert(nodes[2].scan(tag).reversed().owned().next().value().key == "{t}b");
     assert(CODE_OF(nodes[2].erase_range({})) == KV_ENOTSUP);
+}
+
+TEST(a_serializable_cluster_has_the_calls_of_a_standalone_store)
+{
+    std::vector<libkv::store> nodes = open_cluster(3, KV_SERIALIZABLE);
+
+    nodes[0].put("ada", "100");
+    {
+        const libkv::snapshot before = nodes[1].take_snapshot();
+        libkv::transaction txn = nodes[1].new_transaction();
+
+        assert(txn.add("ada", -70) == 30 && txn.add("bob", 70) == 70);
+        txn.commit();
+        assert(nodes[1].get("ada", request_options().at(before)) == "100");
+    }
+    assert(nodes[2].cluster().health().members.size() == 3);
+    assert(nodes[2].space("s").add("n", 2) == 2);
+    assert(nodes[2].spaces().at(0).policy.mode == KV_SERIALIZABLE);
+    nodes[0].close();
+    assert(nodes[2].scan().reversed().owned().next().value().key == "bob");
+    nodes[1].erase_range({});
+    assert(!nodes[2].contains("ada"));
 }
 
 TEST(calls_run_on_another_node)

@@ -28,7 +28,7 @@
 typedef struct open_options {
     const char *path, *keyspace;
     kv_options store;
-    kv_policy policy;
+    kv_policy policy, cluster_policy;
     bool has_policy;
     bool awaits_cluster; /* the open is complete only when the store knows its cluster */
     kv_tls tls;

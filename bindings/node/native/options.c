@@ -57,7 +57,9 @@ static void read_policy(napi_env env, napi_value from, kv_policy *policy)
     policy->n = (uint8_t)number(env, from, "n");
     policy->r = (uint8_t)number(env, from, "r");
     policy->w = (uint8_t)number(env, from, "w");
-    policy->mode = flag(env, from, "strong") ? KV_STRONG : KV_AP;
+    policy->mode = flag(env, from, "serializable") ? KV_SERIALIZABLE
+                   : flag(env, from, "strong")     ? KV_STRONG
+                                                   : KV_AP;
     policy->conflict = flag(env, from, "lastWriteWins") ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
 }
 
@@ -93,6 +95,15 @@ static void read_cluster(napi_env env, napi_value from, open_options *out)
     out->awaits_cluster = flag(env, from, "awaitsCluster");
 }
 
+/* The mode and n belong to the cluster, even if they are given for a keyspace. */
+static const kv_policy *cluster_policy(open_options *out)
+{
+    out->cluster_policy = (kv_policy)KV_POLICY_INIT;
+    out->cluster_policy.mode = KV_SERIALIZABLE;
+    out->cluster_policy.n = out->policy.n;
+    return &out->cluster_policy;
+}
+
 void addon_read_options(napi_env env, napi_value from, open_options *out)
 {
     kv_options *o = &out->store;
@@ -121,6 +132,8 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
         read_policy(env, from, &out->policy);
     if (out->has_policy && !out->keyspace)
         o->policy = &out->policy;
+    else if (out->policy.mode == KV_SERIALIZABLE)
+        o->policy = cluster_policy(out);
     if (flag(env, from, "inCluster")) {
         read_cluster(env, from, out);
     } else {

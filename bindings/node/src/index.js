@@ -10,15 +10,13 @@ const { clearEach } = require("./clear");
 const { EntryIterator, KeyIterator, ValueIterator } = require("./iterator");
 const { Keys, checkData } = require("./keys");
 const { Call, Form, addon, errorWith } = require("./native");
-const { clusterSettings, openSettings, splitOptions, writeSettings } = require("./options");
+const { clusterSettings, openSettings, splitOptions, tagOf, writeSettings } = require("./options");
 const { Snapshot } = require("./snapshot");
 const { Request, Store } = require("./store");
 
 /** @typedef {import("./types").CallOptions} CallOptions */
 /** @typedef {import("./types").Data} Data */
 /** @typedef {import("./types").RangeOptions} RangeOptions */
-
-const DEFAULT_TAG = "level";
 
 /** @param {CallOptions} options */
 const formOf = (options) => options.valueEncoding === "utf8" ? Form.TEXT : Form.BUFFER;
@@ -38,20 +36,21 @@ class KvLevel extends AbstractLevel {
             throw new TypeError("The first argument 'location' must be the path of a directory, " +
                 "or null for a client, which has the option 'cluster' without 'listen'");
         }
+        const tag = tagOf(own);
         super({
             encodings: { buffer: true, utf8: true },
             has: true,
             // @ts-expect-error: the types of level-supports lack this feature.
             getSync: true,
             additionalMethods: { touch: true },
-            createIfMissing: !cluster,
-            errorIfExists: !cluster,
-            implicitSnapshots: !cluster,
-            explicitSnapshots: !cluster,
+            createIfMissing: tag === undefined,
+            errorIfExists: tag === undefined,
+            implicitSnapshots: tag === undefined,
+            explicitSnapshots: tag === undefined,
         }, others);
         this.#location = location;
         this.#options = own;
-        this.#store = new Store(new Keys(cluster && String(cluster.tag ?? DEFAULT_TAG)), !!cluster);
+        this.#store = new Store(new Keys(tag), !!cluster);
     }
 
     get location() {
@@ -84,6 +83,9 @@ class KvLevel extends AbstractLevel {
             throw new TypeError("Only the constructor takes the option 'cluster'");
         }
         const options = { ...this.#options, ...given };
+        if (tagOf(options) !== tagOf(this.#options)) {
+            throw new TypeError("Only the constructor takes the option 'policy.serializable'");
+        }
         const settings = openSettings(this.#location, options);
         if (this.#location !== null && !settings.mustExist && !options.readOnly) {
             if (settings.mustCreate && !options.createIfMissing) {
@@ -182,8 +184,8 @@ class KvLevel extends AbstractLevel {
 
     /** @param {object} options */
     _snapshot(options) {
-        if (this.#store.inCluster) {
-            throw errorWith("LEVEL_NOT_SUPPORTED", "A cluster has no snapshots");
+        if (!this.supports.explicitSnapshots) {
+            throw errorWith("LEVEL_NOT_SUPPORTED", "Only a serializable cluster has snapshots");
         }
         return new Snapshot(this.#store, options);
     }

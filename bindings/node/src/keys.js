@@ -1,7 +1,7 @@
 // Maps the keys of a database to stored keys, and keeps their order.
 //
-// In a cluster, each key gets the hash tag as its prefix. In a standalone store a key stays as it
-// is, but libkv has no empty key. So each key that has only zero bytes, or none, gets one more.
+// If the database has a hash tag, each key gets that as its prefix. Otherwise a key stays as it is,
+// but libkv has no empty key. So each key that has only zero bytes, or none, gets one more.
 "use strict";
 
 const { isUint8Array } = require("node:util").types;

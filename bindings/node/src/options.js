@@ -6,6 +6,7 @@ const { errorWith } = require("./native");
 
 /** @typedef {(value: unknown, name: string) => unknown} Convert */
 
+const DEFAULT_TAG = "level";
 const QUEUE_BYTES = 256 * 2 ** 20;
 const SEEDS_MAX = 64;
 const TTL_MAX = 31536000000000; // KV_TTL_MAX
@@ -65,7 +66,8 @@ const STORE = {
 
 /** @type {Record<string, Convert>} */
 const POLICY = {
-    ttl: ttlOf, n: count(8), r: replicas, w: replicas, strong: flag, lastWriteWins: flag,
+    ttl: ttlOf, n: count(8), r: replicas, w: replicas, strong: flag, serializable: flag,
+    lastWriteWins: flag,
 };
 
 /** @type {Record<string, Convert>} */
@@ -109,9 +111,32 @@ function splitOptions(options) {
     return [those(true), those(false)];
 }
 
+/**
+ * Returns the hash tag of a database, or undefined if it has the keys and calls of a standalone
+ * store.
+ * @param {import("..").DatabaseOptions} options
+ */
+function tagOf({ cluster, policy }) {
+    const settings = clusterSettings(cluster);
+    if (!settings || policy?.serializable !== true) {
+        return settings && String(settings.tag ?? DEFAULT_TAG);
+    }
+    if (!settings.listen) {
+        refuse("cluster.listen", "given, because only nodes serve a serializable cluster");
+    }
+    if (settings.tag !== undefined) {
+        refuse("cluster.tag", "left out in a serializable cluster: use 'keyspace', or a sublevel");
+    }
+    return undefined;
+}
+
 /** @param {string | null} location @param {import("..").DatabaseOptions} options */
 function openSettings(location, options) {
     const cluster = clusterSettings(options.cluster);
+    const tagged = tagOf(options) !== undefined;
+    if (options.policy?.serializable === true && options.policy.strong === true) {
+        throw new TypeError("A policy is either 'serializable' or 'strong'");
+    }
     if (location === null && options.sync !== undefined) {
         refuse("sync", "given to the nodes or to each write, because a client stores nothing");
     }
@@ -128,8 +153,8 @@ function openSettings(location, options) {
         inCluster: cluster !== undefined,
         awaitsCluster: cluster !== undefined &&
             (options.keyspace !== undefined || options.policy !== undefined),
-        mustExist: !cluster && !options.createIfMissing && !options.errorIfExists,
-        mustCreate: !cluster && options.errorIfExists,
+        mustExist: !tagged && !options.createIfMissing && !options.errorIfExists,
+        mustCreate: !tagged && options.errorIfExists,
     };
 }
 
@@ -155,4 +180,4 @@ function writeSettings({ sync, overwrite, ttl, context }) {
     };
 }
 
-module.exports = { clusterSettings, openSettings, splitOptions, ttlOf, writeSettings };
+module.exports = { clusterSettings, openSettings, splitOptions, tagOf, ttlOf, writeSettings };

@@ -4,16 +4,13 @@
 const suite = require("abstract-level/test");
 const test = require("tape");
 const { KvLevel } = require("..");
-const { MEMORY, newLocation, startCluster } = require("./support");
-
-const OPTIONAL = ["implicitSnapshots", "explicitSnapshots", "createIfMissing", "errorIfExists",
-    "permanence", "deferredOpen", "seek", "has", "getSync"];
+const { MEMORY, lacking, newLocation, startCluster } = require("./support");
 
 // The suite skips the tests of what a database does not declare.
 function lacksOnly(factory, expected) {
     test("only what is lacking by design is declared unsupported", async (t) => {
         const db = factory();
-        t.same(OPTIONAL.filter((feature) => !db.supports[feature]), expected);
+        t.same(lacking(db), expected);
         await db.close();
     });
 }
@@ -43,6 +40,6 @@ function client(options) {
     unopened.close();
     return unopened;
 }
-lacksOnly(client, OPTIONAL.slice(0, 4));
+lacksOnly(client, ["implicitSnapshots", "explicitSnapshots", "createIfMissing", "errorIfExists"]);
 suite({ test, factory: client });
 test("three nodes close", () => cluster.close());

@@ -99,6 +99,13 @@ async function waitForThreeNodes(kvctl) {
 /** Returns the error with which a promise is rejected. */
 const failureOf = (promise) => promise.then(() => new Error("it succeeded"), (error) => error);
 
+const OPTIONAL = ["implicitSnapshots", "explicitSnapshots", "createIfMissing", "errorIfExists",
+    "permanence", "deferredOpen", "seek", "has", "getSync"];
+
+/** Returns the features of abstract-level that a database does not declare. */
+const lacking = (db) => OPTIONAL.filter((feature) => !db.supports[feature]);
+
 module.exports = {
-    MEMORY, eventually, failureOf, freeAddresses, newLocation, run, startCluster, whenAvailable,
+    MEMORY, eventually, failureOf, freeAddresses, lacking, newLocation, run, startCluster,
+    whenAvailable,
 };

@@ -20,5 +20,6 @@ export async function use(): Promise<AbstractLevel<string | Buffer | Uint8Array,
     await db.put("a", 1, { ttl: "1h" });
     // @ts-expect-error: the option is called seeds.
     new KvLevel(null, { cluster: { seed: "localhost:7000" } });
+    new KvLevel("node", { cluster: { listen: "localhost:7000" }, policy: { serializable: true } });
     return db;
 }

@@ -69,7 +69,8 @@ RECORD(dump, U(spaces), U(entries), U(bytes), U(kept), U(differing));
 #define STRUCT kv_member
 RECORD(member, U(node), U(partitions), U(weight), U(state), FIELD(TEXT, zone),
        FIELD(TEXT, address), U(hints), U(disk_bytes), U(disk_left), FIELD(TEXT, version),
-       U(refuses_writes), U(answered), U(voter), U(encrypted), U(certificate_ends), U(problems));
+       U(refuses_writes), U(answered), U(voter), U(encrypted), U(certificate_ends), U(problems),
+       U(commits_behind));
 #undef STRUCT
 #define STRUCT kv_replica
 RECORD(replica, U(node), FIELD(TEXT, address), U(role), U(state), FIELD(SIGNED, answer),

@@ -1,11 +1,13 @@
 """Nodes on loopback addresses: requests, certificates, the ring and calls on other nodes."""
 
+import asyncio
 import subprocess
 import time
 from dataclasses import replace
 
 import libkv
-from fixtures import Case, make_siblings
+import libkv.aio
+from fixtures import Case, free_addresses, make_siblings
 from libkv import EventKind, MemberState, Options, Policy, SetPolicy, Stage
 
 
@@ -32,6 +34,57 @@ class ClusterTest(Case):
         self.assertEqual(two.delete_range(prefix=b"{t}", stop=b"{t}b", w=libkv.ALL).acks, 2)
         self.assertEqual(list(two.keys(prefix=b"{t}", reverse=True)), [b"{t}c", b"{t}b"])
         self.assertRaises(libkv.NotSupportedError, two.delete_range)
+
+    def test_a_serializable_cluster_has_the_calls_of_a_standalone_store(self):
+        one, two, three = self.cluster({}, {}, {}, policy=Policy(serializable=True))
+        with one.batch() as batch:
+            batch[b"ada"], batch[b"bob"] = b"100", b"0"
+        with two.snapshot() as before:
+            self.assertEqual(before[b"ada"], b"100")
+            three.transact(lambda txn: (txn.add(b"ada", -70), txn.add(b"bob", 70)))
+            self.assertEqual(dict(before), {b"ada": b"100", b"bob": b"0"})
+        with two.space("other") as other:
+            self.assertEqual((other.policy().serializable, other.policy().strong), (True, False))
+        while any(member.commits_behind for member in one.cluster.health().members):
+            pass  # each call asks all members
+        self.assertGreaterEqual(one.stats().last_commit, 2)
+        one.close()
+        self.assertEqual(list(two.items(reverse=True)), [(b"bob", b"70"), (b"ada", b"30")])
+        three.clear()
+        self.assertEqual(dict(two), {})
+
+    def test_asyncio_does_not_block_while_a_serializable_node_lacks_its_majority(self):
+        one, two = free_addresses(2)
+        policy = Policy(n=2, serializable=True)
+        shared = Options(cluster_key=b"k" * 32, policy=policy, timeout=60)
+
+        async def read(store):
+            async def listed():
+                return [pair async for pair in store.items()]
+
+            async def add(transaction):
+                return await transaction.add(b"count", 1)
+
+            return await asyncio.gather(
+                store.get(b"key"), store.get_many([b"key"]), listed(), store.transact(add))
+
+        async def main():
+            first = replace(shared, listen=one, create_cluster=True)
+            second = replace(shared, listen=two, seeds=[one])
+            async with await libkv.aio.open(self.top / "one", first) as store:
+                with libkv.Store(self.top / "two", second) as peer:
+                    peer[b"key"] = b"value"
+                reads = asyncio.ensure_future(read(store))
+                self.assertFalse((await asyncio.wait([reads], timeout=0.1))[0])
+                with libkv.Store(self.top / "two", second):
+                    return await reads
+
+        found = asyncio.run(main())
+        self.assertEqual(found, [b"value", [b"value"], [(b"key", b"value")], 1])
+
+    def test_a_policy_has_one_mode(self):
+        both = Options(policy=Policy(strong=True, serializable=True))
+        self.assertRaises(ValueError, libkv.Store, None, both)
 
     def test_requests_and_siblings(self):
         one, two = self.cluster({}, {})

@@ -71,6 +71,7 @@ class Member:
     certificate_ends: int  # as time.time(); 0: it has none
     problems: Problem = _NO_PROBLEM  # those that health() finds at this member
     encrypted: bool = False  # False also if its version is before 0.5.0, which does not say
+    commits_behind: int = 0  # those that its copy lacks, in a serializable cluster
 
 
 def _member(*, state: int, voter: int, answered: int, refuses_writes: int, **rest: Any) -> Member:

@@ -295,7 +295,7 @@ class Writer(Reader):
     def __delitem__(self, key: Buffer) -> None:
         """Like a dict, raises KeyError for a missing key. delete() needs no read for that.
 
-        Of concurrent callers only one succeeds, unless the keyspace is placed and not strong.
+        Of concurrent callers only one succeeds, unless the keyspace is sharded and not strong.
         """
         if key not in self:
             raise KeyError(key)
@@ -428,7 +428,7 @@ class Writer(Reader):
     def pop(self, key: Buffer, default: object = _MISSING) -> object:
         """Deletes a key and returns its value.
 
-        Of concurrent callers only one gets it, unless the keyspace is placed and not strong.
+        Of concurrent callers only one gets it, unless the keyspace is sharded and not strong.
         """
         while (found := self.read(key)).value is not None:
             try:
@@ -450,7 +450,7 @@ class Writer(Reader):
     def setdefault(self, key: Buffer, default: Buffer) -> bytes:
         """Returns the value of a key. If there is none, it puts default first.
 
-        Concurrent callers get the same value, unless the keyspace is placed and not strong.
+        Concurrent callers get the same value, unless the keyspace is sharded and not strong.
         """
         while (value := self.get(key)) is None:
             try:
@@ -469,7 +469,7 @@ class Writer(Reader):
         MutableMapping.update(self, other)  # type: ignore[call-overload]
 
     def clear(self) -> None:
-        """Deletes all keys of this keyspace: by one write, or one by one if it is placed."""
+        """Deletes all keys of this keyspace: by one write, or one by one if it is sharded."""
         try:
             self.delete_range()
         except NotSupportedError:

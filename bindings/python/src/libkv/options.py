@@ -16,6 +16,7 @@ ALL = 255
 
 _TTL_NONE = 2**64 - 1
 _PLACED = 2  # kv_options.layout
+_STRONG, _SERIALIZABLE = 1, 2  # kv_policy.mode
 
 # The fields of Options that are bits of kv_options.flags.
 _FLAGS = {
@@ -60,6 +61,8 @@ class Policy:
     """The policy of a keyspace, as kv_policy. All fields except ttl are for clusters.
 
     n 0: the recorded one. A new keyspace then has as many replicas as the default keyspace.
+    serializable: the cluster has the calls of a standalone store. Set it in Options.policy of every
+    node. All keyspaces inherit it.
     """
 
     ttl: float | None = None
@@ -68,6 +71,7 @@ class Policy:
     w: int = 0
     strong: bool = False
     last_write_wins: bool = False
+    serializable: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,12 +141,14 @@ def policy_fields(policy: Policy | None) -> Fields | None:
     """Returns the kv_policy of a policy."""
     if policy is None:
         return None
+    if policy.strong and policy.serializable:
+        raise ValueError("a policy is either strong or serializable")
     return {
         "ttl_ms": milliseconds(policy.ttl),
         "n": policy.n,
         "r": policy.r,
         "w": policy.w,
-        "mode": bool(policy.strong),
+        "mode": _SERIALIZABLE if policy.serializable else bool(policy.strong),
         "conflict": bool(policy.last_write_wins),
     }
 
@@ -152,7 +158,15 @@ def policy_of(*, ttl_ms: int, n: int, r: int, w: int, mode: int, conflict: int) 
     ttl = None if ttl_ms in (0, _TTL_NONE) else ttl_ms / 1000
     if ttl and milliseconds(ttl) != ttl_ms:  # the division has rounded up
         ttl = (ttl_ms - 0.01) / 1000
-    return Policy(ttl=ttl, n=n, r=r, w=w, strong=bool(mode), last_write_wins=bool(conflict))
+    return Policy(
+        ttl=ttl,
+        n=n,
+        r=r,
+        w=w,
+        strong=mode == _STRONG,
+        last_write_wins=bool(conflict),
+        serializable=mode == _SERIALIZABLE,
+    )
 
 
 def tls_fields(tls: Tls | None) -> Fields | None:

@@ -1,0 +1,58 @@
+// What only a serializable cluster has: one database on several nodes, with the standalone calls.
+"use strict";
+
+const test = require("tape");
+const { KvLevel } = require("..");
+const { failureOf, newLocation, startCluster, whenAvailable } = require("./support");
+
+const policy = { serializable: true };
+
+test("all nodes have one database, which survives the loss of one", async (t) => {
+    const cluster = await startCluster({ policy });
+    const [first, second, third] = cluster.nodes;
+    t.teardown(cluster.close);
+    await first.batch().put("", "0").put("{a}", "1").put("{b}", "2").write();
+    const before = second.snapshot();
+    await third.clear({ gt: "{a}" });
+    t.is(await second.get("{b}", { snapshot: before }), "2");
+    t.same(await Promise.all(["{a}", "{b}"].map((key) => second.touch(key, 3600000))),
+        [true, false]);
+    await before.close();
+    await first.close();
+    t.same(await whenAvailable(() => third.keys({ reverse: true }).all()), ["{a}", ""]);
+});
+
+test("a keyspace takes the mode for its cluster, and the time to live for itself", async (t) => {
+    const cluster = await startCluster({ keyspace: "s", policy: { ...policy, ttl: 3600000 } });
+    t.teardown(cluster.close);
+    await cluster.nodes[1].put("key", "value");
+    t.is(await cluster.nodes[2].get("key"), "value");
+    t.match((await cluster.kvctl("policy", "--all")).stdout,
+        /^\(default\)\t.* serializable\ns\t.* serializable ttl=3600000ms\n$/);
+});
+
+test("without a majority, snapshots are read, and other reads do not block", async (t) => {
+    const cluster = await startCluster({ policy });
+    const [db, ...others] = cluster.nodes;
+    t.teardown(cluster.close);
+    await db.put("key", "value");
+    const before = db.snapshot();
+    await db.get("key", { snapshot: before });
+    await Promise.all(others.map((node) => node.close()));
+    t.is(await db.get("key", { snapshot: before }), "value");
+    const [snapshot, iterator] = [db.snapshot(), db.iterator()];
+    const reads = [db.get("key"), db.get("key", { snapshot }), iterator.all()];
+    await Promise.all(others.map((node) => node.open()));
+    t.same(await Promise.all(reads), ["value", "value", [["key", "value"]]]);
+});
+
+test("options that contradict the mode are refused", async (t) => {
+    const cluster = { listen: "127.0.0.1:1" };
+    t.throws(() => new KvLevel(null, { cluster: {}, policy }), /cluster\.listen/);
+    t.throws(() => new KvLevel(newLocation(), { cluster: { ...cluster, tag: "t" }, policy }),
+        /cluster\.tag/);
+    const causeOf = async (own, given) =>
+        (await failureOf(new KvLevel(newLocation(), own).open(given))).cause.message;
+    t.match(await causeOf({ cluster }, { policy }), /Only the constructor/);
+    t.match(await causeOf({ policy: { ...policy, strong: true } }), /either/);
+});
