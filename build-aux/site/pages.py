@@ -25,6 +25,7 @@ LANGUAGES = {".c": "c", ".h": "c", ".cpp": "cpp", ".hpp": "cpp", ".py": "python"
 GUIDES = {
     "kv_tutorial": "Tutorial",
     "kv": "Overview",
+    "kv_serializable": "A serializable cluster",
     "kv_cluster": "How a cluster works",
     "kv_consistency": "Consistency",
     "kv_production": "Before production",

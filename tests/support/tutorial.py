@@ -13,11 +13,13 @@ import socket
 import subprocess
 import sys
 import tempfile
+from collections import defaultdict
 from contextlib import ExitStack
 from pathlib import Path
 
 PAGE = Path("man/kv_tutorial.md")
 STRICT_CC = 'cc() { command ${CC:-cc} -std=c23 -Wall -Wextra -Wconversion -Werror "$@"; }\n'
+END_JOBS = "trap 'kill $(jobs -p) 2>/dev/null || :' EXIT\n"  # those of a step that fails
 LIMIT_S = 120
 
 
@@ -31,7 +33,8 @@ def free_address(stack: ExitStack) -> str:
 
 def run(commands: str, shown: str, work: Path) -> None:
     done = subprocess.run(
-        ["timeout", str(LIMIT_S), "bash", "-e", "-o", "pipefail", "-c", STRICT_CC + commands],
+        ["timeout", str(LIMIT_S), "bash", "-e", "-o", "pipefail", "-c",
+         STRICT_CC + END_JOBS + commands],
         cwd=work, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if done.returncode != 0 or done.stdout != shown:
         sys.exit(f"{PAGE}: a step differs from the page:\n{commands}\nThe page shows:\n{shown}\n"
@@ -59,7 +62,8 @@ def main(prefix: Path) -> None:
     for name, folder in folders.items():
         os.environ[name] = f"{prefix / folder}:{os.environ.get(name, '')}".rstrip(":")
     with ExitStack() as stack:
-        text = re.sub(r"127\.0\.0\.1:\d+", lambda _: free_address(stack), PAGE.read_text())
+        free: dict[str, str] = defaultdict(lambda: free_address(stack))
+        text = re.sub(r"127\.0\.0\.1:\d+", lambda shown: free[shown[0]], PAGE.read_text())
         follow(text, Path(stack.enter_context(tempfile.TemporaryDirectory())))
 
 
