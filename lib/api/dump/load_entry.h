@@ -16,8 +16,8 @@
 /** Returns the date by which the values of the store expire. */
 static inline int64_t kvi_load_now_ms(const kvi_api_store *s)
 {
-    return s->placed ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
-                     : kvi_lsm_date_ms(s->lsm, kvi_lsm_now_ms(s->lsm));
+    return kvi_api_is_node(s) ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
+                              : kvi_lsm_date_ms(s->lsm, kvi_lsm_now_ms(s->lsm));
 }
 
 static inline bool kvi_load_has_expired(const kvi_dump_entry *e, int64_t now_ms)
@@ -32,13 +32,8 @@ static inline kvi_lsm_op kvi_load_lsm_op(const kvi_api_store *s, const kvi_dump_
     kvi_lsm_op put = {KVI_KIND_PUT, key, e->value, 0};
 
     if (e->expires_ms != 0) {
-        int64_t now_ms = kvi_lsm_now_ms(s->lsm), date_ms = kvi_lsm_date_ms(s->lsm, now_ms);
-
         put.kind = KVI_KIND_PUT_EXPIRING;
-        put.expires_ms =
-            kvi_load_has_expired(e, date_ms)
-                ? 1
-                : kvi_lsm_expiry_after(s->lsm, now_ms, (uint64_t)(e->expires_ms - date_ms));
+        put.expires_ms = kvi_lsm_expiry_at(s->lsm, e->expires_ms);
     }
     return put;
 }

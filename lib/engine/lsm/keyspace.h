@@ -9,8 +9,9 @@
  *    by the n bytes of the id, big-endian, the first of them not zero.
  * 3. Keyspace 0 has the store's own records, and 1 is the default keyspace. In a standalone store,
  *    named keyspaces follow from 2. In a cluster node, 2 has hints, 3 Merkle trees, 4 generations,
- *    5 the reports of members (tombstones/reports.h), 6 to 15 are reserved for replication, and
- *    named keyspaces follow from 16. An id is never reused.
+ *    5 the reports of members (tombstones/reports.h), 6 the copy of a KV_SERIALIZABLE cluster's
+ *    data and 7 its log (commits/commit_format.h), 8 to 15 are reserved for replication, and named
+ *    keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
  *    open the store or a keyspace, and of each generation (replica/generations.h). No block, and no
  *    page of an encrypted table, has both, so one damaged place leaves the other. Below level 0 the
@@ -23,6 +24,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "system/base/bytes.h"
 #include "system/base/slice.h"
 
 #define KVI_KEYSPACE_OWN          0u
@@ -32,11 +34,16 @@
 #define KVI_KEYSPACE_TREES        3u
 #define KVI_KEYSPACE_GENERATIONS  4u
 #define KVI_KEYSPACE_HOLDERS      5u
+#define KVI_KEYSPACE_SERIAL       6u
+#define KVI_KEYSPACE_COMMITS      7u
 #define KVI_KEYSPACE_PLACED_NAMED 16u
 #define KVI_KEYSPACE_COPIES       UINT32_MAX
 
 /* Key in keyspace 0 that every cluster node has, and no other store. */
 #define KVI_KEYSPACE_NODE 'I'
+
+/* Bytes of the version that ends each value of KVI_KEYSPACE_SERIAL. */
+#define KVI_KEYSPACE_VERSION_LEN 8u
 
 #define KVI_KEYSPACE_BYTE_MAX   239u  /* highest id that is its own prefix */
 #define KVI_KEYSPACE_LONG       0xf0u /* prefixes with n bytes of id begin with this + (n - 1) */
@@ -98,6 +105,17 @@ static inline bool kvi_keyspace_has_copies(kvi_slice key, uint8_t other)
     const uint8_t *p = kvi_slice_bytes(key);
 
     return key.len > 0 && (*p == KVI_KEYSPACE_OWN || *p == other);
+}
+
+/** Removes the version from a value of KVI_KEYSPACE_SERIAL, and sets *seq to it. The engine's own
+ *  sequences differ between the members. Changes nothing if the value is too short, as after a read
+ *  that has asked for no data. */
+static inline void kvi_keyspace_take_version(kvi_slice *value, uint64_t *seq)
+{
+    if (value->len < KVI_KEYSPACE_VERSION_LEN)
+        return;
+    value->len -= KVI_KEYSPACE_VERSION_LEN;
+    *seq = kvi_get_u64(kvi_slice_bytes(*value) + value->len);
 }
 
 /** Returns the physical key of KVI_KEYSPACE_NODE, or that of its copy. */

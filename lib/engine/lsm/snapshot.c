@@ -1,8 +1,9 @@
 /*
  * Snapshots: sequence numbers and times on a list that compactions read. A snapshot is taken under
  * the lock at the published sequence and the present time, and appended to the list. So the list
- * ascends in both, and a snapshot that a compaction did not see is at or above the sequence and the
- * time that the compaction used. Snapshots are dropped in any order.
+ * ascends by sequence, and a snapshot that a compaction did not see is at or above the sequence and
+ * the time that the compaction used. The exception is a snapshot at an earlier sequence: a snapshot
+ * that keeps all newer entries has stood in for it. Snapshots are dropped in any order.
  */
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
@@ -13,6 +14,7 @@ void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
     /* The time is read first, so that the snapshot has every renewal up to that time. */
     out->now_ms = kvi_lsm_now_ms(l);
     out->seq = atomic_load(&l->published);
+    out->keeps_newer = false;
     KVI_ASSERT(kvi_list_empty(&l->snapshots) ||
                KVI_CONTAINER_OF(l->snapshots.prev, kvi_lsm_snapshot, link)->seq <= out->seq);
     kvi_list_push_back(&l->snapshots, &out->link);
@@ -22,6 +24,28 @@ void kvi_lsm_snapshot_take(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     kvi_os_mutex_lock(&l->snapshot_lock);
     kvi_lsm_snapshot_add(l, out);
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+}
+
+void kvi_lsm_snapshot_take_keeping(kvi_lsm *l, kvi_lsm_snapshot *out)
+{
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    kvi_lsm_snapshot_add(l, out);
+    out->keeps_newer = true;
+    kvi_os_mutex_unlock(&l->snapshot_lock);
+}
+
+void kvi_lsm_snapshot_take_at(kvi_lsm *l, kvi_lsm_snapshot *out, uint64_t seq)
+{
+    kvi_list *next = &l->snapshots;
+
+    kvi_os_mutex_lock(&l->snapshot_lock);
+    *out = (kvi_lsm_snapshot){.seq = seq, .now_ms = kvi_lsm_now_ms(l)};
+    while (next->prev != &l->snapshots &&
+           KVI_CONTAINER_OF(next->prev, kvi_lsm_snapshot, link)->seq > seq)
+        next = next->prev;
+    KVI_ASSERT(seq <= atomic_load(&l->published) && next->prev != &l->snapshots);
+    kvi_list_push_back(next, &out->link); /* the list is a ring, so this inserts before `next` */
     kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 

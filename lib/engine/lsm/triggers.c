@@ -1,9 +1,14 @@
 /*
  * Events in the threads of writers and readers that give the compaction task work: a write to an
  * idle store, the end of a snapshot, the expiry of a table, and uses of the store's time that must
- * be recorded. See garbage.h, expiry.h and store_time.h.
+ * be recorded. See garbage.h, expiry.h and store_time.h. A given time (lsm.h) takes the place of the
+ * store's clock here, so that clock never learns of it.
  */
 #include "engine/lsm/engine.h"
+
+/* The limits of the pause while a given time is late. */
+#define LATE_MIN_MS 5
+#define LATE_MAX_MS (5 * KVI_SECOND_MS)
 
 void kvi_lsm_garbage_wake(kvi_lsm *l)
 {
@@ -37,6 +42,53 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
     kvi_lsm_task_request(&l->compact_task);
 }
 
+/* --- a given time ----------------------------------------------------------------------------- */
+
+static int64_t clamp(int64_t ms, int64_t least, int64_t most)
+{
+    return ms < least ? least : ms > most ? most : ms;
+}
+
+static bool is_given(kvi_lsm *l)
+{
+    return KVI_UNLIKELY(atomic_load(&l->given_ms) != 0);
+}
+
+void kvi_lsm_give_time(kvi_lsm *l, int64_t time_ms, int64_t offset_ms)
+{
+    time_ms = clamp(time_ms, 0, KVI_LSM_GIVEN_MAX);
+    atomic_store(&l->given_offset_ms, clamp(offset_ms, -KVI_LSM_GIVEN_MAX, KVI_LSM_GIVEN_MAX));
+    atomic_store(&l->given_ms, time_ms);
+    kvi_lsm_expiry_check(l, time_ms);
+}
+
+/** Returns the time that would probably be given now. */
+static int64_t estimate_given(kvi_lsm *l)
+{
+    int64_t wall_ms = clamp(kvi_lsm_wall_ms(l), 0, KVI_LSM_GIVEN_MAX);
+
+    return clamp(wall_ms + atomic_load(&l->given_offset_ms), atomic_load(&l->given_ms),
+                 KVI_LSM_GIVEN_MAX);
+}
+
+/* A pause is as long as the given time is late, so successive pauses double. */
+static uint64_t until_given(kvi_lsm *l, int64_t at_ms)
+{
+    int64_t now_ms = estimate_given(l);
+
+    if (at_ms <= atomic_load(&l->given_ms))
+        return 0;
+    return (uint64_t)(at_ms > now_ms ? at_ms - now_ms
+                                     : clamp(now_ms - at_ms, LATE_MIN_MS, LATE_MAX_MS));
+}
+
+static int64_t date_of_given(kvi_lsm *l, int64_t ms)
+{
+    if (ms < 0)
+        ms = kvi_lsm_expiry_from(ms, estimate_given(l));
+    return clamp(clamp(ms, 0, INT64_MAX / 2) - atomic_load(&l->given_offset_ms), 1, INT64_MAX);
+}
+
 /* --- the store's time ------------------------------------------------------------------------- */
 
 static void request_note(kvi_lsm *l)
@@ -47,15 +99,18 @@ static void request_note(kvi_lsm *l)
 
 void kvi_lsm_expiry_found(kvi_lsm *l, int64_t expires_ms, int64_t now_ms)
 {
-    if (kvi_store_time_found_expired(&l->time, expires_ms))
+    if (!is_given(l) && kvi_store_time_found_expired(&l->time, expires_ms))
         request_note(l);
     kvi_lsm_expiry_check(l, now_ms);
 }
 
 int64_t kvi_lsm_now_ms(kvi_lsm *l)
 {
-    int64_t now_ms = kvi_store_time_now(&l->time);
+    int64_t now_ms = atomic_load(&l->given_ms);
 
+    if (KVI_UNLIKELY(now_ms != 0))
+        return now_ms;
+    now_ms = kvi_store_time_now(&l->time);
     if (KVI_UNLIKELY(kvi_store_time_was_set(&l->time)))
         request_note(l);
     return now_ms;
@@ -64,21 +119,37 @@ int64_t kvi_lsm_now_ms(kvi_lsm *l)
 int64_t kvi_lsm_expiry_after(kvi_lsm *l, int64_t now_ms, uint64_t ttl_ms)
 {
     bool wakes;
-    int64_t expires_ms = kvi_store_time_expiry(&l->time, now_ms, ttl_ms, &wakes);
+    int64_t expires_ms;
 
+    if (is_given(l))
+        return -(int64_t)kvi_min_u64(ttl_ms, KVI_LSM_GIVEN_MAX) - 1;
+    expires_ms = kvi_store_time_expiry(&l->time, now_ms, ttl_ms, &wakes);
     if (wakes)
         request_note(l);
     return expires_ms;
 }
 
+int64_t kvi_lsm_expiry_at(kvi_lsm *l, int64_t date_ms)
+{
+    int64_t now_ms, today_ms;
+
+    if (is_given(l))
+        return clamp(clamp(date_ms, 0, KVI_LSM_GIVEN_MAX) + atomic_load(&l->given_offset_ms), 1,
+                     INT64_MAX);
+    now_ms = kvi_lsm_now_ms(l);
+    today_ms = kvi_lsm_date_ms(l, now_ms);
+    return date_ms <= today_ms ? 1
+                               : kvi_lsm_expiry_after(l, now_ms, (uint64_t)(date_ms - today_ms));
+}
+
 uint64_t kvi_lsm_until_ms(kvi_lsm *l, int64_t at_ms)
 {
-    return kvi_store_time_until(&l->time, at_ms);
+    return is_given(l) ? until_given(l, at_ms) : kvi_store_time_until(&l->time, at_ms);
 }
 
 int64_t kvi_lsm_date_ms(kvi_lsm *l, int64_t ms)
 {
-    return kvi_store_time_date(&l->time, ms);
+    return is_given(l) ? date_of_given(l, ms) : kvi_store_time_date(&l->time, ms);
 }
 
 int64_t kvi_lsm_wall_ms(kvi_lsm *l)

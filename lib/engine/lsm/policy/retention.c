@@ -8,6 +8,19 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
+/** Lowers each time to the earliest after it. A snapshot of kvi_lsm_snapshot_take_at() may have a
+ *  later time than one with a higher sequence. */
+static void lower_times(kvi_buf *times)
+{
+    int64_t earliest = INT64_MAX, ms;
+
+    for (size_t at = times->len; at > 0; at -= sizeof ms) {
+        memcpy(&ms, times->data + at - sizeof ms, sizeof ms);
+        earliest = ms < earliest ? ms : earliest;
+        memcpy(times->data + at - sizeof ms, &earliest, sizeof ms);
+    }
+}
+
 int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_fn *beneath,
                            void *user)
 {
@@ -18,6 +31,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     kvi_buf_init(&s->key, l->mem);
     kvi_buf_init(&s->times, l->mem);
     s->now_ms = kvi_lsm_now_ms(l); /* a snapshot that comes later has a later time */
+    s->kept_from = UINT64_MAX;
     s->beneath = beneath;
     s->user = user;
     s->any = false;
@@ -29,6 +43,8 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     KVI_LIST_EACH(n, &l->snapshots) {
         const kvi_lsm_snapshot *snap = KVI_CONTAINER_OF(n, kvi_lsm_snapshot, link);
 
+        if (snap->keeps_newer)
+            s->kept_from = kvi_min_u64(s->kept_from, snap->seq);
         r = kvi_buf_append(&s->snapshots, &snap->seq, sizeof snap->seq);
         if (r == KV_OK)
             r = kvi_buf_append(&s->times, &snap->now_ms, sizeof snap->now_ms);
@@ -37,6 +53,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     }
     newest = atomic_load(&l->published);
     kvi_os_mutex_unlock(&l->snapshot_lock);
+    lower_times(&s->times);
     return r < 0 ? r : kvi_buf_append(&s->snapshots, &newest, sizeof newest);
 }
 
@@ -73,7 +90,9 @@ static size_t find_first(const kvi_lsm_retention *s, uint64_t seq)
 
 static uint64_t first_seeing(const kvi_lsm_retention *s, uint64_t seq)
 {
-    return snapshot_at(s, find_first(s, seq));
+    uint64_t first = snapshot_at(s, find_first(s, seq));
+
+    return KVI_UNLIKELY(seq >= s->kept_from) ? kvi_min_u64(seq, first) : first;
 }
 
 int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq)

@@ -8,7 +8,7 @@
  * counts as a snapshot. An entry above that sequence is always kept. A value becomes a delete if
  * it has expired for every snapshot at or above its sequence. A delete is dropped if its sequence
  * is at or below that of every snapshot, and no table outside the input can have an older entry of
- * the key.
+ * the key. Each sequence above that of kvi_lsm_snapshot_take_keeping() counts as a snapshot.
  */
 #ifndef KVI_LSM_RETENTION_H
 #define KVI_LSM_RETENTION_H
@@ -21,8 +21,9 @@
 typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 
 typedef struct kvi_lsm_retention {
-    kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
-    kvi_buf times;     /* int64_t each: those of the snapshots, except the last */
+    kvi_buf snapshots;  /* uint64_t each, ascending; the last is the newest readable sequence */
+    kvi_buf times;      /* int64_t each: for each snapshot but the last, the earliest from it on */
+    uint64_t kept_from; /* every sequence from this one on counts as a snapshot */
     int64_t now_ms;
     kvi_lsm_has_older_fn *beneath;
     void *user;
@@ -58,7 +59,7 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
                             bool *keep) KVI_NODISCARD;
 
 /** Returns the time by which a value with a sequence of at least seq must have expired to be
- *  removed: that of the oldest snapshot at or above seq, or else the present. */
+ *  removed: the earliest of the snapshots at or above seq, or else the present. */
 int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq);
 
 #endif

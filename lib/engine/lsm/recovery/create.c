@@ -9,6 +9,8 @@ void kvi_lsm_set_layout(kvi_lsm *l, uint8_t layout)
 {
     l->store.layout = layout;
     l->traits = layout == KV_PLACED && l->placed ? *l->placed : (kvi_lsm_traits){0};
+    if (l->placed_given_ms != 0)
+        atomic_store(&l->given_ms, layout == KV_PLACED ? l->placed_given_ms : 0);
 }
 
 static int draw_identity(kvi_lsm *l, const kvi_lsm_options *o)

@@ -225,7 +225,8 @@ static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
         }
         if (kvi_tag_kind(tag) == KVI_KIND_PUT_EXPIRING) {
             expires_ms = (int64_t)kvi_get_u64(value.data);
-            kvi_store_time_recover_expiry(&r->lsm->time, expires_ms);
+            if (atomic_load(&r->lsm->given_ms) == 0)
+                kvi_store_time_recover_expiry(&r->lsm->time, expires_ms);
             value =
                 kvi_slice_of(kvi_slice_bytes(value) + KVI_EXPIRES_LEN, value.len - KVI_EXPIRES_LEN);
         }
