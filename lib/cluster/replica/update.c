@@ -270,8 +270,7 @@ static inline uint32_t put_items(kvi_update *u)
 
         if (!item->changed && !item->drop)
             continue;
-        u->puts[n].key = kvi_buf_slice(&item->physical);
-        u->puts[n].remove = item->drop;
+        u->puts[n] = (kvi_store_put){.key = kvi_buf_slice(&item->physical), .remove = item->drop};
         if (item->drop) {
             kvi_object_clear(&item->object);
             swap_bytes(item);

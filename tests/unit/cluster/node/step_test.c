@@ -363,7 +363,7 @@ Test(node_step, close_waits_for_effects_and_runs_posted_calls, TAGS(clock))
     home *h = home_open(NULL, NULL, NULL);
     unsigned order = 0;
     kvi_mem mem;
-    pending p = {.put = {{"\0zkey", 5}, {"value", 5}, false}};
+    pending p = {.put = {{"\0zkey", 5}, {"value", 5}, false, 0}};
     post x;
 
     p.node = h->node;

@@ -121,10 +121,10 @@ Test(storage_storage, writes_are_readable_in_their_order_also_through_a_stall)
  * write. */
 Test(storage_storage, a_range_is_removed_by_one_put)
 {
-    kvi_store_put puts[4] = {{{"a", 1}, {"1", 1}, false},
-                             {{"c", 1}, {"3", 1}, false},
-                             {{"a", 1}, {"c", 1}, true},
-                             {{"b", 1}, {"2", 1}, false}};
+    kvi_store_put puts[4] = {{{"a", 1}, {"1", 1}, false, 0},
+                             {{"c", 1}, {"3", 1}, false, 0},
+                             {{"a", 1}, {"c", 1}, true, 0},
+                             {{"b", 1}, {"2", 1}, false, 0}};
     writing w = {.w = {.puts = puts, .count = 4, .done = write_done}};
     static const int left[3] = {KV_ENOTFOUND, KV_OK, KV_OK};
     reading r[3];
@@ -144,10 +144,32 @@ Test(storage_storage, a_range_is_removed_by_one_put)
     end(s);
 }
 
+Test(storage_storage, a_put_keeps_its_expiry)
+{
+    kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false, 5000}, {{"b", 1}, {"2", 1}, false, 0}};
+    writing w = {.w = {.puts = puts, .count = 2, .done = write_done}};
+    scene *s = begin(true);
+    kvi_lsm_value v;
+
+    w.s = s;
+    kvi_lsm_give_time(s->s.lsm, 1, 0);
+    kvi_storage_write(&s->s, &w.w);
+    settle(s);
+    OK(w.w.err);
+    for (unsigned i = 0; i < 2; i++) {
+        kvi_lsm_get get = {puts[i].key, KVI_LSM_SEQ_LATEST, 4999, false};
+
+        OK(kvi_lsm_get_value(s->s.lsm, &get, NULL, &v));
+        cr_assert_eq(v.expires_ms, puts[i].expires_ms);
+    }
+    end(s);
+}
+
 Test(storage_storage, several_puts_are_one_write)
 {
-    kvi_store_put puts[3] = {
-        {{"a", 1}, {"1", 1}, false}, {{"b", 1}, {"2", 1}, false}, {{"a", 1}, {NULL, 0}, true}};
+    kvi_store_put puts[3] = {{{"a", 1}, {"1", 1}, false, 0},
+                             {{"b", 1}, {"2", 1}, false, 0},
+                             {{"a", 1}, {NULL, 0}, true, 0}};
     writing w = {.w = {.puts = puts, .count = 3, .done = write_done}};
     reading a, b;
     scene *s = begin(true);
@@ -211,7 +233,7 @@ Test(storage_storage, group_refused_as_one_write_is_retried_one_by_one)
 
 Test(storage_storage, writes_of_an_iteration_are_one_engine_write_with_own_sequences)
 {
-    kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false}, {{"b", 1}, {"2", 1}, false}};
+    kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false, 0}, {{"b", 1}, {"2", 1}, false, 0}};
     writing first, pair = {.w = {.puts = puts, .count = 2, .done = write_done}}, last;
     scene *s = begin(true);
 

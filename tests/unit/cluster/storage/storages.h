@@ -168,7 +168,7 @@ static inline void begin_write(scene *s, writing *x, const char *key, const void
     memset(x, 0, sizeof *x);
     x->s = s;
     (void)snprintf(x->key, sizeof x->key, "%s", key);
-    x->put = (kvi_store_put){{x->key, strlen(x->key)}, {value, len}, false};
+    x->put = (kvi_store_put){{x->key, strlen(x->key)}, {value, len}, false, 0};
     x->w.puts = &x->put;
     x->w.count = 1;
     x->w.done = write_done;
