@@ -141,9 +141,8 @@ static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_w
     const kvi_commit_summary *s;
     bool continues;
 
-    kvi_commit_hold(&c, voted && voted->summary.id == m->commit_id
-                            ? voted
-                            : kvi_copy_find(log, m->commit_id));
+    kvi_commit_hold(
+        &c, voted && voted->summary.id == m->commit_id ? voted : kvi_copy_find(log, m->commit_id));
     if (!c && kvi_commit_new(log->mem, log->budget, m->commit, &c) != KV_OK)
         return NULL;
     s = &c->summary;
@@ -153,7 +152,8 @@ static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_w
     kvi_copy_learn(log, from, s->era < m->counter ? s->era : kvi_commits_head(log)->era,
                    s->number - 1, s->previous);
     log->follower.source = from;
-    log->follower.insists = !continues && s->id != kvi_commits_head(log)->id && m->recovers;
+    log->follower.insists = m->recovers && !continues && s->id != kvi_commits_head(log)->id &&
+                            kvi_commits_head(log)->era < m->counter;
     return c;
 }
 

@@ -123,7 +123,8 @@ int kvi_commit_string_append(kvi_buf *out, kvi_slice string)
 
 static bool is_in_copy(kvi_slice key)
 {
-    return key.len > 1 && key.len <= KVI_LSM_KEY_MAX && *kvi_slice_bytes(key) == KVI_KEYSPACE_SERIAL;
+    return key.len > 1 && key.len <= KVI_LSM_KEY_MAX &&
+           *kvi_slice_bytes(key) == KVI_KEYSPACE_SERIAL;
 }
 
 static bool is_range(const kvi_commit_op *op)
@@ -216,9 +217,16 @@ static void get_numbers(kvi_field_reader *r, uint64_t *const *fields, size_t cou
 
 int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s)
 {
-    const uint64_t numbers[] = {s->number, s->id,   s->previous, s->era,
-                                s->start,  s->end,  s->keep,     s->epoch,
-                                (uint64_t)s->time_ms, (uint64_t)s->offset_ms};
+    const uint64_t numbers[] = {s->number,
+                                s->id,
+                                s->previous,
+                                s->era,
+                                s->start,
+                                s->end,
+                                s->keep,
+                                s->epoch,
+                                (uint64_t)s->time_ms,
+                                (uint64_t)s->offset_ms};
     kvi_field_writer w;
     int err = begin_item(out, s->slots.len + s->expiries.len, &w);
 
@@ -307,10 +315,15 @@ int kvi_state_record_decode(kvi_slice bytes, kvi_state_record *out)
 
 int kvi_vote_record_encode(const kvi_vote_record *v, kvi_buf *out)
 {
-    const uint64_t numbers[] = {v->node, v->cluster, v->copy,
-                                v->promised.counter, v->promised.node,
-                                v->accepted.counter, v->accepted.node,
-                                v->number,        v->id};
+    const uint64_t numbers[] = {v->node,
+                                v->cluster,
+                                v->copy,
+                                v->promised.counter,
+                                v->promised.node,
+                                v->accepted.counter,
+                                v->accepted.node,
+                                v->number,
+                                v->id};
     kvi_field_writer w;
     int err;
 
@@ -327,10 +340,15 @@ int kvi_vote_record_encode(const kvi_vote_record *v, kvi_buf *out)
 int kvi_vote_record_decode(kvi_slice bytes, kvi_vote_record *v)
 {
     static const char what[] = "the record of the vote on commits";
-    uint64_t *const numbers[] = {&v->node, &v->cluster, &v->copy,
-                                 &v->promised.counter, &v->promised.node,
-                                 &v->accepted.counter, &v->accepted.node,
-                                 &v->number,        &v->id};
+    uint64_t *const numbers[] = {&v->node,
+                                 &v->cluster,
+                                 &v->copy,
+                                 &v->promised.counter,
+                                 &v->promised.node,
+                                 &v->accepted.counter,
+                                 &v->accepted.node,
+                                 &v->number,
+                                 &v->id};
     kvi_field_reader r = kvi_field_reader_of(bytes);
     int err = check_version(&r, what);
 

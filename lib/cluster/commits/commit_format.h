@@ -53,8 +53,8 @@ enum kvi_op_kind {
     KVI_OP_TOUCH,        /* number: as in a put */
     KVI_OP_IF_ABSENT,
     KVI_OP_IF_PRESENT,
-    KVI_OP_IF_VERSION,  /* number: the version of the key; 0: it has no value */
-    KVI_OP_IF_KEYSPACE, /* the key, which exists as long as a keyspace does, has a value */
+    KVI_OP_IF_VERSION,   /* number: the version of the key; 0: it has no value */
+    KVI_OP_IF_KEYSPACE,  /* the key, which exists as long as a keyspace does, has a value */
     KVI_OP_IF_UNCHANGED, /* since the base, nothing has changed from the key to below the value */
     KVI_OP_IF_BEFORE,    /* the commit's time is below the number, at which a read value expires */
     KVI_OP_NEEDED        /* the request is accepted on a full disk, too */

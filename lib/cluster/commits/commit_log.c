@@ -7,11 +7,11 @@
 
 static void init(kvi_commit_log *log)
 {
-    kvi_buf *const buffers[] = {
-        &log->copy.cursor,     &log->copy.puts,          &log->copy.record,
-        &log->copy.next_cursor, &log->acceptor.record,    &log->origin.requests,
-        &log->follower.page,   &log->follower.page_next, &log->follower.mend.from,
-        &log->follower.mend.to};
+    kvi_buf *const buffers[] = {&log->copy.cursor,        &log->copy.puts,
+                                &log->copy.record,        &log->copy.next_cursor,
+                                &log->acceptor.record,    &log->origin.requests,
+                                &log->follower.page,      &log->follower.page_next,
+                                &log->follower.mend.from, &log->follower.mend.to};
     kvi_origin *o = &log->origin;
 
     for (size_t i = 0; i < sizeof buffers / sizeof *buffers; i++)
@@ -127,25 +127,21 @@ void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_m
         if (!log->cluster->ring || kvi_ring_is_lost(log->cluster->ring, from))
             return;
     }
-    switch (m->kind) {
-    case KVI_WIRE_HEAD: kvi_acceptor_receive(log, from, &m->u.head); break;
-    case KVI_WIRE_HEAD_ANSWER:
+    if (m->kind == KVI_WIRE_HEAD) {
+        kvi_acceptor_receive(log, from, &m->u.head);
+    } else if (m->kind == KVI_WIRE_HEAD_ANSWER) {
         kvi_acceptor_hear(log, from, &m->u.head_answer.state);
         kvi_barrier_answered(log, from, &m->u.head_answer);
         kvi_sequencer_answered(log, from, &m->u.head_answer);
-        break;
-    case KVI_WIRE_SUBMIT:
-        if (log->acceptor.vote.promised.node == log->cluster->self)
-            kvi_maker_submit(log, from, &m->u.submit);
-        else
-            kvi_acceptor_refuse(log, from, m->u.submit.id);
-        break;
-    case KVI_WIRE_FETCH: kvi_donor_receive(log, from, &m->u.fetch); break;
-    case KVI_WIRE_FETCHED:
+    } else if (m->kind == KVI_WIRE_FETCH) {
+        kvi_donor_receive(log, from, &m->u.fetch);
+    } else if (m->kind == KVI_WIRE_FETCHED) {
         kvi_acceptor_hear(log, from, &m->u.fetched.state);
         kvi_follower_receive(log, from, &m->u.fetched);
-        break;
-    default: break;
+    } else if (log->acceptor.vote.promised.node == log->cluster->self) {
+        kvi_maker_submit(log, from, &m->u.submit);
+    } else {
+        kvi_acceptor_refuse(log, from, m->u.submit.id); /* the answer names the sequencer */
     }
 }
 
@@ -191,11 +187,11 @@ kvi_commit_log_stats kvi_commit_log_stats_of(const kvi_commit_log *log)
 {
     uint64_t applied = kvi_commits_head(log)->number;
 
-    return (kvi_commit_log_stats){
-        .applied = applied,
-        .behind = log->copy.known - kvi_min_u64(log->copy.known, applied),
-        .serves = kvi_commits_is_whole(log) && !log->acceptor.vote.restored,
-        .sequencer = log->acceptor.vote.promised.node,
-        .copied_bytes = log->follower.copied_bytes,
-        .timeouts = log->origin.timeouts};
+    return (kvi_commit_log_stats){.applied = applied,
+                                  .behind = log->copy.known - kvi_min_u64(log->copy.known, applied),
+                                  .serves =
+                                      kvi_commits_is_whole(log) && !log->acceptor.vote.restored,
+                                  .sequencer = log->acceptor.vote.promised.node,
+                                  .copied_bytes = log->follower.copied_bytes,
+                                  .timeouts = log->origin.timeouts};
 }

@@ -225,6 +225,7 @@ static void advance(kvi_commit_log *log)
         y->known = y->head->summary.number;
         kvi_calls_skipped(log);
     } else if (y->writing == KVI_COPY_COMMIT) {
+        log->follower.insists = false; /* the source's answer may be older than this commit */
         kvi_calls_applied(log, y->head, y->write.seq - y->write.count + 1);
     }
     if (!was_whole && y->cursor.len == 0)
@@ -308,8 +309,9 @@ static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
     if (s->start < trimmed + step)
         return trimmed;
     if (below < trimmed + step && s->start > trimmed + 2 * step) {
-        limit = kvi_storage_disk_is_low(log->storage) ? step
-                                                      : kvi_max_u64(limit, kvi_lsm_size(log->lsm) / 4);
+        limit = kvi_storage_disk_is_low(log->storage)
+                    ? step
+                    : kvi_max_u64(limit, kvi_lsm_size(log->lsm) / 4);
         below = s->start - kvi_min_u64(s->start, limit);
     }
     return below < trimmed + step ? trimmed : below;

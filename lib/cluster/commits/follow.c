@@ -75,6 +75,7 @@ static int take_answer(kvi_commit_log *log, const kvi_wire_fetched *m)
         err = kvi_commit_new(log->mem, log->budget, kvi_field_get_bytes(&r, m->commits.len), &c);
         if (!err)
             kvi_copy_add_fetched(log, c);
+        f->lags = !err && c->summary.id != m->state.commit_id;
         kvi_commit_hold(&c, NULL);
     }
     if (err || !m->has_page)
@@ -99,6 +100,7 @@ void kvi_follower_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fet
         return;
     f->id = 0;
     f->due_ns = 0;
+    f->lags = false;
     if (counts && m->err == KV_ENOTFOUND && f->asked_after == kvi_commits_head(log)->id)
         consider_transfer(log, from, m);
     if (counts && !m->err && from == f->source)
@@ -185,7 +187,7 @@ static bool is_time_to_ask(kvi_commit_log *log)
         return true;
     if (!kvi_commits_is_behind(log)) {
         f->behind_ns = 0;
-        f->continues = false;
+        f->continues = f->lags = false;
         if (f->poll_ns)
             f->poll_ns = kvi_max_u64(f->poll_ns, log->copy.applied_ns + POLL_NS);
         return log->member_count > 1 && kvi_commits_reached(log, f->poll_ns);
@@ -199,19 +201,21 @@ static bool is_time_to_ask(kvi_commit_log *log)
 int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
                         void (*done)(void *user, int err), void *user)
 {
-    const kvi_slice first = kvi_commit_copy_bound(false), end = kvi_commit_copy_bound(true);
+    const uint8_t first = from.len > 0 ? *kvi_slice_bytes(from) : 0, last = *kvi_slice_bytes(to);
     kvi_follower *f = &log->follower;
-    bool is_inside = kvi_slice_cmp(to, end) < 0;
-    int err = kvi_buf_set(&f->mend.to, is_inside ? to.data : end.data, is_inside ? to.len : end.len);
+    int err;
 
     if (log->stopped || log->read_only)
         return KV_ECANCELED;
-    if (!err && is_inside)
-        err = kvi_buf_append(&f->mend.to, "", 1);
-    if (kvi_slice_cmp(from, first) < 0)
-        from = first;
-    if (kvi_slice_cmp(from, kvi_buf_slice(&f->mend.to)) >= 0)
+    if (first > KVI_KEYSPACE_SERIAL || last < KVI_KEYSPACE_SERIAL)
         from.len = 0;
+    else if (first < KVI_KEYSPACE_SERIAL)
+        from = kvi_commit_copy_bound(false);
+    if (last > KVI_KEYSPACE_SERIAL)
+        to = kvi_commit_copy_bound(true);
+    err = kvi_buf_set(&f->mend.to, to.data, to.len);
+    if (!err && last == KVI_KEYSPACE_SERIAL)
+        err = kvi_buf_append(&f->mend.to, "", 1); /* the bound of a page is exclusive */
     if (!err)
         err = kvi_buf_set(&f->mend.from, from.data, from.len);
     if (err)

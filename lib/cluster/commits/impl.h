@@ -24,7 +24,13 @@ typedef struct kvi_commit_member {
     bool promised; /* it has promised the sequencer's ballot, when it was restored */
 } kvi_commit_member;
 
-enum kvi_copy_write { KVI_COPY_IDLE, KVI_COPY_COMMIT, KVI_COPY_PAGE, KVI_COPY_RESET, KVI_COPY_MEND };
+enum kvi_copy_write {
+    KVI_COPY_IDLE,
+    KVI_COPY_COMMIT,
+    KVI_COPY_PAGE,
+    KVI_COPY_RESET,
+    KVI_COPY_MEND
+};
 
 typedef struct kvi_copy {
     kvi_commit *head; /* the last applied commit, possibly without its entries */
@@ -111,7 +117,9 @@ typedef struct kvi_sequencer {
     kvi_admission admission;
     kvi_list arrived; /* submissions that the admission does not have yet */
     size_t queued_bytes;
-    bool has_work, forced, building, built;
+    bool has_work;        /* a request may be admitted now, although none has arrived */
+    bool forced;          /* the commit is needed even without entries */
+    bool building, built; /* a job is making it; it only has to be finished */
     int build_err;
     uint64_t built_for; /* the counter of the ballot */
     uint64_t made_id, made_ns, refreshed_ns;
@@ -155,14 +163,15 @@ typedef struct kvi_origin {
 } kvi_origin;
 
 typedef struct kvi_follower {
-    uint64_t id, donor; /* of the FETCH that is awaited; id 0: none is */
-    uint64_t due_ns;    /* its timeout, or the earliest time of the next one */
+    uint64_t id, donor;   /* of the FETCH that is awaited; id 0: none is */
+    uint64_t due_ns;      /* its timeout, or the earliest time of the next one */
     uint64_t asked_after; /* the id of the head when it was sent */
     uint64_t poll_ns, behind_ns;
     unsigned failures, misses;
-    uint64_t source; /* a member whose copy counts although it may be restored */
-    bool insists;    /* a copy that is not in the history of the source is given up */
-    bool continues;  /* the last answer has brought something, so ask the same donor again */
+    uint64_t source;   /* a member whose copy counts although it may be restored */
+    bool insists;      /* a copy that is not in the history of the source is given up */
+    bool continues;    /* the last answer has brought something, so ask the same donor again */
+    bool lags;         /* the last answer could not hold all commits that this node lacked */
     kvi_commit *reset; /* a transfer has to begin at this commit */
     bool has_page, page_mends;
     kvi_buf page, page_next;

@@ -7,7 +7,7 @@
 
 #include "cluster/commits/impl.h"
 
-#define QUEUE_DIVISOR 8u /* the part of the memory budget for requests that wait */
+#define QUEUE_DIVISOR 8u            /* the part of the memory budget for requests that wait */
 #define AGE_NS        KVI_SECOND_NS /* a request that cannot be admitted is dropped after this */
 #define JUMP_MS       1000          /* a larger step of the wall clock does not count as time */
 #define FULL_FRESH_NS (200 * KVI_MS_NS)
@@ -149,6 +149,11 @@ static void begin(kvi_commit_log *log)
     kvi_list_move(&a->submissions, &s->arrived);
     a->now_ns = now_ns;
     a->full = full ? s->full : NULL;
+    /* A commit of the old era can still displace the first one of a recovery, so that is empty. */
+    if (s->recovers) {
+        a->more = true;
+        return;
+    }
     if (full && now_ns > kvi_max_u64(full->heard_ns, s->refreshed_ns) + FULL_FRESH_NS) {
         /* The answers to an empty commit tell whether that disk is still full. */
         s->refreshed_ns = now_ns;
@@ -192,8 +197,8 @@ static kvi_commit *finish(kvi_commit_log *log)
         s->has_work = true;
         kvi_commits_due(log, 0);
     }
+    kvi_commits_due(log, a->retry_ns);
     if (c) {
-        s->forced = false;
         s->made_id = c->summary.id;
         s->made_ns = a->now_ns;
     }
@@ -207,8 +212,11 @@ kvi_commit *kvi_maker_tick(kvi_commit_log *log)
     if (s->building)
         return NULL;
     if (!s->built) {
-        if (!s->has_work && kvi_list_empty(&s->arrived) &&
+        s->forced = s->begins_era && kvi_commits_head(log)->era < s->ballot.counter;
+        if (!s->forced && !s->has_work && kvi_list_empty(&s->arrived) &&
             !kvi_commits_reached(log, s->admission.retry_ns))
+            return NULL;
+        if (s->build_err && !kvi_commits_reached(log, s->admission.retry_ns))
             return NULL;
         if (kvi_cluster_time_trust(log->cluster) == KVI_TIME_AWAITED) {
             kvi_commits_due(log, log->cluster->now_ns + RETRY_NS);
@@ -216,8 +224,5 @@ kvi_commit *kvi_maker_tick(kvi_commit_log *log)
         }
         begin(log);
     }
-    if (!s->built)
-        return NULL;
-    kvi_commits_due(log, s->admission.retry_ns);
-    return finish(log);
+    return s->built ? finish(log) : NULL;
 }

@@ -180,10 +180,13 @@ static bool needs_idle_commit(kvi_commit_log *log)
     if (head->epoch < log->voters.epoch)
         due_ns = log->epoch_ns + (is_first ? 0 : 100 * KVI_MS_NS);
     if (a->voted && a->voted->summary.previous == head->id)
-        due_ns = kvi_min_u64(due_ns, kvi_max_u64(log->copy.applied_ns, a->voted_ns) + KVI_SECOND_NS);
+        due_ns =
+            kvi_min_u64(due_ns, kvi_max_u64(log->copy.applied_ns, a->voted_ns) + KVI_SECOND_NS);
     if (outdated_ms != INT64_MAX) {
-        int64_t left_ms = outdated_ms - head->offset_ms - c->wall_ms + (is_first ? 0 : IDLE_SLACK_MS);
-        uint64_t at_ns = c->now_ns + (left_ms > 0 ? kvi_min_u64((uint64_t)left_ms, 60000) * KVI_MS_NS : 0);
+        int64_t left_ms =
+            outdated_ms - head->offset_ms - c->wall_ms + (is_first ? 0 : IDLE_SLACK_MS);
+        uint64_t at_ns =
+            c->now_ns + (left_ms > 0 ? kvi_min_u64((uint64_t)left_ms, 60000) * KVI_MS_NS : 0);
 
         /* A node whose clock is ahead of the sequencer's must not commit without a pause. */
         due_ns = kvi_min_u64(due_ns, kvi_max_u64(at_ns, log->copy.applied_ns +
@@ -329,9 +332,9 @@ static void watch_sequencer(kvi_commit_log *log)
         o->resend = (kvi_retry){.due_ns = c->now_ns + resend_backoff.first_ns + usual_ns};
     }
     /* The sequencer is not to blame for this node's backlog, disk or link. */
-    if (kvi_commits_is_behind(log))
+    if (log->follower.lags)
         o->stalled_ns = kvi_max_u64(o->stalled_ns, log->copy.applied_ns);
-    if (log->acceptor.busy || log->copy.writing ||
+    if (c->disk_wait_ns >= resend_backoff.first_ns ||
         (!is_own && c->in_transit(c->user, o->sent_to.node, o->submit_id))) {
         kvi_commits_due(log, c->now_ns + resend_backoff.first_ns);
         o->stalled_ns = kvi_max_u64(o->stalled_ns, c->now_ns - kvi_min_u64(c->now_ns, POLL_NS));

@@ -15,9 +15,9 @@
 
 #include "cluster/commits/commit_format.h"
 
-#define KVI_CLAIMS_MAX      8u
-#define KVI_CLAIM_NS        (10 * KVI_MS_NS) /* the first time of a claim, besides round trips */
-#define KVI_CLAIM_MAX_NS    (320 * KVI_MS_NS)
+#define KVI_CLAIMS_MAX   8u
+#define KVI_CLAIM_NS     (10 * KVI_MS_NS) /* the first time of a claim, besides round trips */
+#define KVI_CLAIM_MAX_NS (320 * KVI_MS_NS)
 
 typedef struct kvi_priority {
     struct kvi_claim {

@@ -99,11 +99,11 @@ static void prepare(kvi_commit_log *log)
     uint64_t counter = log->acceptor.vote.promised.counter + 1;
 
     kvi_sequencer_step_down(log);
-    s->begins_era =
-        s->leaderless || log->acceptor.vote.restored || !kvi_members_have_majority(log);
+    s->begins_era = s->leaderless || log->acceptor.vote.restored || !kvi_members_have_majority(log);
     if (s->begins_era)
-        counter = kvi_max_u64(counter + RECOVERY_STEP, (uint64_t)c->wall_ms % (UINT64_C(1) << 45) << 16) +
-                  kvi_rng_next(&c->rng) % (1u << 16);
+        counter =
+            kvi_max_u64(counter + RECOVERY_STEP, (uint64_t)c->wall_ms % (UINT64_C(1) << 45) << 16) +
+            kvi_rng_next(&c->rng) % (1u << 16);
     s->ballot = (kvi_paxos_ballot){counter, c->self};
     s->recovers = s->leaderless = false;
     s->trusted = s->any = (struct kvi_furthest){.node = 0};
@@ -125,7 +125,8 @@ static void note_furthest(struct kvi_furthest *f, uint64_t node, const kvi_wire_
     const kvi_paxos_ballot ballot = {m->accepted_counter, m->accepted_node};
     const kvi_wire_copy_state *state = &m->state;
 
-    if (!f->node || kvi_commits_precedes(f->state.era, f->state.number, state->era, state->number)) {
+    if (!f->node ||
+        kvi_commits_precedes(f->state.era, f->state.number, state->era, state->number)) {
         kvi_commit_hold(&f->accepted, NULL);
         *f = (struct kvi_furthest){.node = node, .state = *state};
     }
@@ -204,8 +205,8 @@ static void await_promises(kvi_commit_log *log)
     bool all = true;
 
     for (uint32_t i = 0; i < log->member_count; i++)
-        all &= log->members[i].granted ||
-               kvi_ring_is_missed(log->cluster->ring, log->members[i].node);
+        all &=
+            log->members[i].granted || kvi_ring_is_missed(log->cluster->ring, log->members[i].node);
     if (!has_own_vote(log) || (!all && !kvi_members_are_majority(log, votes(log)))) {
         send_round(log);
         return;
@@ -218,7 +219,8 @@ static void await_promises(kvi_commit_log *log)
     }
     if (s->recovers)
         kvi_effects_log(log->effects, KV_LOG_WARN, "commits.recovering",
-                        kvi_log_id("from", s->any.node), kvi_log_number("commit", s->any.state.number));
+                        kvi_log_id("from", s->any.node),
+                        kvi_log_number("commit", s->any.state.number));
     s->state = KVI_SEQUENCER_PREPARED;
     s->round = 0;
     kvi_commits_due(log, 0);
@@ -237,7 +239,8 @@ static void catch_up(kvi_commit_log *log)
         return;
     if (!kvi_commits_is_whole(log) ||
         (head->id != base->state.commit_id && !(c && c->summary.id == head->id) &&
-         (!sure || kvi_commits_precedes(head->era, head->number, base->state.era, base->state.number)))) {
+         (!sure ||
+          kvi_commits_precedes(head->era, head->number, base->state.era, base->state.number)))) {
         log->follower.source = base->node;
         log->follower.insists = !sure && base->node != log->cluster->self;
         kvi_copy_learn(log, base->node, base->state.era, base->state.number, base->state.commit_id);
@@ -247,7 +250,6 @@ static void catch_up(kvi_commit_log *log)
     log->copy.verified = true;
     s->state = KVI_SEQUENCER_LEADING;
     s->has_work = true;
-    s->forced = s->begins_era;
     if (c && c->summary.previous == head->id)
         propose(log, kvi_copy_find(log, c->summary.id) ? kvi_copy_find(log, c->summary.id) : c);
     kvi_commit_hold(&s->trusted.accepted, NULL);
@@ -291,8 +293,10 @@ static void lead(kvi_commit_log *log)
     if (log->copy.writing || kvi_copy_next(log))
         return;
     /* This node has a commit that is later than any vote that it may have forgotten. */
-    if (s->begins_era && kvi_commits_head(log)->era == s->ballot.counter)
+    if (s->begins_era && kvi_commits_head(log)->era == s->ballot.counter) {
         kvi_acceptor_set_restored(log, false);
+        s->recovers = false; /* another member may be restored again, and forget its promise */
+    }
     c = kvi_maker_tick(log);
     if (c)
         propose(log, c);
@@ -356,10 +360,20 @@ void kvi_sequencer_tick(kvi_commit_log *log)
         kvi_commits_due(log, 0);
     }
     switch (s->state) {
-    case KVI_SEQUENCER_IDLE: consider_takeover(log); break;
-    case KVI_SEQUENCER_PREPARING: await_promises(log); break;
-    case KVI_SEQUENCER_PREPARED: catch_up(log); break;
-    case KVI_SEQUENCER_LEADING: lead(log); break;
-    case KVI_SEQUENCER_PROPOSING: await_votes(log); break;
+    case KVI_SEQUENCER_IDLE:
+        consider_takeover(log);
+        break;
+    case KVI_SEQUENCER_PREPARING:
+        await_promises(log);
+        break;
+    case KVI_SEQUENCER_PREPARED:
+        catch_up(log);
+        break;
+    case KVI_SEQUENCER_LEADING:
+        lead(log);
+        break;
+    case KVI_SEQUENCER_PROPOSING:
+        await_votes(log);
+        break;
     }
 }
