@@ -21,6 +21,7 @@
 typedef struct cluster {
     kv_sim *sim;
     kv *db[NODES];
+    bool is_serializable; /* it has a commit log instead of hints and replicas of keys */
 } cluster;
 
 static void load_file(void *disk, const char *dir, const char *name)
@@ -145,7 +146,8 @@ static void check_keys(cluster *c, const char *list)
         if (strcmp(space, "-") != 0)
             OK(kv_space(node, space, NULL, &db));
         check_key(db, key, rest);
-        if (strcmp(space, "strong") != 0) /* a register needs only a majority */
+        if (!c->is_serializable &&
+            strcmp(space, "strong") != 0) /* a register needs only a majority */
             check_replicas(db, key);
         if (db != node)
             OK(kv_close(db));
@@ -178,7 +180,9 @@ static void try_kind(void *clusters, const char *format, const char *kind)
     corpus_join(dir, format, kind);
     corpus_join(list, dir, "entries");
     open_nodes(&c, dir, list);
-    check_hints(&c);
+    c.is_serializable = strcmp(kind, "cluster-serializable") == 0;
+    if (!c.is_serializable)
+        check_hints(&c);
     check_keys(&c, list);
     if (strcmp(kind, "cluster-policy") == 0)
         check_changed_policy(c.db[0]);

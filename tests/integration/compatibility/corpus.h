@@ -56,6 +56,8 @@ void corpus_make_ordered(const char *dir);
 
 /** Makes clusters of three nodes in dir/cluster*. Skips those that exist. (corpus_cluster.c) */
 void corpus_make_cluster(const char *dir);
+/** Makes a KV_SERIALIZABLE cluster in dir, which exists. (corpus_serializable.c) */
+void corpus_make_serializable(const char *dir);
 
 /* --- for tests (corpus_read.c): a failure ends the test --------------------------------------- */
 
