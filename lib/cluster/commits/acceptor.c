@@ -79,6 +79,8 @@ static void raise_promise(kvi_commit_log *log, kvi_paxos_ballot ballot)
 void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_state *state)
 {
     raise_promise(log, (kvi_paxos_ballot){state->promised_counter, state->promised_node});
+    /* A later era must be higher, even if a crash has left only the copy to tell of this one. */
+    raise_promise(log, (kvi_paxos_ballot){state->era, 0});
     if (!state->restored && from != log->cluster->self)
         kvi_copy_learn(log, from, state->era, state->number, state->commit_id);
 }

@@ -62,7 +62,7 @@ KVI_WIRE_CODEC kvi_wire_code_copy_state(kvi_wire_io io, kvi_wire_copy_state *m)
     kvi_wire_u64(io, &m->commit_id);
     kvi_wire_varint64(io, &m->promised_counter);
     kvi_wire_u64(io, &m->promised_node);
-    return m->promised_counter > KVI_WIRE_COUNTER_MAX ? "its ballot is too high" : NULL;
+    return (m->promised_counter | m->era) > KVI_WIRE_COUNTER_MAX ? "its ballot is too high" : NULL;
 }
 
 typedef struct kvi_wire_head_answer {
