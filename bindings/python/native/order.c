@@ -7,6 +7,7 @@
  *    So the loop does that when the read is the first that waits. A snapshot would block the loop
  *    until the earlier writes have ended, so the read waits for them, and later requests with it.
  *    In a cluster or a transaction, the first page follows the earlier requests, as a get does.
+ *    In a serializable cluster, aio.py opens iterators only in transactions that have read.
  */
 #include "core.h"
 

@@ -41,9 +41,9 @@ async def patiently(
                 raise
 
 
-def _has_snapshots(store: _blocking.Store) -> bool:
+def _supports(call: Callable[[], object]) -> bool:
     try:
-        store.snapshot().close()
+        call()
     except NotSupportedError:
         return False
     return True
@@ -61,7 +61,9 @@ class Requests:
         self._readers = ThreadPoolExecutor(thread_name_prefix="libkv")  # starts them on demand
         self.admissions = Admission(), Admission()  # of transactions, and of nested ones
         self.repeats = Repeats()
-        self.in_cluster = not _has_snapshots(blocking)
+        self.in_cluster = _supports(blocking.cluster.members)
+        # There, taking a snapshot would block the loop until the network has answered.
+        self.serializable = self.in_cluster and _supports(lambda: store.transaction().close())
         self._reads_left = _READS_PER_TURN
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
