@@ -7,10 +7,12 @@
 #include "sim/cluster/serializable/impl.h"
 #include "system/base/check.h"
 
-#define UNPROVEN_MAX 2u
-#define READS_MAX    4u
-#define HOT_SLOTS    2u
-#define DIGITS_MAX   18u
+#define UNPROVEN_MAX  2u
+#define READS_MAX     4u
+#define SMALL_PADDING 400u
+#define USUAL_PADDING 8000u
+#define HOT_SLOTS     2u
+#define DIGITS_MAX    18u
 
 void c12_clients_report(c12_clients *all, const char *format, ...)
 {
@@ -58,7 +60,11 @@ int64_t c12_number_of(c12_clients *all, const kv_value *value)
 
 unsigned c12_draw_slot(c12_client *c)
 {
-    return c12_draw(c, c12_draw(c, 100) < c->all->hot_percent ? HOT_SLOTS : C12_SLOTS);
+    bool has_both = c12_space_of(c->all, c->event.machine, 1) != NULL;
+
+    if (c12_draw(c, 100) < c->all->hot_percent)
+        return c12_draw(c, HOT_SLOTS);
+    return c12_draw(c, has_both ? C12_SLOTS : C12_KEYS);
 }
 
 c12_span c12_draw_span(c12_client *c)
@@ -87,10 +93,12 @@ kv_range c12_range_of(c12_span span)
 /* The shortest timeouts end a request while its commit is in flight. */
 kv_op c12_draw_op(c12_client *c)
 {
-    static const uint32_t TIMEOUTS_MS[] = {0, 2, 40, 300, 300, 1000, 1000, 2000};
+    static const uint32_t TIMEOUTS_MS[] = {0, 300, 1000, 2000, 5000};
     kv_op op = {.size = sizeof op, .snapshot = c->snapshot, .txn = c->txn};
 
-    if (!c->all->calm)
+    if (c12_draw(c, 100) < c->all->hasty_percent)
+        op.timeout_ms = 1 + c12_draw(c, c12_draw(c, 2) ? 3 : 50);
+    else if (!c->all->calm)
         op.timeout_ms = TIMEOUTS_MS[c12_draw(c, sizeof TIMEOUTS_MS / sizeof *TIMEOUTS_MS)];
     return op;
 }
@@ -216,7 +224,7 @@ static void begin_operation(c12_client *c)
     const struct operation *operation = draw_operation(c, machine);
 
     c->operations--;
-    if (!m->strong || m->paused || all->ids == all->ids_max)
+    if (!m->db || m->paused || all->ids == all->ids_max)
         return;
     *c = (c12_client){.all = all, .active = true, .operations = c->operations};
     c->event = (c12_event){.call = operation->name,
@@ -329,7 +337,10 @@ void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned
     kvt_rng_init(r, plan->seed ^ UINT64_C(0x436c69656e74));
     all->count = (unsigned)c1_between(r, 2, C12_CLIENTS_MAX);
     all->hot_percent = c1_chance(r, 30) ? 70 : 0;
-    all->padding = is_narrow || c1_chance(r, 30) ? 400 : C12_PADDING_MAX;
+    all->hasty_percent = !calm && c1_chance(r, 40) ? 20 : 0;
+    all->padding = is_narrow || c1_chance(r, 60) ? SMALL_PADDING : USUAL_PADDING;
+    if (!is_narrow && plan->machines <= 4 && c1_chance(r, 12))
+        all->padding = C12_PADDING_MAX; /* the others delete commits that an absent node needs */
     all->think_ns = c1_chance(r, 60) ? 0 : 10 * C1_MS;
     for (unsigned i = 1; i < OPERATION_COUNT; i++)
         all->left_out |= (uint32_t)c1_chance(r, 20) << i;

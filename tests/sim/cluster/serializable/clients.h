@@ -20,7 +20,7 @@
 
 #define C12_CLIENTS_MAX 8u
 #define C12_CONTEXT_MAX 64u
-#define C12_PADDING_MAX 16384u
+#define C12_PADDING_MAX 60000u
 #define C12_RECEIPTS    "receipt/" /* the prefix of their keys, in the first keyspace */
 #define C12_FILLING     'w'        /* their values repeat this */
 
@@ -64,7 +64,7 @@ typedef struct c12_clients {
     c12_context contexts[C12_SLOTS];
     unsigned unproven[C1_MACHINES_MAX]; /* 3 */
     /* The habits of this seed. */
-    unsigned count, hot_percent, padding;
+    unsigned count, hot_percent, hasty_percent, padding;
     uint32_t left_out; /* bits of operations */
     uint64_t think_ns;
     bool calm, logs;

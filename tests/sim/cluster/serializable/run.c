@@ -23,6 +23,8 @@
 #define BUSY_STEP_NS   (C1_MS / 2)
 #define IDLE_STEP_NS   (10 * C1_MS)
 #define CALM_STEP_NS   (100 * C1_MS)
+#define TIMEOUT_MS     500u /* nothing else begins during a call that takes no timeout of its own */
+#define REOPEN_NS      (3 * C1_S) /* the longest pause between attempts to open the second keyspace */
 #define RESTORE_NS     (8 * C1_S)   /* the longest pause between backups and restores */
 #define SETTLE_NS      (240 * C1_S) /* as in the safety swarm */
 #define REQUESTS_NS    (30 * C1_S)
@@ -38,7 +40,7 @@ typedef struct run {
     c12_clients clients;
     c12_backup backup;
     kvt_rng rng;
-    uint64_t change_at, restore_at, burst_at, busy_until;
+    uint64_t change_at, restore_at, burst_at, reopen_at, busy_until;
     c12_totals *totals;
 } run;
 
@@ -78,6 +80,7 @@ static void draw_plan(run *r, uint64_t seed)
     p->single = !redundant;
     p->rot = p->rot && redundant && !r->restores;
     p->unreadable = p->unreadable && redundant && !r->restores && c1_chance(&r->rng, 50);
+    p->timeout_ms = r->calm ? 0 : TIMEOUT_MS;
     if (r->calm)
         remove_faults(p);
 }
@@ -143,6 +146,15 @@ static bool change_ring(run *r)
     return pause != UINT64_MAX;
 }
 
+/* That needs a majority. Until it succeeds, the clients of a node use only the first keyspace. */
+static void open_second_space(run *r, unsigned machine)
+{
+    c1_machine *m = &r->cluster.machines[machine];
+
+    if (m->db && !m->strong && !m->paused && kv_space(m->db, C1_STRONG, NULL, &m->strong) != KV_OK)
+        r->reopen_at = now_of(r) + c1_between(&r->rng, 0, REOPEN_NS);
+}
+
 static void begin_burst(run *r)
 {
     c12_clients_allow(&r->clients, (unsigned)c1_between(&r->rng, 1, BURST_MAX));
@@ -156,7 +168,8 @@ static bool step(run *r)
     uint64_t clock = r->clients.clock;
     bool busy;
 
-    c1_cluster_open_strong(&r->cluster);
+    if (now_of(r) >= r->reopen_at && c1_chance(&r->rng, 5))
+        open_second_space(r, (unsigned)kvt_rng_below(&r->rng, r->plan.machines));
     busy = c12_clients_step(&r->clients);
     if (clock != r->clients.clock)
         r->busy_until = now_of(r) + BURST_NS;
@@ -219,7 +232,7 @@ static bool all_serve(run *r)
         if (is_late)
             c12_clients_report(&r->clients, "m%u does not serve after the faults: %s", i,
                                err ? kv_error_detail() : "it is late, or has damaged data");
-        c1_cluster_open_strong(&r->cluster);
+        open_second_space(r, i);
         if (is_late)
             return false;
         if (!err && m->strong && c1_cluster_is_repaired(&r->cluster, i))

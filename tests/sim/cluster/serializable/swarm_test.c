@@ -6,7 +6,10 @@
  * seeds, so that they use two processors.
  */
 #include <criterion/criterion.h>
+#include <signal.h>
 #include <stdio.h>
+#include <string.h>
+#include <unistd.h>
 
 #include "sim/cluster/serializable/run.h"
 #include "sim/scale.h"
@@ -30,6 +33,23 @@ static void print_totals(const c12_totals *t, double seconds)
         (unsigned long long)t->transfers);
 }
 
+static char running[32]; /* names the seed if the library crashes */
+
+static void name_seed(int number)
+{
+    (void)!write(STDERR_FILENO, running, strlen(running));
+    (void)signal(number, SIG_DFL);
+    (void)raise(number);
+}
+
+static bool run_seed(uint64_t seed, c12_totals *totals)
+{
+    (void)snprintf(running, sizeof running, "c12: SEED=%llu\n", (unsigned long long)seed);
+    (void)signal(SIGABRT, name_seed);
+    (void)signal(SIGSEGV, name_seed);
+    return c12_run(seed, totals);
+}
+
 static void run_seeds(uint64_t half)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(1, SEEDS);
@@ -39,7 +59,7 @@ static void run_seeds(uint64_t half)
 
     for (uint64_t seed = first; seed < first + seeds && failures < most; seed++)
         if (seed % 2 == half)
-            failures += !c12_run(seed, &t);
+            failures += !run_seed(seed, &t);
     if (t.seeds > 0)
         print_totals(&t, kvt_seconds() - begin);
     cr_assert_eq(failures, 0, "%llu seeds have failed", (unsigned long long)failures);

@@ -88,6 +88,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     policy.mode = c->plan->serializable ? KV_SERIALIZABLE : KV_AP;
     policy.conflict = c->plan->lww ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
     o.durability = c->plan->durability;
+    o.timeout_ms = c->plan->timeout_ms;
     o.listen = m->address;
     o.seeds = seeds;
     o.seed_count =

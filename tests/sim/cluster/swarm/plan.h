@@ -72,6 +72,7 @@ typedef struct c1_plan {
     bool blocking; /* clients also use batches and scans */
     bool large;    /* some values are longer than a message of the network */
     unsigned ops;
+    uint32_t timeout_ms; /* kv_options.timeout_ms */
     kv_sim_network network;
     kvi_sim_link_shape links; /* from the first fault until the network is reliable again */
     uint32_t slow_disks;      /* in the same time; a bit for each machine */
