@@ -168,8 +168,9 @@ int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const ch
 int kvi_api_no_txn_error(void)
 {
     return kvi_error_set(KV_ENOTSUP,
-                         "a cluster node has no transactions: use contexts or kv_add() in a "
-                         "KV_STRONG keyspace, or a batch; see kv_txn_new(3)");
+                         "this cluster node has no transactions: use a member of a KV_SERIALIZABLE "
+                         "cluster, contexts or kv_add() in a KV_STRONG keyspace, or a batch; see "
+                         "kv_txn_new(3)");
 }
 
 int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
@@ -251,16 +252,20 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s has no meaning for this call", field) : KV_OK;
 }
 
-/** Refuses fields that only cluster nodes support. */
-static int check_for_ordered(const kv_op *op)
+/** Refuses fields that only placed stores support. */
+static int check_for_ordered(const kvi_api_store *s, const kv_op *op)
 {
-    const char *field = op->r ? "r" : op->w ? "w" : op->timeout_ms ? "timeout_ms" : NULL;
+    const char *field = op->r                          ? "r"
+                        : op->w                        ? "w"
+                        : op->timeout_ms && !s->serial ? "timeout_ms"
+                                                       : NULL;
+    const char *whom = s->serial ? "KV_AP and KV_STRONG keyspaces" : "cluster nodes";
     uint32_t placed_flags = op->flags & (KV_OVERWRITE | KV_PRIMARIES_ONLY);
 
     if (placed_flags)
-        return kvi_error_set(KV_EINVAL, "kv_op.flags has 0x%x, which is only for cluster nodes",
-                             (unsigned)placed_flags);
-    return field ? kvi_error_set(KV_EINVAL, "kv_op.%s is only for cluster nodes", field) : KV_OK;
+        return kvi_error_set(KV_EINVAL, "kv_op.flags has 0x%x, which is only for %s",
+                             (unsigned)placed_flags, whom);
+    return field ? kvi_error_set(KV_EINVAL, "kv_op.%s is only for %s", field, whom) : KV_OK;
 }
 
 int kvi_api_check_replicas(uint8_t count, const char *name)
@@ -310,7 +315,7 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     if ((op->flags & KV_REQUIRE_CONTEXT) && op->context.len == 0)
         return kvi_error_set(KV_EINVAL, "cannot write with KV_REQUIRE_CONTEXT: kv_op.context is "
                                         "empty, as in a new result or in a transaction");
-    return s->placed ? check_for_placed(op) : check_for_ordered(op);
+    return s->placed ? check_for_placed(op) : check_for_ordered(s, op);
 }
 
 /** Checks an op that has a transaction, or a reserved field that is not 0. */
@@ -358,7 +363,7 @@ int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call)
 {
     int err = kvi_api_check_may_block(db);
 
-    if (!err && !db->store->placed)
+    if (!err && !kvi_api_is_node(db->store))
         err = kvi_error_set(KV_ENOTSUP, "a standalone store is not a node of a cluster");
     if (!err)
         err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);

@@ -11,6 +11,8 @@
  * 3. In a store of either layout, a call that fails without a version leaves the *failed context*
  *    in its result, which every write refuses. An empty one would let the next write replace any
  *    version, such as the lock of another holder.
+ * 4. In a KV_SERIALIZABLE cluster, a version is the position of the write in the commit log, which
+ *    no power failure takes back. It has no digest, and all members have the same seed.
  *
  * Any thread.
  */
@@ -36,6 +38,8 @@ typedef struct kvi_api_version {
 static inline kvi_api_version kvi_api_version_of(const kvi_api_store *s, kvi_slice key,
                                                  uint64_t seq, kvi_slice value, int64_t expires_ms)
 {
+    if (KVI_UNLIKELY(s->serial != NULL))
+        return (kvi_api_version){seq, 0};
     return (kvi_api_version){seq, kvi_api_digests_get(&s->digests, key, seq, value, expires_ms)};
 }
 

@@ -26,10 +26,15 @@ static inline void kvi_api_set_expiry(const kvi_api_store *s, kvi_lsm_op *put, u
     put->expires_ms = kvi_lsm_expiry_after(s->lsm, now_ms, ttl_ms);
 }
 
-/** Returns the error of a touch that finds no value. */
-KVI_NODISCARD static inline int kvi_api_touch_missing_error(void)
+/** Returns the expiry of a value that is put now; 0: it has none. */
+static inline int64_t kvi_api_new_expiry(const kv *db, const kv_op *op)
 {
-    return kvi_error_set(KV_ENOTFOUND, "cannot set the time to live: the key has no value");
+    uint64_t ttl_ms = kvi_api_ttl(db, op);
+    kvi_lsm_op put = {.expires_ms = 0};
+
+    if (ttl_ms > 0)
+        kvi_api_set_expiry(db->store, &put, ttl_ms, kvi_lsm_now_ms(db->store->lsm));
+    return put.expires_ms;
 }
 
 #endif

@@ -12,7 +12,7 @@
 typedef struct kvi_api_key {
     uint8_t *data; /* on_stack, or allocated */
     size_t len;
-    uint8_t on_stack[KVI_API_KEY_SHORT + KVI_KEYSPACE_PREFIX_MAX];
+    uint8_t on_stack[KVI_API_KEY_SHORT + KVI_API_PREFIX_MAX];
 } kvi_api_key;
 
 /** Makes the physical key of user in db's keyspace. KV_ENOMEM. */

@@ -7,6 +7,8 @@
  * 2. The id counter: key 'c'; value: u8 version, u32 next id. If it is missing, the next id is 2.
  * 3. Each record has a copy under the same key in keyspace KVI_KEYSPACE_COPIES. Stores created by
  *    0.1.0a have no copies of their older records.
+ * 4. A KV_SERIALIZABLE cluster has these records among its data, without the copies and that of the
+ *    default keyspace. Each named keyspace also has a *marker*: key 'i' and the id, u32; no value.
  */
 #ifndef KVI_API_KEYSPACE_FORMAT_H
 #define KVI_API_KEYSPACE_FORMAT_H
@@ -15,6 +17,7 @@
 
 #define KVI_KEYSPACE_RECORD_KEY  'n'
 #define KVI_KEYSPACE_COUNTER_KEY 'c'
+#define KVI_KEYSPACE_MARKER_KEY  'i'
 
 #define KVI_KEYSPACE_VERSION     1u
 #define KVI_KEYSPACE_VERSION_AT  0u

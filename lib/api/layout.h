@@ -1,6 +1,7 @@
 /*
  * The table of operations of a layout: ordered/ordered_layout.c has that of a standalone store, and
- * placed/placed_layout.c that of a cluster node. kv_open() selects one, as kvi_api_store.layout.
+ * placed/placed_layout.c and serial/serial_layout.c those of cluster nodes. kv_open() selects one,
+ * as kvi_api_store.layout.
  *
  * 1. The files that serve both layouts call the cluster only through this table. So a build without
  *    the cluster lacks one table, and needs no replacement for its functions.
@@ -99,7 +100,8 @@ typedef struct kvi_api_layout {
     /* Returns the nanoseconds until `step` has work; 0: now; -1: not before a wake-up. */
     int64_t (*deadline)(kvi_api_store *s);
 
-    /* Only a node has the rest. placed.h and node/node.h have the contracts. */
+    /* Only a node has the rest, and a KV_SERIALIZABLE member only what it needs. placed.h and
+     * node/node.h have the contracts. */
     int (*run)(kv *db, const kvi_api_key_op *ask, kv_result *result);
     int (*run_many)(const kv *db, kvi_api_many *many);
     int (*check_delete_range)(const kv_range *range); /* range may be NULL */
@@ -113,6 +115,10 @@ typedef struct kvi_api_layout {
 const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
+
+/** Sets s->layout, s->placed and s->serial for a node whose engine is open: by the mode of its
+ *  cluster or, if it has none yet, by the options. Returns the errors of reading. */
+int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set) KVI_NODISCARD;
 
 /** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */
 static inline bool kvi_api_has_cluster(void)

@@ -3,6 +3,7 @@
  */
 #include "api/object.h"
 
+#include "api/serial_ops.h"
 #include "system/base/thread_id.h"
 
 /* Counts a new object of the application. A callback takes the lock for that, because it may run
@@ -120,6 +121,14 @@ void kvi_api_objects_return(kvi_api_submitted *call)
         end_loan((void *)call->op.txn, 1);
 }
 
+void kvi_api_snap_init(kv_snap *snap, kvi_api_store *s)
+{
+    snap->store = s;
+    snap->view.seq = KVI_LSM_SEQ_LATEST;
+    atomic_init(&snap->refs, 1);
+    atomic_fetch_add(&s->snapshots, 1);
+}
+
 kv_snap *kvi_api_snap_new(kvi_api_store *s)
 {
     kv_snap *snap = kvi_mem_zalloc(s->env.mem, 1, sizeof *snap);
@@ -128,10 +137,7 @@ kv_snap *kvi_api_snap_new(kvi_api_store *s)
         kvi_error_note("cannot allocate %zu bytes for a snapshot", sizeof *snap);
         return NULL;
     }
-    snap->store = s;
-    snap->view.seq = KVI_LSM_SEQ_LATEST;
-    atomic_init(&snap->refs, 1);
-    atomic_fetch_add(&s->snapshots, 1);
+    kvi_api_snap_init(snap, s);
     return snap;
 }
 
@@ -150,7 +156,11 @@ void kvi_api_snap_unref(kv_snap *snap)
     KVI_ASSERT(before > 0);
     if (before > 1)
         return;
-    kvi_lsm_snapshot_drop(s->lsm, &snap->view);
-    kvi_mem_free(s->env.mem, snap);
+    if (s->serial) {
+        s->serial->free_snapshot(snap);
+    } else {
+        kvi_lsm_snapshot_drop(s->lsm, &snap->view);
+        kvi_mem_free(s->env.mem, snap);
+    }
     atomic_fetch_sub(&s->snapshots, 1);
 }

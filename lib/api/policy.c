@@ -14,25 +14,27 @@ static bool is_majority(uint8_t count)
     return count == 0 || count == KV_QUORUM;
 }
 
-/** Checks a strong keyspace's policy: a majority always decides, and there are no siblings. */
-static int check_strong(const kv_policy *p)
+/** Checks the policy of a mode in which a majority always decides, and there are no siblings. */
+static int check_majority(const kv_policy *p)
 {
     const char *field = !is_majority(p->r) ? "r" : !is_majority(p->w) ? "w" : NULL;
+    const char *where = p->mode == KV_STRONG ? "a strong keyspace (KV_STRONG)"
+                                             : "a serializable cluster (KV_SERIALIZABLE)";
 
     if (field)
         return kvi_error_set(KV_EINVAL,
-                             "kv_policy.%s is %u, but in a strong keyspace (KV_STRONG) it can only "
-                             "be KV_QUORUM, the default",
-                             field, field[0] == 'r' ? p->r : p->w);
+                             "kv_policy.%s is %u, but in %s it can only be KV_QUORUM, the default",
+                             field, field[0] == 'r' ? p->r : p->w, where);
     if (p->conflict)
-        return kvi_error_set(KV_EINVAL, "kv_policy.conflict has no meaning in a strong keyspace "
-                                        "(KV_STRONG), which has no concurrent values");
+        return kvi_error_set(
+            KV_EINVAL, "kv_policy.conflict has no meaning in %s, which has no concurrent values",
+            where);
     return KV_OK;
 }
 
 static int check_placed(const kv_policy *p)
 {
-    int err = p->mode == KV_STRONG ? check_strong(p) : KV_OK;
+    int err = p->mode != KV_AP ? check_majority(p) : KV_OK;
 
     if (err)
         return err;
@@ -71,12 +73,25 @@ int kvi_api_check_policy(const kv_policy *policy, bool placed)
             kvi_api_check_reserved(policy->reserved, sizeof policy->reserved, "kv_policy.reserved");
     if (err)
         return err;
-    if (policy->mode > KV_STRONG)
+    if (policy->mode > KV_SERIALIZABLE)
         return kvi_error_set(KV_EINVAL, "kv_policy.mode is %u, which is not defined", policy->mode);
     if (policy->conflict > KV_LAST_WRITE_WINS)
         return kvi_error_set(KV_EINVAL, "kv_policy.conflict is %u, which is not defined",
                              policy->conflict);
-    return placed ? check_placed(policy) : check_ordered(policy);
+    return placed || policy->mode == KV_SERIALIZABLE ? check_placed(policy) : check_ordered(policy);
+}
+
+int kvi_api_check_named_policy(const kv_policy *policy, bool placed, bool serializable)
+{
+    int err = kvi_api_check_policy(policy, placed || serializable);
+
+    if (!err && placed && policy->mode == KV_SERIALIZABLE)
+        return kvi_error_set(KV_EINVAL, "kv_policy.mode is KV_SERIALIZABLE, which only a whole "
+                                        "cluster can have: set it in kv_options.policy");
+    if (!err && serializable && policy->mode != KV_SERIALIZABLE && check_ordered(policy) != KV_OK)
+        return kvi_error_set(KV_EINVAL, "the keyspaces of a KV_SERIALIZABLE cluster inherit its "
+                                        "policy: set only kv_policy.ttl_ms");
+    return err;
 }
 
 typedef struct policy_text {

@@ -6,9 +6,12 @@
 
 #include "system/os/env.h"
 
-/** Checks policy for a space. In an ordered store only ttl_ms may be set. KV_EINVAL: the detail
- *  names the field. */
+/** Checks policy for a space. In an ordered store only ttl_ms may be set, unless the mode is
+ *  KV_SERIALIZABLE. KV_EINVAL: the detail names the field. */
 int kvi_api_check_policy(const kv_policy *policy, bool placed) KVI_NODISCARD;
+/** Does the same for kv_space(). serializable: the store is a KV_SERIALIZABLE member. */
+int kvi_api_check_named_policy(const kv_policy *policy, bool placed, bool serializable)
+    KVI_NODISCARD;
 
 /** Returns the number of replicas that r or w stands for. */
 static inline unsigned kvi_api_policy_count(uint8_t count, uint8_t n)

@@ -31,14 +31,17 @@
 
 typedef struct kvi_api_store kvi_api_store;
 
+/* The longest prefix of physical keys. A KV_SERIALIZABLE member puts a byte before a keyspace's. */
+#define KVI_API_PREFIX_MAX (KVI_KEYSPACE_PREFIX_MAX + 1u)
+
 struct kv {
     kvi_api_store *store;
     /* Named keyspace of a standalone store: its use (space_use.h). Otherwise NULL. */
     struct kvi_api_space_use *use;
     uint64_t ttl_ms; /* standalone: default time to live of puts; 0: no expiry */
     uint32_t space;
-    uint8_t prefix_len; /* length of the prefix of physical keys; 0 in a cluster node */
-    uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
+    uint8_t prefix_len; /* length of the prefix of physical keys; 0 in a placed store */
+    uint8_t prefix[KVI_API_PREFIX_MAX];
 };
 
 enum kvi_api_borrow_kind {
@@ -73,6 +76,15 @@ typedef struct kvi_api_latency_shard {
     kvi_histogram of[KVI_API_TIME_KINDS];
 } kvi_api_latency_shard;
 
+/** The state of a KV_SERIALIZABLE member (serial/serial.h). */
+typedef struct kvi_api_serial_state {
+    /* Under calls.lock: */
+    kv_snap *shared; /* the reserved snapshot that the next read may share, or NULL */
+    kvi_post cancel;
+    bool cancel_posted;
+    bool reads_ready; /* only the owner thread uses it: this step has passed calls to the runner */
+} kvi_api_serial_state;
+
 struct kvi_api_store {
     kvi_api_counters counters;
     kvi_api_latency_shard times[KVI_API_TIME_SHARDS];
@@ -91,7 +103,10 @@ struct kvi_api_store {
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
     bool client;                 /* KV_CLIENT: only other nodes store its writes */
-    bool placed;
+    bool placed;                 /* its keys are hashed to the partitions of a ring */
+    /* NULL, unless it is a member of a KV_SERIALIZABLE cluster. That has a node, but is not
+     * `placed`. See serial_ops.h. */
+    const struct kvi_api_serial_ops *serial;
     /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
     unsigned sampled;
     bool has_network;       /* a cluster node that listens, or is a client */
@@ -120,6 +135,7 @@ struct kvi_api_store {
     kvi_list paused_pages; /* kvi_api_submitted.link; only the owner thread uses it */
     kvi_post resume;
     atomic_bool resume_posted;
+    kvi_api_serial_state serial_state;
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;
@@ -139,6 +155,8 @@ struct kv_snap {
 /** Allocates a snapshot with one reference, whose view has yet to be taken. NULL: KV_ENOMEM, whose
  *  detail is set. */
 kv_snap *kvi_api_snap_new(kvi_api_store *s);
+/** Does the same with zeroed memory that kvi_api_serial_ops.free_snapshot frees. */
+void kvi_api_snap_init(kv_snap *snap, kvi_api_store *s);
 /** Takes and drops a reference to a snapshot. The last drop frees it. */
 void kvi_api_snap_ref(kv_snap *snap);
 void kvi_api_snap_unref(kv_snap *snap);
@@ -150,13 +168,44 @@ static inline bool kvi_api_logged(const kvi_api_store *s)
     return s->durability != KV_MEMORY;
 }
 
+/** Returns whether the store is a cluster node, in any mode. */
+static inline bool kvi_api_is_node(const kvi_api_store *s)
+{
+    return s->placed || s->serial;
+}
+
+/** Writes the prefix of a keyspace's physical keys to p, which has KVI_API_PREFIX_MAX bytes.
+ *  Returns its length. */
+static inline size_t kvi_api_put_prefix(const kvi_api_store *s, uint8_t *p, uint32_t space)
+{
+    size_t at = s->serial != NULL;
+
+    p[0] = KVI_KEYSPACE_SERIAL;
+    return at + kvi_keyspace_put_prefix(p + at, space);
+}
+
+/** Sets the prefix of a handle that has its store and its keyspace. */
+static inline void kvi_api_set_prefix(kv *db)
+{
+    db->prefix_len = (uint8_t)kvi_api_put_prefix(db->store, db->prefix, db->space);
+}
+
+/** Converts a value that the engine has returned with its bytes. The copy of a KV_SERIALIZABLE
+ *  member stores a version after each value. That replaces the sequence number, which differs from
+ *  node to node. */
+static inline void kvi_api_take_version(const kvi_api_store *s, kvi_slice *value, uint64_t *seq)
+{
+    if (KVI_UNLIKELY(s->serial != NULL))
+        kvi_keyspace_take_version(value, seq);
+}
+
 /** Returns the durability that a write asks for. op may be NULL. */
 static inline uint8_t kvi_api_durability(const kvi_api_store *s, const kv_op *op)
 {
     return op && op->durability ? op->durability : s->durability;
 }
 
-/** Returns the timeout of a call of a placed store. op may be NULL. */
+/** Returns the timeout of a call of a cluster node. op may be NULL. */
 static inline uint64_t kvi_api_timeout_ns(const kvi_api_store *s, const kv_op *op)
 {
     return (op && op->timeout_ms ? op->timeout_ms : s->timeout_ms) * KVI_MS_NS;

@@ -66,6 +66,14 @@ typedef struct kvi_api_submitted {
             kv_snap own;         /* op.snapshot of a postponed request that had none */
             int err;
             char detail[KVI_ERROR_DETAIL_MAX];
+            /* Only in a KV_SERIALIZABLE member (serial/serial.h): */
+            kvi_post post;
+            struct kvi_api_submitted_commit *commit; /* NULL: it is no request to the log */
+            kv_snap *turn;                           /* a reference to the snapshot of a get */
+            /* Of a page whose iterator is behind: the application's snapshot, or else where the
+             * iterator keeps its own. */
+            const kv_snap *iter_snap;
+            kv_snap **iter_turn;
         } ordered;
         struct {
             kvi_post begin, cancel;
@@ -149,6 +157,9 @@ void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result
 
 /* runner.c: the runner of an ordered store. kv_step() steps it if the store is stepped. Otherwise
  * a thread does, which kv_open() starts. */
+
+/* After this time of the store's own thread, a sync begins, and callbacks run. */
+#define KVI_API_THREAD_SLICE_NS (500 * KVI_US_NS)
 
 void kvi_api_runner_init(kvi_api_store *s);
 /** Frees the runner, which is closed or was never started. */

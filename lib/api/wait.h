@@ -70,11 +70,18 @@ KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int 
     return later || kvi_api_sync(s, seq) == KV_OK ? err : KV_EIO;
 }
 
-/** Returns kvi_lsm_unsynced() for the one version that a read has found, if it has returned KV_OK
+/** Returns kvi_lsm_unsynced() for a reader. In a KV_SERIALIZABLE member that is 0, because a
+ *  majority has synced all that the copy shows. */
+static inline uint64_t kvi_api_unsynced(kvi_api_store *s, uint64_t from, uint64_t to)
+{
+    return KVI_UNLIKELY(s->serial != NULL) ? 0 : kvi_lsm_unsynced(s->lsm, from, to);
+}
+
+/** Returns kvi_api_unsynced() for the one version that a read has found, if it has returned KV_OK
  *  or KV_ENOTFOUND as err. */
 static inline uint64_t kvi_api_unsynced_version(kvi_api_store *s, int err, const kvi_lsm_value *v)
 {
-    return !err || err == KV_ENOTFOUND ? kvi_lsm_unsynced(s->lsm, v->seq, v->seq) : 0;
+    return !err || err == KV_ENOTFOUND ? kvi_api_unsynced(s, v->seq, v->seq) : 0;
 }
 
 /** Like kvi_api_sync(), for a call that has written nothing itself, and so may return KV_ENOSPC. */

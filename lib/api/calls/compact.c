@@ -68,11 +68,11 @@ static int compact(compaction *c, kvi_lsm_bounds keys)
 
 static int compact_range(compaction *c, const kv *db, const kv_range *range)
 {
-    kv space = *db; /* a handle of a cluster node has no prefix */
+    kv space = *db; /* a handle of a placed store has no prefix */
     kvi_api_bounds b;
     int err;
 
-    space.prefix_len = (uint8_t)kvi_keyspace_put_prefix(space.prefix, space.space);
+    kvi_api_set_prefix(&space);
     err = kvi_api_bounds_init(&b, &space, range);
     if (err)
         return err;

@@ -12,10 +12,12 @@
 #include <stdio.h>
 
 #include "api/check.h"
+#include "api/dropped.h"
 #include "api/key.h"
 #include "api/latency.h"
 #include "api/order.h"
 #include "api/result.h"
+#include "api/serial_ops.h"
 #include "api/txn/txn_op.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
@@ -36,6 +38,7 @@ typedef struct many {
     kv_result *results; /* NULL: the caller wants the codes only */
     int *codes;         /* NULL: the caller wants the results only */
     kvi_slice *keys;    /* NULL, or copies of all keys, which may point into results */
+    kv_snap *turn;      /* NULL, or the snapshot that the commit log has taken for the call */
     int failed;         /* the code of the first key that failed, or KV_OK */
     size_t failed_at;
     char detail[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first key that failed */
@@ -162,8 +165,12 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
     for (size_t i = 0; i < count; i++) {
         await_sync(s, &reads[i]);
         expire(s, at, &reads[i]);
+        if (!reads[i].err && m->results)
+            kvi_api_take_version(s, &reads[i].value.data, &reads[i].value.seq);
         if (txn)
             kvi_api_txn_end_read(txn, &reads[i]);
+        if (reads[i].err == KV_ENOTFOUND)
+            reads[i].err = kvi_api_not_found(m->db, at->seq, false);
         if (m->results)
             fill_ordered(m, first + i, &reads[i]);
         end_one(m, first + i, reads[i].err);
@@ -175,7 +182,7 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
 /* A transaction gives its moment to each window. */
 static moment choose_moment(const many *m)
 {
-    const kv_snap *snap = m->op ? m->op->snapshot : NULL;
+    const kv_snap *snap = m->op && m->op->snapshot ? m->op->snapshot : m->turn;
 
     if (snap)
         return (moment){NULL, snap->view.seq, snap->view.now_ms};
@@ -236,15 +243,20 @@ static int get_placed(many *m)
 
 /* --- the call ----------------------------------------------------------------------------- */
 
-/* Waits for the earlier requests of a standalone store that write one of the keys. KV_ENOMEM. */
-static int follow(const many *m)
+/* Waits for the earlier requests that write one of the keys, in a store that is not placed. */
+static int follow(many *m)
 {
     kvi_api_store *s = m->db->store;
 
-    if (m->op && m->op->txn && m->op->txn->object.borrowers == 0)
-        kvi_api_txn_follow(m->op->txn);
-    if (m->op && (m->op->snapshot || m->op->txn))
-        return KV_OK;
+    if (m->op && m->op->txn) {
+        int err = kvi_api_object_check_idle(&m->op->txn->object);
+
+        return err ? err : kvi_api_txn_follow(m->op->txn, m->op);
+    }
+    if (m->op && m->op->snapshot)
+        return kvi_api_snap_outcome(m->op->snapshot, true);
+    if (s->serial)
+        return s->serial->await(s, m->op, &m->turn);
     for (size_t i = 0; i < m->count && kvi_api_has_earlier(s, KVI_API_READS); i++) {
         kvi_api_key key;
         int err = kvi_api_key_init(&key, m->db, m->asked[i]);
@@ -328,6 +340,8 @@ static int get_current(kv *db, const kv_slice *keys, size_t count, const kv_op *
     err = check(&m);
     if (!err && count > 0)
         err = run(&m);
+    if (m.turn)
+        kvi_api_snap_unref(m.turn);
     if (err)
         return refuse(&m, results, codes, err);
     return m.failed ? kvi_error_set(m.failed, "%s", m.detail) : KV_OK;

@@ -46,8 +46,8 @@ int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
     if (err)
         return err;
     kvi_api_follow(db->store, KVI_API_READS);
-    space = *db; /* a handle of a cluster node has no prefix */
-    space.prefix_len = (uint8_t)kvi_keyspace_put_prefix(space.prefix, space.space);
+    space = *db; /* a handle of a placed store has no prefix */
+    kvi_api_set_prefix(&space);
     err = kvi_api_bounds_init(&b, &space, range);
     if (err)
         return err;

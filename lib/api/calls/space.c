@@ -8,6 +8,7 @@
 #include "api/order.h"
 #include "api/policy.h"
 #include "api/space_use.h"
+#include "engine/lsm/condition.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
@@ -38,7 +39,7 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     if (!err)
         err = kvi_api_check_not_null(out, "out");
     if (!err && policy)
-        err = kvi_api_check_policy(policy, db->store->placed);
+        err = kvi_api_check_named_policy(policy, db->store->placed, db->store->serial != NULL);
     if (err)
         return err;
     err = db->store->layout->space_open(db->store, name, policy, out);
@@ -93,7 +94,7 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
     kv db = {.store = s, .space = info->id};
 
     if (!s->placed)
-        db.prefix_len = (uint8_t)kvi_keyspace_put_prefix(db.prefix, info->id);
+        kvi_api_set_prefix(&db);
     return db;
 }
 
@@ -187,7 +188,7 @@ int kv_space_policy(kv *db, kv_policy *given)
     found.id = db->space;
     err = db->store->layout->space_list(db->store, KVI_LSM_SEQ_LATEST, copy_if_same_id, &found);
     if (!err && found.policy.size == 0)
-        err = kvi_error_set(KV_ENOENT, "the keyspace was dropped");
+        err = kvi_condition_dropped_error();
     if (!err)
         kvi_struct_copy_out(given, &found.policy);
     return err;

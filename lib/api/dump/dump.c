@@ -8,6 +8,7 @@
 #include "api/check.h"
 #include "api/dump/dump_stream.h"
 #include "api/order.h"
+#include "api/serial_ops.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 #include "system/os/cancel.h"
@@ -85,11 +86,13 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
     int err;
 
     kvi_put_u64(head, p->ttl_ms == KV_TTL_NONE ? 0 : p->ttl_ms);
-    head[8] = p->n;
-    head[9] = p->r;
-    head[10] = p->w;
-    head[11] = p->mode;
-    head[12] = p->conflict;
+    if (d->db->store->placed) { /* a KV_SERIALIZABLE cluster has the dump of a standalone store */
+        head[8] = p->n;
+        head[9] = p->r;
+        head[10] = p->w;
+        head[11] = p->mode;
+        head[12] = p->conflict;
+    }
     err = kvi_dump_add(&d->out, head, sizeof head);
     if (!err)
         err = kvi_dump_add(&d->out, info->name, strlen(info->name));
@@ -130,6 +133,8 @@ static int dump_all(dump *d)
 
     if (!s->placed)
         err = kv_snapshot(d->db, &d->snap);
+    if (!err && d->snap)
+        err = kvi_api_snap_outcome(d->snap, true);
     if (!err)
         err = s->layout->space_list(s, d->snap ? d->snap->view.seq : 0, dump_space, d);
     if (!err)

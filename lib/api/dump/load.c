@@ -21,6 +21,7 @@
 #include "api/order.h"
 #include "api/policy.h"
 #include "api/result.h"
+#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
@@ -163,13 +164,16 @@ static int make_ops(load *l)
 
 static int load_ordered(load *l)
 {
+    kvi_api_store *s = l->db->store;
     kvi_lsm_write w = {.count = (uint32_t)count_of(l)};
     int err = make_ops(l);
 
     if (err || w.count == 0)
         return err;
     w.ops = (const kvi_lsm_op *)(const void *)l->ops.data;
-    err = kvi_api_write(l->db->store, &w);
+    err = s->serial
+              ? s->serial->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, NULL, NULL)
+              : kvi_api_write(s, &w);
     if (err)
         return err;
     l->last_seq = w.last_seq;
@@ -329,7 +333,7 @@ static int load_end(load *l, kvi_slice payload)
             ", first %s, and loaded all other keys; resolve the siblings at the source, and "
             "dump it again",
             l->skipped.count, l->skipped.first);
-    if (s->placed || last_seq == 0 || s->memory_files.mem)
+    if (kvi_api_is_node(s) || last_seq == 0 || s->memory_files.mem)
         return KV_OK;
     return kvi_api_logged(s) ? kvi_api_sync(s, last_seq) : kvi_api_flush(s);
 }

@@ -6,6 +6,7 @@
 #include "api/dump/load_entry.h"
 #include "api/layout.h"
 #include "api/result.h"
+#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
@@ -110,6 +111,7 @@ typedef struct attempt {
     kvi_buf value;
     kvi_lsm_op *ops;
     kvi_lsm_write write;
+    kv_snap *turn; /* NULL, or the snapshot that the commit log has taken */
 } attempt;
 
 /* Compares entry i with the snapshot of the attempt, or adds it to the write. */
@@ -133,6 +135,7 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
         return kvi_lsm_read_set_add_key(&a->reads, g.key);
     }
     if (!err) {
+        kvi_api_take_version(w->store, &found.data, &found.seq);
         w->states[i] = kvi_slice_eq(found.data, e->value) ? KEY_SAME : KEY_DIFFERENT;
         kvi_lsm_value_release(&found);
     }
@@ -142,12 +145,16 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
 /* Returns KV_ECONFLICT or KVI_STALE if another write has met one of the missing keys. */
 static int try_ordered(window *w, attempt *a)
 {
+    const kvi_api_serial_ops *serial = w->store->serial;
     int64_t now_ms;
     uint8_t *ops;
     int err = kvi_key_pool_take_briefly(&a->pool, w->count * sizeof *a->ops, &ops);
 
+    if (!err && serial)
+        err = serial->await(w->store, NULL, &a->turn);
     if (err)
         return err;
+    a->reads.borrowed = a->turn ? &a->turn->view : NULL;
     a->ops = (kvi_lsm_op *)(void *)ops;
     a->write = (kvi_lsm_write){.ops = a->ops};
     w->m->last_seq = kvi_lsm_read_set_seq(&a->reads);
@@ -157,6 +164,12 @@ static int try_ordered(window *w, attempt *a)
             err = examine(w, a, i, now_ms);
     if (err || a->write.count == 0)
         return err;
+    if (serial)
+        return serial->write(
+            w->store,
+            &(kvi_api_writes){
+                .ops = a->ops, .count = a->write.count, .reads = &a->reads, .read_at = a->turn},
+            NULL, NULL);
     err = kvi_lsm_read_set_check(&a->reads, &a->write);
     if (!err)
         err = kvi_api_write(w->store, &a->write);
@@ -171,7 +184,7 @@ static int load_ordered(window *w)
 {
     kvi_api_store *s = w->store;
     int err = KVI_STALE;
-    attempt a;
+    attempt a = {.turn = NULL};
 
     kvi_key_pool_init(&a.pool, s->env.mem, &s->budget, s->budget.limit);
     kvi_lsm_read_set_init(&a.reads, s->lsm, &a.pool);
@@ -180,6 +193,9 @@ static int load_ordered(window *w)
         err = tries < KVI_API_TRIES_MAX ? try_ordered(w, &a) : kvi_api_conflict_error();
         kvi_lsm_read_set_clear(&a.reads);
         kvi_key_pool_clear(&a.pool);
+        if (a.turn)
+            kvi_api_snap_unref(a.turn);
+        a.turn = NULL;
     }
     kvi_buf_deinit(&a.value);
     kvi_lsm_read_set_deinit(&a.reads);

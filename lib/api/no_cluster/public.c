@@ -21,6 +21,12 @@ const kvi_api_layout *kvi_api_placed_layout(void)
     return NULL;
 }
 
+int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
+{
+    (void)s, (void)set;
+    return refuse("kv_open");
+}
+
 /* --- in place of api/placed/admin ------------------------------------------------------------- */
 
 int kv_wait_cluster(kv *db, const kv_op *op)

@@ -6,6 +6,12 @@
 
 #include "api/layout.h"
 
+/* ordered_layout.c */
+
+void kvi_api_ordered_cancel(kvi_api_submitted *call);
+int kvi_api_ordered_outcome(const kvi_api_submitted *call);
+void kvi_api_ordered_deliver(kvi_api_submitted *call);
+
 /* ordered_space.c and ordered_space_list.c */
 
 /** The decoded record of a keyspace. */

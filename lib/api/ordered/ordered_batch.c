@@ -7,22 +7,27 @@
 #include "api/order.h"
 #include "api/ordered/ordered.h"
 #include "api/range.h"
+#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 
 /** Deletes the keys, or writes a range tombstone. */
-static int write_range(const kv *db, const kvi_lsm_bounds *b, uint8_t durability)
+static int write_range(const kv *db, const kvi_lsm_bounds *b, const kv_op *op, uint8_t *durability)
 {
     const kvi_lsm_op entry = {KVI_KIND_DELETE_RANGE, b->from, b->to, 0};
-    kvi_lsm_write w = {.ops = &entry, .count = 1, .synced = durability == KV_DISK};
+    kvi_lsm_write w = {.ops = &entry, .count = 1, .synced = *durability == KV_DISK};
     int err;
 
+    if (db->store->serial && !kvi_slice_eq(b->from, b->to))
+        return db->store->serial->write(db->store, &(kvi_api_writes){.ops = &entry, .count = 1}, op,
+                                        durability);
+    kvi_api_follow(db->store, KVI_API_WRITES);
     if (kvi_slice_eq(b->from, b->to))
         return KV_OK;
     err = kvi_api_ordered_delete_short(db->store, b, w.synced, &w.last_seq);
     if (err == KVI_AGAIN)
         err = kvi_api_write(db->store, &w);
-    return !err && durability == KV_DISK ? kvi_api_sync(db->store, w.last_seq) : err;
+    return !err && w.synced ? kvi_api_sync(db->store, w.last_seq) : err;
 }
 
 int kvi_api_ordered_delete_range(const kv *db, const kv_range *range, const kv_op *op,
@@ -34,8 +39,7 @@ int kvi_api_ordered_delete_range(const kv *db, const kv_range *range, const kv_o
 
     if (err)
         return err;
-    kvi_api_follow(db->store, KVI_API_WRITES);
-    err = write_range(db, &b.physical, durability);
+    err = write_range(db, &b.physical, op, &durability);
     kvi_api_bounds_deinit(&b, db);
     if (!err)
         receipt->durability = durability;
@@ -119,16 +123,21 @@ static void follow_keys(const kv_batch *b)
 
 static int commit(kv_batch *b, const kv_op *op, kv_result *result)
 {
-    uint8_t durability = kvi_api_durability(b->object.store, op);
+    kvi_api_store *s = b->object.store;
+    uint8_t durability = kvi_api_durability(s, op);
     kvi_lsm_write w = {.synced = durability == KV_DISK};
     int err;
 
-    follow_keys(b);
+    if (!s->serial)
+        follow_keys(b);
     err = make_ops(b, &w);
-    if (!err)
-        err = kvi_api_write(b->object.store, &w);
-    if (!err && durability == KV_DISK)
-        err = kvi_api_sync(b->object.store, w.last_seq);
+    if (!err && s->serial)
+        err =
+            s->serial->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, op, &durability);
+    else if (!err)
+        err = kvi_api_write(s, &w);
+    if (!err && !s->serial && durability == KV_DISK)
+        err = kvi_api_sync(s, w.last_seq);
     if (!err && result)
         result->durability = durability;
     return err;
@@ -184,10 +193,16 @@ static void batch_end(kvi_api_submitted *call, int err)
 
 static int batch_prepare(kvi_api_submitted *call)
 {
-    const kv_batch *b = (void *)kvi_api_object_of(call);
+    kv_batch *b = (void *)kvi_api_object_of(call);
+    const kvi_api_serial_ops *serial = b->object.store->serial;
+    kvi_lsm_write w = {.count = 0};
+    int err;
 
     kvi_api_object_call_of(call)->batch_bytes = b->bytes.len + b->entries.len;
-    return KV_OK;
+    if (!serial)
+        return KV_OK;
+    err = make_ops(b, &w);
+    return err ? err : serial->prepare(call, &(kvi_api_writes){.ops = w.ops, .count = w.count});
 }
 
 const kvi_api_batch_ops kvi_api_ordered_batches = {

@@ -71,7 +71,7 @@ static bool ordered_cancel_begin(kvi_api_submitted *call)
     return true;
 }
 
-static void ordered_cancel(kvi_api_submitted *call)
+void kvi_api_ordered_cancel(kvi_api_submitted *call)
 {
     kvi_api_store *s = call->space.store; /* another thread may free the call once it has ended */
 
@@ -79,14 +79,14 @@ static void ordered_cancel(kvi_api_submitted *call)
     kvi_api_runner_wake(s);
 }
 
-static int ordered_outcome(const kvi_api_submitted *call)
+int kvi_api_ordered_outcome(const kvi_api_submitted *call)
 {
     if (call->ordered.err && call->ordered.err != KV_ENOTFOUND)
         kvi_error_note("%s", call->ordered.detail);
     return call->ordered.err;
 }
 
-static void ordered_deliver(kvi_api_submitted *call)
+void kvi_api_ordered_deliver(kvi_api_submitted *call)
 {
     int err = call->ordered.err;
 
@@ -138,9 +138,9 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .wake = kvi_api_runner_wake,
         .resume = kvi_api_runner_wake,
         .cancel_begin = ordered_cancel_begin,
-        .cancel = ordered_cancel,
-        .deliver = ordered_deliver,
-        .outcome = ordered_outcome,
+        .cancel = kvi_api_ordered_cancel,
+        .deliver = kvi_api_ordered_deliver,
+        .outcome = kvi_api_ordered_outcome,
         .step = ordered_step,
         .after_jobs = ordered_after_jobs,
         .follow = ordered_follow,

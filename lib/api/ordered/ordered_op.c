@@ -14,11 +14,13 @@
  * is durable, too.
  */
 #include "api/check.h"
+#include "api/dropped.h"
 #include "api/expiry.h"
 #include "api/key.h"
 #include "api/key_op.h"
 #include "api/result.h"
 #include "api/wait.h"
+#include "engine/lsm/condition.h"
 #include "system/base/error.h"
 #include "system/base/number.h"
 
@@ -56,6 +58,8 @@ static int find_presence(const kv *db, const kvi_lsm_get *g, uint64_t *sync_seq)
     int err = find(db, g, NULL, &v);
     uint64_t unsynced = kvi_api_unsynced_version(db->store, err, &v);
 
+    if (err == KV_ENOTFOUND)
+        err = kvi_api_not_found(db, g->seq, g->memory_only);
     return kvi_api_answer_after_sync(db->store, err, unsynced, sync_seq);
 }
 
@@ -73,10 +77,13 @@ static int read_key(kv *db, const kvi_lsm_get *g, kv_result *result, uint64_t *s
         return find_presence(db, g, sync_seq);
     kvi_api_result_clear(result);
     err = find(db, g, &result->held->copy, &v);
+    if (err == KV_ENOTFOUND)
+        err = kvi_api_not_found(db, g->seq, g->memory_only);
     if (err && err != KV_ENOTFOUND)
         return err;
     unsynced = kvi_api_unsynced_version(db->store, err, &v);
     if (!err) {
+        kvi_api_take_version(db->store, &v.data, &v.seq);
         version = kvi_api_version_of(db->store, g->key, v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, db->store, &v);
     }
@@ -153,13 +160,11 @@ int kvi_api_ordered_check_context(const kv *db, const kvi_api_key_op *ask)
 
 static int judge(const demand *d, kvi_api_version now)
 {
-    if (d->condition == KV_IF_ABSENT && now.seq != 0)
-        return kvi_error_set(KV_ECONFLICT, "KV_IF_ABSENT: the key has a value");
-    if (d->condition == KV_IF_PRESENT && now.seq == 0)
-        return kvi_error_set(KV_ECONFLICT, "KV_IF_PRESENT: the key has no value");
-    if (d->has_context && !kvi_api_version_eq(now, d->version))
-        return kvi_error_set(KV_ECONFLICT, "the key was written since kv_op.context was returned");
-    return KV_OK;
+    int err = kvi_condition_check(d->condition, now.seq != 0);
+
+    if (!err && d->has_context && !kvi_api_version_eq(now, d->version))
+        return kvi_condition_context_error();
+    return err;
 }
 
 /** Sets the entry of an addition. found: the value of the key; NULL: it has none. */
@@ -184,7 +189,7 @@ static int renew(const kv *db, update *u, kvi_lsm_value *found, kvi_buf *copy)
 {
     kvi_lsm_op *entry = u->entry;
     /* The store may have been opened with a larger budget when the value was written. */
-    int err = found ? kvi_api_check_value(db->store, found->data) : kvi_api_touch_missing_error();
+    int err = found ? kvi_api_check_value(db->store, found->data) : kvi_condition_touch_error();
 
     if (err)
         return err;

@@ -7,12 +7,16 @@
  *    together with the keys.
  * 2. A keyspace is used only after its record is readable. The log preserves the order of writes,
  *    so after a crash no entry of a keyspace exists without its record.
+ * 3. A KV_SERIALIZABLE member reads the records from a snapshot of the commit log, and writes them
+ *    through that log. Other members repair them, so they have no copies.
  *
  * Any thread.
  */
 #include "api/check.h"
+#include "api/dropped.h"
 #include "api/ordered/ordered.h"
 #include "api/ordered/watch_feed.h"
+#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "api/wait.h"
 #include "engine/sstable/table.h"
@@ -27,14 +31,15 @@ typedef kvi_api_space_record record;
 /** The two keys of a record or, without a name, of the id counter: in keyspace 0, and of its
  *  copy. */
 typedef struct own_key {
-    uint8_t data[2][KVI_KEYSPACE_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
+    uint8_t data[2][KVI_API_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
     kvi_slice own, copy;
     uint64_t seq; /* the sequence at which they are read */
 } own_key;
 
-static kvi_slice make_key(uint8_t *p, uint32_t space, char what, kvi_slice name)
+static kvi_slice make_key(const kvi_api_store *s, uint8_t *p, uint32_t space, char what,
+                          kvi_slice name)
 {
-    size_t len = kvi_keyspace_put_prefix(p, space);
+    size_t len = kvi_api_put_prefix(s, p, space);
 
     p[len++] = (uint8_t)what;
     if (name.len > 0)
@@ -42,11 +47,12 @@ static kvi_slice make_key(uint8_t *p, uint32_t space, char what, kvi_slice name)
     return kvi_slice_of(p, len + name.len);
 }
 
-static void own_key_make(own_key *k, char what, kvi_slice name)
+static void own_key_make(const kvi_api_store *s, own_key *k, char what, kvi_slice name,
+                         uint64_t seq)
 {
-    k->own = make_key(k->data[0], KVI_KEYSPACE_OWN, what, name);
-    k->copy = make_key(k->data[1], KVI_KEYSPACE_COPIES, what, name);
-    k->seq = KVI_LSM_SEQ_LATEST;
+    k->own = make_key(s, k->data[0], KVI_KEYSPACE_OWN, what, name);
+    k->copy = make_key(s, k->data[1], KVI_KEYSPACE_COPIES, what, name);
+    k->seq = seq;
 }
 
 /** Reads a record of len bytes into out. KV_ENOTFOUND, or the reason why it is invalid. *lost: the
@@ -62,6 +68,8 @@ static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t 
     kvi_buf_init(&copy, s->env.mem);
     err = kvi_lsm_get_value(s->lsm, &g, &copy, &v);
     *lost = kvi_sst_is_damage(err);
+    if (!err)
+        kvi_api_take_version(s, &v.data, &v.seq);
     *seq = v.seq;
     if (!err) {
         const uint8_t *p = v.data.data;
@@ -92,7 +100,7 @@ static bool has_copies(kvi_api_store *s)
     uint64_t seq;
     bool lost;
 
-    own_key_make(&first, KVI_KEYSPACE_RECORD_KEY, kvi_slice_of(NULL, 0));
+    own_key_make(s, &first, KVI_KEYSPACE_RECORD_KEY, kvi_slice_of(NULL, 0), KVI_LSM_SEQ_LATEST);
     return read_one(s, &first, true, value, sizeof value, &lost, &seq) == KV_OK;
 }
 
@@ -141,8 +149,7 @@ int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq, re
     if (name.len > KVI_API_NAME_MAX)
         return kvi_error_set(
             KV_ECORRUPT, "the record of a keyspace is corrupt: its name has %zu bytes", name.len);
-    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
-    key.seq = seq;
+    own_key_make(s, &key, KVI_KEYSPACE_RECORD_KEY, name, seq);
     return record_read(s, &key, out);
 }
 
@@ -150,9 +157,9 @@ int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq, re
  *  one. */
 static int last_used(kvi_api_store *s, uint32_t *id)
 {
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
-    const kvi_lsm_bounds named = {{from, kvi_keyspace_put_prefix(from, KVI_KEYSPACE_NAMED)},
-                                  {to, kvi_keyspace_put_prefix(to, KVI_KEYSPACE_COPIES)}};
+    uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX];
+    const kvi_lsm_bounds named = {{from, kvi_api_put_prefix(s, from, KVI_KEYSPACE_NAMED)},
+                                  {to, kvi_api_put_prefix(s, to, KVI_KEYSPACE_COPIES)}};
     kvi_lsm_iter *it;
     kvi_lsm_entry e;
     int err = kvi_lsm_iter_open(s->lsm, &named, KVI_LSM_SEQ_LATEST, &it);
@@ -178,11 +185,31 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     if (err && err != KV_ENOTFOUND)
         return err;
     *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
+    if (s->serial) /* a copy has whole commits, or is transferred again */
+        return KV_OK;
     err = last_used(s, &last);
     if (!err && last >= *next)
         *next = last + 1;
     /* Damage was found, so no salvage has run and the counter is current. */
     return kvi_sst_is_damage(err) ? KV_OK : err;
+}
+
+/** Writes a record, its marker and the counter through the commit log, unless the counter has
+ *  changed since it was read. */
+static int record_commit(kvi_api_store *s, const own_key *counter_key, uint32_t id, kvi_lsm_op *ops)
+{
+    uint8_t marker[KVI_API_MARKER_LEN], counter[KVI_KEYSPACE_COUNTER_LEN];
+    kvi_api_writes w = {.ops = ops, .count = 3, .guard = counter_key->own, .needed = true};
+    bool lost;
+    int err = read_one(s, counter_key, false, counter, sizeof counter, &lost, &w.guard_version);
+
+    if (err && err != KV_ENOTFOUND)
+        return err;
+    if (err)
+        w.guard_version = 0;
+    ops[1] = (kvi_lsm_op){.kind = KVI_KIND_PUT, .key = kvi_api_marker_key(marker, id)};
+    err = s->serial->write(s, &w, NULL, NULL);
+    return err == KV_ECONFLICT ? KVI_STALE : err;
 }
 
 /** Writes the record of a new keyspace under a precondition on the id counter. For a named
@@ -208,6 +235,8 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
     kvi_put_u32(value + KVI_KEYSPACE_ID_AT, r->id);
     kvi_put_u64(value + KVI_KEYSPACE_TTL_AT, r->ttl_ms);
     kvi_put_u32(counter + KVI_KEYSPACE_ID_AT, r->id + 1);
+    if (s->serial)
+        return record_commit(s, counter_key, r->id, ops);
     err = kvi_api_write(s, &w);
     if (!err && kvi_api_logged(s))
         err = kvi_api_sync(s, w.last_seq);
@@ -270,16 +299,16 @@ static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
 /** Makes one attempt to find or create the record. KVI_STALE: another keyspace was created
  *  concurrently. */
 static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
-                               record *out)
+                               uint64_t seq, record *out)
 {
     own_key record_key, counter_key;
-    kvi_lsm_precondition precondition;
+    kvi_lsm_precondition precondition = {};
     bool lost;
     int err;
 
-    own_key_make(&record_key, KVI_KEYSPACE_RECORD_KEY, name);
-    own_key_make(&counter_key, KVI_KEYSPACE_COUNTER_KEY, kvi_slice_of(NULL, 0));
-    err = kvi_api_precondition(s, counter_key.own, &precondition);
+    own_key_make(s, &record_key, KVI_KEYSPACE_RECORD_KEY, name, seq);
+    own_key_make(s, &counter_key, KVI_KEYSPACE_COUNTER_KEY, kvi_slice_of(NULL, 0), seq);
+    err = s->serial ? KV_OK : kvi_api_precondition(s, counter_key.own, &precondition);
     if (!err)
         err = record_read(s, &record_key, out);
     if (!err)
@@ -306,6 +335,22 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
+/** Waits until the records can be read at *seq. *snap gets a reference, or stays NULL, and goes to
+ *  end_reading() in any case. */
+static int begin_reading(kvi_api_store *s, kv_snap **snap, uint64_t *seq)
+{
+    int err = s->serial ? s->serial->await(s, NULL, snap) : KV_OK;
+
+    *seq = *snap ? (*snap)->view.seq : KVI_LSM_SEQ_LATEST;
+    return err;
+}
+
+static void end_reading(kv_snap *snap)
+{
+    if (snap)
+        kvi_api_snap_unref(snap);
+}
+
 /** Initializes the handle of the keyspace called name, and creates the keyspace if it does not
  *  exist. */
 static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy *policy)
@@ -313,8 +358,15 @@ static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy
     record r = {0};
     int err = KVI_STALE;
 
-    for (unsigned tries = 0; err == KVI_STALE && tries < KVI_API_TRIES_MAX; tries++)
-        err = record_find_or_make(s, name, policy, &r);
+    for (unsigned tries = 0; err == KVI_STALE && tries < KVI_API_TRIES_MAX; tries++) {
+        kv_snap *snap = NULL;
+        uint64_t seq;
+
+        err = begin_reading(s, &snap, &seq);
+        if (!err)
+            err = record_find_or_make(s, name, policy, seq, &r);
+        end_reading(snap);
+    }
     if (err == KVI_STALE)
         return kvi_api_conflict_error();
     if (err)
@@ -322,7 +374,7 @@ static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy
     db->store = s;
     db->space = r.id;
     db->ttl_ms = r.ttl_ms;
-    db->prefix_len = (uint8_t)kvi_keyspace_put_prefix(db->prefix, r.id);
+    kvi_api_set_prefix(db);
     return KV_OK;
 }
 
@@ -348,17 +400,17 @@ int kvi_api_ordered_space_open(kvi_api_store *s, const char *name, const kv_poli
 }
 
 /** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
-static int drop_ordered(kvi_api_store *s, kvi_slice name)
+static int drop_ordered(kvi_api_store *s, kvi_slice name, uint64_t seq)
 {
     char text[KVI_KEY_TEXT_MAX];
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX], to[KVI_KEYSPACE_PREFIX_MAX];
+    uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX], marker[KVI_API_MARKER_LEN];
     kvi_lsm_op ops[3] = {{.kind = KVI_KIND_DELETE}, {.kind = KVI_KIND_DELETE}};
     kvi_lsm_write w = {.ops = ops, .count = 3, .needed = true};
     own_key key;
     record r;
     int err;
 
-    own_key_make(&key, KVI_KEYSPACE_RECORD_KEY, name);
+    own_key_make(s, &key, KVI_KEYSPACE_RECORD_KEY, name, seq);
     err = record_read(s, &key, &r);
     if (err == KV_ENOTFOUND)
         return kvi_error_set(KV_ENOENT, "the store has no keyspace %s",
@@ -368,11 +420,14 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name)
     if (err)
         return err;
     ops[0].key = key.own;
-    ops[1].key = key.copy;
+    ops[1].key = s->serial ? kvi_api_marker_key(marker, r.id) : key.copy;
     ops[2] = (kvi_lsm_op){KVI_KIND_DELETE_RANGE,
-                          {from, kvi_keyspace_put_prefix(from, r.id)},
-                          {to, kvi_keyspace_put_prefix(to, r.id + 1)},
+                          {from, kvi_api_put_prefix(s, from, r.id)},
+                          {to, kvi_api_put_prefix(s, to, r.id + 1)},
                           0};
+    if (s->serial) /* like any write to the keyspace, this fails if another node has dropped it */
+        return s->serial->write(s, &(kvi_api_writes){.ops = ops, .count = 3, .needed = true}, NULL,
+                                NULL);
     err = kvi_api_write(s, &w);
     if (!err)
         kvi_api_feeds_drop(s, ops[2].key, ops[2].value);
@@ -382,11 +437,16 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name)
 int kvi_api_ordered_space_drop(kvi_api_store *s, const char *name)
 {
     kvi_api_space_use *drop;
+    kv_snap *snap = NULL;
+    uint64_t seq;
     int err = kvi_api_space_use_begin(s, name, true, &drop);
 
     if (err)
         return err;
-    err = drop_ordered(s, kvi_slice_of(name, strlen(name)));
+    err = begin_reading(s, &snap, &seq);
+    if (!err)
+        err = drop_ordered(s, kvi_slice_of(name, strlen(name)), seq);
+    end_reading(snap);
     kvi_api_space_use_unref(drop);
     return err;
 }

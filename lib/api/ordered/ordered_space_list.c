@@ -23,8 +23,8 @@ static void names_next(names *n)
 
 static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
 {
-    uint8_t from[KVI_KEYSPACE_PREFIX_MAX + 2] = {0}, to[KVI_KEYSPACE_PREFIX_MAX + 1];
-    size_t len = kvi_keyspace_put_prefix(from, space);
+    uint8_t from[KVI_API_PREFIX_MAX + 2] = {0}, to[KVI_API_PREFIX_MAX + 1];
+    size_t len = kvi_api_put_prefix(s, from, space);
     /* The zero after the letter leaves out the default keyspace, whose name is empty. */
     const kvi_lsm_bounds named = {{from, len + 2}, {to, len + 1}};
 

@@ -5,6 +5,7 @@
 #include "api/ordered/ordered_watch.h"
 
 #include "api/order.h"
+#include "api/serial_ops.h"
 #include "api/step.h"
 #include "api/wait.h"
 
@@ -72,7 +73,7 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
         kvi_api_follow(s, KVI_API_READS);
     }
     kvi_os_notifier_clear(&s->calls.wake);
-    due_ns = kvi_api_earlier(kvi_api_step_job_deadline(s), kvi_api_step_requests_deadline(s));
+    due_ns = kvi_api_earlier(kvi_api_step_job_deadline(s), s->layout->deadline(s));
     if (f && kvi_api_feed_has_news(f)) /* a worker has written before the notifier was cleared */
         due_ns = 0;
     if (due_ns > 0)
@@ -81,6 +82,8 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
         kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
     else if (s->idle)
         s->idle(s->idle_user, wait_ns);
+    else if (s->serial)
+        s->serial->sleep(s, wait_ns);
     else if (!kvi_os_notifier_wait(&s->calls.wake, wait_ns))
         slept_ns = wait_ns;
     if (kvi_api_step_next_deadline(s) == 0)
@@ -96,7 +99,7 @@ static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
     uint64_t begin_ns = kvi_os_mono_ns(s->env.clock), slept_ns;
     uint64_t ns = kvi_min_u64(wait_ns, until_due(ow, begin_ns));
 
-    if (s->stepped) /* only submitted requests write meanwhile */
+    if (s->stepped) /* only submitted requests and the node write meanwhile */
         slept_ns = step_or_sleep(s, ow->rounds.failing ? NULL : &ow->follower, ns);
     else
         slept_ns = sleep_on_feed(s, ow, ns) ? ns : 0;

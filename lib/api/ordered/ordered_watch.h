@@ -21,6 +21,8 @@
  *    watches.cold, which only the worker serves.
  * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless
  *    their sync has failed.
+ * 7. A KV_SERIALIZABLE member watches its copy. While a transfer refills that, a watch waits as if
+ *    it could not read, but reports no error. It then lists its keys again.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H
@@ -46,6 +48,7 @@ typedef struct kvi_api_ordered_watch {
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
+    bool checks_space;                /* the round has yet to check its keyspace (dropped.h) */
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
     bool canceled;        /* the request was canceled while it was served */

@@ -1,9 +1,12 @@
 /*
  * Drives the rounds of a watch in an ordered store; see ordered_watch.h for the contract.
  */
+#include "api/dropped.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/range.h"
 #include "api/result.h"
+#include "api/serial_ops.h"
+#include "api/wait.h"
 
 /* Limits of the work in one call. */
 #define WATCH_PAGE_KEYS  128u
@@ -35,9 +38,29 @@ uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms)
 
 /* --- the beginning and the end of a round ------------------------------------------------- */
 
+static void pause_before_retry(kvi_api_ordered_watch *ow)
+{
+    ow->retry_ns = kvi_os_mono_ns(store_of(ow)->env.clock) + KVI_API_WATCH_RETRY_NS;
+}
+
+static uint64_t generation_of(const kvi_api_store *s)
+{
+    return s->serial ? s->serial->generation(s) : 0;
+}
+
+/** Gives up a round whose snapshot shows only a part of a copy. */
+static int await_whole_copy(kvi_api_ordered_watch *ow)
+{
+    kvi_watch_rounds_mark_all(&ow->rounds);
+    (void)kvi_watch_rounds_fail(&ow->rounds);
+    pause_before_retry(ow);
+    return KV_ENOTFOUND;
+}
+
 static int begin_round(kvi_api_ordered_watch *ow)
 {
     kvi_api_store *s = store_of(ow);
+    uint64_t generation = generation_of(s);
     int err;
 
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
@@ -50,16 +73,14 @@ static int begin_round(kvi_api_ordered_watch *ow)
     if (err)
         return err;
     kvi_api_feed_take(s, &ow->follower, &ow->rounds, &ow->snapshot->view);
-    ow->unsynced = kvi_lsm_unsynced(s->lsm, 0, ow->snapshot->view.seq);
+    if (generation % 2 != 0 || generation != generation_of(s))
+        return await_whole_copy(ow);
+    ow->checks_space = kvi_api_may_be_dropped(&ow->watch->space);
+    ow->unsynced = kvi_api_unsynced(s, 0, ow->snapshot->view.seq);
     ow->round_ms = ow->snapshot->view.now_ms;
     if (kvi_watch_rounds_begin(&ow->rounds, ow->round_ms))
         kvi_buf_clear(&ow->next_listed);
     return KV_OK;
-}
-
-static void pause_before_retry(kvi_api_ordered_watch *ow)
-{
-    ow->retry_ns = kvi_os_mono_ns(store_of(ow)->env.clock) + KVI_API_WATCH_RETRY_NS;
 }
 
 static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
@@ -140,6 +161,7 @@ static int list_page(kvi_api_ordered_watch *ow)
             err = kvi_buf_set(&ow->next_listed, next.data, next.len);
             break;
         }
+        kvi_api_take_version(store_of(ow), &e.value, &e.seq);
         bytes += e.key.len + e.value.len;
         err = kvi_watch_rounds_listed(&ow->rounds, e.key, version_of_seq(e.seq));
     }
@@ -177,6 +199,7 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, 
     if (!err)
         err = kvi_lsm_get_value(store_of(ow)->lsm, &get, &result->held->copy, &v);
     if (!err) {
+        kvi_api_take_version(store_of(ow), &v.data, &v.seq);
         version = kvi_api_version_of(store_of(ow), key, v.seq, v.data, v.expires_ms);
         kvi_api_result_set_value(result, store_of(ow), &v);
     } else if (err == KV_ENOTFOUND) {
@@ -219,8 +242,12 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
 {
     int err = kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE ? begin_round(ow) : KV_OK;
 
+    if (!err && ow->checks_space && ow->snapshot) {
+        err = kvi_api_check_not_dropped(&ow->watch->space, ow->snapshot->view.seq, memory_only);
+        ow->checks_space = err != KV_OK;
+    }
     if (err)
-        return err;
+        return err == KVI_AGAIN ? KVI_PENDING : err;
     switch (kvi_watch_rounds_step(&ow->rounds)) {
     case KVI_WATCH_MISSED:
         kvi_watch_rounds_note_missed(&ow->rounds);
@@ -263,13 +290,13 @@ int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *r
         return kvi_error_set(KV_ETOOBIG, "the watch has ended, because its keys took too much "
                                          "memory: close it, and raise kv_watch_options.memory or "
                                          "kv_options.memory");
-    if (kvi_api_feed_is_dropped(&ow->follower))
+    if (ow->ended == KV_ENOENT || kvi_api_feed_is_dropped(&ow->follower))
         return end_watch(ow, kvi_error_set(KV_ENOENT, "the keyspace of the watch was dropped"));
     resume_snapshot(ow);
     err = take_step(ow, memory_only, result, &skipped);
     if (err)
         kvi_api_result_clear(result);
-    if (err == KV_ETOOBIG)
+    if (err == KV_ETOOBIG || (err == KV_ENOENT && ow->checks_space))
         return end_watch(ow, err);
     if (err < 0 && err != KV_ENOTFOUND && !skipped)
         err = fail_round(ow, err);

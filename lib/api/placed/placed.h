@@ -139,8 +139,17 @@ void kvi_api_placed_cancel(kvi_api_submitted *call);
 
 /* --- opening and closing (placed_open.c) ------------------------------------------------------ */
 
-/** Creates the node over the open engine and starts its thread, unless the store is stepped.
- *  s->root becomes the handle of the default space. */
+/** What the node's own thread calls: see kvi_node_config. Each may be NULL. */
+typedef struct kvi_api_node_hooks {
+    void (*after_step)(void *store);
+    bool (*callbacks_due)(void *store);
+    int64_t (*after_step_due)(void *store);
+} kvi_api_node_hooks;
+
+/** Creates the node over the open engine and starts its thread, unless the store is stepped. */
+int kvi_api_node_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits,
+                      const kvi_api_node_hooks *hooks) KVI_NODISCARD;
+/** Does the same for a placed store. s->root becomes the handle of the default space. */
 int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
     KVI_NODISCARD;
 /** Stops the node. Requests in flight are ended, and their callbacks run. */

@@ -47,6 +47,17 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
+/** Finds out whether the salvage of this open has dropped data, which changes kvi_lsm_copy(). Runs
+ *  before identify() records the new number. */
+static int find_salvaged(kvi_api_store *s, bool *salvaged)
+{
+    uint64_t numbers[2] = {0, 0};
+    int err = kvi_directory_read_numbers(s->lsm, s->env.mem, KVI_RECORD_DIRECTORY, numbers, 2);
+
+    *salvaged = numbers[0] != kvi_lsm_copy(s->lsm);
+    return err;
+}
+
 /** Called by the node's thread after each step: runs callbacks. */
 static void after_step(void *user)
 {
@@ -75,14 +86,17 @@ static int own_stats(void *user, kv_statistics *out)
     return kv_stats(&((kvi_api_store *)user)->root, out);
 }
 
-static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
+static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
+                                 const kvi_api_node_hooks *hooks)
 {
     kvi_node_config c = {
         .env = &s->env,
         .lsm = s->lsm,
         .budget = &s->budget,
         .logged = kvi_api_logged(s),
-        .offloads = s->offloads,
+        .offloads = s->offloads && s->stepped,
+        .serializable = s->serial != NULL,
+        .read_only = s->read_only,
         .ephemeral = s->memory_files.mem || s->read_only,
         .durability = set->client && set->default_durability ? KV_DEFAULT : s->durability,
         .value_max = s->value_max,
@@ -100,8 +114,9 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set)
         .logs_requests = set->logs_requests,
         .transfer_rate = set->transfer_rate,
         .restored = set->restored,
-        .after_step = s->callbacks_in_step ? NULL : after_step,
-        .callbacks_due = s->callbacks_in_step ? NULL : callbacks_due,
+        .after_step = hooks->after_step,
+        .callbacks_due = hooks->callbacks_due,
+        .after_step_due = hooks->after_step_due,
         /* The application's own transport may rely on being called by one thread. */
         .lendable = set->client && s->tcp ? lendable : NULL,
         .user = s,
@@ -149,9 +164,10 @@ static void node_close(kvi_api_store *s)
     kvi_error_note("%s", detail);
 }
 
-int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
+int kvi_api_node_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits,
+                      const kvi_api_node_hooks *hooks)
 {
-    kvi_node_config c = config_of(s, set);
+    kvi_node_config c = config_of(s, set, hooks);
     const kvi_ring_policy wanted = kvi_api_policy_convert(set->policy);
     const kvi_ring_policy if_new = kvi_ring_policy_with_n(wanted, KVI_RING_N_DEFAULT);
     bool may_create = set->create || !set->transport;
@@ -162,9 +178,10 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     c.policy = wanted;
     c.has_policy = set->policy != NULL;
     c.ring_bits = ring_bits;
-    kvi_list_init(&s->paused_pages);
-    s->root = (kv){.store = s, .space = KVI_RING_SPACE_DEFAULT};
-    err = identify(s, set, &c);
+    err = set->salvage ? find_salvaged(s, &c.salvaged) : KV_OK;
+    if (!err)
+        err = identify(s, set, &c);
+    c.salvaged |= c.directory.salvaged;
     if (!err)
         err = kvi_node_open(&c, &s->node);
     if (err)
@@ -175,6 +192,15 @@ int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t r
     if (err)
         node_close(s);
     return err;
+}
+
+int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
+{
+    static const kvi_api_node_hooks delivering = {after_step, callbacks_due, NULL}, none = {};
+
+    kvi_list_init(&s->paused_pages);
+    s->root = (kv){.store = s, .space = KVI_RING_SPACE_DEFAULT};
+    return kvi_api_node_open(s, set, ring_bits, s->callbacks_in_step ? &none : &delivering);
 }
 
 void kvi_api_placed_close(kvi_api_store *s)

@@ -196,6 +196,7 @@ static int read_stretch(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading h
         return err;
     kvi_lsm_read_set_add_expiry(reads, it->ahead.expires_ms);
     *out = it->ahead;
+    kvi_api_take_version(it->txn->object.store, &out->value, &out->seq);
     return KV_OK;
 }
 

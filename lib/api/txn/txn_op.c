@@ -4,22 +4,35 @@
 #include "api/txn/txn_op.h"
 
 #include "api/check.h"
+#include "api/dropped.h"
 #include "api/expiry.h"
 #include "api/order.h"
 #include "api/range.h"
 #include "api/result.h"
+#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
+#include "engine/lsm/condition.h"
 #include "system/base/error.h"
 #include "system/base/number.h"
 
 /* --- reading ------------------------------------------------------------------------------ */
 
-void kvi_api_txn_follow(kv_txn *t)
+int kvi_api_txn_follow(kv_txn *t, const kv_op *op)
 {
-    if (!t->reads.has_snapshot) /* the runner takes a reserved snapshot like a read */
-        kvi_api_follow(t->object.store, t->turn ? KVI_API_WRITES : KVI_API_READS);
+    kvi_api_store *s = t->object.store;
+    int err;
+
+    if (t->reads.has_snapshot)
+        return KV_OK;
+    if (!s->serial) { /* the runner takes a reserved snapshot like a read */
+        kvi_api_follow(s, t->turn ? KVI_API_WRITES : KVI_API_READS);
+        return KV_OK;
+    }
+    err = s->serial->await(s, op, &t->turn);
+    t->reads.borrowed = t->turn ? &t->turn->view : NULL;
+    return err;
 }
 
 /** Returns whether the transaction has written the key. *own: the put that gives it a value, or
@@ -57,6 +70,8 @@ static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
         return read_own(own, copy, out);
     err = kvi_lsm_read_set_get(&t->reads, key, copy, out);
     t->unsynced = kvi_api_unsynced_version(t->object.store, err, out);
+    if (!err)
+        kvi_api_take_version(t->object.store, &out->data, &out->seq);
     return err;
 }
 
@@ -141,26 +156,11 @@ static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64
     return KV_OK;
 }
 
-/** Returns the expiry of a value that is put now; 0: it has none. */
-static int64_t new_expiry(const kv *db, const kv_op *op)
-{
-    uint64_t ttl_ms = kvi_api_ttl(db, op);
-    kvi_lsm_op put = {.expires_ms = 0};
-
-    if (ttl_ms > 0)
-        kvi_api_set_expiry(db->store, &put, ttl_ms, kvi_lsm_now_ms(db->store->lsm));
-    return put.expires_ms;
-}
-
 static int check_condition(kv_txn *t, kvi_slice key, uint8_t condition)
 {
     int err = condition == KV_ALWAYS ? KV_OK : get(t, key, NULL);
 
-    if (err == KV_OK && condition == KV_IF_ABSENT)
-        return kvi_error_set(KV_ECONFLICT, "KV_IF_ABSENT: the key has a value");
-    if (err == KV_ENOTFOUND && condition == KV_IF_PRESENT)
-        return kvi_error_set(KV_ECONFLICT, "KV_IF_PRESENT: the key has no value");
-    return err == KV_ENOTFOUND ? KV_OK : err;
+    return err && err != KV_ENOTFOUND ? err : kvi_condition_check(condition, !err);
 }
 
 /* The value keeps its expiry, unless the addition creates it. */
@@ -177,7 +177,7 @@ static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask
     if (err)
         return err;
     return record(t, db, key, kvi_number_text(sum),
-                  found ? old.expires_ms : new_expiry(db, ask->op));
+                  found ? old.expires_ms : kvi_api_new_expiry(db, ask->op));
 }
 
 /* The value is copied, because the new write may replace the transaction's own one. */
@@ -192,11 +192,11 @@ static int touch(kv_txn *t, const kv *db, kvi_slice key, const kv_op *op)
     if (!err) {
         err = kvi_api_check_value(db->store, old.data);
         if (!err)
-            err = record(t, db, key, old.data, new_expiry(db, op));
+            err = record(t, db, key, old.data, kvi_api_new_expiry(db, op));
         kvi_lsm_value_release(&old);
     }
     kvi_buf_deinit(&copy);
-    return err == KV_ENOTFOUND ? kvi_api_touch_missing_error() : err;
+    return err == KV_ENOTFOUND ? kvi_condition_touch_error() : err;
 }
 
 static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask,
@@ -215,7 +215,8 @@ static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_o
         err = touch(t, db, key, ask->op);
     else if (!err)
         err = record(t, db, key, ask->value,
-                     ask->call == KV_REQUEST_PUT ? new_expiry(db, ask->op) : KVI_API_TXN_DELETE);
+                     ask->call == KV_REQUEST_PUT ? kvi_api_new_expiry(db, ask->op)
+                                                 : KVI_API_TXN_DELETE);
     kvi_api_result_clear(result); /* only now, because the value may point into it */
     if (!err && result)
         result->sum = sum.value;
@@ -237,6 +238,8 @@ int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64
     t->unsynced = 0;
     if (ask->call == KV_REQUEST_GET) {
         err = get(t, kvi_api_key_slice(&key), result);
+        if (err == KV_ENOTFOUND)
+            err = kvi_api_not_found(db, kvi_lsm_read_set_seq(&t->reads), false);
         kvi_api_count_get(kvi_api_own_shard(&db->store->counters), err);
     } else {
         err = write_key(t, db, kvi_api_key_slice(&key), ask, result);

@@ -24,7 +24,8 @@ int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint
 void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
 
 /** For a blocking call that may read in an idle transaction. If that is its first read, waits for
- *  the earlier requests that its snapshot must have (api/order.h). */
-void kvi_api_txn_follow(kv_txn *t);
+ *  the earlier requests that its snapshot must have (api/order.h). Only a KV_SERIALIZABLE member
+ *  uses op, which may be NULL, and can fail. */
+int kvi_api_txn_follow(kv_txn *t, const kv_op *op) KVI_NODISCARD;
 
 #endif

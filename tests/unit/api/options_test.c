@@ -404,8 +404,12 @@ Test(api_options, a_wrong_field_of_a_node_is_named, .init = begin_node)
     policy.w = 2;
     node_refused(KV_EINVAL, "kv_policy.w");
     options.policy = &policy;
-    policy.mode = 2;
-    node_refused(KV_EINVAL, "kv_policy.mode is 2");
+    policy.mode = KV_SERIALIZABLE;
+    policy.w = 2;
+    node_refused(KV_EINVAL, "kv_policy.w is 2, but in a serializable cluster");
+    options.policy = &policy;
+    policy.mode = 3;
+    node_refused(KV_EINVAL, "kv_policy.mode is 3");
     options.policy = &policy;
     policy.conflict = 2;
     node_refused(KV_EINVAL, "kv_policy.conflict is 2");

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
+#include "support/awaited.h"
 #include "support/has_cluster.h"
 #include "unit/api/fixture.h"
 
@@ -488,4 +489,28 @@ TXN_TEST(read_only_store_has_transactions_that_read)
     b.durability = KV_DISK;
     FAILS(kv_txn_commit(b.txn, &b, NULL), KV_ENOTSUP, "reading only");
     OK(commit(&a));
+}
+
+TXN_TEST(an_iterator_that_was_opened_behind_a_request_ends_with_the_commit)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv_request q = KV_REQUEST_INIT;
+    kv_range range = KV_RANGE_INIT;
+    int code = KV_EBUSY;
+    kv_iter *it;
+    kv *db;
+
+    o.mode = KV_STEPPED;
+    OK(kv_open(NULL, &o, &db));
+    q.call = KV_REQUEST_PUT;
+    q.key = (kv_slice){"k", 1};
+    OK(kv_submit(db, &q, kvt_keep_code, &code, NULL));
+    OK(kv_txn_new(db, &range.txn));
+    OK(kv_iter_open(db, &range, &it));
+    OK(kv_txn_commit(range.txn, NULL, NULL));
+    FAILS(kv_iter_next(it, NULL), KV_EINVAL, "was committed or freed");
+    kv_iter_close(it);
+    kv_txn_free(range.txn);
+    OK(kv_close(db));
+    OK(code);
 }

@@ -1,0 +1,82 @@
+/*
+ * The calls on data of a KV_SERIALIZABLE member. Its copy has the layout of a standalone store, so
+ * the standalone code reads it (api/serial_ops.h). This folder connects that code with the commit
+ * log (cluster/commits/commit_log.h).
+ *
+ *     serial_layout.c  opens, steps and closes the store
+ *     serial_turn.c    the snapshots of reads
+ *     serial_request.c converts writes to requests
+ *     serial_op.c      blocking and submitted calls
+ *
+ * 1. Each call is posted to the node, and the log keeps the order of the posts. That gives the
+ *    order of api/order.h, so nothing overtakes, and no blocking call runs the runner.
+ * 2. A submitted write ends on the owner thread. A submitted read is *parked* at its reserved
+ *    snapshot, and then passes to the runner, which never writes here. The requests of a
+ *    transaction are parked behind its first read, so that they keep their order.
+ * 3. The owner thread is also the runner's stepping thread (ordered/step_worker.c).
+ */
+#ifndef KVI_API_SERIAL_H
+#define KVI_API_SERIAL_H
+
+#include "api/placed/placed.h"
+#include "api/serial_ops.h"
+
+/* --- serial_turn.c ---------------------------------------------------------------------------- */
+
+/* These implement kvi_api_serial_ops. */
+int kvi_api_turn_reserve(kvi_api_store *s, const kv_op *op, kv_snap **turn) KVI_NODISCARD;
+int kvi_api_turn_await(kvi_api_store *s, const kv_op *op, kv_snap **turn) KVI_NODISCARD;
+int kvi_api_turn_outcome(const kv_snap *snap, bool waits) KVI_NODISCARD;
+void kvi_api_turn_free(kv_snap *snap);
+
+/** Returns the position in the log of a snapshot that was taken. */
+uint64_t kvi_api_turn_position(const kv_snap *snap);
+
+/** Passes a submitted call that writes nothing to the log on to the runner, or parks it. Returns
+ *  like kvi_api_layout.enqueue. Requires calls.lock. */
+bool kvi_api_turn_enqueue(kvi_api_store *s, kvi_api_submitted *call);
+
+/** Adds a call to the runner's queue. Requires calls.lock. */
+void kvi_api_serial_hand_to_runner(kvi_api_store *s, kvi_api_submitted *call);
+
+/* --- serial_request.c ------------------------------------------------------------------------- */
+
+/** A call of the log that the API makes for writes. */
+typedef struct kvi_api_commit {
+    kvi_commit_call call;
+    kvi_api_store *store;
+    kvi_buf ops;
+    size_t charged;          /* bytes of the budget */
+    kvi_lsm_read_set *reads; /* NULL, or what call.validate compares */
+} kvi_api_commit;
+
+/** Makes a call that only follows the earlier ones, until it gets operations. op may be NULL. */
+void kvi_api_commit_init(kvi_api_commit *c, kvi_api_store *s, const kv_op *op);
+void kvi_api_commit_deinit(kvi_api_commit *c);
+
+/** Give the call its operations, which are copied. KV_ENOMEM; KV_EINVAL: the context is not one of
+ *  this key. */
+int kvi_api_commit_set_writes(kvi_api_commit *c, const kvi_api_writes *w) KVI_NODISCARD;
+int kvi_api_commit_set_key_op(kvi_api_commit *c, const kv *db, kvi_slice key,
+                              const kvi_api_key_op *ask) KVI_NODISCARD;
+
+/** Replaces the outcome of a call that has just ended by what the application sees. On the owner
+ *  thread. */
+void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call);
+/** Returns the code of a settled call, and sets this thread's error detail. */
+int kvi_api_commit_code(const kvi_commit_call *call) KVI_NODISCARD;
+
+/* --- serial_op.c ------------------------------------------------------------------------------ */
+
+/* These implement kvi_api_serial_ops and kvi_api_layout. */
+int kvi_api_serial_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op *op,
+                         uint8_t *durability) KVI_NODISCARD;
+int kvi_api_serial_prepare(kvi_api_submitted *call, const kvi_api_writes *w) KVI_NODISCARD;
+int kvi_api_serial_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
+void kvi_api_serial_follow(kvi_api_store *s, enum kvi_api_access access);
+int kvi_api_serial_call_init(kvi_api_submitted *call) KVI_NODISCARD;
+void kvi_api_serial_call_deinit(kvi_api_submitted *call);
+bool kvi_api_serial_enqueue(kvi_api_store *s, kvi_api_submitted *call);
+bool kvi_api_serial_cancel_begin(kvi_api_submitted *call);
+
+#endif

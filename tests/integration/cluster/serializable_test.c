@@ -1,0 +1,608 @@
+/*
+ * The calls on data in a KV_SERIALIZABLE cluster of three nodes, with real threads, TCP and files.
+ * What one node has written, another must read at once. The last node runs its callbacks in
+ * kv_step(), so it opens snapshots and iterators without waiting. sim/single_writer compares all
+ * calls with a model; this test has what needs several nodes or threads.
+ */
+#ifndef KV_WITHOUT_TCP
+
+#include <criterion/criterion.h>
+
+#include <poll.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "support/awaited.h"
+#include "support/check.h"
+#include "support/ports.h"
+#include "support/tmpdir.h"
+
+#define NODES      3
+#define PATIENT_MS 60000u
+#define TRANSFERS  40 /* of each thread */
+#define BURST      200
+
+static char dir[256], addresses[NODES][32];
+static kv *nodes[NODES];
+static kv_result got = KV_RESULT_INIT;
+
+static void open_node_with(int i, uint32_t timeout_ms)
+{
+    const char *seed = addresses[0];
+    kv_options o = KV_OPTIONS_INIT;
+    kv_policy policy = KV_POLICY_INIT;
+    char path[300];
+
+    (void)snprintf(path, sizeof path, "%s/%d", dir, i);
+    policy.mode = KV_SERIALIZABLE;
+    o.flags = KV_TRUSTED_NETWORK | (i == NODES - 1 ? KV_CALLBACKS_IN_STEP : 0);
+    o.policy = &policy;
+    o.start = i == 0 ? KV_CREATE : KV_JOIN;
+    o.listen = addresses[i];
+    o.seeds = &seed;
+    o.seed_count = 1;
+    o.timeout_ms = timeout_ms;
+    OK(kv_open(path, &o, &nodes[i]));
+}
+
+static void open_node(int i)
+{
+    open_node_with(i, PATIENT_MS);
+}
+
+static void close_node(int i)
+{
+    OK(kv_close(nodes[i]));
+    nodes[i] = NULL;
+}
+
+static bool all_vote(void)
+{
+    kv_member m[NODES] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
+    kv_ring_status status = KV_RING_STATUS_INIT;
+    size_t count = NODES;
+
+    return kv_members(nodes[0], m, &count) == KV_OK && count == NODES && m[0].weight > 0 &&
+           m[1].weight > 0 && m[2].weight > 0 &&
+           kv_ring_progress(nodes[0], NULL, &status) == KV_OK && status.stage == KV_RING_SETTLED;
+}
+
+static void begin(void)
+{
+    uint16_t ports[NODES];
+
+    kvt_tmpdir(dir, sizeof dir);
+    kvt_free_ports(ports, NODES);
+    for (int i = 0; i < NODES; i++) {
+        (void)snprintf(addresses[i], sizeof addresses[i], "127.0.0.1:%u", ports[i]);
+        open_node(i);
+        OK(kv_wait_cluster(nodes[i], NULL));
+    }
+    while (!all_vote())
+        (void)poll(NULL, 0, 5);
+}
+
+static void end(void)
+{
+    kv_result_free(&got);
+    for (int i = 0; i < NODES; i++)
+        close_node(i);
+    kvt_rmtree(dir);
+}
+
+#define FIXTURE .init = begin, .fini = end, .timeout = 120
+
+static int put(kv *db, const char *key, const char *value, const kv_op *op)
+{
+    return kv_put(db, key, strlen(key), value, strlen(value), op, &got);
+}
+
+static bool shows(const kv_result *r, const char *value)
+{
+    return r->count == 1 && r->values[0].len == strlen(value) &&
+           memcmp(r->values[0].data, value, strlen(value)) == 0;
+}
+
+/** value NULL: the key must have none. */
+static void expect(kv *db, const char *key, const char *value, const kv_op *op)
+{
+    int err = kv_get(db, key, strlen(key), op, &got);
+
+    cr_assert_eq(err, value ? KV_OK : KV_ENOTFOUND, "%s: %s", key, kv_error_detail());
+    cr_assert(!value || shows(&got, value), "%s is not %s", key, value);
+}
+
+/** Checks the rest of an iterator, as "key=value " for each entry, and closes it. */
+static void expect_rest(kv_iter *it, int (*move)(kv_iter *, kv_entry *), const char *entries)
+{
+    kv_entry e = KV_ENTRY_INIT;
+    char text[200] = "";
+    int err, len = 0;
+
+    while ((err = move(it, &e)) == KV_OK)
+        len += snprintf(text + len, sizeof text - (size_t)len, "%.*s=%.*s ", (int)e.key.len,
+                        (const char *)e.key.data, (int)e.value.len, (const char *)e.value.data);
+    cr_assert_eq(err, KV_ENOTFOUND, "%s", kv_error_detail());
+    cr_assert_str_eq(text, entries);
+    kv_iter_close(it);
+}
+
+static void expect_all(kv *db, const char *entries)
+{
+    kv_iter *it;
+
+    OK(kv_iter_open(db, NULL, &it));
+    expect_rest(it, kv_iter_next, entries);
+}
+
+static void step(void *db)
+{
+    struct pollfd p = {.fd = kv_pollfd(db), .events = POLLIN};
+
+    cr_assert_eq(poll(&p, 1, (int)PATIENT_MS), 1);
+    OK(kv_step(db, 0));
+}
+
+Test(serializable, conditions_and_contexts_hold_across_nodes, FIXTURE)
+{
+    kv_result first = KV_RESULT_INIT;
+    kv_op op = KV_OP_INIT;
+
+    OK(kv_put(nodes[0], "k", 1, "1", 1, NULL, &first));
+    op.context = first.context;
+    OK(put(nodes[1], "k", "2", &op));
+    op.flags = KV_RETURN_CURRENT;
+    cr_assert_eq(put(nodes[2], "k", "3", &op), KV_ECONFLICT);
+    cr_assert(shows(&got, "2"));
+    op.context = got.context;
+    OK(kv_add(nodes[0], "k", 1, 40, &op, &first));
+    cr_assert_eq(first.sum, 42);
+    op = (kv_op)KV_OP_INIT;
+    op.condition = KV_IF_ABSENT;
+    cr_assert_eq(put(nodes[1], "k", "4", &op), KV_ECONFLICT);
+    cr_assert_eq(kv_touch(nodes[2], "none", 4, NULL, NULL), KV_ENOTFOUND);
+    expect(nodes[2], "k", "42", NULL);
+    op = (kv_op)KV_OP_INIT;
+    op.flags = KV_NO_WAIT;
+    cr_assert_eq(kv_get(nodes[2], "k", 1, &op, NULL), KV_EBUSY);
+    OK(kv_delete(nodes[1], "k", 1, NULL, NULL));
+    expect(nodes[0], "k", NULL, NULL);
+    kv_result_free(&first);
+}
+
+Test(serializable, snapshots_and_iterators_keep_their_state_without_a_majority, FIXTURE)
+{
+    const kv_slice keys[] = {{"a", 1}, {"b", 1}};
+    kv_range range = KV_RANGE_INIT;
+    kv_op op = KV_OP_INIT;
+    int codes[2];
+    kv_batch *batch;
+    kv_iter *it;
+
+    OK(kv_batch_new(nodes[0], &batch));
+    OK(kv_batch_put(batch, "c", 1, "3", 1, NULL));
+    OK(kv_batch_put(batch, "a", 1, "1", 1, NULL));
+    OK(kv_batch_put(batch, "b", 1, "", 0, NULL));
+    OK(kv_batch_commit(batch, NULL, NULL));
+    kv_batch_free(batch);
+    OK(kv_snapshot(nodes[1], &op.snapshot));
+    OK(kv_iter_open(nodes[1], NULL, &it));
+    range.from = keys[1];
+    OK(kv_delete_range(nodes[2], &range, NULL, NULL));
+    expect_all(nodes[2], "a=1 ");
+    OK(kv_get_many(nodes[0], keys, 2, NULL, NULL, codes));
+    cr_assert(codes[0] == KV_OK && codes[1] == KV_ENOTFOUND);
+    close_node(0);
+    close_node(2);
+    expect(nodes[1], "c", "3", &op);
+    OK(kv_iter_seek_last(it));
+    expect_rest(it, kv_iter_prev, "c=3 b= a=1 ");
+    kv_snapshot_free(op.snapshot);
+    op = (kv_op)KV_OP_INIT;
+    op.timeout_ms = 100;
+    cr_assert_eq(kv_get(nodes[1], "a", 1, &op, NULL), KV_EUNAVAILABLE);
+    open_node(0);
+    expect_all(nodes[0], "a=1 ");
+}
+
+Test(serializable, the_snapshot_of_an_event_loop_is_taken_without_waiting, FIXTURE)
+{
+    kvt_awaited a = {.db = nodes[2], .step = step, .user = nodes[2]};
+    kv_request q = KV_REQUEST_INIT;
+    kv_range range = KV_RANGE_INIT;
+    kv_op op = KV_OP_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    int codes[2] = {KV_EBUSY, KV_EBUSY};
+    kv_iter *it;
+
+    OK(put(nodes[0], "k", "old", NULL));
+    close_node(0);
+    close_node(1);
+    OK(kv_snapshot(nodes[2], &op.snapshot));
+    range.snapshot = op.snapshot;
+    OK(kv_iter_open(nodes[2], &range, &it));
+    q.call = KV_REQUEST_DELETE;
+    q.key = (kv_slice){"k", 1};
+    OK(kv_submit(nodes[2], &q, kvt_keep_code, &codes[0], NULL));
+    q.call = KV_REQUEST_GET;
+    q.op = &op;
+    OK(kv_submit(nodes[2], &q, kvt_keep_code, &codes[1], NULL));
+    op.flags = KV_NO_WAIT;
+    FAILS(kv_get(nodes[2], "k", 1, &op, NULL), KV_EBUSY, "the cluster");
+    op.flags = 0;
+    open_node(0);
+    OK(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e));
+    while (codes[0] == KV_EBUSY || codes[1] == KV_EBUSY)
+        step(nodes[2]);
+    cr_assert(codes[0] == KV_OK && codes[1] == KV_OK);
+    expect(nodes[2], "k", "old", &op);
+    expect(nodes[2], "k", NULL, NULL);
+    kvt_awaited_clear(&a);
+    kv_iter_close(it);
+    kv_snapshot_free(op.snapshot);
+}
+
+Test(serializable, reads_without_a_majority_fail_and_a_transaction_goes_on_later, FIXTURE)
+{
+    kvt_awaited a = {.step = step};
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT, at_snapshot = KV_OP_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+
+    OK(put(nodes[0], "k", "v", NULL));
+    for (int i = 0; i < NODES; i++)
+        close_node(i);
+    open_node_with(2, 100);
+    a.user = a.db = nodes[2];
+    OK(kv_txn_new(nodes[2], &op.txn));
+    OK(kv_snapshot(nodes[2], &at_snapshot.snapshot));
+    OK(kv_iter_open(nodes[2], NULL, &it));
+    cr_assert_eq(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e), KV_EUNAVAILABLE);
+    q.call = KV_REQUEST_GET;
+    q.key = (kv_slice){"k", 1};
+    q.op = &op;
+    cr_assert_eq(kvt_await(&a, &q), KV_EUNAVAILABLE);
+    open_node(0);
+    op.timeout_ms = PATIENT_MS;
+    OK(kvt_await(&a, &q));
+    OK(kv_txn_commit(op.txn, &op, NULL));
+    while (kv_iter_next(it, &e) == KV_EUNAVAILABLE)
+        continue;
+    cr_assert_eq(e.value.len, 1);
+    q.op = &at_snapshot; /* it must not show a later state */
+    cr_assert_eq(kvt_await(&a, &q), KV_EUNAVAILABLE);
+    cr_assert_eq(kv_get(nodes[2], "k", 1, &at_snapshot, NULL), KV_EUNAVAILABLE);
+    kvt_awaited_clear(&a);
+    kv_iter_close(it);
+    kv_snapshot_free(at_snapshot.snapshot);
+    kv_txn_free(op.txn);
+}
+
+Test(serializable, a_keyspace_that_another_node_has_dropped_refuses_calls, FIXTURE)
+{
+    const kv_watch_options all = {.size = sizeof all, .flags = KV_WATCH_PREFIX};
+    kv_policy policy = KV_POLICY_INIT;
+    kv *here, *there;
+    kv_watch *watch;
+    kv_iter *it;
+    int err;
+
+    policy.ttl_ms = 3600000;
+    OK(kv_space(nodes[0], "s", &policy, &here));
+    OK(kv_space(nodes[1], "s", NULL, &there));
+    OK(kv_space_policy(there, &policy));
+    cr_assert(policy.mode == KV_SERIALIZABLE && policy.ttl_ms == 3600000);
+    OK(put(here, "k", "v", NULL));
+    expect(there, "k", "v", NULL);
+    cr_assert_gt(got.values[0].expires_ms, 0);
+    expect(nodes[1], "k", NULL, NULL);
+    OK(kv_watch_open(there, &all, &watch));
+    OK(kv_close(here));
+    OK(kv_space_drop(nodes[0], "s"));
+    cr_assert_eq(kv_get(there, "k", 1, NULL, NULL), KV_ENOENT);
+    cr_assert_eq(put(there, "k", "w", NULL), KV_ENOENT);
+    OK(kv_iter_open(there, NULL, &it));
+    cr_assert_eq(kv_iter_next(it, NULL), KV_ENOENT);
+    while ((err = kv_watch_next(watch, PATIENT_MS, &got)) == KV_OK)
+        continue;
+    cr_assert_eq(err, KV_ENOENT);
+    kv_watch_close(watch);
+    kv_iter_close(it);
+    OK(kv_close(there));
+    policy = (kv_policy)KV_POLICY_STRONG_INIT;
+    cr_assert_eq(kv_space(nodes[2], "s", &policy, &here), KV_EINVAL);
+    OK(kv_space(nodes[2], "s", NULL, &here));
+    expect_all(here, "");
+    OK(kv_close(here));
+}
+
+Test(serializable, a_watch_reports_writes_and_expiries_of_another_node, FIXTURE)
+{
+    const kv_watch_options key = {.size = sizeof key, .key = {"lease", 5}};
+    kvt_awaited a = {.db = nodes[1]};
+    kv_request q = KV_REQUEST_INIT;
+    kv_op op = KV_OP_INIT;
+
+    OK(put(nodes[0], "lease", "mine", NULL));
+    OK(kv_watch_open(nodes[1], &key, &q.watch));
+    OK(kv_watch_next(q.watch, PATIENT_MS, &got));
+    cr_assert(got.event == KV_EVENT_VALUE && shows(&got, "mine"));
+    op.context = got.context;
+    op.ttl_ms = 200;
+    OK(kv_touch(nodes[2], "lease", 5, &op, NULL));
+    q.call = KV_REQUEST_WATCH;
+    do
+        OK(kvt_await(&a, &q));
+    while (a.result.event != KV_EVENT_GONE);
+    expect(nodes[0], "lease", NULL, NULL);
+    kvt_awaited_clear(&a);
+    kv_watch_close(q.watch);
+}
+
+Test(serializable, a_directory_shows_its_copy_to_a_reader_without_options, FIXTURE)
+{
+    kv_options o = KV_OPTIONS_INIT;
+    kv_op op = KV_OP_INIT;
+    char path[300];
+
+    OK(put(nodes[1], "k", "v", NULL));
+    close_node(1);
+    (void)snprintf(path, sizeof path, "%s/1", dir);
+    o.flags = KV_READ_ONLY;
+    OK(kv_open(path, &o, &nodes[1]));
+    expect_all(nodes[1], "k=v ");
+    cr_assert_eq(put(nodes[1], "k", "w", NULL), KV_EREADONLY);
+    cr_assert_eq(kv_delete_range(nodes[1], NULL, NULL, NULL), KV_EREADONLY);
+    OK(kv_txn_new(nodes[1], &op.txn));
+    expect(nodes[1], "k", "v", &op);
+    OK(kv_txn_commit(op.txn, NULL, NULL));
+    kv_txn_free(op.txn);
+}
+
+Test(serializable, a_client_administers_but_has_no_calls_on_data, FIXTURE)
+{
+    const char *seed = addresses[0];
+    kv_options o = KV_OPTIONS_INIT;
+    size_t count = 0;
+    kv *client, *space;
+
+    o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
+    o.seeds = &seed;
+    o.seed_count = 1;
+    o.timeout_ms = PATIENT_MS;
+    OK(kv_open(NULL, &o, &client));
+    OK(kv_wait_cluster(client, NULL));
+    OK(kv_members(client, NULL, &count));
+    cr_assert_eq(count, NODES);
+    cr_assert_eq(put(client, "k", "v", NULL), KV_ENOTSUP);
+    cr_assert_eq(kv_get(client, "k", 1, NULL, NULL), KV_ENOTSUP);
+    cr_assert_eq(kv_space(client, "s", NULL, &space), KV_ENOTSUP);
+    OK(kv_close(client));
+}
+
+Test(serializable, a_value_of_the_largest_size_keeps_its_bytes, FIXTURE)
+{
+    const size_t len = (size_t)8 << 20; /* an eighth of the default budget */
+    char *value = malloc(len + 1);
+
+    cr_assert(value);
+    memset(value, 'v', len);
+    value[len] = '\0';
+    OK(put(nodes[1], "k", value, NULL));
+    OK(kv_touch(nodes[2], "k", 1, NULL, NULL));
+    expect(nodes[0], "k", value, NULL);
+    cr_assert_eq(kv_put(nodes[1], "k", 1, value, len + 1, NULL, NULL), KV_ETOOBIG);
+    free(value);
+}
+
+/* --- transactions ----------------------------------------------------------------------------- */
+
+static int transfer_once(kv *db, kv_txn *txn)
+{
+    kv_op op = KV_OP_INIT;
+    int err;
+
+    op.txn = txn;
+    err = kv_add(db, "from", 4, -1, &op, NULL);
+    if (!err)
+        err = kv_add(db, "to", 2, 1, &op, NULL);
+    return err ? err : kv_txn_commit(txn, NULL, NULL);
+}
+
+/** Returns the first error, as a pointer. */
+static void *transfer(void *db)
+{
+    kv_txn *txn = NULL;
+    int err = kv_txn_new(db, &txn);
+
+    for (int i = 0; !err && i < TRANSFERS; i++)
+        while ((err = transfer_once(db, txn)) == KV_ECONFLICT)
+            continue;
+    kv_txn_free(txn);
+    return (void *)(intptr_t)err;
+}
+
+static void transfer_at(int first, int count)
+{
+    pthread_t threads[2 * NODES];
+    void *err;
+
+    for (int i = 0; i < 2 * count; i++)
+        cr_assert_eq(pthread_create(&threads[i], NULL, transfer, nodes[first + i / 2]), 0);
+    for (int i = 0; i < 2 * count; i++) {
+        cr_assert_eq(pthread_join(threads[i], &err), 0);
+        cr_assert_eq((intptr_t)err, KV_OK, "%s", kv_strerror((int)(intptr_t)err));
+    }
+}
+
+Test(serializable, transactions_on_hot_keys_lose_no_update_while_a_node_is_closed, FIXTURE)
+{
+    transfer_at(0, NODES);
+    expect_all(nodes[0], "from=-240 to=240 ");
+    close_node(0);
+    transfer_at(1, NODES - 1);
+    open_node(0);
+    expect_all(nodes[0], "from=-400 to=400 ");
+}
+
+Test(serializable, a_transaction_conflicts_with_an_insert_into_its_range, FIXTURE)
+{
+    kvt_awaited a = {.db = nodes[2], .step = step, .user = nodes[2]};
+    kv_range range = KV_RANGE_INIT;
+    kv_op op = KV_OP_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *it;
+
+    OK(kv_txn_new(nodes[2], &op.txn));
+    range.txn = op.txn;
+    OK(put(nodes[2], "mine", "1", &op));
+    OK(kv_iter_open(nodes[2], &range, &it));
+    OK(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e));
+    cr_assert_eq(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e), KV_ENOTFOUND);
+    OK(put(nodes[0], "theirs", "2", NULL));
+    cr_assert_eq(kvt_await_commit(&a, op.txn, KV_DEFAULT), KV_ECONFLICT);
+    cr_assert_eq(kvt_await_commit(&a, op.txn, KV_DEFAULT), KV_EINVAL);
+    expect(nodes[2], "theirs", "2", &op);
+    OK(put(nodes[2], "mine", "3", &op));
+    OK(kvt_await_commit(&a, op.txn, KV_DEFAULT));
+    expect_all(nodes[1], "mine=3 theirs=2 ");
+    kvt_awaited_clear(&a);
+    kv_iter_close(it);
+    kv_txn_free(op.txn);
+}
+
+/* --- submitted requests ----------------------------------------------------------------------- */
+
+static struct outcome {
+    atomic_int runs;
+    int err;
+    int64_t number;
+} outcomes[2 * BURST];
+
+static void keep_outcome(void *user, uint64_t ticket, int err, const kv_result *r)
+{
+    struct outcome *o = user;
+    char text[32] = "";
+
+    (void)ticket;
+    if (r->count > 0)
+        (void)snprintf(text, sizeof text, "%.*s", (int)r->values[0].len,
+                       (const char *)r->values[0].data);
+    o->number = r->count > 0 ? strtoll(text, NULL, 10) : r->sum;
+    o->err = err;
+    o->runs++;
+}
+
+/** Submits additions, each followed by a get. cancels: cancels some of both. */
+static void submit_burst(kv *db, bool cancels)
+{
+    kv_request q = KV_REQUEST_INIT;
+    uint64_t ticket;
+
+    q.key = (kv_slice){"n", 1};
+    for (int i = 0; i < 2 * BURST; i++) {
+        q.call = i % 2 ? KV_REQUEST_GET : KV_REQUEST_ADD;
+        q.delta = q.call == KV_REQUEST_ADD;
+        outcomes[i].runs = 0;
+        OK(kv_submit(db, &q, keep_outcome, &outcomes[i], &ticket));
+        if (cancels && i % 7 == 0)
+            (void)kv_cancel(db, ticket);
+    }
+}
+
+Test(serializable, submitted_requests_keep_their_order, FIXTURE)
+{
+    submit_burst(nodes[2], false);
+    expect(nodes[2], "n", "200", NULL);
+    for (int i = 0; i < 2 * BURST; i++) {
+        while (outcomes[i].runs == 0)
+            step(nodes[2]);
+        OK(outcomes[i].err);
+        cr_assert_eq(outcomes[i].number, i / 2 + 1, "request %d", i);
+    }
+}
+
+Test(serializable, canceling_and_closing_end_each_request_once_and_truthfully, FIXTURE)
+{
+    int64_t certain = 0, uncertain = 0;
+
+    submit_burst(nodes[1], true);
+    close_node(1);
+    for (int i = 0; i < 2 * BURST; i++) {
+        int err = outcomes[i].err;
+
+        cr_assert_eq(outcomes[i].runs, 1);
+        cr_assert(!err || err == KV_ECANCELED || err == (i % 2 ? KV_ENOTFOUND : KV_EUNCERTAIN),
+                  "request %d: %s", i, kv_strerror(err));
+        certain += i % 2 == 0 && !err;
+        uncertain += err == KV_EUNCERTAIN;
+    }
+    OK(kv_add(nodes[0], "n", 1, 0, NULL, &got));
+    cr_assert(got.sum >= certain && got.sum <= certain + uncertain);
+}
+
+/* --- dumps ------------------------------------------------------------------------------------ */
+
+static int write_file(void *file, const void *data, size_t len)
+{
+    return fwrite(data, 1, len, file) == len ? KV_OK : KV_EIO;
+}
+
+static int read_file(void *file, void *out, size_t capacity, size_t *len)
+{
+    *len = fread(out, 1, capacity, file);
+    return KV_OK;
+}
+
+static void copy_store(kv *from, kv *to, bool keeps)
+{
+    char path[300];
+    FILE *file;
+
+    (void)snprintf(path, sizeof path, "%s/dump", dir);
+    file = fopen(path, "w+b");
+    cr_assert(file);
+    OK(kv_dump(from, write_file, file, NULL));
+    rewind(file);
+    OK(keeps ? kv_load_missing(to, read_file, NULL, file, NULL)
+             : kv_load(to, read_file, file, NULL));
+    cr_assert_eq(fclose(file), 0);
+}
+
+Test(serializable, a_standalone_store_becomes_a_cluster_and_back, FIXTURE)
+{
+    kv_policy policy = KV_POLICY_INIT, alone = KV_POLICY_INIT;
+    kv_options o = KV_OPTIONS_INIT;
+    kv *before, *after, *space;
+    int64_t expires_ms;
+
+    policy.ttl_ms = 3600000;
+    alone.mode = KV_SERIALIZABLE; /* a standalone store ignores it */
+    o.policy = &alone;
+    OK(kv_open(NULL, &o, &before));
+    OK(put(before, "a", "1", NULL));
+    OK(put(before, "b", "2", NULL));
+    OK(kv_space(before, "s", &policy, &space));
+    OK(put(space, "k", "v", NULL));
+    expect(space, "k", "v", NULL);
+    expires_ms = got.values[0].expires_ms;
+    OK(kv_close(space));
+    OK(put(nodes[0], "a", "kept", NULL));
+    copy_store(before, nodes[1], true);
+    expect_all(nodes[2], "a=kept b=2 ");
+    copy_store(before, nodes[2], false);
+    OK(kv_open(NULL, NULL, &after));
+    copy_store(nodes[0], after, false);
+    expect_all(after, "a=1 b=2 ");
+    OK(kv_space(after, "s", &policy, &space));
+    expect(space, "k", "v", NULL);
+    cr_assert_lt(llabs(got.values[0].expires_ms - expires_ms), 1000);
+    OK(kv_close(space));
+    OK(kv_close(after));
+    OK(kv_close(before));
+}
+
+#endif
