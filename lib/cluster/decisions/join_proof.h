@@ -13,8 +13,8 @@
  *    the ring needs a higher level.
  * 2. A ring with too few partitions for another member demands KVI_JOIN_SPLIT before it is split,
  *    so that it is never split for a node that could not read the result.
- * 3. Only a node with the mode KV_SERIALIZABLE proves KVI_JOIN_SERIALIZABLE, and it answers no other
- *    challenge.
+ * 3. Only a node with the mode KV_SERIALIZABLE proves KVI_JOIN_SERIALIZABLE, and it answers no
+ *    other challenge.
  *
  * The functions are pure. decisions/ and membership/ use them.
  */

@@ -60,8 +60,8 @@ typedef struct kvi_mover {
     /** Returns an unresponsive member from which this node must fetch data; 0: none. May be
      *  NULL. */
     uint64_t (*unreached)(void *user);
-    /** Returns false while this member's copy of a commit log is not ready for a plan to begin or to
-     *  advance. May be NULL. */
+    /** Returns false while this member's copy of a commit log is not ready for a plan to begin or
+     *  to advance. May be NULL. */
     bool (*allows_plan)(void *user);
 } kvi_mover;
 
