@@ -25,16 +25,22 @@ WIDE = $(patsubst bench/%.c,%,$(wildcard bench/wide/*.c))
 
 # These sources belong to separate programs. All others are linked into kv_bench.
 BENCH_ALONE = cost/kv_cost cost/instructions cost/copies \
-              cluster/kv_scale cluster/node disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
+              cluster/kv_scale cluster/node cluster/serializable disk/kv_disk frames/kv_frames frames/blocking frames/cached_gets \
               small/kv_small engines/sqlite $(WIDE)
 BENCH_PARTS = $(filter-out $(call bench_objects,$(BENCH_ALONE)),$(call objects,release,$(filter bench/%,$(SOURCES))))
 NODE_PARTS  = $(call bench_objects,cluster/node cluster/load cluster/fixed_rate cluster/large_puts cluster/watcher \
-                common/temp_store common/latency common/record common/socket_io)
+                cluster/serializable common/temp_store common/latency common/record common/socket_io)
 # Lets kv_bench move its clocks forward: see bench/engines/skipped_time.h.
 SKIPS_TIME  = -Wl,--wrap=clock_gettime
 
+# The client of etcd.
+GRPC_LIBS = $(call has_header,nghttp2/nghttp2.h,-lnghttp2)
+$(RELEASE)/bench/nghttp2: FORCE
+	$(call record,'$(GRPC_LIBS)')
+$(call bench_objects,cluster/grpc): $(RELEASE)/bench/nghttp2
+
 $(RELEASE)/bench/kv_bench: $(BENCH_PARTS) $(RELEASE)/libkv.a | $(RELEASE)/bench/kv_node
-	$(call link,release,$(SKIPS_TIME) $(PEER_LIBS) $(LDLIBS) -lm)
+	$(call link,release,$(SKIPS_TIME) $(PEER_LIBS) $(GRPC_LIBS) $(LDLIBS) -lm)
 
 $(RELEASE)/bench/kv_node: $(NODE_PARTS)
 $(RELEASE)/bench/kv_scale: $(call bench_objects,cluster/kv_scale cluster/process common/interrupts common/socket_io \
@@ -100,7 +106,7 @@ $(COMMITS)/%/libkv.a: .ci/released include/kv.h $(RELEASE)/flags
 $(COMMITS)/%/kv_node: $(NODE_PARTS) $(COMMITS)/%/libkv.a
 	$(call link,release,$(LACKS_SOME) $(LDLIBS))
 $(COMMITS)/%/kv_bench: $(BENCH_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
-	$(call link,release,$(LACKS_SOME) $(SKIPS_TIME) $(PEER_LIBS) $(LDLIBS) -lm)
+	$(call link,release,$(LACKS_SOME) $(SKIPS_TIME) $(PEER_LIBS) $(GRPC_LIBS) $(LDLIBS) -lm)
 $(COMMITS)/%/kv_wide: $(WIDE_PARTS) $(COMMITS)/%/libkv.a | $(COMMITS)/%/kv_node
 	$(call link,release,$(LACKS_SOME) $(WIDE_LIBS))
 

@@ -136,11 +136,6 @@ static void conn_receive(driver *d, conn *k)
         conn_done(d, k, NULL);
         conn_next(d, k);
         return;
-    case CLIENT_STEP:
-        k->group.previous = k->in;
-        k->group.previous_len = k->got;
-        conn_send(d, k);
-        return;
     case CLIENT_BAD:
         conn_done(d, k, error);
         return;

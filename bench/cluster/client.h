@@ -1,6 +1,7 @@
 /*
- * A client that runs as a separate process, and the load generator for the other systems. It uses
- * one connection for each request in flight, or for each group of requests that are sent together.
+ * A client that runs as a separate process, and the load generator for Redis and the bare exchange.
+ * It uses one connection for each request in flight, or for each group of requests that are sent
+ * together.
  *
  * 1. One thread with epoll. Each request takes one send and as few receives as possible.
  * 2. A connection sends its next request after the answer to the previous one has arrived.
@@ -23,13 +24,9 @@ typedef struct client_group {
     const load *load;
     uint64_t numbers[CLIENT_GROUP_MAX];
     unsigned count;
-    /* The answer to the previous message of these requests; empty: this is their first one. */
-    const unsigned char *previous;
-    size_t previous_len;
 } client_group;
 
-/** CLIENT_STEP: the requests need another message, which depends on this answer. */
-enum client_answer { CLIENT_MORE, CLIENT_WELL, CLIENT_BAD, CLIENT_STEP };
+enum client_answer { CLIENT_MORE, CLIENT_WELL, CLIENT_BAD };
 
 /** The protocol of a server. */
 typedef struct client_protocol {
@@ -40,8 +37,7 @@ typedef struct client_protocol {
     /** Writes the requests to out, which has CLIENT_BUFFER_BYTES. Returns the length. */
     size_t (*request)(const client_group *g, unsigned char *out);
     /** Checks the bytes received so far. Returns whether more must arrive, all requests have
-     *  succeeded, they need another message, or one has failed; then *error is a line of text,
-     *  which is borrowed. */
+     *  succeeded, or one has failed; then *error is a line of text, which is borrowed. */
     enum client_answer (*answer)(const client_group *g, const unsigned char *in, size_t len,
                                  const char **error);
 } client_protocol;

@@ -12,11 +12,11 @@
  *    in one. So it has a row for each.
  * 3. Clients of one record are measured only with the systems whose answers are linearizable. One
  *    of the figures is a counter, which must have the right value afterwards. So must the number
- *    that kv_add() changes in a strong keyspace.
+ *    that kv_add() changes in a strong keyspace, and the sum of those that transactions change.
  * 4. System calls are counted during a separate short load, because counting slows the system down.
  * 5. With --repeat the systems take turns in each figure, and the round with the median rate
  *    counts.
- * 6. Then one node is killed while requests are in flight.
+ * 6. Then one node is killed while requests are in flight (outage.h).
  * 7. Finally libkv is measured alone, from the point of view of its host (host.h),
  *    and with watches (watches.h).
  * 8. A system settles before each figure. With --fill, a figure of puts overwrites every record,
@@ -32,8 +32,10 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster/grpc.h"
 #include "cluster/host.h"
 #include "cluster/nodes.h"
+#include "cluster/outage.h"
 #include "cluster/process.h"
 #include "cluster/report.h"
 #include "cluster/system.h"
@@ -41,21 +43,17 @@
 #include "common/interrupts.h"
 #include "system/base/base.h"
 
-#define WARM_NS           (200 * KVI_MS_NS)
-#define TRACE_NS          (100 * KVI_MS_NS)
-#define PASS_MAX_NS       (600 * KVI_MINUTE_NS) /* for one put of each record */
-#define FILL_FLIGHT       64
-#define IDLE_S            1
-#define OUTAGE_NS         (8 * KVI_SECOND_NS)
-#define OUTAGE_FLIGHT     16
-/* Timeout of each request. Some systems would otherwise retry for longer. */
-#define OUTAGE_TIMEOUT_MS 1000
-#define OUTAGE_DELAY_S    1 /* from the start of the load to the kill */
-#define UPDATED_KEYS      4 /* of CLUSTER_UPDATES, for each request in flight */
-#define SHARED_KEYS       3 /* one for each cluster_shared except CLUSTER_DISTINCT */
-#define SYSTEMS_MAX       7
-#define UPKEEP_MAX        (2 * SYSTEMS_MAX)
-#define PATH_SPACE        4096
+#define WARM_NS      (200 * KVI_MS_NS)
+#define TRACE_NS     (100 * KVI_MS_NS)
+#define PASS_MAX_NS  (600 * KVI_MINUTE_NS) /* for one put of each record */
+#define FILL_FLIGHT  64
+#define IDLE_S       1
+#define ACCOUNTS     10000 /* the records of the transactions */
+#define UPDATED_KEYS 4     /* of CLUSTER_UPDATES, for each request in flight */
+#define SHARED_KEYS  3     /* one for each cluster_shared that has one record */
+#define SYSTEMS_MAX  8
+#define UPKEEP_MAX   (2 * SYSTEMS_MAX)
+#define PATH_SPACE   4096
 
 static const size_t sizes[] = {100, 1024};
 static const unsigned flights[] = {1, 16, 64};
@@ -63,7 +61,7 @@ static const unsigned flights[] = {1, 16, 64};
 #define SIZES   (sizeof sizes / sizeof *sizes)
 #define FLIGHTS (sizeof flights / sizeof *flights)
 
-enum who { BARE, LIBKV, TUNED, TLS, STRONG, REDIS, ETCD };
+enum who { BARE, LIBKV, TUNED, TLS, STRONG, SERIAL, REDIS, ETCD };
 
 /** One of the systems, with one way of generating load. */
 typedef struct system_variant {
@@ -84,9 +82,13 @@ static const system_variant contestants[] = {
     {STRONG, CLUSTER_PLAIN, "strong", 1},
     {STRONG, CLUSTER_UPDATES, "strong, updates", 1},
     {STRONG, CLUSTER_WIDE, "strong, all nodes", 64},
+    {SERIAL, CLUSTER_PLAIN, "serializable", 1},
+    {SERIAL, CLUSTER_FOLLOWER, "serializable, follower", 1},
+    {SERIAL, CLUSTER_WIDE, "serializable, all nodes", 64},
     {REDIS, CLUSTER_PLAIN, "redis", 1},
     {REDIS, CLUSTER_WIDE, "redis, 16 at once", 16},
     {ETCD, CLUSTER_PLAIN, "etcd", 1},
+    {ETCD, CLUSTER_FOLLOWER, "etcd, follower", 1},
 };
 
 #define CONTESTANTS (sizeof contestants / sizeof *contestants)
@@ -99,8 +101,7 @@ typedef struct comparison {
     cluster_system *systems[SYSTEMS_MAX]; /* NULL: not installed or not selected */
     bool up[SYSTEMS_MAX];
     uint64_t written[SYSTEMS_MAX][SIZES]; /* records written since the system was started */
-    uint64_t added[SYSTEMS_MAX];          /* the counter */
-    uint64_t sum;                         /* of the additions, which only STRONG makes */
+    uint64_t added[SYSTEMS_MAX][CLUSTER_TRANSACTIONS + 1]; /* the sum of each kind of counters */
     /* The rounds of the current figure. */
     load_outcome outcomes[CONTESTANTS][BENCH_REPEAT_MAX];
     cluster_row rounds[CONTESTANTS][BENCH_REPEAT_MAX];
@@ -121,6 +122,7 @@ static cluster_system *make_system(const comparison *c, enum who who)
     const cluster_kv_options kv_setup = {.program = c->node,
                                          .memory = c->options->memory,
                                          .strong = who == STRONG,
+                                         .serializable = who == SERIAL,
                                          .tuned = who == TUNED,
                                          .tls = who == TLS};
     switch (who) {
@@ -130,6 +132,7 @@ static cluster_system *make_system(const comparison *c, enum who who)
     case TUNED:
     case TLS:
     case STRONG:
+    case SERIAL:
         return cluster_kv_new(&kv_setup);
     case REDIS:
         return cluster_redis_new();
@@ -141,13 +144,14 @@ static cluster_system *make_system(const comparison *c, enum who who)
 
 static bool make_systems(comparison *c)
 {
-    static const char *const words[SYSTEMS_MAX] = {"bare",   "libkv", "tuned", "tls",
-                                                   "strong", "redis", "etcd"};
+    static const char *const words[SYSTEMS_MAX] = {"bare",   "libkv",        "tuned", "tls",
+                                                   "strong", "serializable", "redis", "etcd"};
     static const char *const programs[SYSTEMS_MAX] = {[REDIS] = "redis-server", [ETCD] = "etcd"};
     for (enum who who = BARE; who <= ETCD; who++) {
         if (!options_names(c->options->systems, words[who]))
             continue;
         bool there = programs[who] == NULL || process_exists(programs[who]);
+        there = there && (who != ETCD || grpc_is_available());
         c->systems[who] = there ? make_system(c, who) : NULL;
         if (there && c->systems[who] == NULL)
             return false;
@@ -160,10 +164,10 @@ static bool make_systems(comparison *c)
 
 static bool is_linearizable(enum who who)
 {
-    return who == STRONG || who == ETCD;
+    return who == STRONG || who == SERIAL || who == ETCD;
 }
 
-/** Returns whether a system is measured at this durability. The linearizable ones always sync. */
+/** Returns whether a system is measured at this durability. The linearizable ones sync. */
 static bool takes_part(const comparison *c, enum who who, bool disk)
 {
     return c->systems[who] != NULL && (disk || !is_linearizable(who));
@@ -174,12 +178,16 @@ static bool has_row(const comparison *c, const cluster_cell *cell, const system_
 {
     static const char *const loads[] = {[CLUSTER_PLAIN] = "plain",
                                         [CLUSTER_R1] = "plain",
+                                        [CLUSTER_FOLLOWER] = "follower",
                                         [CLUSTER_WIDE] = "wide",
                                         [CLUSTER_UPDATES] = "updates"};
     if (!options_names(c->options->loads, loads[who->way]) || (who->way == CLUSTER_R1 && cell->put))
         return false;
     if (who->way == CLUSTER_UPDATES && (!cell->put || cell->shared != CLUSTER_DISTINCT))
         return false;
+    if (cell->shared == CLUSTER_TRANSACTIONS)
+        return c->up[who->who] && (who->who == SERIAL || who->who == ETCD) &&
+               cell->in_flight >= who->least;
     if (cell->shared == CLUSTER_ADDITIONS)
         return c->up[who->who] && who->who == STRONG && cell->in_flight >= who->least;
     return c->up[who->who] && (cell->shared == CLUSTER_DISTINCT ? cell->in_flight >= who->least
@@ -231,7 +239,11 @@ static load make_load(const comparison *c, const cluster_cell *cell, const syste
               .run_ns = c->options->seconds * KVI_SECOND_NS};
     if (!cell->put)
         l.keys = written < count ? written : count;
-    if (cell->shared != CLUSTER_DISTINCT) {
+    if (cell->shared == CLUSTER_TRANSACTIONS) {
+        l.transacts = true;
+        l.base = SIZES * count + SHARED_KEYS + SIZES * UPDATED_KEYS * LOAD_IN_FLIGHT_MAX;
+        l.count = l.keys = ACCOUNTS;
+    } else if (cell->shared != CLUSTER_DISTINCT) {
         l.counts = cell->shared == CLUSTER_COUNTER;
         l.adds = cell->shared == CLUSTER_ADDITIONS;
         l.base = SIZES * count + cell->shared - CLUSTER_ONE_KEY; /* after all other records */
@@ -249,14 +261,17 @@ static load make_load(const comparison *c, const cluster_cell *cell, const syste
 }
 
 /** Checks the counter. Requests without an answer at the end of a load may have changed it, too.
- *  A load of additions leaves no such request. */
+ *  A load of additions or transactions leaves no such request. */
 static bool check_counter(comparison *c, const system_variant *who, const load *l,
                           const load_outcome *out)
 {
-    uint64_t *known = l->adds ? &c->sum : &c->added[who->who];
-    uint64_t answered = *known + out->all;
+    enum cluster_shared kind = l->transacts ? CLUSTER_TRANSACTIONS
+                               : l->adds    ? CLUSTER_ADDITIONS
+                                            : CLUSTER_COUNTER;
+    uint64_t *known = &c->added[who->who][kind];
+    uint64_t answered = *known + out->all * (l->transacts ? 2 : 1);
     *known = out->counter;
-    if (out->counter >= answered && out->counter - answered <= (l->adds ? 0 : l->in_flight))
+    if (out->counter >= answered && out->counter - answered <= (l->counts ? l->in_flight : 0))
         return true;
     fprintf(stderr, "kv_bench: %s: the counter is %" PRIu64 " after %" PRIu64 " additions\n",
             who->name, out->counter, answered);
@@ -270,7 +285,7 @@ static bool run_counted(comparison *c, const system_variant *who, size_t size, c
 {
     if (!run_load(c->systems[who->who], who->way, l, out))
         return false;
-    if (l->counts || l->adds)
+    if (l->counts || l->adds || l->transacts)
         return check_counter(c, who, l, out);
     if (l->put && l->count > 1 && who->way == CLUSTER_PLAIN)
         c->written[who->who][size] += out->all;
@@ -288,6 +303,17 @@ static bool write_some(comparison *c, const cluster_cell *cell, const system_var
     return run_counted(c, &plain, size, &l, &c->spare);
 }
 
+/** Writes each record of the transactions, so that the measured ones find them. */
+static bool open_accounts(comparison *c, const cluster_cell *cell, const system_variant *who)
+{
+    load l = make_load(c, cell, who, 0);
+    l.in_flight = FILL_FLIGHT;
+    l.requests = ACCOUNTS;
+    l.warm_ns = 0;
+    l.run_ns = PASS_MAX_NS;
+    return run_counted(c, who, 0, &l, &c->spare);
+}
+
 /** Measures one figure of one contestant. */
 static bool measure(comparison *c, const cluster_cell *cell, size_t size, const system_variant *who,
                     load_outcome *out, cluster_row *row)
@@ -298,14 +324,18 @@ static bool measure(comparison *c, const cluster_cell *cell, size_t size, const 
     while (c->written[who->who][size] < needed)
         if (!write_some(c, cell, who, size))
             return false;
+    if (cell->shared == CLUSTER_TRANSACTIONS && c->added[who->who][cell->shared] == 0 &&
+        !open_accounts(c, cell, who))
+        return false;
     load l = make_load(c, cell, who, size);
     uint64_t ignored;
     if (!cluster_system_settle(c->systems[who->who], &ignored) ||
         !run_counted(c, who, size, &l, out))
         return false;
     *row = cluster_row_of(who->name, out);
-    row->judged = who->who >= LIBKV && who->who <= STRONG;
-    row->peer = who->who > STRONG && who->way == CLUSTER_PLAIN;
+    row->judged = who->who >= LIBKV && who->who <= SERIAL;
+    row->at_follower = who->way == CLUSTER_FOLLOWER;
+    row->peer = who->who > SERIAL && who->way != CLUSTER_WIDE;
     row->linearizable = is_linearizable(who->who);
     row->bare = who->who == BARE;
     if (!c->counts)
@@ -390,17 +420,26 @@ static bool measure_shared(comparison *c)
            (!add || (measure_cell(c, &cells[2], 0) && measure_cell(c, &cells[3], 0)));
 }
 
+static bool measure_transactions(comparison *c)
+{
+    for (size_t f = 0; f < FLIGHTS; f++) {
+        const cluster_cell cell = {true, true, CLUSTER_TRANSACTIONS, flights[f], sizes[0], NULL};
+        if (is_selected(c->options, sizes[0], flights[f]) && !measure_cell(c, &cell, 0))
+            return false;
+    }
+    return true;
+}
+
 /* ---- starting and stopping -------------------------------------------------------------- */
 
 static bool bring_up(comparison *c, bool disk)
 {
-    c->sum = 0;
     for (enum who who = BARE; who <= ETCD; who++) {
         if (!takes_part(c, who, disk))
             continue;
         c->up[who] = true;
         memset(c->written[who], 0, sizeof c->written[who]);
-        c->added[who] = 0;
+        memset(c->added[who], 0, sizeof c->added[who]);
         if (!c->systems[who]->start(c->systems[who], c->place.dir, disk))
             return false;
     }
@@ -438,31 +477,6 @@ static void measure_idle(comparison *c, bool disk)
 
 /* ---- losing a node ---------------------------------------------------------------------- */
 
-static bool wound_one(comparison *c, cluster_system *s, cluster_cost *u)
-{
-    static const system_variant any = {LIBKV, CLUSTER_PLAIN, "", 1};
-    const cluster_cell cell = {true, u->disk, CLUSTER_DISTINCT, OUTAGE_FLIGHT, sizes[0], NULL};
-    const struct timespec pause = {OUTAGE_DELAY_S, 0};
-    load_outcome *out = &c->spare;
-    load l = make_load(c, &cell, &any, 0);
-    l.tolerates_failures = true;
-    l.timeout_ms = OUTAGE_TIMEOUT_MS;
-    l.requests = 0;
-    l.warm_ns = WARM_NS;
-    l.run_ns = OUTAGE_NS;
-    if (interrupts_pending() || !s->begin(s, CLUSTER_PLAIN, &l))
-        return false;
-    nanosleep(&pause, NULL);
-    if (!s->wound(s) || !s->end(s, out))
-        return false;
-    u->lost = true;
-    u->silent = out->silent;
-    u->gap_ns = out->gap_ns;
-    u->failed = out->failed;
-    memcpy(u->error, out->error, sizeof u->error);
-    return true;
-}
-
 /** Kills a node of each system in turn. The other systems are stopped before, so that the one that
  *  recovers has the machine to itself. */
 static bool measure_outages(comparison *c, bool disk)
@@ -472,14 +486,10 @@ static bool measure_outages(comparison *c, bool disk)
         bool again = (disk && who == REDIS) || who == TLS || who == TUNED;
         if (!takes_part(c, who, disk) || again)
             continue;
-        c->up[who] = true;
-        bool ok = s->start(s, c->place.dir, disk);
-        for (size_t i = 0; ok && i < c->upkeeps; i++)
-            if (c->upkeep[i].name == s->name && c->upkeep[i].disk == disk)
-                ok = wound_one(c, s, &c->upkeep[i]);
-        bring_down(c);
-        if (!ok)
-            return false;
+        for (size_t i = 0; i < c->upkeeps; i++)
+            if (c->upkeep[i].name == s->name && c->upkeep[i].disk == disk &&
+                !cluster_outage_run(c->options, s, c->place.dir, &c->upkeep[i]))
+                return false;
     }
     return true;
 }
@@ -489,8 +499,8 @@ static bool measure_outages(comparison *c, bool disk)
 static bool compare_all(comparison *c)
 {
     /* If possible, the gets read the records of the unsynced puts, which saves a second fill. */
-    bool gets_synced =
-        c->systems[STRONG] != NULL || c->systems[ETCD] != NULL || !is_wanted(c, "os");
+    bool gets_synced = c->systems[STRONG] != NULL || c->systems[SERIAL] != NULL ||
+                       c->systems[ETCD] != NULL || !is_wanted(c, "os");
     for (unsigned disk = 0; disk < 2; disk++) {
         bool ok = bring_up(c, disk != 0);
         if (ok)
@@ -499,7 +509,7 @@ static bool compare_all(comparison *c)
         if ((disk != 0) == gets_synced && is_wanted(c, "get"))
             ok = ok && measure_cells(c, false, gets_synced);
         if (disk != 0)
-            ok = ok && measure_shared(c);
+            ok = ok && (!is_wanted(c, "txn") || measure_transactions(c)) && measure_shared(c);
         bring_down(c);
         if (!ok || (is_wanted(c, "loss") && !measure_outages(c, disk != 0)))
             return false;

@@ -47,6 +47,13 @@ bool meter_next(meter *m, uint64_t *number)
     return true;
 }
 
+uint64_t meter_partner(const meter *m, uint64_t number)
+{
+    const load *l = m->load;
+    uint64_t distance = 1 + record_random(l->seed, next_index(m)) % (l->count - 1);
+    return l->base + (number - l->base + distance) % l->count;
+}
+
 /** Failed requests do not end the gap. */
 static void count_good(meter *m, uint64_t begun_ns, uint64_t now_ns)
 {
@@ -85,6 +92,26 @@ void meter_stop(meter *m)
     m->out->silent = m->until_ns > m->ended_ns + SILENCE_NS;
     if (m->out->ns == 0)
         m->out->ns = 1;
+}
+
+uint64_t load_counter_in(kv_slice value)
+{
+    uint64_t counter = 0;
+    if (value.len >= sizeof counter)
+        memcpy(&counter, value.data, sizeof counter);
+    return counter;
+}
+
+bool load_increment(const load *l, uint64_t number, kv_slice old, unsigned char *value)
+{
+    uint64_t counter = load_counter_in(old);
+    record_value(value, l->value_size, l->seed, number);
+    memcpy(value, &counter, sizeof counter);
+    if (old.len > 0 && (old.len != l->value_size || memcmp(old.data, value, old.len) != 0))
+        return false;
+    counter++;
+    memcpy(value, &counter, sizeof counter);
+    return true;
 }
 
 double load_outcome_rate(const load_outcome *out)

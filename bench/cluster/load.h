@@ -12,12 +12,17 @@
  *    the counter is the number of successful requests of all loads.
  * 5. In a load of additions, each request is one kv_add() of 1 to the record `base`. Only libkv
  *    takes it.
+ * 6. In a load of transactions, each request gets two records, adds 1 to the counter in each, and
+ *    puts both. It is repeated after a conflict. So the sum of all counters is twice the number of
+ *    successful requests of all loads.
  *
  * A meter is used by one thread at a time. Loads and outcomes contain no pointers, so processes
  * exchange them as plain bytes.
  */
 #ifndef BENCH_CLUSTER_LOAD_H
 #define BENCH_CLUSTER_LOAD_H
+
+#include <kv.h>
 
 #include "common/latency.h"
 #include "common/record.h"
@@ -30,7 +35,9 @@ typedef struct load {
     bool put;           /* put, otherwise get */
     bool counts;        /* a counter load; `put` is set too */
     bool adds;          /* a load of additions; `put` is set too */
+    bool transacts;     /* a load of transactions; `put` is set too */
     bool random_values; /* of puts and scans of libkv: no part of them can be compressed */
+    bool serializable;  /* libkv has that mode, in which puts take no KV_OVERWRITE */
     bool tolerates_failures;
     bool traced;         /* a client process counts its own system calls */
     unsigned timeout_ms; /* timeout of each request; 0: the system's default */
@@ -63,7 +70,7 @@ typedef struct load_outcome {
     uint64_t gap_ns;   /* longest time without a successful request */
     uint64_t cpu_ns;   /* processor time of the client process, if it is not also a server */
     uint64_t syscalls; /* system calls of the same process */
-    uint64_t counter;  /* counter loads and additions: the value afterwards */
+    uint64_t counter;  /* counter loads, additions and transactions: the sum afterwards */
     bool silent;       /* no request succeeded for some time before the end */
     latency latency;
     char error[LOAD_ERROR_MAX]; /* of the first failure; empty: none failed */
@@ -89,11 +96,20 @@ bool meter_tick(meter *m, uint64_t now_ns);
 /** Returns the record number of the next request, or false if no more requests may begin. */
 bool meter_next(meter *m, uint64_t *number);
 
+/** Returns the second record of the transaction to which meter_next() has just given `number`. */
+uint64_t meter_partner(const meter *m, uint64_t number);
+
 /** Records that a request has ended at now_ns. error is NULL if it succeeded. */
 void meter_done(meter *m, uint64_t begun_ns, uint64_t now_ns, const char *error);
 
 /** Completes the outcome after all requests have ended. */
 void meter_stop(meter *m);
+
+/** Returns the counter at the start of a value; 0: the value is absent. */
+uint64_t load_counter_in(kv_slice value);
+/** Writes the value of a record whose counter is 1 more than in `old`, which is empty if the record
+ *  is absent. Returns false if the rest of `old` is not that of the record. */
+bool load_increment(const load *l, uint64_t number, kv_slice old, unsigned char *value);
 
 /** Returns requests per second. */
 double load_outcome_rate(const load_outcome *out);

@@ -20,6 +20,7 @@
 
 #include "cluster/fixed_rate.h"
 #include "cluster/large_puts.h"
+#include "cluster/serializable.h"
 #include "cluster/watcher.h"
 #include "common/socket_io.h"
 #include "common/temp_store.h"
@@ -111,7 +112,8 @@ static void begin_next(slot *s, uint64_t now)
         submit(s, KV_REQUEST_ADD, value, &op);
         return;
     }
-    op.flags = KV_OVERWRITE; /* without reading first, as the other systems do */
+    if (!l->serializable)
+        op.flags = KV_OVERWRITE; /* without reading first, as the other systems do */
     op.w = l->w;
     make_value(r->value, l, s->number);
     value = (kv_slice){r->value, l->value_size};
@@ -380,6 +382,10 @@ static int obey(kv *db, watcher *w, const node_command *c, node_answer *a)
         return watcher_await(w, &c->load, &a->at_ns);
     if (c->call == NODE_CHANGE)
         return watcher_change(db, &c->load, &a->at_ns);
+    if (c->call == NODE_ROLE)
+        return serializable_is_sequencer(db, &a->is_sequencer);
+    if (c->load.transacts)
+        return serializable_transact(db, &c->load, &a->out);
     large_puts beside;
     int err = large_puts_start(&beside, db, &c->load);
     if (err != KV_OK)

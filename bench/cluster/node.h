@@ -22,7 +22,7 @@ typedef struct node_setup {
     char seed[NODE_ADDRESS_MAX]; /* empty: this node creates the cluster */
     size_t memory;
     uint8_t durability;
-    uint8_t mode; /* of the default keyspace: KV_AP, KV_STRONG */
+    uint8_t mode; /* of the default keyspace: KV_AP, KV_STRONG, KV_SERIALIZABLE */
     uint8_t n;    /* replication factor of the default keyspace; 0: three */
     bool tls;
     bool tuned;   /* for the least CPU time, as kv_operations(7) advises: KV_COMPRESS_NONE */
@@ -37,6 +37,7 @@ enum node_call {
     NODE_LEAVE,
     NODE_POLICY, /* commits a plan that gives the default keyspace the n and r of the command */
     NODE_TOTALS,
+    NODE_ROLE,  /* in a serializable cluster */
     NODE_WATCH, /* watcher.h describes NODE_WATCH, NODE_AWAIT and NODE_CHANGE */
     NODE_AWAIT,
     NODE_CHANGE
@@ -62,6 +63,7 @@ typedef struct node_answer {
     uint64_t fetched;  /* keys, not bytes, that anti-entropy has repaired on this node */
     /* Result of NODE_AWAIT and NODE_CHANGE. */
     uint64_t at_ns;
+    bool is_sequencer; /* result of NODE_ROLE */
 } node_answer;
 
 #endif

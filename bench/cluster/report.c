@@ -54,7 +54,8 @@ static double compare(const cluster_row *rows, size_t count, const cluster_row *
 {
     double best = 0;
     for (size_t i = 0; i < count; i++) {
-        bool peer = rows[i].peer && (rows[i].linearizable || !judged->linearizable);
+        bool peer = rows[i].peer && (rows[i].linearizable || !judged->linearizable) &&
+                    rows[i].at_follower == judged->at_follower;
         if ((bare ? rows[i].bare : peer) && load_outcome_rate(rows[i].out) > best)
             best = load_outcome_rate(rows[i].out);
     }
@@ -71,7 +72,8 @@ static const char *figure(const cluster_cell *c)
 {
     static const char *const shared[] = {[CLUSTER_ONE_KEY] = "put one key",
                                          [CLUSTER_COUNTER] = "counter",
-                                         [CLUSTER_ADDITIONS] = "add"};
+                                         [CLUSTER_ADDITIONS] = "add",
+                                         [CLUSTER_TRANSACTIONS] = "transaction"};
     if (c->title != NULL)
         return c->title;
     if (c->shared != CLUSTER_DISTINCT)

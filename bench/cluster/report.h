@@ -8,7 +8,13 @@
 #include "common/options.h"
 
 /** The records that the requests of a load have in common. */
-enum cluster_shared { CLUSTER_DISTINCT, CLUSTER_ONE_KEY, CLUSTER_COUNTER, CLUSTER_ADDITIONS };
+enum cluster_shared {
+    CLUSTER_DISTINCT,
+    CLUSTER_ONE_KEY,
+    CLUSTER_COUNTER,
+    CLUSTER_ADDITIONS,
+    CLUSTER_TRANSACTIONS
+};
 
 /** One figure: the same load for each of the systems. */
 typedef struct cluster_cell {
@@ -31,6 +37,7 @@ typedef struct cluster_row {
     bool peer;         /* another system, for this comparison */
     bool linearizable; /* compared only with peers that are linearizable, too */
     bool bare;
+    bool at_follower; /* compared only with peers for which this is the same */
 } cluster_row;
 
 /** The cost of running a system, and the effect of losing a node. */

@@ -24,10 +24,11 @@
 
 /** The way in which the load is generated. */
 enum cluster_load_mode {
-    CLUSTER_PLAIN,   /* libkv: at one node; others: one connection for each request in flight */
-    CLUSTER_UPDATES, /* the same, but puts of a few keys again and again */
-    CLUSTER_R1,      /* libkv: gets at one node, with r = 1 */
-    CLUSTER_WIDE     /* libkv: at all nodes; Redis: 16 requests are sent together */
+    CLUSTER_PLAIN,    /* at one node: the sequencer, leader or primary, if there is one */
+    CLUSTER_UPDATES,  /* the same, but puts of a few keys again and again */
+    CLUSTER_R1,       /* libkv: gets at one node, with r = 1 */
+    CLUSTER_FOLLOWER, /* at a node that is not the sequencer or leader */
+    CLUSTER_WIDE      /* libkv: at all nodes; Redis: 16 requests are sent together */
 };
 
 typedef struct cluster_system cluster_system;
@@ -51,6 +52,7 @@ typedef struct cluster_kv_options {
     const char *program; /* path of the node program */
     size_t memory;       /* memory limit of each store */
     bool strong;         /* the keyspace is strong */
+    bool serializable;   /* the cluster is KV_SERIALIZABLE */
     bool tls;            /* the nodes have a cluster key */
     bool tuned;          /* as in node_setup */
     bool stepped;        /* the node with the load is stepped by its host, and has one worker */
@@ -67,7 +69,7 @@ cluster_system *cluster_etcd_new(void);
 unsigned cluster_redis_start(cluster_system *s, const char *dir, bool disk, unsigned nodes);
 
 /** Returns a node of a system that cluster_kv_new() has made (nodes.h). Node 0 generates
- *  the load. */
+ *  the load, unless the cluster is serializable. */
 const struct node_process *cluster_kv_node(const cluster_system *s, unsigned index);
 
 /** Returns the processor time that the system's processes have used so far. */

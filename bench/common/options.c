@@ -57,15 +57,17 @@ static const char cluster_usage[] =
     "  with a bare exchange of messages\n"
     "  --systems=LIST      of bare,libkv,tls (libkv with a cluster key),strong (libkv with a\n"
     "                      strong keyspace),tuned (libkv with KV_COMPRESS_NONE),\n"
-    "                      redis,etcd (all)\n"
+    "                      serializable (libkv with KV_SERIALIZABLE),redis,etcd (all)\n"
     "  --figures=LIST      of os,disk (puts with this durability),get,shared (clients that write\n"
     "                      the same key),add (kv_add() to one key, beside a counter by get and\n"
-    "                      put),loss (of a node),large (gets beside puts of 10 MB),\n"
+    "                      put),txn (transactions of two gets and two puts),loss (of a node),\n"
+    "                      large (gets beside puts of 10 MB),\n"
     "                      frames (of a 60 Hz game),overload (ten times the best rate),\n"
     "                      watch (from a put to its event),watches (10,000 of them) (all)\n"
     "  --in-flight=N       only the figures with 1, 16 or 64 requests in flight\n"
     "  --value-size=BYTES  only the figures with values of 100 or 1024 bytes\n"
-    "  --loads=LIST        of plain (at one node),updates (of few keys),wide (at all nodes) (all)\n"
+    "  --loads=LIST        of plain (at one node),updates (of few keys),wide (at all nodes),\n"
+    "                      follower (at a node that is not the sequencer or leader) (all)\n"
     "  --repeat=N          rounds of each figure, of which the median is shown (1)\n"
     "  --seconds=N         for each figure (1)\n"
     "  --num=N             records of each size (100K); --memory=BYTES (64M)\n"
@@ -165,22 +167,23 @@ static bool parse_words(const char *list, const char *const *words, const char *
 
 static bool parse_systems(options *o, const char *list)
 {
-    static const char *const words[] = {"bare",   "libkv", "tls",     "tuned",   "strong",
-                                        "redis",  "etcd",  "rocksdb", "leveldb", "lmdb",
-                                        "mapped", "fast",  "plain",   "aes",     NULL};
+    static const char *const words[] = {
+        "bare",    "libkv", "tls",    "tuned", "strong", "redis", "etcd",         "rocksdb",
+        "leveldb", "lmdb",  "mapped", "fast",  "plain",  "aes",   "serializable", NULL};
     return parse_words(list, words, &o->systems);
 }
 
 static bool parse_figures(options *o, const char *list)
 {
-    static const char *const words[] = {"os",    "disk",   "get",      "shared", "add",     "loss",
-                                        "large", "frames", "overload", "watch",  "watches", NULL};
+    static const char *const words[] = {"os",      "disk",  "get",    "shared",   "add",
+                                        "loss",    "large", "frames", "overload", "watch",
+                                        "watches", "txn",   NULL};
     return parse_words(list, words, &o->figures);
 }
 
 static bool parse_loads(options *o, const char *list)
 {
-    static const char *const words[] = {"plain", "updates", "wide", NULL};
+    static const char *const words[] = {"plain", "updates", "wide", "follower", NULL};
     return parse_words(list, words, &o->loads);
 }
 
