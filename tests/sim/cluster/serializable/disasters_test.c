@@ -201,16 +201,21 @@ SEEDED_TEST(a_full_cluster_is_emptied_by_deletes)
     kvt_operated_end(w);
 }
 
-static void damage(unsigned machine)
+/* Flips bits, one for each repair, until the copy has needed data of another member. */
+static void damage_and_await_repair(unsigned machine)
 {
-    MUST(w, kv_flush(w->db[machine]));
-    for (unsigned tries = 0; kvt_operated_stats(w, machine).damaged_tables == 0; tries++) {
+    uint64_t copied = kvt_operated_stats(w, machine).copied_bytes;
+
+    for (unsigned tries = 0; kvt_operated_stats(w, machine).copied_bytes == copied; tries++) {
         kv_verify_report report = KV_VERIFY_REPORT_INIT;
 
-        REQUIRE(w, tries < 50, "no flipped bit is noticed");
+        REQUIRE(w, tries < 200, "m%u fetches nothing", machine);
+        MUST(w, kv_flush(w->db[machine]));
         REQUIRE(w, kvt_rot_any(w->sim->machines[machine].env.fs, "store", &w->rng), "no table");
         (void)kv_verify(w->db[machine], &report);
-        kv_sim_run(w->sim, SECOND / 10);
+        kv_sim_run(w->sim, 10 * SECOND);
+        REQUIRE(w, kvt_operated_stats(w, machine).damaged_places == 0, "m%u is not repaired",
+                machine);
     }
 }
 
@@ -223,9 +228,7 @@ SEEDED_TEST(damaged_tables_are_repaired_from_the_other_members)
         unsigned edition = 0;
 
         MUST(w, kv_compact(w->db[i], NULL, NULL, NULL, NULL));
-        damage(i);
-        kv_sim_run(w->sim, 120 * SECOND);
-        REQUIRE(w, kvt_operated_stats(w, i).damaged_places == 0, "m%u is not repaired", i);
+        damage_and_await_repair(i);
         MUST(w, kv_verify(w->db[i], &report));
         kvt_operated_crash(w, i);
         MUST(w, kvt_operated_open(w, i, 0));
