@@ -154,9 +154,11 @@ static void begin(kvi_commit_log *log)
         a->more = true;
         return;
     }
-    if (full && now_ns > kvi_max_u64(full->heard_ns, s->refreshed_ns) + FULL_FRESH_NS) {
-        /* The answers to an empty commit tell whether that disk is still full. */
+    if (full && now_ns > kvi_max_u64(full->heard_ns, s->refreshed_ns) + FULL_FRESH_NS)
         s->refreshed_ns = now_ns;
+    /* The answers to an empty commit tell whether that disk is still full. A quorum may decide the
+     * commit before that member has answered, so further ones follow for a while. */
+    if (full && full->heard_ns < s->refreshed_ns && now_ns < s->refreshed_ns + FULL_FRESH_NS / 2) {
         s->forced = a->more = true;
         return;
     }
