@@ -229,7 +229,7 @@ static void advance(kvi_commit_log *log)
         kvi_calls_applied(log, y->head, y->write.seq - y->write.count + 1);
     }
     if (!was_whole && y->cursor.len == 0)
-        kvi_effects_log(log->effects, KV_LOG_INFO, "copy.transferred",
+        kvi_effects_log(log->effects, KV_LOG_INFO, "copy-transferred",
                         kvi_log_number("commit", y->head->summary.number));
 }
 

@@ -57,7 +57,7 @@ static void consider_transfer(kvi_commit_log *log, uint64_t from, const kvi_wire
         return;
     if (f->reset || kvi_commit_new(log->mem, log->budget, m->last, &f->reset) != KV_OK)
         return;
-    kvi_effects_log(log->effects, KV_LOG_INFO, "copy.transferring", kvi_log_id("from", from),
+    kvi_effects_log(log->effects, KV_LOG_INFO, "copy-transferring", kvi_log_id("from", from),
                     kvi_log_number("had", head->number), kvi_log_number("commit", m->state.number));
     f->misses = 0;
     f->insists = false;

@@ -218,7 +218,7 @@ static void await_promises(kvi_commit_log *log)
         return;
     }
     if (s->recovers)
-        kvi_effects_log(log->effects, KV_LOG_WARN, "commits.recovering",
+        kvi_effects_log(log->effects, KV_LOG_WARN, "commits-recovering",
                         kvi_log_id("from", s->any.node),
                         kvi_log_number("commit", s->any.state.number));
     s->state = KVI_SEQUENCER_PREPARED;
