@@ -72,7 +72,8 @@ static void draw_plan(run *r, uint64_t seed)
     p->ring_bits = 7;
     p->machines = MACHINES[kvt_rng_below(&r->rng, sizeof MACHINES / sizeof *MACHINES)];
     p->n = VOTERS[kvt_rng_below(&r->rng, sizeof VOTERS / sizeof *VOTERS)];
-    redundant = p->n >= 3 && p->machines >= 3;
+    p->n = p->n < p->machines ? p->n : p->machines; /* a cluster forms only with n nodes */
+    redundant = p->n >= 3;
     r->like_tcp = c1_chance(&r->rng, 50);
     r->calm = c1_chance(&r->rng, 8);
     r->restores = !r->calm && redundant && c1_chance(&r->rng, 30);
@@ -255,6 +256,17 @@ static bool recover(run *r)
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
+static void cut_off_one(run *r)
+{
+    unsigned count = r->plan.machines;
+
+    kv_sim_heal(r->cluster.sim);
+    if (c1_chance(&r->rng, 75))
+        kvt_cut_off(r->cluster.sim, (unsigned)kvt_rng_below(&r->rng, count), count);
+}
+
+/* One member misses commits, and then another one is cut off. So a majority may consist of two that
+ * lack them. */
 static bool back_up_or_restore(run *r)
 {
     bool ends = r->changes.ends;
@@ -266,14 +278,12 @@ static bool back_up_or_restore(run *r)
     if (!recover(r))
         return false;
     if (c12_backup_is_usable(&r->backup, &r->cluster)) {
-        if (c1_chance(&r->rng, 50))
-            kvt_cut_off(r->cluster.sim, (unsigned)kvt_rng_below(&r->rng, r->plan.machines),
-                        r->plan.machines);
+        cut_off_one(r);
         run_burst(r, c1_between(&r->rng, 1, 2 * BURST_NS));
         r->totals->restores++;
         if (!goes_on(r, c12_backup_restore(&r->backup, &r->cluster, &r->rng)))
             return false;
-        kv_sim_heal(r->cluster.sim);
+        cut_off_one(r);
     }
     r->changes.ends = ends;
     c1_nemesis_set_network(&r->nemesis, true);
