@@ -14,6 +14,8 @@ static int list(kvctl *ctl)
     int code = kvctl_open(ctl, KVCTL_READ, &db);
 
     if (code == KVCTL_OK)
+        code = kvctl_check_sees_spaces(ctl);
+    if (code == KVCTL_OK)
         code = kvctl_list_policies(ctl->store, &all);
     for (size_t i = 1; i < all.count; i++)
         kvctl_print_space(ctl, &all.at[i], KVCTL_AS_NUMBERS);

@@ -236,6 +236,10 @@ int kvctl_use_credentials(kvctl *ctl, kv_options *options);
 
 /** Returns false for an ordered store. */
 bool kvctl_is_placed(kv *db);
+bool kvctl_is_serializable(kv *db);
+
+/** Fails for a client of a serializable cluster, whose list of keyspaces would be empty. */
+int kvctl_check_sees_spaces(const kvctl *ctl);
 
 /** Refuses a name that no keyspace can have, so that no store is created for it. */
 int kvctl_check_space_name(const kvctl *ctl, const char *name);

@@ -171,13 +171,6 @@ static void print_certificate_end(uint64_t ends)
     printf("%-20s  ", text);
 }
 
-static bool is_serializable(kv *db)
-{
-    kv_policy policy = KV_POLICY_INIT;
-
-    return kv_space_policy(db, &policy) == KV_OK && policy.mode == KV_SERIALIZABLE;
-}
-
 static void print_report(const kv_member *m, bool copies, bool certificates)
 {
     if (!m->answered) {
@@ -346,7 +339,7 @@ static int run(kvctl *ctl)
     if (code == KVCTL_OK)
         code = kvctl_list_redundancy(ctl->store, NULL, 0, &v.op, &v.spaces);
     if (code == KVCTL_OK) {
-        v.has_copies = is_serializable(ctl->store);
+        v.has_copies = kvctl_is_serializable(ctl->store);
         if (v.members.count > 1)
             qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);
         (ctl->json ? print_json : print_text)(&v);

@@ -135,6 +135,21 @@ bool kvctl_is_placed(kv *db)
     return kv_members(db, NULL, &members) != KV_ENOTSUP;
 }
 
+bool kvctl_is_serializable(kv *db)
+{
+    kv_policy policy = KV_POLICY_INIT;
+
+    return kv_space_policy(db, &policy) == KV_OK && policy.mode == KV_SERIALIZABLE;
+}
+
+int kvctl_check_sees_spaces(const kvctl *ctl)
+{
+    if (kvctl_value(ctl->shell ? ctl->shell : ctl, "dir") || !kvctl_is_serializable(ctl->store))
+        return KVCTL_OK;
+    return kvctl_fail(KVCTL_FAILED, "only the nodes of a serializable cluster have its named "
+                                    "keyspaces; --dir reads those of one node");
+}
+
 int kvctl_check_space_name(const kvctl *ctl, const char *name)
 {
     if (*name && strlen(name) <= SPACE_NAME_MAX)
@@ -250,7 +265,11 @@ int kvctl_open_store(kvctl *ctl, kvctl_access access)
     if (code == KVCTL_OK)
         code = dir ? open_directory(ctl, dir, access, &options) : open_cluster(ctl, &options);
     ctl->read_only = dir && reads;
-    if (code == KVCTL_OK && dir && access == KVCTL_READ && kvctl_is_placed(ctl->store))
+    if (code != KVCTL_OK || !dir || access != KVCTL_READ || !kvctl_is_placed(ctl->store))
+        return code;
+    if (kvctl_is_serializable(ctl->store))
+        kvctl_note("%s is one node of a cluster: it may lack the latest writes", dir);
+    else
         kvctl_note("%s is one node of a cluster: keys may be missing or out of date here; --seeds "
                    "reads the cluster",
                    dir);
@@ -270,6 +289,8 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
     if (code == KVCTL_OK)
         code = kvctl_open_store(owner, access);
     ctl->store = owner->store;
+    if (code == KVCTL_OK && name)
+        code = kvctl_check_sees_spaces(ctl);
     if (code == KVCTL_OK && name && access != KVCTL_CREATE &&
         (access != KVCTL_CREATE_ORDERED || kvctl_is_placed(ctl->store)))
         code = require_space(ctl->store, name);

@@ -31,6 +31,8 @@ TEST(options_that_contradict_the_mode_are_refused)
     EXITS(2, "exclude each other", "kvctl keyspaces -d db create s --strong" MODE);
     PRINTS("", "kvctl put -d db key value && kvctl dump -d db db.dump >report");
     EXITS(2, "without a store", "kvctl load -d db --if-absent db.dump" MODE);
+    EXITS(0, "", "kvctl load -d node --placed db.dump");
+    EXITS(3, "the mode is serializable, which", "kvctl keyspaces -d node create s" MODE);
 }
 
 /* The steps of kv_serializable(7). */
@@ -46,10 +48,13 @@ TEST(a_standalone_store_becomes_a_cluster_with_its_keyspaces_and_expiry, TAGS(cl
     kvt_node_start(3, "--seeds $A1,$A2" MODE);
     PRINTS("", K AWAIT
            "await '[ $(k status | grep -c \"alive .* 100 \") = 3 ]'; k status --wait 60s >status");
-    PRINTS("(default)" POLICY "\nsessions" POLICY " ttl=43200000ms\n", K "k policy --all");
+    EXITS(3, "only the nodes", K "k keyspaces");
+    EXITS(3, "only the nodes", K "k get -k sessions ada");
     cr_assert_eq(kvt_node_stop(1, SIGKILL), 128 + SIGKILL);
     for (unsigned i = 2; i <= 3; i++) {
         cr_assert_eq(kvt_node_stop(i, SIGTERM), 0);
+        PRINTS("(default)" POLICY "\nsessions" POLICY " ttl=43200000ms\n",
+               "kvctl policy -d n%u --all", i);
         /* The export has the time at which each value expires. */
         PRINTS("",
                "for k in '' '-k sessions'; do kvctl export -d old $k >before &&"
