@@ -3,7 +3,7 @@
 
 const test = require("tape");
 const { KvLevel } = require("..");
-const { failureOf, newLocation, startCluster, whenAvailable } = require("./support");
+const { failureOf, newLocation, run, startCluster, whenAvailable } = require("./support");
 
 const policy = { serializable: true };
 
@@ -27,7 +27,8 @@ test("a keyspace takes the mode for its cluster, and the time to live for itself
     t.teardown(cluster.close);
     await cluster.nodes[1].put("key", "value");
     t.is(await cluster.nodes[2].get("key"), "value");
-    t.match((await cluster.kvctl("policy", "--all")).stdout,
+    await cluster.close();
+    t.match((await run("kvctl", ["policy", "--all", "-d", cluster.nodes[2].location])).stdout,
         /^\(default\)\t.* serializable\ns\t.* serializable ttl=3600000ms\n$/);
 });
 

@@ -43,8 +43,8 @@ class ClusterTest(Case):
             self.assertEqual(before[b"ada"], b"100")
             three.transact(lambda txn: (txn.add(b"ada", -70), txn.add(b"bob", 70)))
             self.assertEqual(dict(before), {b"ada": b"100", b"bob": b"0"})
-        with two.space("other") as other:
-            self.assertEqual((other.policy().serializable, other.policy().strong), (True, False))
+        inherited = two.space("other").policy()
+        self.assertEqual((inherited.serializable, inherited.strong), (True, False))
         while any(member.commits_behind for member in one.cluster.health().members):
             pass  # each call asks all members
         self.assertGreaterEqual(one.stats().last_commit, 2)

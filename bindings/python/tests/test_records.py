@@ -76,7 +76,8 @@ class RecordsTest(Case):
         class Noted(libkv.Policy):
             pass
 
-        self.assertEqual(dataclasses.astuple(Named("a", n=3)), (None, 3, 0, 0, False, False, "a"))
+        self.assertEqual(
+            dataclasses.astuple(Named("a", n=3)), (None, 3, 0, 0, False, False, False, "a"))
         noted = Noted(n=3)
         noted.note = "free"
         self.assertRaises(dataclasses.FrozenInstanceError, setattr, noted, "n", 1)
