@@ -48,7 +48,7 @@ $(RECIPES:%=recipe-%): recipe-%: $(RECIPE_DIR)/%
 # The programs for a standalone store, on three nodes. KILL_AT.x: the call of program x at which one node is killed.
 KILL_AT.hello        = 2
 KILL_AT.transfer     = 3000
-KILL_AT.frames       = 20000
+KILL_AT.frames       = 103000
 KILL_AT.write_behind = 15000
 KILL_AT.glib         = 1
 KILL_AT.libevent     = 1
