@@ -52,7 +52,7 @@ static inline void move_progress(void *user, kvi_wire_progress *out)
     out->partitions_done = out->complete ? 10 : 4;
 }
 
-static const kvi_mover mover = {move_start, move_progress, NULL};
+static const kvi_mover mover = {move_start, move_progress, NULL, NULL};
 
 static inline void open_node(unsigned i)
 {

@@ -184,7 +184,9 @@ CODEC_TEST(every_flipped_bit_is_found)
 
 CODEC_TEST(newer_format_is_distinguished_from_damage)
 {
-    expect_changed(KVI_RING_AT_FORMAT, "\7\0\0\0", 4, KV_EFORMAT, "use a newer version");
+    static const char newer[4] = {KVI_RING_FORMAT + 1};
+
+    expect_changed(KVI_RING_AT_FORMAT, newer, 4, KV_EFORMAT, "use a newer version");
     expect_u32(KVI_RING_AT_MAGIC, 0, "magic number");
 }
 
