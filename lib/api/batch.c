@@ -10,6 +10,10 @@
 /** Capacity in bytes above which an empty batch frees its buffers. */
 #define WARM_MAX ((size_t)512 << 10)
 
+/* The most that a commit of a KV_SERIALIZABLE cluster adds to each entry, and to the batch. */
+#define COMMIT_ENTRY_BYTES 42u
+#define COMMIT_OTHER_BYTES ((size_t)192 << 10)
+
 void kvi_api_batch_settle(kv_batch *b)
 {
     size_t now = b->bytes.cap + b->entries.cap + b->ops.cap;
@@ -117,6 +121,21 @@ static int add_bytes(kv_batch *b, const kvi_api_batch_entry *e, kvi_slice user_k
     return err;
 }
 
+/** Checks that a commit has space for another entry. So a program that fills a batch until it is
+ *  refused can commit it, even if its entries are tiny. */
+static int check_commit_size(const kv_batch *b, size_t bytes)
+{
+    size_t count = kvi_api_batch_count(b);
+
+    if (b->bytes.len + bytes + (count + 1) * COMMIT_ENTRY_BYTES + COMMIT_OTHER_BYTES <=
+        kvi_commit_bytes_max(b->object.store->value_max))
+        return KV_OK;
+    return kvi_error_set(KV_ETOOBIG,
+                         "the batch has %zu entries, and another would exceed the limit of one "
+                         "commit; commit it in parts, or raise kv_options.memory",
+                         count);
+}
+
 int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_slice value,
                       uint64_t ttl_ms)
 {
@@ -133,7 +152,9 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
                              "1/8 of it, up to 512 MiB; in a store of kv_sim_open() the limit is "
                              "fixed",
                              b->bytes.len, bytes, b->object.store->batch_max);
-    err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
+    err = b->object.store->serial ? check_commit_size(b, bytes) : KV_OK;
+    if (!err)
+        err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
     if (!err)
         err = reserve(b, &b->entries, sizeof e, SIZE_MAX);
     if (!err)

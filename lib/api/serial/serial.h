@@ -18,8 +18,27 @@
 #ifndef KVI_API_SERIAL_H
 #define KVI_API_SERIAL_H
 
+#include <stdio.h>
+
 #include "api/placed/placed.h"
 #include "api/serial_ops.h"
+
+/** Replaces the outcome of a call that has just ended by what the application sees. On the owner
+ *  thread. */
+static inline void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call)
+{
+    int err = call->err == KV_ECANCELED ? kvi_node_outcome(s->node, call->err) : call->err;
+
+    if (err != call->err)
+        (void)snprintf(call->detail, sizeof call->detail, "%s", kvi_error_detail());
+    call->err = err;
+}
+
+/** Returns the code of a settled call, and sets this thread's error detail. */
+KVI_NODISCARD static inline int kvi_api_commit_code(const kvi_commit_call *call)
+{
+    return call->err ? kvi_error_set(call->err, "%s", call->detail) : KV_OK;
+}
 
 /* --- serial_turn.c ---------------------------------------------------------------------------- */
 
@@ -59,12 +78,6 @@ void kvi_api_commit_deinit(kvi_api_commit *c);
 int kvi_api_commit_set_writes(kvi_api_commit *c, const kvi_api_writes *w) KVI_NODISCARD;
 int kvi_api_commit_set_key_op(kvi_api_commit *c, const kv *db, kvi_slice key,
                               const kvi_api_key_op *ask) KVI_NODISCARD;
-
-/** Replaces the outcome of a call that has just ended by what the application sees. On the owner
- *  thread. */
-void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call);
-/** Returns the code of a settled call, and sets this thread's error detail. */
-int kvi_api_commit_code(const kvi_commit_call *call) KVI_NODISCARD;
 
 /* --- serial_op.c ------------------------------------------------------------------------------ */
 

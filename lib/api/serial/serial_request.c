@@ -2,8 +2,6 @@
  * Converts writes and their conditions to the operations of a request
  * (cluster/commits/commit_format.h); see serial.h for the contract.
  */
-#include <stdio.h>
-
 #include "api/context.h"
 #include "api/dropped.h"
 #include "api/expiry.h"
@@ -28,20 +26,6 @@ void kvi_api_commit_deinit(kvi_api_commit *c)
     kvi_commit_view_unref(c->call.view);
     kvi_buf_deinit(&c->ops);
     kvi_budget_charge_lent(&c->store->budget, KVI_BUDGET_WORK, c->charged, 0);
-}
-
-void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call)
-{
-    int err = call->err == KV_ECANCELED ? kvi_node_outcome(s->node, call->err) : call->err;
-
-    if (err != call->err)
-        (void)snprintf(call->detail, sizeof call->detail, "%s", kvi_error_detail());
-    call->err = err;
-}
-
-int kvi_api_commit_code(const kvi_commit_call *call)
-{
-    return call->err ? kvi_error_set(call->err, "%s", call->detail) : KV_OK;
 }
 
 static int append(kvi_api_commit *c, enum kvi_op_kind kind, int64_t number, kvi_slice key,

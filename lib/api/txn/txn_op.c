@@ -156,6 +156,19 @@ static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64
     return KV_OK;
 }
 
+/** Returns the expiry of a value that is put now; 0: it has none. It counts from this call, whereas
+ *  the commit log would count a time to live from the commit. */
+static int64_t new_expiry(const kv *db, const kv_op *op)
+{
+    kvi_api_store *s = db->store;
+    uint64_t ttl_ms = kvi_api_ttl(db, op);
+
+    if (!s->serial || ttl_ms == 0)
+        return kvi_api_new_expiry(db, op);
+    return kvi_lsm_expiry_at(s->lsm, kvi_node_stats_cluster_ms(&s->figures, s->env.clock) +
+                                         (int64_t)ttl_ms);
+}
+
 static int check_condition(kv_txn *t, kvi_slice key, uint8_t condition)
 {
     int err = condition == KV_ALWAYS ? KV_OK : get(t, key, NULL);
@@ -177,7 +190,7 @@ static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask
     if (err)
         return err;
     return record(t, db, key, kvi_number_text(sum),
-                  found ? old.expires_ms : kvi_api_new_expiry(db, ask->op));
+                  found ? old.expires_ms : new_expiry(db, ask->op));
 }
 
 /* The value is copied, because the new write may replace the transaction's own one. */
@@ -192,7 +205,7 @@ static int touch(kv_txn *t, const kv *db, kvi_slice key, const kv_op *op)
     if (!err) {
         err = kvi_api_check_value(db->store, old.data);
         if (!err)
-            err = record(t, db, key, old.data, kvi_api_new_expiry(db, op));
+            err = record(t, db, key, old.data, new_expiry(db, op));
         kvi_lsm_value_release(&old);
     }
     kvi_buf_deinit(&copy);
@@ -215,8 +228,7 @@ static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_o
         err = touch(t, db, key, ask->op);
     else if (!err)
         err = record(t, db, key, ask->value,
-                     ask->call == KV_REQUEST_PUT ? kvi_api_new_expiry(db, ask->op)
-                                                 : KVI_API_TXN_DELETE);
+                     ask->call == KV_REQUEST_PUT ? new_expiry(db, ask->op) : KVI_API_TXN_DELETE);
     kvi_api_result_clear(result); /* only now, because the value may point into it */
     if (!err && result)
         result->sum = sum.value;

@@ -1,149 +1,14 @@
 /*
- * The calls on data in a KV_SERIALIZABLE cluster of three nodes, with real threads, TCP and files.
- * What one node has written, another must read at once. The last node runs its callbacks in
- * kv_step(), so it opens snapshots and iterators without waiting. sim/single_writer compares all
- * calls with a model; this test has what needs several nodes or threads.
+ * The calls on data in a KV_SERIALIZABLE cluster. What one node has written, another must read at
+ * once. sim/single_writer compares all calls with a model; this test has what needs several nodes
+ * or threads.
  */
 #ifndef KV_WITHOUT_TCP
 
-#include <criterion/criterion.h>
-
-#include <poll.h>
-#include <pthread.h>
-#include <stdatomic.h>
-#include <stdio.h>
 #include <stdlib.h>
 
+#include "integration/cluster/serializable.h"
 #include "support/awaited.h"
-#include "support/check.h"
-#include "support/ports.h"
-#include "support/tmpdir.h"
-
-#define NODES      3
-#define PATIENT_MS 60000u
-#define TRANSFERS  40 /* of each thread */
-#define BURST      200
-
-static char dir[256], addresses[NODES][32];
-static kv *nodes[NODES];
-static kv_result got = KV_RESULT_INIT;
-
-static void open_node_with(int i, uint32_t timeout_ms)
-{
-    const char *seed = addresses[0];
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
-    char path[300];
-
-    (void)snprintf(path, sizeof path, "%s/%d", dir, i);
-    policy.mode = KV_SERIALIZABLE;
-    o.flags = KV_TRUSTED_NETWORK | (i == NODES - 1 ? KV_CALLBACKS_IN_STEP : 0);
-    o.policy = &policy;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.listen = addresses[i];
-    o.seeds = &seed;
-    o.seed_count = 1;
-    o.timeout_ms = timeout_ms;
-    OK(kv_open(path, &o, &nodes[i]));
-}
-
-static void open_node(int i)
-{
-    open_node_with(i, PATIENT_MS);
-}
-
-static void close_node(int i)
-{
-    OK(kv_close(nodes[i]));
-    nodes[i] = NULL;
-}
-
-static bool all_vote(void)
-{
-    kv_member m[NODES] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
-    kv_ring_status status = KV_RING_STATUS_INIT;
-    size_t count = NODES;
-
-    return kv_members(nodes[0], m, &count) == KV_OK && count == NODES && m[0].weight > 0 &&
-           m[1].weight > 0 && m[2].weight > 0 &&
-           kv_ring_progress(nodes[0], NULL, &status) == KV_OK && status.stage == KV_RING_SETTLED;
-}
-
-static void begin(void)
-{
-    uint16_t ports[NODES];
-
-    kvt_tmpdir(dir, sizeof dir);
-    kvt_free_ports(ports, NODES);
-    for (int i = 0; i < NODES; i++) {
-        (void)snprintf(addresses[i], sizeof addresses[i], "127.0.0.1:%u", ports[i]);
-        open_node(i);
-        OK(kv_wait_cluster(nodes[i], NULL));
-    }
-    while (!all_vote())
-        (void)poll(NULL, 0, 5);
-}
-
-static void end(void)
-{
-    kv_result_free(&got);
-    for (int i = 0; i < NODES; i++)
-        close_node(i);
-    kvt_rmtree(dir);
-}
-
-#define FIXTURE .init = begin, .fini = end, .timeout = 120
-
-static int put(kv *db, const char *key, const char *value, const kv_op *op)
-{
-    return kv_put(db, key, strlen(key), value, strlen(value), op, &got);
-}
-
-static bool shows(const kv_result *r, const char *value)
-{
-    return r->count == 1 && r->values[0].len == strlen(value) &&
-           memcmp(r->values[0].data, value, strlen(value)) == 0;
-}
-
-/** value NULL: the key must have none. */
-static void expect(kv *db, const char *key, const char *value, const kv_op *op)
-{
-    int err = kv_get(db, key, strlen(key), op, &got);
-
-    cr_assert_eq(err, value ? KV_OK : KV_ENOTFOUND, "%s: %s", key, kv_error_detail());
-    cr_assert(!value || shows(&got, value), "%s is not %s", key, value);
-}
-
-/** Checks the rest of an iterator, as "key=value " for each entry, and closes it. */
-static void expect_rest(kv_iter *it, int (*move)(kv_iter *, kv_entry *), const char *entries)
-{
-    kv_entry e = KV_ENTRY_INIT;
-    char text[200] = "";
-    int err, len = 0;
-
-    while ((err = move(it, &e)) == KV_OK)
-        len += snprintf(text + len, sizeof text - (size_t)len, "%.*s=%.*s ", (int)e.key.len,
-                        (const char *)e.key.data, (int)e.value.len, (const char *)e.value.data);
-    cr_assert_eq(err, KV_ENOTFOUND, "%s", kv_error_detail());
-    cr_assert_str_eq(text, entries);
-    kv_iter_close(it);
-}
-
-static void expect_all(kv *db, const char *entries)
-{
-    kv_iter *it;
-
-    OK(kv_iter_open(db, NULL, &it));
-    expect_rest(it, kv_iter_next, entries);
-}
-
-static void step(void *db)
-{
-    struct pollfd p = {.fd = kv_pollfd(db), .events = POLLIN};
-
-    cr_assert_eq(poll(&p, 1, (int)PATIENT_MS), 1);
-    OK(kv_step(db, 0));
-}
 
 Test(serializable, conditions_and_contexts_hold_across_nodes, FIXTURE)
 {
@@ -398,150 +263,37 @@ Test(serializable, a_value_of_the_largest_size_keeps_its_bytes, FIXTURE)
     free(value);
 }
 
-/* --- transactions ----------------------------------------------------------------------------- */
-
-static int transfer_once(kv *db, kv_txn *txn)
+Test(serializable, a_batch_that_is_full_of_tiny_entries_can_be_committed, FIXTURE)
 {
-    kv_op op = KV_OP_INIT;
+    uint32_t key = 0;
+    kv_batch *batch;
     int err;
 
-    op.txn = txn;
-    err = kv_add(db, "from", 4, -1, &op, NULL);
-    if (!err)
-        err = kv_add(db, "to", 2, 1, &op, NULL);
-    return err ? err : kv_txn_commit(txn, NULL, NULL);
+    OK(kv_batch_new(nodes[1], &batch));
+    while ((err = kv_batch_put(batch, &key, sizeof key, "", 0, NULL)) == KV_OK)
+        key++;
+    cr_assert_eq(err, KV_ETOOBIG);
+    OK(kv_batch_commit(batch, NULL, NULL));
+    kv_batch_free(batch);
+    key--;
+    OK(kv_get(nodes[2], &key, sizeof key, NULL, NULL));
 }
 
-/** Returns the first error, as a pointer. */
-static void *transfer(void *db)
+Test(serializable, a_checkpoint_has_the_writes_of_other_nodes, FIXTURE)
 {
-    kv_txn *txn = NULL;
-    int err = kv_txn_new(db, &txn);
+    kv_options o = KV_OPTIONS_INIT;
+    char path[300];
+    kv *copy;
 
-    for (int i = 0; !err && i < TRANSFERS; i++)
-        while ((err = transfer_once(db, txn)) == KV_ECONFLICT)
-            continue;
-    kv_txn_free(txn);
-    return (void *)(intptr_t)err;
-}
-
-static void transfer_at(int first, int count)
-{
-    pthread_t threads[2 * NODES];
-    void *err;
-
-    for (int i = 0; i < 2 * count; i++)
-        cr_assert_eq(pthread_create(&threads[i], NULL, transfer, nodes[first + i / 2]), 0);
-    for (int i = 0; i < 2 * count; i++) {
-        cr_assert_eq(pthread_join(threads[i], &err), 0);
-        cr_assert_eq((intptr_t)err, KV_OK, "%s", kv_strerror((int)(intptr_t)err));
-    }
-}
-
-Test(serializable, transactions_on_hot_keys_lose_no_update_while_a_node_is_closed, FIXTURE)
-{
-    transfer_at(0, NODES);
-    expect_all(nodes[0], "from=-240 to=240 ");
-    close_node(0);
-    transfer_at(1, NODES - 1);
-    open_node(0);
-    expect_all(nodes[0], "from=-400 to=400 ");
-}
-
-Test(serializable, a_transaction_conflicts_with_an_insert_into_its_range, FIXTURE)
-{
-    kvt_awaited a = {.db = nodes[2], .step = step, .user = nodes[2]};
-    kv_range range = KV_RANGE_INIT;
-    kv_op op = KV_OP_INIT;
-    kv_entry e = KV_ENTRY_INIT;
-    kv_iter *it;
-
-    OK(kv_txn_new(nodes[2], &op.txn));
-    range.txn = op.txn;
-    OK(put(nodes[2], "mine", "1", &op));
-    OK(kv_iter_open(nodes[2], &range, &it));
-    OK(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e));
-    cr_assert_eq(kvt_await_entry(&a, it, KV_REQUEST_NEXT, &e), KV_ENOTFOUND);
-    OK(put(nodes[0], "theirs", "2", NULL));
-    cr_assert_eq(kvt_await_commit(&a, op.txn, KV_DEFAULT), KV_ECONFLICT);
-    cr_assert_eq(kvt_await_commit(&a, op.txn, KV_DEFAULT), KV_EINVAL);
-    expect(nodes[2], "theirs", "2", &op);
-    OK(put(nodes[2], "mine", "3", &op));
-    OK(kvt_await_commit(&a, op.txn, KV_DEFAULT));
-    expect_all(nodes[1], "mine=3 theirs=2 ");
-    kvt_awaited_clear(&a);
-    kv_iter_close(it);
-    kv_txn_free(op.txn);
-}
-
-/* --- submitted requests ----------------------------------------------------------------------- */
-
-static struct outcome {
-    atomic_int runs;
-    int err;
-    int64_t number;
-} outcomes[2 * BURST];
-
-static void keep_outcome(void *user, uint64_t ticket, int err, const kv_result *r)
-{
-    struct outcome *o = user;
-    char text[32] = "";
-
-    (void)ticket;
-    if (r->count > 0)
-        (void)snprintf(text, sizeof text, "%.*s", (int)r->values[0].len,
-                       (const char *)r->values[0].data);
-    o->number = r->count > 0 ? strtoll(text, NULL, 10) : r->sum;
-    o->err = err;
-    o->runs++;
-}
-
-/** Submits additions, each followed by a get. cancels: cancels some of both. */
-static void submit_burst(kv *db, bool cancels)
-{
-    kv_request q = KV_REQUEST_INIT;
-    uint64_t ticket;
-
-    q.key = (kv_slice){"n", 1};
-    for (int i = 0; i < 2 * BURST; i++) {
-        q.call = i % 2 ? KV_REQUEST_GET : KV_REQUEST_ADD;
-        q.delta = q.call == KV_REQUEST_ADD;
-        outcomes[i].runs = 0;
-        OK(kv_submit(db, &q, keep_outcome, &outcomes[i], &ticket));
-        if (cancels && i % 7 == 0)
-            (void)kv_cancel(db, ticket);
-    }
-}
-
-Test(serializable, submitted_requests_keep_their_order, FIXTURE)
-{
-    submit_burst(nodes[2], false);
-    expect(nodes[2], "n", "200", NULL);
-    for (int i = 0; i < 2 * BURST; i++) {
-        while (outcomes[i].runs == 0)
-            step(nodes[2]);
-        OK(outcomes[i].err);
-        cr_assert_eq(outcomes[i].number, i / 2 + 1, "request %d", i);
-    }
-}
-
-Test(serializable, canceling_and_closing_end_each_request_once_and_truthfully, FIXTURE)
-{
-    int64_t certain = 0, uncertain = 0;
-
-    submit_burst(nodes[1], true);
     close_node(1);
-    for (int i = 0; i < 2 * BURST; i++) {
-        int err = outcomes[i].err;
-
-        cr_assert_eq(outcomes[i].runs, 1);
-        cr_assert(!err || err == KV_ECANCELED || err == (i % 2 ? KV_ENOTFOUND : KV_EUNCERTAIN),
-                  "request %d: %s", i, kv_strerror(err));
-        certain += i % 2 == 0 && !err;
-        uncertain += err == KV_EUNCERTAIN;
-    }
-    OK(kv_add(nodes[0], "n", 1, 0, NULL, &got));
-    cr_assert(got.sum >= certain && got.sum <= certain + uncertain);
+    OK(put(nodes[0], "k", "v", NULL));
+    open_node(1);
+    (void)snprintf(path, sizeof path, "%s/copy", dir);
+    OK(kv_checkpoint(nodes[1], path));
+    o.flags = KV_READ_ONLY;
+    OK(kv_open(path, &o, &copy));
+    expect_all(copy, "k=v ");
+    OK(kv_close(copy));
 }
 
 /* --- dumps ------------------------------------------------------------------------------------ */
