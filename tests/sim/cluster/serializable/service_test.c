@@ -1,6 +1,6 @@
 /*
  * What a KV_SERIALIZABLE cluster of three promises beyond safety: fairness on a hot key, a common
- * expiry, a quick failover, and a transfer within the memory budget.
+ * expiry, a quick failover, writes beside a broken link, and a transfer within the memory budget.
  *
  * SEED: the first seed. SEEDS: ten times their number. LOG=1 prints the logs of the machines.
  */
@@ -330,6 +330,31 @@ static void fail_over(uint64_t seed)
 Test(c12_service, writes_resume_soon_after_a_process_is_killed)
 {
     kvt_each_seed(WORTH, SEEDS, fail_over);
+}
+
+#define BROKEN_LINK_NS (60 * KVI_SECOND_NS)
+
+/* Both ends of the link still reach a majority, so they take the role of sequencer in turn. */
+static void break_link(uint64_t seed)
+{
+    for (unsigned a = 0; a < NODES; a++) {
+        world w = begin_world(seed);
+        uint64_t end = kv_sim_now(w.sim) + BROKEN_LINK_NS;
+
+        kvt_cut_link(w.sim, a, (a + 1) % NODES, true);
+        for (unsigned turn = 0; kv_sim_now(w.sim) < end; turn++) {
+            cr_assert_eq(kv_add(w.stores[turn % NODES], KEY, 1, NULL, NULL), KV_OK,
+                         "SEED=%llu: write %u, without the link from m%u: %s", w.seed, turn, a,
+                         kv_error_detail());
+            kv_sim_run(w.sim, 100 * KVI_MS_NS);
+        }
+        kvt_sim_end(w.sim, w.stores, MACHINES);
+    }
+}
+
+Test(c12_service, a_broken_link_makes_no_write_fail)
+{
+    kvt_each_seed(5 * WORTH, 1, break_link);
 }
 
 #define VALUE_BYTES (16u << 10)
