@@ -9,7 +9,9 @@
 #include "system/base/check.h"
 
 #define MANUAL "man/kv.md"
-#define HEAD   "| call | standalone, serializable | siblings | last write wins | strong | client |\n"
+
+static const char HEAD[] =
+    "| call | standalone, serializable | siblings | last write wins | strong | client |\n";
 
 /* The first cell of each row. */
 static const char *const CALLS[KVT_ROWS] = {

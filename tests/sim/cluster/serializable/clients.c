@@ -128,8 +128,8 @@ static bool is_explained(const c12_client *c, int err)
         return !m->db;
     case KV_ENOSPC:
         return plan->fills && writes;
-    case KV_EIO:
-        return m->ailing || plan->unreadable;
+    case KV_EIO: /* a crash removes the disk before the last callbacks run */
+        return m->ailing || plan->unreadable || !m->db;
     case KV_ECORRUPT:
         return plan->rot || plan->unreadable;
     default:

@@ -24,7 +24,7 @@
 #define IDLE_STEP_NS   (10 * C1_MS)
 #define CALM_STEP_NS   (100 * C1_MS)
 #define TIMEOUT_MS     500u /* nothing else begins during a call that takes no timeout of its own */
-#define REOPEN_NS      (3 * C1_S) /* the longest pause between attempts to open the second keyspace */
+#define REOPEN_NS      (3 * C1_S)   /* the longest pause in attempts to open a keyspace */
 #define RESTORE_NS     (8 * C1_S)   /* the longest pause between backups and restores */
 #define SETTLE_NS      (240 * C1_S) /* as in the safety swarm */
 #define REQUESTS_NS    (30 * C1_S)
