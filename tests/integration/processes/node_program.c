@@ -21,6 +21,7 @@
 
 static metal_setup setup;
 static const metal_node_kind *kind;
+static const metal_steps *steps;
 static kv_tcp *tcp;
 static kv *db, *strong;
 static int log_fd = -1;
@@ -33,7 +34,7 @@ static void fatal(const char *what)
 
 /* --- answers and logs ------------------------------------------------------------------------- */
 
-static void say(const metal_answer *a)
+void metal_node_say(const metal_answer *a)
 {
     ssize_t n;
 
@@ -50,7 +51,7 @@ static void say_error(uint32_t id, int err)
 
     if (err)
         (void)snprintf(a.detail, sizeof a.detail, "%s", kv_error_detail());
-    say(&a);
+    metal_node_say(&a);
 }
 
 /** Writes each line with one call, because several threads append. */
@@ -192,7 +193,7 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *r)
     a.u.op.context_len = r->context.len <= METAL_CONTEXT_MAX ? (uint16_t)r->context.len : 0;
     if (a.u.op.context_len > 0)
         memcpy(a.u.op.context, r->context.data, r->context.len);
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void submit(const metal_request *q)
@@ -229,7 +230,7 @@ static void say_members(uint32_t id)
         a.u.members.items[i] = init;
     a.u.members.count = METAL_MEMBERS_MAX;
     a.err = kv_members(db, a.u.members.items, &a.u.members.count);
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void say_figures(uint32_t id, uint8_t call)
@@ -245,7 +246,7 @@ static void say_figures(uint32_t id, uint8_t call)
         a.err = tcp ? kv_tcp_stats(tcp, &net) : KV_ENOTSUP;
         a.u.tcp = net;
     }
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void walk(const metal_request *q)
@@ -267,7 +268,7 @@ static void walk(const metal_request *q)
     else
         (void)snprintf(a.detail, sizeof a.detail, "%s", kv_error_detail());
     kv_iter_close(it);
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void repair(const metal_request *q)
@@ -277,7 +278,7 @@ static void repair(const metal_request *q)
 
     a.err = kv_repair(db, NULL, &report);
     a.u.repair = report;
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void inspect(const metal_request *q)
@@ -286,13 +287,16 @@ static void inspect(const metal_request *q)
 
     if (kind->inspect)
         kind->inspect(db, q, &a);
-    say(&a);
+    metal_node_say(&a);
 }
 
 static void close_and_end(uint32_t id)
 {
-    int err = close_store();
+    int err;
 
+    if (steps)
+        steps->end_all();
+    err = close_store();
     say_error(id, err);
     exit(err ? 5 : 0); /* runs LeakSanitizer */
 }
@@ -322,6 +326,9 @@ static void answer(const metal_request *q)
     case METAL_SWEEP:
     case METAL_DISK:
         inspect(q);
+        break;
+    case METAL_STEP:
+        steps->begin(db, q);
         break;
     case METAL_CLOSE:
         close_and_end(q->id);
@@ -365,6 +372,11 @@ static void turn(void)
         fatal("poll");
     while (hear(&q, sizeof q, MSG_DONTWAIT))
         answer(&q);
+}
+
+void metal_node_serve_steps(const metal_steps *of)
+{
+    steps = of;
 }
 
 int metal_node_main(const metal_node_kind *of)

@@ -4,6 +4,7 @@
  *
  *   node_worker.c               today's kv.h and library, also with a wrong clock
  *   disk_worker.c               the same, with a disk that is full, fails or hangs
+ *   serial_worker.c             a member of a KV_SERIALIZABLE cluster, with threads that block
  *   upgrade/released_worker.c   the kv.h and the shared library of a release
  *
  * Gets, puts and deletes are submitted, so any number can be in progress. Their callbacks send the
@@ -23,6 +24,18 @@ typedef struct metal_node_kind {
     /** Answers METAL_STORED, METAL_SWEEP and METAL_DISK. May be NULL. */
     void (*inspect)(kv *db, const metal_request *q, metal_answer *a);
 } metal_node_kind;
+
+/** For a program whose own threads use the store. */
+typedef struct metal_steps {
+    void (*begin)(kv *db, const metal_request *q); /* a METAL_STEP, which it answers later */
+    void (*end_all)(void);                         /* called before the store is closed */
+} metal_steps;
+
+/** Call it before metal_node_main(). */
+void metal_node_serve_steps(const metal_steps *steps);
+
+/** Sends an answer. Any thread may call it. */
+void metal_node_say(const metal_answer *a);
 
 /** Does everything that main() has to do. */
 int metal_node_main(const metal_node_kind *kind);

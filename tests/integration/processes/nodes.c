@@ -216,7 +216,9 @@ void metal_start(metal *m, unsigned node)
     cr_assert(bin, "KVT_BIN_DIR is set by the Makefile");
     cr_assert(n->pid == 0 && node < m->count);
     (void)snprintf(program, sizeof program, "%s/%s_worker", bin,
-                   n->has_faulty_disk ? "disk" : "node");
+                   n->has_faulty_disk   ? "disk"
+                   : n->is_serializable ? "serial"
+                                        : "node");
     if (n->release) {
         (void)snprintf(program, sizeof program, "%s/../../../released/%s/node", bin, n->release);
         (void)snprintf(library, sizeof library, "%s/../../../released/%s", bin,

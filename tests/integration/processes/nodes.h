@@ -51,6 +51,7 @@ typedef struct metal_node {
     const char *release;  /* commit of the libkv version that the node runs; NULL: today's */
     bool todays_library;  /* the program of that release runs with today's shared library */
     bool has_faulty_disk; /* it runs disk_worker.c */
+    bool is_serializable; /* it runs serial_worker.c */
     unsigned port;
     int held;           /* the socket that reserves the port */
     pid_t pid;          /* 0: not running */

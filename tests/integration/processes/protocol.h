@@ -66,7 +66,8 @@ enum {
     /* Only at nodes of today: */
     METAL_STORED = 16, /* counts the stored values of a key, including expired ones */
     METAL_SWEEP = 17,  /* METAL_STORED, and ends the wait before a sweep (tombstones/sweep.h) */
-    METAL_DISK = 18    /* only at disk_worker.c: sets the state of the disk */
+    METAL_DISK = 18,   /* only at disk_worker.c: sets the state of the disk */
+    METAL_STEP = 19    /* only at serial_worker.c: see serial_protocol.h */
 };
 
 enum { METAL_DISK_WORKS, METAL_DISK_FULL, METAL_DISK_FAILS, METAL_DISK_HANGS };

@@ -1,0 +1,63 @@
+/*
+ * Concurrent clients in the members of a KV_SERIALIZABLE cluster of real processes. They record
+ * what they see in the history of the simulated swarm (sim/cluster/serializable/history.h).
+ *
+ * 1. An operation is a get, a scan, a put, a delete, an addition, a batch, or the steps of a
+ *    snapshot or transaction (serial_protocol.h).
+ * 2. The reads of an operation are one event, which ends with the first answer. A commit is another
+ *    one, with those reads as its guards.
+ * 3. A write whose process dies is uncertain. Receipts decide the batches and commits among those.
+ *    Each other one doubles the search, so a member gets no more once it has a few, until one of
+ *    its writes succeeds.
+ * 4. Any error but the two of kv_serializable(7) and a transaction's conflict fails the test. So
+ *    does a view that is unavailable after its first read.
+ */
+#ifndef KVT_INTEGRATION_SERIAL_CLIENTS_H
+#define KVT_INTEGRATION_SERIAL_CLIENTS_H
+
+#include "integration/processes/serial_members.h"
+#include "support/rng.h"
+
+/** What a broken store would do. The clients can do it behind the back of their history, to show
+ *  that the check notices. */
+enum serial_flaw {
+    SERIAL_NO_FLAW,
+    SERIAL_UNCHECKED_COMMITS, /* a transaction commits as a batch */
+    SERIAL_STALE_SNAPSHOTS,   /* a snapshot that follows another one is that one */
+};
+
+typedef struct serial_client {
+    struct serial_clients *all;
+    unsigned node;
+    pid_t pid; /* of the process that has its view */
+    bool waiting, has_snapshot;
+    unsigned steps_left; /* of its operation, after the present one */
+    uint64_t due_ms, asked_ns;
+    serial_step step;
+    c12_event reads; /* of its operation so far */
+} serial_client;
+
+typedef struct serial_clients {
+    metal *m; /* borrowed */
+    kvt_rng rng;
+    c12_history history;
+    enum serial_flaw flaw;
+    unsigned flawed; /* the steps that it has changed */
+    uint32_t ids;
+    size_t receipts[SERIAL_IDS]; /* by id: 1 + the index of an event with a receipt; otherwise 0 */
+    unsigned unproven[METAL_NODES_MAX];
+    serial_client clients[METAL_NODES_MAX][SERIAL_CLIENTS];
+    unsigned transactions, conflicts, uncertain, late, unavailable; /* for reports */
+} serial_clients;
+
+void serial_clients_init(serial_clients *all, metal *m, uint64_t seed);
+void serial_clients_deinit(serial_clients *all);
+
+/** Makes the steps that are due at a member, which must be open. */
+void serial_clients_turn(serial_clients *all, unsigned node);
+
+/** Adds a last write and a read of all data at each member to the history, and decides the
+ *  uncertain writes by their receipts. All members must serve, and no step may be in progress. */
+void serial_clients_end(serial_clients *all);
+
+#endif
