@@ -24,8 +24,9 @@
 #define SAMPLE_MS         10u
 #define STALL_MS          (KVT_SLOW * 2000u)
 
-/* The allowance for stacks and the allocator's gaps is that of engine/limits_test.c. */
-#define RESIDENT_MAX(budget) ((budget) + (budget) / 8 + (UINT64_C(10) << 20))
+/* A node under load may exceed its budget by a quarter (kv_production(7)). The allowance for stacks
+ * and the allocator's gaps is that of engine/limits_test.c. */
+#define RESIDENT_MAX(budget) ((budget) + (budget) / 4 + (UINT64_C(10) << 20))
 
 typedef struct writer {
     unsigned number;
