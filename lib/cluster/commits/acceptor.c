@@ -78,11 +78,23 @@ static void raise_promise(kvi_commit_log *log, kvi_paxos_ballot ballot)
 
 void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_state *state)
 {
+    const kvi_commit_summary *head = kvi_commits_head(log);
+
     raise_promise(log, (kvi_paxos_ballot){state->promised_counter, state->promised_node});
     /* A later era must be higher, even if a crash has left only the copy to tell of this one. */
     raise_promise(log, (kvi_paxos_ballot){state->era, 0});
-    if (!state->restored && from != log->cluster->self)
-        kvi_copy_learn(log, from, state->era, state->number, state->commit_id);
+    if (state->restored || from == log->cluster->self)
+        return;
+    /* Two commits have one number only if a disk has lost votes unnoticed. Neither history is
+     * longer, so the ids decide which one survives. */
+    if (state->era == head->era && state->number == head->number && state->commit_id > head->id &&
+        state->whole && !log->acceptor.vote.restored && !log->follower.insists) {
+        kvi_effects_log(log->effects, KV_LOG_ERROR, "copy-diverged", kvi_log_id("from", from),
+                        kvi_log_number("commit", head->number));
+        log->follower.source = from;
+        log->follower.insists = true;
+    }
+    kvi_copy_learn(log, from, state->era, state->number, state->commit_id);
 }
 
 /* --- answers ---------------------------------------------------------------------------------- */
@@ -171,11 +183,15 @@ void kvi_acceptor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_hea
         return;
     }
     if (!current || kvi_paxos_compare(ballot, a->vote.promised) < 0) {
-        if (m->what != KVI_WIRE_HEAD_DECIDED)
+        if (m->what < KVI_WIRE_HEAD_DECIDED)
             kvi_acceptor_refuse(log, from, m->id);
         return;
     }
     raise_promise(log, ballot);
+    if (m->what == KVI_WIRE_HEAD_BUSY) {
+        log->origin.busy_ns = log->cluster->now_ns;
+        return;
+    }
     if (m->what == KVI_WIRE_HEAD_DECIDED) {
         c = kvi_copy_find(log, m->commit_id);
         kvi_copy_learn(log, from, c ? c->summary.era : log->copy.known_era, m->number,
@@ -199,6 +215,7 @@ static void end_storing(kvi_commit_log *log, int err)
     a->busy = false;
     if (err) {
         a->dirty = true;
+        log->lacks_memory |= err == KV_ENOMEM;
         a->retry_ns = log->cluster->now_ns + RETRY_NS;
     } else {
         a->synced_end = a->end;
@@ -237,10 +254,6 @@ static void store(kvi_commit_log *log)
     uint32_t count = 0;
     int err;
 
-    if (!has_open_vote(log)) {
-        kvi_commit_hold(&a->voted, NULL);
-        a->vote.number = 0;
-    }
     a->busy = true;
     a->dirty = false;
     a->end = kvi_commits_head(log)->end;
@@ -296,6 +309,10 @@ void kvi_acceptor_tick(kvi_commit_log *log)
 
     if (a->busy || log->copy.writing || (log->copy.dirty && !kvi_lsm_is_broken(log->lsm)))
         return;
+    if (!has_open_vote(log)) {
+        kvi_commit_hold(&a->voted, NULL);
+        a->vote.number = 0;
+    }
     if ((a->asked.id && consider(log)) ||
         (a->dirty && !kvi_lsm_is_broken(log->lsm) && kvi_commits_reached(log, a->retry_ns)))
         store(log);

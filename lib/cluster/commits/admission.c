@@ -10,6 +10,7 @@
 #define RECENT_MAX     ((size_t)4 << 20)
 /* The offsets that a commit takes besides its entries, about the size of its record. */
 #define SUMMARY_BYTES  256u
+#define SPARE_BYTES    1024u /* for the growth of a put, and for the usual summary */
 
 /* The outcomes of a request besides KV_OK, KVI_AGAIN and the errors. */
 enum { VALIDATE = 100, DELAYED, NEXT_COMMIT };
@@ -310,7 +311,8 @@ static int admit(evaluation *e)
     }
     if (outcome == KVI_AGAIN)
         return outcome;
-    if (kvi_buf_reserve(&a->bytes, KVI_ENTRY_HEAD_LEN) != KV_OK)
+    /* A buffer that doubled for the last few bytes of a large commit would waste the budget. */
+    if (kvi_buf_reserve(&a->bytes, KVI_ENTRY_HEAD_LEN + e->request.ops.len + SPARE_BYTES) != KV_OK)
         return KV_ENOMEM;
     a->bytes.len += KVI_ENTRY_HEAD_LEN;
     if (!outcome)
@@ -329,11 +331,13 @@ static int admit_submission(kvi_admission *a, kvi_submission *s, bool memory_onl
     kvi_field_reader r = kvi_field_reader_of(s->rest);
 
     for (uint64_t after = s->after; kvi_commit_request_next(&r, &e.request); after = e.request.id) {
-        int err;
+        uint64_t slot = kvi_commit_slot(kvi_buf_slice(&a->slots), s->from);
+        int err = KV_OK;
 
-        if (kvi_commit_slot(kvi_buf_slice(&a->slots), s->from) != after)
+        if (slot == after)
+            err = admit(&e);
+        else if (slot != e.request.id)
             continue;
-        err = admit(&e);
         if (err)
             return err == DELAYED ? KV_OK : err;
         s->after = e.request.id;

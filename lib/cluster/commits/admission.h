@@ -18,7 +18,8 @@
 /** The requests of one SUBMIT message. */
 typedef struct kvi_submission {
     kvi_list link;
-    uint64_t from, arrived_ns;
+    uint64_t from, id, arrived_ns;
+    bool replaced;    /* only the owner thread uses this */
     uint64_t after;   /* the value of the slot that the first of `rest` follows */
     uint64_t hold_ns; /* the time of a claim of this origin */
     kvi_slice rest;   /* the requests that are not admitted yet, in `bytes` */

@@ -113,6 +113,7 @@ void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err)
 {
     char why[KVI_ERROR_DETAIL_MAX];
 
+    log->origin.unanswered |= call->sent;
     if (call->chained || call->returned)
         kvi_calls_unchain(log);
     if (call->sent && call->changes) {
@@ -126,12 +127,17 @@ void kvi_commit_log_cancel_due(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
 
+    o->cancels_wait = false;
     for (kvi_list *l = o->calls.next; l != &o->calls;) {
         kvi_commit_call *call = KVI_CONTAINER_OF(l, kvi_commit_call, link);
 
         l = l->next;
-        if (!atomic_load(&call->canceled) || call->sent || call == o->validating)
+        if (!atomic_load(&call->canceled) || call == o->validating)
             continue;
+        if (call->sent && !kvi_calls_are_late(log)) {
+            o->cancels_wait = true;
+            continue;
+        }
         kvi_calls_give_up(log, call, kvi_error_set(KV_ECANCELED, "the request was canceled"));
         l = o->calls.next;
     }
@@ -228,8 +234,10 @@ static void note_progress(kvi_commit_log *log)
     kvi_origin *o = &log->origin;
     uint64_t now_ns = log->cluster->now_ns;
 
-    if (o->waits_ns)
-        o->latency_ns += (now_ns - o->waits_ns) / 8 - o->latency_ns / 8;
+    /* The wait for an earlier sequencer does not count, or each takeover would delay the next. */
+    if (o->waits_ns && !o->unanswered)
+        o->latency_ns += (now_ns - o->stalled_ns) / 8 - o->latency_ns / 8;
+    o->unanswered = false;
     o->progress_ns = now_ns;
     o->waits_ns = 0;
     o->takeovers -= o->takeovers > 0;

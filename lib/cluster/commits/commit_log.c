@@ -105,6 +105,12 @@ static void check_identity(kvi_commit_log *log)
     vote->cluster = cluster;
 }
 
+static void drop_asked(kvi_commit_log *log)
+{
+    log->acceptor.asked.id = 0;
+    kvi_commit_hold(&log->acceptor.asked.commit, NULL);
+}
+
 static void follow_ring(kvi_commit_log *log)
 {
     check_identity(log);
@@ -113,7 +119,7 @@ static void follow_ring(kvi_commit_log *log)
     /* Votes count only in their epoch. */
     kvi_sequencer_step_down(log);
     log->barrier.id = 0;
-    log->acceptor.asked.id = 0;
+    drop_asked(log);
     kvi_calls_unchain(log);
 }
 
@@ -145,6 +151,18 @@ void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_m
     }
 }
 
+/** Only writing a commit frees its memory. So if a write lacks memory, all else has to give way. */
+static void shed(kvi_commit_log *log)
+{
+    log->lacks_memory = false;
+    if (log->sequencer.state != KVI_SEQUENCER_LEADING &&
+        log->sequencer.state != KVI_SEQUENCER_PROPOSING)
+        kvi_sequencer_step_down(log);
+    kvi_maker_clear(log);
+    kvi_copy_shed(log);
+    drop_asked(log);
+}
+
 /* The origin comes before the copy, so that it finds no write running while commits flow. */
 void kvi_commit_log_tick(kvi_commit_log *log)
 {
@@ -152,6 +170,8 @@ void kvi_commit_log_tick(kvi_commit_log *log)
         log->due_ns = UINT64_MAX;
         if (!log->read_only)
             follow_ring(log);
+        if (log->lacks_memory)
+            shed(log);
         kvi_origin_tick(log);
         if (!log->read_only) {
             kvi_sequencer_tick(log);

@@ -9,6 +9,7 @@
 #define AHEAD_MAX     64u
 #define AHEAD_DIVISOR 16u /* the part of the memory budget for proposed commits */
 #define LOG_MIN       ((uint64_t)4 << 20)
+#define ENTRIES_KEPT  ((size_t)16 << 10) /* the head is copied to free more entries than this */
 #define PUTS_KEPT     ((size_t)64 << 10)
 #define RETRY_NS      (100 * KVI_MS_NS)
 /* More than the commits that a salvage can have lost, so that no later put repeats a version. */
@@ -188,6 +189,16 @@ kvi_commit *kvi_copy_next(kvi_commit_log *log)
     return NULL;
 }
 
+void kvi_copy_shed(kvi_commit_log *log)
+{
+    kvi_copy *y = &log->copy;
+    const kvi_commit *next = kvi_copy_next(log);
+
+    KVI_LIST_EACH_SAFE(l, &y->ahead)
+        if (KVI_CONTAINER_OF(l, kvi_commit, link) != next)
+            drop_proposed(y, KVI_CONTAINER_OF(l, kvi_commit, link));
+}
+
 /* --- writing ---------------------------------------------------------------------------------- */
 
 static void add(kvi_copy *y, kvi_slice key, kvi_slice value, bool remove, int64_t expires_ms)
@@ -205,6 +216,17 @@ static void add_ops(kvi_copy *y, kvi_slice ops)
 
     while (kvi_commit_op_next(&r, &op))
         add(y, op.key, op.value, op.kind != KVI_OP_PUT, op.kind == KVI_OP_PUT ? op.number : 0);
+}
+
+static void free_entries(kvi_commit_log *log)
+{
+    kvi_commit *head = log->copy.head, *small;
+
+    if (head->entries.len <= ENTRIES_KEPT ||
+        kvi_commit_new(log->mem, log->budget, kvi_commit_without_entries(head), &small) != KV_OK)
+        return;
+    kvi_commit_hold(&log->copy.head, NULL);
+    log->copy.head = small;
 }
 
 /** Makes the state that was written the current one. */
@@ -227,6 +249,7 @@ static void advance(kvi_commit_log *log)
     } else if (y->writing == KVI_COPY_COMMIT) {
         log->follower.insists = false; /* the source's answer may be older than this commit */
         kvi_calls_applied(log, y->head, y->write.seq - y->write.count + 1);
+        free_entries(log);
     }
     if (!was_whole && y->cursor.len == 0)
         kvi_effects_log(log->effects, KV_LOG_INFO, "copy-transferred",
@@ -241,6 +264,7 @@ static void end_write(kvi_commit_log *log, int err)
         y->page_err = err;
     if (err) {
         y->retry_ns = log->cluster->now_ns + RETRY_NS;
+        log->lacks_memory |= err == KV_ENOMEM;
         give_time(log, kvi_commits_head(log));
     } else {
         advance(log);

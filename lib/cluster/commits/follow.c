@@ -10,7 +10,7 @@
 
 #define BYTES_DIVISOR 32u /* the part of the memory budget for a page, and for commits */
 #define BYTES_MIN     ((size_t)4 << 10)
-#define GRACE_NS      (5 * KVI_MS_NS) /* a commit that is known to be decided is usually on its way */
+#define GRACE_NS      (5 * KVI_MS_NS) /* a decided commit is usually on its way */
 #define POLL_NS       KVI_SECOND_NS
 #define DONORS_TRIED  2u /* so many logs must lack the commits before the copy is given up */
 #define MEND_FAILURES 20u
@@ -181,6 +181,7 @@ static bool is_time_to_ask(kvi_commit_log *log)
     kvi_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
+    f->insists &= kvi_members_is_reachable(log, f->source); /* whoever needs that sets it again */
     if (!kvi_commits_is_whole(log) || wants_mend_page(f))
         return kvi_commits_reached(log, c->transfer.rate ? c->transfer.paid_ns : 0);
     if (f->insists)

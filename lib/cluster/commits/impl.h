@@ -19,6 +19,7 @@ typedef struct kvi_commit_member {
     uint64_t node;
     uint64_t synced_end, heard_ns;
     bool full, unlogged, partial;
+    bool untold;   /* it was still receiving the last commit when that was decided */
     bool granted;  /* it has granted the request of this round */
     bool trusted;  /* and was not restored then */
     bool promised; /* it has promised the sequencer's ballot, when it was restored */
@@ -113,6 +114,7 @@ typedef struct kvi_sequencer {
         kvi_paxos_ballot ballot;
     } trusted, any;
     kvi_commit *proposal;
+    kvi_wire_head notice; /* of the last decision */
     /* Making commits. */
     kvi_admission admission;
     kvi_list arrived; /* submissions that the admission does not have yet */
@@ -150,6 +152,9 @@ typedef struct kvi_origin {
     uint64_t latency_ns;  /* the usual wait */
     uint64_t submit_id;   /* of the last message */
     unsigned takeovers;
+    bool cancels_wait; /* a canceled call waits for its outcome */
+    uint64_t busy_ns;  /* when the sequencer last said that it transmits a large commit */
+    bool unanswered;   /* a request was given up since the last progress */
     kvi_retry resend;
     uint64_t timeout_ns; /* no call times out before this */
     uint64_t blocked_ns; /* since when the first read has waited for a commit; 0: it does not */
@@ -195,6 +200,7 @@ struct kvi_commit_log {
     const kvi_mem *mem;
     kvi_lsm *lsm;
     bool read_only, stopped;
+    bool lacks_memory;  /* a write has failed for that reason since the last tick */
     bool node_restored; /* kvi_cluster.restored at the last tick */
     uint64_t due_ns, last_id;
     void (*receive)(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
@@ -295,6 +301,8 @@ void kvi_copy_add_fetched(kvi_commit_log *log, kvi_commit *c);
 void kvi_copy_learn(kvi_commit_log *log, uint64_t node, uint64_t era, uint64_t number, uint64_t id);
 /** Returns the decided commit that follows the head, or NULL. */
 kvi_commit *kvi_copy_next(kvi_commit_log *log);
+/** Frees the commits that are not needed for the next write. They can be fetched again. */
+void kvi_copy_shed(kvi_commit_log *log);
 /** Applies the next commit, if there is one. */
 void kvi_copy_tick(kvi_commit_log *log);
 /** These two begin a write, and require that none runs. The page stays in place until it ends. */
@@ -333,6 +341,12 @@ static inline kvi_commit_call *kvi_calls_first(const kvi_commit_log *log)
     const kvi_list *calls = &log->origin.calls;
 
     return kvi_list_empty(calls) ? NULL : KVI_LIST_FIRST(calls, kvi_commit_call, link);
+}
+
+/** Returns whether the outcomes of the requests that were sent cannot be expected soon. */
+static inline bool kvi_calls_are_late(const kvi_commit_log *log)
+{
+    return log->origin.resend.tries > 1 || !kvi_members_quorum_is_reachable(log);
 }
 
 /** Ends a call. An error takes this thread's error detail. */

@@ -33,6 +33,20 @@ void kvi_maker_clear(kvi_commit_log *log)
         drop(log, KVI_CONTAINER_OF(l, kvi_submission, link));
 }
 
+/** Drops what an origin has sent before a message, so that its resends do not fill the queue. */
+static void drop_replaced(kvi_commit_log *log, kvi_list *list, uint64_t from, uint64_t id)
+{
+    bool in_use = log->sequencer.building && list != &log->sequencer.arrived;
+
+    KVI_LIST_EACH_SAFE(l, list) {
+        kvi_submission *q = KVI_CONTAINER_OF(l, kvi_submission, link);
+
+        q->replaced |= q->from == from && q->id < id;
+        if (q->replaced && !in_use)
+            drop(log, q);
+    }
+}
+
 void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit *m)
 {
     const kvi_cluster *c = log->cluster;
@@ -41,6 +55,11 @@ void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit 
     uint64_t trip_ns = kvi_members_round_trip_ns(log);
     kvi_submission *q;
 
+    if (m->replaces) {
+        drop_replaced(log, &s->arrived, from, m->id);
+        drop_replaced(log, &s->admission.submissions, from, m->id);
+    }
+    s->has_work = true; /* even a refusal, because making a commit drops old requests */
     if (m->requests.len == 0 || s->queued_bytes > log->budget->limit / QUEUE_DIVISOR ||
         (from != c->self && kvi_commit_check_requests(m->requests) != KV_OK))
         return;
@@ -48,6 +67,7 @@ void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit 
     if (!q)
         return;
     *q = (kvi_submission){.from = from,
+                          .id = m->id,
                           .arrived_ns = c->now_ns,
                           .after = m->after,
                           .hold_ns = KVI_CLAIM_NS + 4 * trip_ns,
@@ -186,7 +206,7 @@ static kvi_commit *finish(kvi_commit_log *log)
     KVI_LIST_EACH_SAFE(l, &a->submissions) {
         kvi_submission *q = KVI_CONTAINER_OF(l, kvi_submission, link);
 
-        if (q->rest.len == 0 || (!a->more && a->now_ns > q->arrived_ns + AGE_NS))
+        if (q->rest.len == 0 || q->replaced || (!a->more && a->now_ns > q->arrived_ns + AGE_NS))
             drop(log, q);
     }
     if (s->build_err || !is_current || (a->entries == 0 && !s->forced))
@@ -215,8 +235,7 @@ kvi_commit *kvi_maker_tick(kvi_commit_log *log)
         return NULL;
     if (!s->built) {
         s->forced = s->begins_era && kvi_commits_head(log)->era < s->ballot.counter;
-        if (!s->forced && !s->has_work && kvi_list_empty(&s->arrived) &&
-            !kvi_commits_reached(log, s->admission.retry_ns))
+        if (!s->forced && !s->has_work && !kvi_commits_reached(log, s->admission.retry_ns))
             return NULL;
         if (s->build_err && !kvi_commits_reached(log, s->admission.retry_ns))
             return NULL;

@@ -9,12 +9,13 @@
 
 #define WINDOW_BYTES     ((size_t)1 << 20) /* of the requests that await their outcome */
 #define REQUESTS_KEPT    ((size_t)64 << 10)
-#define OP_GROWTH        24u /* what an operation can gain when it becomes part of an entry */
+#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* of a put that becomes part of an entry */
 #define SUMMARY_ROOM     ((size_t)128 << 10)
 #define VALIDATIONS_MAX  16u
 #define EXPIRY_SLACK_MS  10   /* how late a read may see an expiry whose exact time is not known */
 #define IDLE_SLACK_MS    1000 /* the same without a read, and the head start of the sequencer */
 #define READ_PATIENCE_NS (30 * KVI_MS_NS)
+#define BYTE_NS          50u /* a generous time to store a byte of a commit */
 #define POLL_NS          (20 * KVI_MS_NS)
 #define PULSE_TIMEOUT_NS (5 * KVI_SECOND_NS)
 
@@ -300,6 +301,7 @@ static void send_requests(kvi_commit_log *log)
     if (o->chained == 0)
         o->tail = kvi_commit_slot(kvi_commits_head(log)->slots, log->cluster->self);
     m.u.submit.after = o->tail;
+    m.u.submit.replaces = o->chained == 0;
     while (o->unsent != &o->calls) {
         kvi_commit_call *call = KVI_CONTAINER_OF(o->unsent, kvi_commit_call, link);
 
@@ -324,7 +326,8 @@ static void watch_sequencer(kvi_commit_log *log)
 {
     const kvi_cluster *c = log->cluster;
     kvi_origin *o = &log->origin;
-    uint64_t usual_ns = 2 * kvi_members_round_trip_ns(log) + 2 * o->latency_ns;
+    uint64_t usual_ns =
+        2 * kvi_members_round_trip_ns(log) + 2 * o->latency_ns + BYTE_NS * o->chained_bytes;
     bool is_own = o->sent_to.node == c->self;
 
     if (!o->waits_ns) {
@@ -335,9 +338,12 @@ static void watch_sequencer(kvi_commit_log *log)
     if (log->follower.lags)
         o->stalled_ns = kvi_max_u64(o->stalled_ns, log->copy.applied_ns);
     if (c->disk_wait_ns >= resend_backoff.first_ns ||
+        (o->busy_ns && c->now_ns < o->busy_ns + resend_backoff.first_ns) ||
         (!is_own && c->in_transit(c->user, o->sent_to.node, o->submit_id))) {
         kvi_commits_due(log, c->now_ns + resend_backoff.first_ns);
-        o->stalled_ns = kvi_max_u64(o->stalled_ns, c->now_ns - kvi_min_u64(c->now_ns, POLL_NS));
+        o->stalled_ns = c->now_ns;
+        o->resend.due_ns =
+            kvi_max_u64(o->resend.due_ns, c->now_ns + resend_backoff.first_ns + usual_ns);
         return;
     }
     if (!is_own && kvi_commits_reached(log, o->stalled_ns + 2 * usual_ns +
@@ -361,15 +367,16 @@ static void submit(kvi_commit_log *log)
 
     if (kvi_paxos_compare(ballot, o->sent_to) != 0) {
         o->sent_to = ballot;
-        o->stalled_ns = log->cluster->now_ns;
-        log->sequencer.wanted = false;
+        o->waits_ns = 0;
+        o->unanswered = log->sequencer.wanted = false;
         kvi_calls_unchain(log);
     }
     while (o->unsent != &o->calls &&
            KVI_CONTAINER_OF(o->unsent, kvi_commit_call, link)->kind != KVI_COMMIT_WRITE)
         o->unsent = o->unsent->next;
     if (o->unsent == &o->calls && o->chained == 0) {
-        o->waits_ns = 0;
+        /* Calls with short timeouts must together lead to a takeover. */
+        o->waits_ns = o->unanswered ? o->waits_ns : 0;
         log->sequencer.wanted = false;
     } else if (!kvi_members_quorum_is_reachable(log)) {
         for (unsigned i = 0; i < log->voters.count; i++)
@@ -405,6 +412,8 @@ void kvi_origin_tick(kvi_commit_log *log)
         else if (kvi_commits_reached(log, o->timeout_ns))
             time_out(log, NULL);
     }
+    if (o->cancels_wait && kvi_calls_are_late(log))
+        kvi_commit_log_cancel_due(log);
     if (!serves(log) || kvi_lsm_is_broken(log->lsm)) {
         (void)serve_reads(log);
         if (kvi_list_empty(&o->calls))

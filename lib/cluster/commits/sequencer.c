@@ -8,8 +8,9 @@
 
 /* The ballot of a recovery is so far above all known ones that it is also above those that a
  * restored member has forgotten. The wall clock puts it above the eras of abandoned histories. */
-#define RECOVERY_STEP (UINT64_C(1) << 24)
-#define BACKLOG_MAX   ((size_t)2 << 20) /* a member with more than this queued fetches commits */
+#define RECOVERY_STEP  (UINT64_C(1) << 24)
+#define FETCH_FAILURES 3u                /* after these, the missing commits may be lost for good */
+#define BACKLOG_MAX    ((size_t)2 << 20) /* a member with more than this queued fetches commits */
 
 static const kvi_backoff resend_backoff = {50 * KVI_MS_NS, KVI_SECOND_NS, false};
 static const kvi_backoff pause_backoff = {60 * KVI_MS_NS, 2 * KVI_SECOND_NS, false};
@@ -55,11 +56,32 @@ static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
     if (member->granted || member->node == c->self)
         return !member->granted;
     if (log->sequencer.resend.tries > 0)
-        return !c->in_transit(c->user, member->node, log->sequencer.round);
+        return true;
     if (!log->sequencer.proposal)
         return true;
     return c->reachable(c->user, member->node) && (!member->partial || log->sequencer.recovers) &&
            (!c->backlog_bytes || c->backlog_bytes(c->user, member->node) < BACKLOG_MAX);
+}
+
+static bool is_in_transit(const kvi_commit_log *log, uint64_t node)
+{
+    const kvi_cluster *c = log->cluster;
+
+    return node != c->self && c->in_transit(c->user, node, log->sequencer.round);
+}
+
+/** Returns whether a large commit is on its way to or from a voter, and then tells all members, so
+ *  that they neither send their requests again nor take over. */
+static bool announce_transit(kvi_commit_log *log)
+{
+    const kvi_wire_message m = request(log, KVI_WIRE_HEAD_BUSY);
+    bool any = false;
+
+    for (unsigned i = 0; i < log->voters.count; i++)
+        any |= is_in_transit(log, log->voters.nodes[i]);
+    for (uint32_t i = 0; any && i < log->member_count; i++)
+        kvi_commits_send(log, log->members[i].node, &m);
+    return any;
 }
 
 static void send_round(kvi_commit_log *log)
@@ -69,6 +91,12 @@ static void send_round(kvi_commit_log *log)
 
     if (!kvi_commits_reached(log, s->resend.due_ns))
         return;
+    if (s->resend.tries > 0 && announce_transit(log)) {
+        s->round_ns = log->cluster->now_ns;
+        s->resend.due_ns = s->round_ns + resend_backoff.first_ns;
+        kvi_commits_due(log, s->resend.due_ns);
+        return;
+    }
     for (uint32_t i = 0; i < log->member_count; i++)
         if (is_asked(log, &log->members[i]))
             kvi_commits_send(log, log->members[i].node, &m);
@@ -164,6 +192,10 @@ void kvi_sequencer_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_h
     member->unlogged = !m->logged;
     member->partial = !m->state.whole;
     member->heard_ns = log->cluster->now_ns;
+    if (member->untold && m->granted && m->id == s->notice.id) {
+        member->untold = false;
+        kvi_commits_send(log, from, &(kvi_wire_message){KVI_WIRE_HEAD, .u.head = s->notice});
+    }
     if (m->id != s->round || !m->granted || member->granted)
         return;
     if (s->state == KVI_SEQUENCER_PREPARING) {
@@ -257,12 +289,25 @@ static void catch_up(kvi_commit_log *log)
     kvi_commits_due(log, 0);
 }
 
+/* A notice that overtakes its commit would make the member fetch that a second time. */
+static void announce_decision(kvi_commit_log *log)
+{
+    const kvi_wire_message m = request(log, KVI_WIRE_HEAD_DECIDED);
+
+    log->sequencer.notice = m.u.head;
+    for (kvi_commit_member *to = log->members; to < log->members + log->member_count; to++) {
+        to->untold = !to->granted && is_in_transit(log, to->node);
+        if (to->node != log->cluster->self && !to->partial && !to->untold &&
+            kvi_members_is_reachable(log, to->node))
+            kvi_commits_send(log, to->node, &m);
+    }
+}
+
 static void await_votes(kvi_commit_log *log)
 {
     kvi_sequencer *s = &log->sequencer;
     const kvi_commit_summary *made = &s->proposal->summary;
     uint32_t voters = votes(log);
-    kvi_wire_message m;
 
     if (!s->proposal->decided && kvi_commits_head(log)->number < made->number) {
         /* If all voters are lost, the quorum is empty, but one disk must have the commit. */
@@ -272,11 +317,7 @@ static void await_votes(kvi_commit_log *log)
         }
         kvi_copy_add_proposed(log, s->proposal);
         kvi_copy_learn(log, log->cluster->self, made->era, made->number, made->id);
-        m = request(log, KVI_WIRE_HEAD_DECIDED);
-        for (uint32_t i = 0; i < log->member_count; i++)
-            if (log->members[i].node != log->cluster->self && !log->members[i].partial &&
-                kvi_members_is_reachable(log, log->members[i].node))
-                kvi_commits_send(log, log->members[i].node, &m);
+        announce_decision(log);
     }
     kvi_commit_hold(&s->proposal, NULL);
     s->state = KVI_SEQUENCER_LEADING;
@@ -309,6 +350,15 @@ static bool can_lead(const kvi_commit_log *log)
            !kvi_lsm_is_broken(log->lsm) && kvi_members_quorum_is_reachable(log);
 }
 
+/** Returns whether a takeover would only stop the sequencer, and then wait for this node's copy. */
+static bool is_catching_up(const kvi_commit_log *log)
+{
+    const kvi_commit_summary *head = kvi_commits_head(log);
+
+    return log->copy.known_era == head->era && log->copy.known > head->number + 1 &&
+           log->follower.failures < FETCH_FAILURES;
+}
+
 static void consider_takeover(kvi_commit_log *log)
 {
     const kvi_acceptor *a = &log->acceptor;
@@ -321,7 +371,8 @@ static void consider_takeover(kvi_commit_log *log)
         kvi_maker_clear(log);
     if (!s->wanted && !a->vote.restored && !(is_own && has_requests))
         return;
-    if (!can_lead(log) || !kvi_commits_is_whole(log) || kvi_cluster_is_stalled(log->cluster)) {
+    if (!can_lead(log) || !kvi_commits_is_whole(log) || is_catching_up(log) ||
+        kvi_cluster_is_stalled(log->cluster)) {
         kvi_commits_due(log, log->cluster->now_ns + resend_backoff.first_ns);
         kvi_maker_clear(log);
         return;
@@ -343,7 +394,8 @@ static bool has_failed(kvi_commit_log *log)
     if (kvi_paxos_compare(log->acceptor.vote.promised, s->ballot) > 0 || !kvi_members_ready(log) ||
         kvi_lsm_is_broken(log->lsm))
         return true;
-    if (s->state > KVI_SEQUENCER_PREPARED && !kvi_commits_is_whole(log))
+    if ((s->state > KVI_SEQUENCER_PREPARED && !kvi_commits_is_whole(log)) ||
+        (log->acceptor.vote.restored && !s->begins_era))
         return true;
     return s->state != KVI_SEQUENCER_LEADING &&
            kvi_commits_reached(log, s->round_ns + kvi_backoff_ns(patience, s->failures));

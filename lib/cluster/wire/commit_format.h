@@ -15,7 +15,8 @@ enum {
     KVI_WIRE_HEAD_READ,    /* asks for the number of the last commit that was applied or accepted */
     KVI_WIRE_HEAD_PREPARE, /* also asks for a promise, and for the accepted commit */
     KVI_WIRE_HEAD_ACCEPT,  /* proposes `commit` */
-    KVI_WIRE_HEAD_DECIDED  /* says that the commit with this number and id is decided; no answer */
+    KVI_WIRE_HEAD_DECIDED, /* says that the commit with this number and id is decided; no answer */
+    KVI_WIRE_HEAD_BUSY     /* says that a large commit is still being transmitted; no answer */
 };
 
 typedef struct kvi_wire_head {
@@ -40,7 +41,7 @@ KVI_WIRE_CODEC kvi_wire_code_head(kvi_wire_io io, kvi_wire_head *m)
     kvi_wire_bytes(io, &m->commit, KVI_WIRE_ENVELOPE_MAX);
     if (!kvi_wire_checks(io))
         return NULL;
-    if (m->what > KVI_WIRE_HEAD_DECIDED)
+    if (m->what > KVI_WIRE_HEAD_BUSY)
         return "its request is not defined";
     return m->counter > KVI_WIRE_COUNTER_MAX ? "its ballot is too high" : NULL;
 }
@@ -93,6 +94,7 @@ KVI_WIRE_CODEC kvi_wire_code_head_answer(kvi_wire_io io, kvi_wire_head_answer *m
 typedef struct kvi_wire_submit {
     uint64_t id;
     uint64_t after;     /* the sender's slot must have this value before the first request */
+    bool replaces;      /* the sender's messages with lower ids no longer matter */
     kvi_slice requests; /* in their order */
 } kvi_wire_submit;
 
@@ -100,6 +102,7 @@ KVI_WIRE_CODEC kvi_wire_code_submit(kvi_wire_io io, kvi_wire_submit *m)
 {
     kvi_wire_varint64(io, &m->id);
     kvi_wire_u64(io, &m->after);
+    kvi_wire_bool(io, &m->replaces);
     kvi_wire_bytes(io, &m->requests, KVI_WIRE_ENVELOPE_MAX);
     return NULL;
 }
