@@ -4,7 +4,7 @@
 #   PROFILE=name   test, asan, tsan, or release for the objects that are installed
 #   PLAIN=1        use tests/support/plain instead of Criterion
 #   TAGS= SHARE= ARGS= LIMIT_S=              go to tests/support/run.sh
-#   SEED= SEEDS= SECONDS= OPS= KILLS= FULL=  go to the tests that use them
+#   SEED= SEEDS= SECONDS= OPS= KILLS= FULL= MEGABYTES=  go to the tests that use them
 
 PROFILE ?= test
 OUT      = $(BUILD)/$(PROFILE)
