@@ -234,8 +234,8 @@ static void start(kvi_turn *t)
 }
 
 /* Returns true if the requests before t are being answered promptly (order.h, 3). A request that
- * has begun because another one has timed out is no progress. Each step of a range delete has a
- * timeout of its own, so one that runs is making progress. */
+ * has begun because another one has timed out, or was slow, is no progress yet. Each step of a
+ * range delete has a timeout of its own, so one that runs is making progress. */
 static bool is_advancing(kvi_turn *t)
 {
     const kvi_cluster *c = t->job.cluster;

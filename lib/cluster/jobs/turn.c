@@ -7,9 +7,15 @@
 
 typedef kvi_turn_place place;
 
+static bool was_slow_for(const kvi_turn *t, const kvi_turn *obstacle)
+{
+    return t->waiting && obstacle->started && obstacle->request && !obstacle->is_range &&
+           t->job.cluster->now_ns - obstacle->started_ns >= kvi_turn_patience_ns(t);
+}
+
 static void remove_obstacle(kvi_turn *t, const kvi_turn *obstacle)
 {
-    t->follows_unanswered |= obstacle->unanswered;
+    t->follows_unanswered |= obstacle->unanswered || was_slow_for(t, obstacle);
     if (--t->obstacles == 0 && t->waiting)
         kvi_job_wake(&t->job, t->job.cluster->now_ns);
 }

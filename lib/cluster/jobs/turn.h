@@ -50,7 +50,7 @@ struct kvi_turn {
     bool writes, is_range, is_barrier, waiting, started;
     bool proposed;           /* the write is at the proposer of its strong key */
     bool unanswered;         /* the request has ended without an answer of the cluster */
-    bool follows_unanswered; /* that is true of a turn that this one has waited for */
+    bool follows_unanswered; /* a turn that this one has waited for had none, or a late one */
     bool alone;              /* the put that was to replace this one has failed */
     bool gives_way;          /* this get was canceled, so that a later write can go on */
     uint32_t count;
