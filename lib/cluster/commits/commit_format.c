@@ -227,6 +227,7 @@ int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s)
                                 s->epoch,
                                 (uint64_t)s->time_ms,
                                 (uint64_t)s->offset_ms};
+    uint8_t length[sizeof(uint32_t)];
     kvi_field_writer w;
     int err = begin_item(out, s->slots.len + s->expiries.len, &w);
 
@@ -237,9 +238,9 @@ int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s)
     kvi_field_put_u8(&w, s->synced);
     kvi_field_put_bytes(&w, s->slots, SIZE_MAX);
     kvi_field_put_bytes(&w, s->expiries, SIZE_MAX);
-    kvi_put_u32(w.p, (uint32_t)(w.p - (out->data + out->len)));
-    w.p += sizeof(uint32_t);
-    return end_item(out, &w);
+    kvi_put_u32(length, (uint32_t)(w.p - (out->data + out->len)));
+    err = end_item(out, &w);
+    return err ? err : kvi_buf_append(out, length, sizeof length);
 }
 
 static bool is_time(int64_t ms)
