@@ -1,8 +1,8 @@
 /*
  * Events in the threads of writers and readers that give the compaction task work: a write to an
  * idle store, the end of a snapshot, the expiry of a table, and uses of the store's time that must
- * be recorded. See garbage.h, expiry.h and store_time.h. A given time (lsm.h) takes the place of the
- * store's clock here, so that clock never learns of it.
+ * be recorded. See garbage.h, expiry.h and store_time.h. A given time (lsm.h) takes the place of
+ * the store's clock here, so that clock never learns of it.
  */
 #include "engine/lsm/engine.h"
 

@@ -48,13 +48,19 @@ Test(lsm_given_time, alone_decides_what_is_reclaimed, .init = setup_idle, .fini 
     cr_assert_eq(engine_tables(&t), 0);
 }
 
-Test(lsm_given_time, counts_from_the_open_on, .init = setup_idle, .fini = teardown)
+Test(lsm_given_time, counts_from_the_open_on, .init = setup_closed, .fini = teardown)
 {
+    static const kvi_lsm_traits plain;
+
+    t.options.layout = KV_PLACED;
+    t.options.placed = &plain;
+    engine_open(&t);
+    engine_idle(&t);
     put_until(0, wall_ms() + 1000);
     OK(engine_sync(&t));
     OK(engine_close(&t));
     pass(60000);
-    t.options.given_ms = 1;
+    t.options.placed_given_ms = 1;
     engine_open(&t);
     flush();
     cr_assert_eq(kvi_lsm_now_ms(t.l), 1);
