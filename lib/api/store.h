@@ -82,6 +82,8 @@ typedef struct kvi_api_serial_state {
     kv_snap *shared; /* the reserved snapshot that the next read may share, or NULL */
     kvi_post cancel;
     bool cancel_posted;
+    bool probing;              /* a probe for the watches is due or running (serial_watch.c) */
+    _Atomic uint64_t probe_ns; /* when it is due; 0: none is. May be read without the lock. */
     bool reads_ready; /* only the owner thread uses it: this step has passed calls to the runner */
 } kvi_api_serial_state;
 

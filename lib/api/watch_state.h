@@ -6,6 +6,7 @@
 
 #include "engine/lsm/observer.h"
 #include "engine/lsm/task.h"
+#include "system/base/error.h"
 #include "watch/index.h"
 #include "watch/rounds.h"
 
@@ -27,6 +28,8 @@ typedef struct kvi_api_watches {
     kvi_list ready, retrying; /* kvi_api_submitted.link */
     kvi_list cold;            /* requests that are ready, but left to a worker */
     kvi_heap expiries;        /* by wall clock expiry; has a slot for each watch */
+    _Atomic int outage;       /* KV_OK, or why no watch may read; may be read without the lock */
+    char outage_detail[KVI_ERROR_DETAIL_MAX];
     /* These fields belong to watch_snapshot.h, and are under calls.lock. */
     kvi_list paused, overdue; /* snapshots paused since the last run of `revoke`, and before it */
     bool revoking;            /* `revoke` will run */

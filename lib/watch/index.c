@@ -153,6 +153,12 @@ static void visit_twins(kvi_watch_index *x, kvi_watch_range *first, kvi_watch_vi
     } while (at != first);
 }
 
+void kvi_watch_index_each(kvi_watch_index *x, kvi_watch_visit_fn *visit, void *user)
+{
+    for (size_t i = 0; i < x->count; i++)
+        visit_twins(x, x->sorted[i], visit, user);
+}
+
 /** Visits the ranges that contain key. Returns the index of the first range after key. */
 static size_t visit_around(kvi_watch_index *x, uint32_t space, kvi_slice key,
                            kvi_watch_visit_fn *visit, void *user)

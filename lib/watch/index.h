@@ -48,6 +48,9 @@ void kvi_watch_index_remove(kvi_watch_index *x, kvi_watch_range *range);
 /** Returns a range of the index that is equal to `like`, or NULL. */
 kvi_watch_range *kvi_watch_index_find(kvi_watch_index *x, const kvi_watch_range *like);
 
+/** Visits all ranges. */
+void kvi_watch_index_each(kvi_watch_index *x, kvi_watch_visit_fn *visit, void *user);
+
 /** Visits each range that contains key. */
 void kvi_watch_index_match(kvi_watch_index *x, uint32_t space, kvi_slice key,
                            kvi_watch_visit_fn *visit, void *user);

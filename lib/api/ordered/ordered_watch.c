@@ -4,6 +4,8 @@
  */
 #include "api/ordered/ordered_watch.h"
 
+#include <stdio.h>
+
 #include "api/order.h"
 #include "api/serial_ops.h"
 #include "api/step.h"
@@ -47,7 +49,7 @@ static bool sleep_on_feed(kvi_api_store *s, kvi_api_ordered_watch *ow, uint64_t 
     kvi_list_init(&me.link);
     kvi_os_notifier_open(&me.woken);
     kvi_os_mutex_lock(&s->calls.lock);
-    sleeps = ow->rounds.failing || kvi_api_feed_await(&ow->follower);
+    sleeps = ow->rounds.failing || kvi_api_watch_await(ow);
     if (!ow->rounds.failing)
         kvi_list_push_back(&ow->follower.feed->sleepers, &me.link);
     kvi_os_mutex_unlock(&s->calls.lock);
@@ -121,6 +123,20 @@ static int ordered_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
             return err;
         wait_ns -= kvi_min_u64(wait_ns, wait_for_work(w->side, wait_ns));
     }
+}
+
+void kvi_api_ordered_watches_set_outage(kvi_api_store *s, int err, const char *detail)
+{
+    kvi_api_watches *ws = &s->watches;
+    bool begins;
+
+    kvi_os_mutex_lock(&s->calls.lock);
+    begins = err && !ws->outage;
+    ws->outage = err;
+    (void)snprintf(ws->outage_detail, sizeof ws->outage_detail, "%s", err ? detail : "");
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (begins)
+        kvi_api_feeds_wake(s);
 }
 
 /* --- opening and freeing ------------------------------------------------------------------ */

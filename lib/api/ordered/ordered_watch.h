@@ -22,7 +22,9 @@
  * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless
  *    their sync has failed.
  * 7. A KV_SERIALIZABLE member watches its copy. While a transfer refills that, a watch waits as if
- *    it could not read, but reports no error. It then lists its keys again.
+ *    it could not read, but reports no error of its own. It then lists its keys again.
+ * 8. During an *outage*, such a member cannot tell whether its copy is current
+ *    (serial/serial_watch.c). No round begins then, and each watch fails as if it could not read.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
 #define KVI_API_ORDERED_WATCH_H
@@ -49,6 +51,7 @@ typedef struct kvi_api_ordered_watch {
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
     bool checks_space;                /* the round has yet to check its keyspace (dropped.h) */
+    bool owes_error;                  /* rounds.failing is set, but the host was not told (7) */
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
     bool canceled;        /* the request was canceled while it was served */
@@ -61,6 +64,16 @@ typedef struct kvi_api_ordered_watch {
 void kvi_api_ordered_watches_init(kvi_api_store *s);
 /** For kv_close(), after the last callback. */
 void kvi_api_ordered_watches_close(kvi_api_store *s);
+
+/** Begins or continues an outage with an error and its detail. KV_OK ends it, and each watch finds
+ *  that at its next retry. Any thread, without locks. */
+void kvi_api_ordered_watches_set_outage(kvi_api_store *s, int err, const char *detail);
+
+/** Works like kvi_api_feed_await(), but also returns false if the watch has to report an outage. */
+static inline bool kvi_api_watch_await(kvi_api_ordered_watch *ow)
+{
+    return !ow->watch->space.store->watches.outage && kvi_api_feed_await(&ow->follower);
+}
 
 /* watch_read.c */
 

@@ -105,6 +105,18 @@ void kvi_api_feeds_drop(kvi_api_store *s, kvi_slice from, kvi_slice to)
     kvi_lsm_observers_unlock(s->lsm);
 }
 
+static void range_woken(void *user, kvi_watch_range *range)
+{
+    wake_followers(user, KVI_CONTAINER_OF(range, kvi_api_feed, range));
+}
+
+void kvi_api_feeds_wake(kvi_api_store *s)
+{
+    kvi_lsm_observers_lock(s->lsm);
+    kvi_watch_index_each(&s->watches.feeds, range_woken, s);
+    kvi_lsm_observers_unlock(s->lsm);
+}
+
 /* --- following ---------------------------------------------------------------------------- */
 
 void kvi_api_feeds_init(kvi_api_store *s)

@@ -78,6 +78,9 @@ static inline bool kvi_api_feed_await(kvi_api_follower *f)
     return !kvi_api_feed_has_news(f);
 }
 
+/** Wakes all that wait for a write, although there was none. Requires no lock to be held. */
+void kvi_api_feeds_wake(kvi_api_store *s);
+
 /** Ends the feeds of a keyspace that was dropped. Its physical keys are from <= key < to. */
 void kvi_api_feeds_drop(kvi_api_store *s, kvi_slice from, kvi_slice to);
 

@@ -52,9 +52,22 @@ static uint64_t generation_of(const kvi_api_store *s)
 static int await_whole_copy(kvi_api_ordered_watch *ow)
 {
     kvi_watch_rounds_mark_all(&ow->rounds);
-    (void)kvi_watch_rounds_fail(&ow->rounds);
+    ow->owes_error |= kvi_watch_rounds_fail(&ow->rounds);
     pause_before_retry(ow);
     return KV_ENOTFOUND;
+}
+
+static int check_outage(kvi_api_store *s)
+{
+    kvi_api_watches *ws = &s->watches;
+    int err;
+
+    if (!ws->outage)
+        return KV_OK;
+    kvi_os_mutex_lock(&s->calls.lock);
+    err = ws->outage ? kvi_error_set(ws->outage, "%s", ws->outage_detail) : KV_OK;
+    kvi_os_mutex_unlock(&s->calls.lock);
+    return err;
 }
 
 static int begin_round(kvi_api_ordered_watch *ow)
@@ -65,6 +78,9 @@ static int begin_round(kvi_api_ordered_watch *ow)
 
     if (ow->rounds.failing && kvi_os_mono_ns(s->env.clock) < ow->retry_ns)
         return KV_ENOTFOUND;
+    err = check_outage(s);
+    if (err)
+        return err;
     kvi_watch_rounds_retry(&ow->rounds);
     if (!kvi_api_feed_has_news(&ow->follower) &&
         !kvi_watch_rounds_is_due(&ow->rounds, kvi_lsm_now_ms(s->lsm)))
@@ -86,6 +102,7 @@ static int begin_round(kvi_api_ordered_watch *ow)
 static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
 {
     if (kvi_watch_rounds_end(&ow->rounds)) {
+        ow->owes_error = false;
         result->event = KV_EVENT_CURRENT;
         return KV_OK;
     }
@@ -106,6 +123,7 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
+    ow->checks_space = false; /* that needs the snapshot, and the round reads no further key */
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
 
@@ -242,7 +260,7 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
 {
     int err = kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE ? begin_round(ow) : KV_OK;
 
-    if (!err && ow->checks_space && ow->snapshot) {
+    if (!err && ow->checks_space) {
         err = kvi_api_check_not_dropped(&ow->watch->space, ow->snapshot->view.seq, memory_only);
         ow->checks_space = err != KV_OK;
     }
@@ -267,8 +285,11 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
 /** Puts the round back. The first error is for the host, whose next call tries again at once. */
 static int fail_round(kvi_api_ordered_watch *ow, int err)
 {
+    bool is_first = kvi_watch_rounds_fail(&ow->rounds) || ow->owes_error;
+
+    ow->owes_error = false;
     ow->retry_ns = 0;
-    if (kvi_watch_rounds_fail(&ow->rounds))
+    if (is_first)
         return err;
     pause_before_retry(ow);
     return KV_ENOTFOUND;

@@ -143,7 +143,7 @@ static void park(kvi_api_watches *ws, kvi_api_submitted *call)
 
     if (ow->rounds.failing) {
         kvi_list_push_back(&ws->retrying, &call->link);
-    } else if (!kvi_api_feed_await(&ow->follower)) {
+    } else if (!kvi_api_watch_await(ow)) {
         kvi_list_push_back(&ws->ready, &call->link);
     } else {
         kvi_list_push_back(&ow->follower.feed->parked, &call->link);

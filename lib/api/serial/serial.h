@@ -7,6 +7,7 @@
  *     serial_turn.c    the snapshots of reads
  *     serial_request.c converts writes to requests
  *     serial_op.c      blocking and submitted calls
+ *     serial_watch.c   tells the watches when their node is cut off
  *
  * 1. Each call is posted to the node, and the log keeps the order of the posts. That gives the
  *    order of api/order.h, so nothing overtakes, and no blocking call runs the runner.
@@ -91,5 +92,15 @@ int kvi_api_serial_call_init(kvi_api_submitted *call) KVI_NODISCARD;
 void kvi_api_serial_call_deinit(kvi_api_submitted *call);
 bool kvi_api_serial_enqueue(kvi_api_store *s, kvi_api_submitted *call);
 bool kvi_api_serial_cancel_begin(kvi_api_submitted *call);
+
+/* --- serial_watch.c --------------------------------------------------------------------------- */
+
+/** Implements kvi_api_layout.watch_open. */
+int kvi_api_serial_watch_open(kv_watch *w) KVI_NODISCARD;
+
+/** Begins the probe for the watches, if that is due. On the owner thread. */
+void kvi_api_serial_watches_step(kvi_api_store *s);
+/** Returns the nanoseconds until that has work; -1: not before the node is woken. */
+int64_t kvi_api_serial_watches_deadline(const kvi_api_store *s);
 
 #endif

@@ -23,6 +23,7 @@ static void after_step(void *user)
     kvi_api_store *s = user;
 
     s->serial_state.reads_ready = false;
+    kvi_api_serial_watches_step(s);
     kvi_api_step_requests(s, kvi_os_mono_ns(s->env.clock) + KVI_API_THREAD_SLICE_NS);
     if (has_own_callbacks(s))
         kvi_api_run_callbacks(s, KVI_API_NO_DEADLINE);
@@ -35,9 +36,14 @@ static bool callbacks_due(void *user)
     return s->serial_state.reads_ready || has_own_callbacks(s);
 }
 
+static int64_t own_deadline(kvi_api_store *s)
+{
+    return kvi_api_earlier(kvi_api_step_requests_deadline(s), kvi_api_serial_watches_deadline(s));
+}
+
 static int64_t after_step_due(void *user)
 {
-    return has_own_callbacks(user) ? 0 : kvi_api_step_requests_deadline(user);
+    return has_own_callbacks(user) ? 0 : own_deadline(user);
 }
 
 static void serial_wake(kvi_api_store *s)
@@ -48,6 +54,7 @@ static void serial_wake(kvi_api_store *s)
 
 static void serial_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns)
 {
+    kvi_api_serial_watches_step(s);
     kvi_node_step(s->node, 0, slice_ns);
     kvi_api_ordered_layout()->step(s, slice_ns, end_ns);
 }
@@ -61,7 +68,7 @@ static int64_t serial_deadline(kvi_api_store *s)
 {
     if (!s->node) /* a callback may ask during kv_close() */
         return -1;
-    return kvi_api_earlier(kvi_node_deadline(s->node), kvi_api_step_requests_deadline(s));
+    return kvi_api_earlier(kvi_node_deadline(s->node), own_deadline(s));
 }
 
 static void serial_sleep(kvi_api_store *s, uint64_t wait_ns)
@@ -74,7 +81,7 @@ static uint64_t serial_generation(const kvi_api_store *s)
     return kvi_commit_log_generation(kvi_node_commit_log(s->node));
 }
 
-/* --- keyspaces and watches -------------------------------------------------------------------- */
+/* --- keyspaces -------------------------------------------------------------------------------- */
 
 /** Passes on a list of the records in the copy, with the policies of a cluster. */
 typedef struct listing {
@@ -114,17 +121,6 @@ static int serial_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit
     if (snap)
         kvi_api_snap_unref(snap);
     return err;
-}
-
-/* A watch reads the copy as it is. So that must first have all acknowledged writes. */
-static int serial_watch_open(kv_watch *w)
-{
-    kv_snap *snap = NULL;
-    int err = kvi_api_turn_await(w->space.store, NULL, &snap);
-
-    if (snap)
-        kvi_api_snap_unref(snap);
-    return err ? err : kvi_api_ordered_watch_open(w);
 }
 
 /* --- opening and closing ---------------------------------------------------------------------- */
@@ -168,7 +164,7 @@ static const kvi_api_layout *serial_layout(void)
         .space_open = kvi_api_ordered_space_open,
         .space_drop = kvi_api_ordered_space_drop,
         .space_list = serial_space_list,
-        .watch_open = serial_watch_open,
+        .watch_open = kvi_api_serial_watch_open,
         .delete_range = kvi_api_ordered_delete_range,
         .batch = &kvi_api_ordered_batches,
         .call_init = kvi_api_serial_call_init,

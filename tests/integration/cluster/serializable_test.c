@@ -207,6 +207,26 @@ Test(serializable, a_watch_reports_writes_and_expiries_of_another_node, FIXTURE)
     kv_watch_close(q.watch);
 }
 
+Test(serializable, a_watch_that_loses_its_majority_wakes_its_thread, FIXTURE)
+{
+    const kv_watch_options o = {.size = sizeof o, .key = {"k", 1}};
+    const kv_op patient = {.size = sizeof patient, .timeout_ms = PATIENT_MS};
+    kv_watch *watch;
+
+    close_node(0);
+    open_node_with(0, 2000);
+    OK(put(nodes[0], "other", "", &patient));
+    OK(kv_watch_open(nodes[0], &o, &watch));
+    OK(kv_watch_next(watch, PATIENT_MS, &got));
+    close_node(1);
+    close_node(2);
+    cr_assert_eq(kv_watch_next(watch, PATIENT_MS, &got), KV_EUNAVAILABLE);
+    open_node(1);
+    OK(kv_watch_next(watch, PATIENT_MS, &got));
+    cr_assert_eq(got.event, KV_EVENT_CURRENT);
+    kv_watch_close(watch);
+}
+
 Test(serializable, a_directory_shows_its_copy_to_a_reader_without_options, FIXTURE)
 {
     kv_options o = KV_OPTIONS_INIT;
