@@ -146,8 +146,8 @@ static void check_keys(cluster *c, const char *list)
         if (strcmp(space, "-") != 0)
             OK(kv_space(node, space, NULL, &db));
         check_key(db, key, rest);
-        if (!c->is_serializable &&
-            strcmp(space, "strong") != 0) /* a register needs only a majority */
+        /* A register or a commit needs only a majority. */
+        if (!c->is_serializable && strcmp(space, "strong") != 0)
             check_replicas(db, key);
         if (db != node)
             OK(kv_close(db));
