@@ -22,6 +22,9 @@
  *   2-03485f7  the same, encrypted
  *   1-7467aba  0.6.0 as of commit 7467aba: manifests record the store's time (manifest/time_note.h)
  *   2-7467aba  the same, encrypted
+ *   1-55e3abf  0.6.0 as of commit 55e3abf: ring format 7 and the commit log of a serializable
+ *              cluster (commits/commit_format.h)
+ *   2-55e3abf  the encrypted stores of that commit
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
