@@ -166,6 +166,12 @@ static void shed(kvi_commit_log *log)
 /* The origin comes before the copy, so that it finds no write running while commits flow. */
 void kvi_commit_log_tick(kvi_commit_log *log)
 {
+    uint64_t now_ns = log->cluster->now_ns;
+
+    /* While this process was paused, it could not see the sequencer's progress. */
+    if (log->planned_ns > 0 && now_ns > log->planned_ns)
+        log->origin.stalled_ns =
+            kvi_min_u64(log->origin.stalled_ns + (now_ns - log->planned_ns), now_ns);
     for (unsigned round = 0; round < TICK_ROUNDS && !log->stopped; round++) {
         log->due_ns = UINT64_MAX;
         if (!log->read_only)
@@ -182,6 +188,7 @@ void kvi_commit_log_tick(kvi_commit_log *log)
         if (log->due_ns > 0)
             break;
     }
+    log->planned_ns = log->due_ns;
 }
 
 uint64_t kvi_commit_log_deadline(const kvi_commit_log *log)

@@ -94,7 +94,8 @@ typedef struct kvi_commit_call {
      * a read. Runs in a job. */
     int (*validate)(struct kvi_commit_call *call);
     /* Any thread may set this, and then calls kvi_commit_log_cancel_due() on the owner thread. The
-     * call then ends with KV_ECANCELED. If it was sent, it ends with its outcome, or as soon as that is late. */
+     * call then ends with KV_ECANCELED. If it was sent, it ends with its outcome, or as soon as
+     * that is late. */
     atomic_bool canceled;
     void (*done)(struct kvi_commit_call *call);
 

@@ -203,6 +203,7 @@ struct kvi_commit_log {
     bool lacks_memory;  /* a write has failed for that reason since the last tick */
     bool node_restored; /* kvi_cluster.restored at the last tick */
     uint64_t due_ns, last_id;
+    uint64_t planned_ns; /* due_ns as the last tick has left it */
     void (*receive)(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
     /* Of the ring's epoch, unless there is no ring, or no memory. */
     kvi_electorate voters;

@@ -9,7 +9,7 @@
 
 #define WINDOW_BYTES     ((size_t)1 << 20) /* of the requests that await their outcome */
 #define REQUESTS_KEPT    ((size_t)64 << 10)
-#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* of a put that becomes part of an entry */
+#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* of a put within an entry */
 #define SUMMARY_ROOM     ((size_t)128 << 10)
 #define VALIDATIONS_MAX  16u
 #define EXPIRY_SLACK_MS  10   /* how late a read may see an expiry whose exact time is not known */
