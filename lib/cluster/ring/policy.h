@@ -25,6 +25,7 @@
 #define KVI_RING_POLICY_H
 
 #include "cluster/ring/ring.h"
+#include "system/base/error.h"
 
 #define KVI_RING_N_DEFAULT 3u
 
@@ -112,7 +113,11 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
 int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable) KVI_NODISCARD;
 
 /** Returns KV_ENOTSUP, for a client that uses the data of a KV_SERIALIZABLE cluster. */
-int kvi_ring_serializable_error(void) KVI_NODISCARD;
+KVI_NODISCARD static inline int kvi_ring_serializable_error(void)
+{
+    return kvi_error_set(KV_ENOTSUP, "a client can only administer a KV_SERIALIZABLE cluster: read "
+                                     "and write its data at a member");
+}
 
 /* --- for this folder -------------------------------------------------------------------------- */
 

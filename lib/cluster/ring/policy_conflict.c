@@ -120,12 +120,6 @@ int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable)
                          serializable ? KVI_RING_LACKS_MODE : KVI_RING_NEEDS_MODE);
 }
 
-int kvi_ring_serializable_error(void)
-{
-    return kvi_error_set(KV_ENOTSUP, "a client can only administer a KV_SERIALIZABLE cluster: read "
-                                     "and write its data at a member");
-}
-
 static int check_count(const char *field, uint8_t count, uint8_t n)
 {
     if (count == KV_QUORUM || count == KV_ALL || count <= n)
