@@ -134,11 +134,11 @@ void kvi_acceptor_refuse(kvi_commit_log *log, uint64_t to, uint64_t id)
     answer(log, to, id, false, KVI_WIRE_HEAD_ACCEPT);
 }
 
-static void end_request(kvi_commit_log *log, kvi_vote_request *q, bool granted)
+static void end_request(kvi_commit_log *log, kvi_acceptor_request *q, bool granted)
 {
-    kvi_vote_request ended = *q;
+    kvi_acceptor_request ended = *q;
 
-    *q = (kvi_vote_request){.id = 0};
+    *q = (kvi_acceptor_request){.id = 0};
     if (ended.id)
         answer(log, ended.ballot.node, ended.id, granted,
                ended.commit ? KVI_WIRE_HEAD_ACCEPT : KVI_WIRE_HEAD_PREPARE);
@@ -203,7 +203,7 @@ void kvi_acceptor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_hea
     if (m->what == KVI_WIRE_HEAD_ACCEPT && !(c = take_proposal(log, from, m)))
         return;
     kvi_commit_hold(&a->asked.commit, NULL);
-    a->asked = (kvi_vote_request){m->id, ballot, c};
+    a->asked = (kvi_acceptor_request){m->id, ballot, c};
 }
 
 /* --- storing ---------------------------------------------------------------------------------- */
@@ -298,7 +298,7 @@ static bool consider(kvi_commit_log *log)
         a->voted_ns = log->cluster->now_ns;
     }
     a->storing = a->asked;
-    a->asked = (kvi_vote_request){.id = 0};
+    a->asked = (kvi_acceptor_request){.id = 0};
     return true;
 }
 

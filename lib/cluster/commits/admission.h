@@ -29,7 +29,7 @@ typedef struct kvi_submission {
 
 typedef struct kvi_admission {
     kvi_lsm *lsm;
-    kvi_recent recent;
+    kvi_recent_writes recent;
     uint64_t recent_id; /* `recent` ends with the commit that has this id */
     kvi_priority priority;
     /* The caller sets these before a run. */

@@ -11,7 +11,7 @@
 #include "system/base/list.h"
 
 typedef struct kvi_commit {
-    kvi_list link; /* in a list of kvi_copy */
+    kvi_list link; /* in a list of kvi_commit_copy */
     kvi_commit_summary summary;
     kvi_slice entries;
     uint32_t op_count;

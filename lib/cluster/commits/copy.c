@@ -21,7 +21,7 @@
  *  other copy is further. So the copy survives only if it is the last one. */
 static int leave_history(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_commit_summary s = *kvi_commits_head(log);
     kvi_commit *own = NULL;
     int err;
@@ -41,7 +41,7 @@ static int leave_history(kvi_commit_log *log)
 
 static int load(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_state_record record;
     int err = kvi_storage_get(log->lsm, kvi_commit_state_key(), false, &y->record);
 
@@ -62,7 +62,7 @@ static void give_time(kvi_commit_log *log, const kvi_commit_summary *s)
 
 int kvi_copy_open(kvi_commit_log *log, bool salvaged, bool *unreadable)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     int err = load(log);
 
     *unreadable = err == KV_ECORRUPT;
@@ -86,14 +86,14 @@ static void drop(kvi_commit *c)
     kvi_commit_hold(&c, NULL);
 }
 
-static void drop_proposed(kvi_copy *y, kvi_commit *c)
+static void drop_proposed(kvi_commit_copy *y, kvi_commit *c)
 {
     y->ahead_bytes -= c->bytes.len;
     y->ahead_count--;
     drop(c);
 }
 
-static void drop_all(kvi_copy *y)
+static void drop_all(kvi_commit_copy *y)
 {
     KVI_LIST_EACH_SAFE(l, &y->fetched)
         drop(KVI_CONTAINER_OF(l, kvi_commit, link));
@@ -103,7 +103,7 @@ static void drop_all(kvi_copy *y)
 
 void kvi_copy_close(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     drop_all(y);
     kvi_commit_hold(&y->head, NULL);
@@ -123,7 +123,7 @@ kvi_commit *kvi_copy_find(const kvi_commit_log *log, uint64_t id)
 
 void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     if (!kvi_list_empty(&c->link) || !kvi_commits_is_whole(log))
         return;
@@ -145,7 +145,7 @@ void kvi_copy_add_fetched(kvi_commit_log *log, kvi_commit *c)
 
 void kvi_copy_learn(kvi_commit_log *log, uint64_t node, uint64_t era, uint64_t number, uint64_t id)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_commit *voted = log->acceptor.voted;
 
     y->verified |= id == kvi_commits_head(log)->id;
@@ -169,7 +169,7 @@ static bool follows(const kvi_commit *c, const kvi_commit_summary *head)
 kvi_commit *kvi_copy_next(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     KVI_LIST_EACH_SAFE(l, &y->fetched) {
         kvi_commit *c = KVI_CONTAINER_OF(l, kvi_commit, link);
@@ -191,7 +191,7 @@ kvi_commit *kvi_copy_next(kvi_commit_log *log)
 
 void kvi_copy_shed(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     const kvi_commit *next = kvi_copy_next(log);
 
     KVI_LIST_EACH_SAFE(l, &y->ahead)
@@ -201,7 +201,7 @@ void kvi_copy_shed(kvi_commit_log *log)
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-static void add(kvi_copy *y, kvi_slice key, kvi_slice value, bool remove, int64_t expires_ms)
+static void add(kvi_commit_copy *y, kvi_slice key, kvi_slice value, bool remove, int64_t expires_ms)
 {
     kvi_store_put put = {.key = key, .value = value, .remove = remove, .expires_ms = expires_ms};
 
@@ -209,7 +209,7 @@ static void add(kvi_copy *y, kvi_slice key, kvi_slice value, bool remove, int64_
     y->puts.len += sizeof put;
 }
 
-static void add_ops(kvi_copy *y, kvi_slice ops)
+static void add_ops(kvi_commit_copy *y, kvi_slice ops)
 {
     kvi_field_reader r = kvi_field_reader_of(ops);
     kvi_commit_op op;
@@ -232,7 +232,7 @@ static void free_entries(kvi_commit_log *log)
 /** Makes the state that was written the current one. */
 static void advance(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     bool was_whole = atomic_load(&y->generation) % 2 == 0;
 
     kvi_commit_hold(&y->head, y->next);
@@ -258,7 +258,7 @@ static void advance(kvi_commit_log *log)
 
 static void end_write(kvi_commit_log *log, int err)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     if (err && y->writing != KVI_COPY_COMMIT)
         y->page_err = err;
@@ -291,7 +291,7 @@ static void written(kvi_store_write *w)
 static bool begin_write(kvi_commit_log *log, enum kvi_copy_write what, kvi_commit *next,
                         kvi_slice cursor, size_t count)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_state_record record = {y->next_trimmed, cursor, kvi_commit_without_entries(next)};
     int err = kvi_state_record_encode(&record, &y->record);
 
@@ -309,7 +309,7 @@ static bool begin_write(kvi_commit_log *log, enum kvi_copy_write what, kvi_commi
 
 static void submit_write(kvi_commit_log *log, bool needed)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     add(y, kvi_commit_state_key(), kvi_buf_slice(&y->record), false, 0);
     y->write = (kvi_store_write){.puts = (const void *)y->puts.data,
@@ -343,7 +343,7 @@ static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
 
 static void apply(kvi_commit_log *log, kvi_commit *c)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_field_reader r = kvi_field_reader_of(c->entries);
     kvi_commit_entry e;
 
@@ -366,7 +366,7 @@ static void apply(kvi_commit_log *log, kvi_commit *c)
 
 void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
 
     if (atomic_load(&y->generation) % 2 == 0)
         atomic_fetch_add(&y->generation, 1);
@@ -380,7 +380,7 @@ void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last)
 
 void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     uint32_t count;
     int err = kvi_commit_check_page(page, &count);
 
@@ -395,7 +395,7 @@ void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor)
 
 void kvi_copy_tick(kvi_commit_log *log)
 {
-    kvi_copy *y = &log->copy;
+    kvi_commit_copy *y = &log->copy;
     kvi_commit *c;
 
     if (y->writing || kvi_lsm_is_broken(log->lsm))

@@ -18,7 +18,7 @@
 static const kvi_backoff timeout_backoff = {200 * KVI_MS_NS, 4 * KVI_SECOND_NS, false};
 static const kvi_backoff pause_backoff = {2 * KVI_MS_NS, 500 * KVI_MS_NS, false};
 
-static bool wants_mend_page(const kvi_follower *f)
+static bool wants_mend_page(const kvi_commit_follower *f)
 {
     return f->mend.done && f->mend.from.len > 0;
 }
@@ -27,7 +27,7 @@ static bool wants_mend_page(const kvi_follower *f)
 
 static void note_failure(kvi_commit_log *log)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
 
     f->continues = false;
     f->due_ns = log->cluster->now_ns + kvi_backoff_ns(pause_backoff, f->failures++);
@@ -47,7 +47,7 @@ static unsigned count_donors(const kvi_commit_log *log)
 static void consider_transfer(kvi_commit_log *log, uint64_t from, const kvi_wire_fetched *m)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     bool must = f->insists && from == f->source;
 
     if (!m->state.whole || m->state.commit_id == head->id)
@@ -66,7 +66,7 @@ static void consider_transfer(kvi_commit_log *log, uint64_t from, const kvi_wire
 static int take_answer(kvi_commit_log *log, const kvi_wire_fetched *m)
 {
     kvi_field_reader r = kvi_field_reader_of(m->commits);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     int err = KV_OK;
 
     while (!err && kvi_field_left(&r) > 0) {
@@ -92,7 +92,7 @@ static int take_answer(kvi_commit_log *log, const kvi_wire_fetched *m)
 
 void kvi_follower_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fetched *m)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     bool counts = !m->state.restored || from == f->source;
     bool needed = !kvi_commits_is_whole(log) || wants_mend_page(f) || kvi_commits_is_behind(log);
 
@@ -122,7 +122,7 @@ void kvi_follower_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fet
 /** Returns the member to ask, or 0. After a failure, the members take turns. */
 static uint64_t choose_donor(const kvi_commit_log *log)
 {
-    const kvi_follower *f = &log->follower;
+    const kvi_commit_follower *f = &log->follower;
     const kvi_commit_member *last = kvi_members_find(log, f->donor);
     uint64_t best = f->continues ? f->donor : kvi_commits_is_behind(log) ? log->copy.known_at : 0;
     uint32_t at = last ? (uint32_t)(last - log->members) : 0;
@@ -144,7 +144,7 @@ static uint64_t choose_donor(const kvi_commit_log *log)
 static void ask(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     kvi_cluster *c = log->cluster;
     kvi_wire_message m = {.kind = KVI_WIRE_FETCH};
     kvi_wire_fetch *q = &m.u.fetch;
@@ -178,7 +178,7 @@ static void ask(kvi_commit_log *log)
 
 static bool is_time_to_ask(kvi_commit_log *log)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
     f->insists &= kvi_members_is_reachable(log, f->source); /* whoever needs that sets it again */
@@ -203,7 +203,7 @@ int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
                         void (*done)(void *user, int err), void *user)
 {
     const uint8_t first = from.len > 0 ? *kvi_slice_bytes(from) : 0, last = *kvi_slice_bytes(to);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     int err;
 
     if (log->stopped || log->read_only)
@@ -234,7 +234,7 @@ int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
 
 static void end_mend(kvi_commit_log *log, int err)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     void (*done)(void *, int) = f->mend.done;
 
     f->mend.done = NULL;
@@ -249,7 +249,7 @@ static void end_mend(kvi_commit_log *log, int err)
 static void keep_damaged(kvi_storage_job *job)
 {
     kvi_commit_log *log = KVI_CONTAINER_OF(job, kvi_commit_log, follower.mend.job);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     kvi_field_reader r = kvi_field_reader_of(kvi_buf_slice(&f->page));
     const uint8_t *from = f->page.data;
     size_t kept = 0;
@@ -277,7 +277,7 @@ static void keep_damaged(kvi_storage_job *job)
 static void write_damaged(kvi_storage_job *job)
 {
     kvi_commit_log *log = KVI_CONTAINER_OF(job, kvi_commit_log, follower.mend.job);
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
 
     log->copy.writing = KVI_COPY_IDLE;
     kvi_commits_due(log, 0);
@@ -292,7 +292,7 @@ static void write_damaged(kvi_storage_job *job)
 
 static void check_mend(kvi_commit_log *log)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
 
     if (f->page_mends && log->copy.page_err)
         end_mend(log, log->copy.page_err);
@@ -310,7 +310,7 @@ static void check_mend(kvi_commit_log *log)
 
 static void write_page(kvi_commit_log *log)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     uint64_t number = kvi_commits_head(log)->number;
 
     f->has_page = false;
@@ -325,7 +325,7 @@ static void write_page(kvi_commit_log *log)
 
 void kvi_follower_tick(kvi_commit_log *log)
 {
-    kvi_follower *f = &log->follower;
+    kvi_commit_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
     if (log->copy.writing)

@@ -33,7 +33,7 @@ enum kvi_copy_write {
     KVI_COPY_MEND
 };
 
-typedef struct kvi_copy {
+typedef struct kvi_commit_copy {
     kvi_commit *head; /* the last applied commit, possibly without its entries */
     uint64_t trimmed; /* the log is deleted below this offset */
     kvi_buf cursor;   /* the key at which the transfer continues; empty: the copy is whole */
@@ -58,14 +58,14 @@ typedef struct kvi_copy {
     bool has_before;
     int page_err; /* the last error in writing a page */
     uint64_t retry_ns;
-} kvi_copy;
+} kvi_commit_copy;
 
 /** A PREPARE or an ACCEPT. */
-typedef struct kvi_vote_request {
+typedef struct kvi_acceptor_request {
     uint64_t id; /* 0: there is none */
     kvi_paxos_ballot ballot;
     kvi_commit *commit; /* NULL: a PREPARE */
-} kvi_vote_request;
+} kvi_acceptor_request;
 
 typedef struct kvi_acceptor {
     /* Its promise is the highest ballot that this node has heard of, and may be above the stored
@@ -76,7 +76,7 @@ typedef struct kvi_acceptor {
     uint64_t voted_ns;        /* when the last commit was accepted */
     uint64_t synced_number;   /* of the last accepted commit that is on disk */
     uint64_t synced_end, end; /* the end of the head at the last sync, and at the running one */
-    kvi_vote_request asked, storing;
+    kvi_acceptor_request asked, storing;
     bool dirty, busy;
     uint64_t retry_ns;
     kvi_store_write write;
@@ -167,7 +167,7 @@ typedef struct kvi_origin {
     kvi_buf requests;
 } kvi_origin;
 
-typedef struct kvi_follower {
+typedef struct kvi_commit_follower {
     uint64_t id, donor;   /* of the FETCH that is awaited; id 0: none is */
     uint64_t due_ns;      /* its timeout, or the earliest time of the next one */
     uint64_t asked_after; /* the id of the head when it was sent */
@@ -190,7 +190,7 @@ typedef struct kvi_follower {
         int err;
     } mend;
     unsigned donations; /* FETCH requests of others that jobs are answering */
-} kvi_follower;
+} kvi_commit_follower;
 
 struct kvi_commit_log {
     kvi_cluster *cluster;
@@ -210,12 +210,12 @@ struct kvi_commit_log {
     uint64_t epoch_ns;
     kvi_commit_member *members; /* without those that are lost or missed */
     uint32_t member_count;
-    kvi_copy copy;
+    kvi_commit_copy copy;
     kvi_acceptor acceptor;
     kvi_sequencer sequencer;
     kvi_barrier barrier;
     kvi_origin origin;
-    kvi_follower follower;
+    kvi_commit_follower follower;
 };
 
 /** Asks for a tick at a time; 0: at once. */

@@ -3,18 +3,18 @@
  */
 #include "cluster/commits/recent.h"
 
-void kvi_recent_init(kvi_recent *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes)
+void kvi_recent_init(kvi_recent_writes *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes)
 {
     kvi_key_pool_init(&r->pool, mem, budget, bytes);
     kvi_recent_clear(r, 0);
 }
 
-void kvi_recent_deinit(kvi_recent *r)
+void kvi_recent_deinit(kvi_recent_writes *r)
 {
     kvi_key_pool_deinit(&r->pool);
 }
 
-void kvi_recent_clear(kvi_recent *r, uint64_t since)
+void kvi_recent_clear(kvi_recent_writes *r, uint64_t since)
 {
     kvi_key_pool_clear(&r->pool);
     kvi_key_map_init(&r->keys, &r->pool);
@@ -23,7 +23,7 @@ void kvi_recent_clear(kvi_recent *r, uint64_t since)
     r->full = false;
 }
 
-static bool add_range(kvi_recent *r, const kvi_commit_op *op, uint64_t offset)
+static bool add_range(kvi_recent_writes *r, const kvi_commit_op *op, uint64_t offset)
 {
     size_t len = op->key.len + op->value.len;
     uint8_t *bytes;
@@ -37,7 +37,7 @@ static bool add_range(kvi_recent *r, const kvi_commit_op *op, uint64_t offset)
     return true;
 }
 
-void kvi_recent_add(kvi_recent *r, const kvi_commit_op *op, uint64_t offset)
+void kvi_recent_add(kvi_recent_writes *r, const kvi_commit_op *op, uint64_t offset)
 {
     const kvi_slice expiry = {&op->number, op->kind == KVI_OP_PUT ? sizeof op->number : 0};
 
@@ -49,7 +49,7 @@ void kvi_recent_add(kvi_recent *r, const kvi_commit_op *op, uint64_t offset)
         r->full = kvi_key_map_put(&r->keys, op->key, expiry, (int64_t)offset) != KV_OK;
 }
 
-static uint64_t last_range_delete(const kvi_recent *r, kvi_slice key)
+static uint64_t last_range_delete(const kvi_recent_writes *r, kvi_slice key)
 {
     for (unsigned i = r->range_count; i-- > 0;)
         if (kvi_slice_cmp(r->ranges[i].from, key) <= 0 && kvi_slice_cmp(key, r->ranges[i].to) < 0)
@@ -57,14 +57,14 @@ static uint64_t last_range_delete(const kvi_recent *r, kvi_slice key)
     return 0;
 }
 
-uint64_t kvi_recent_last_write(const kvi_recent *r, kvi_slice key)
+uint64_t kvi_recent_last_write(const kvi_recent_writes *r, kvi_slice key)
 {
     const kvi_key_node *n = kvi_key_map_find(&r->keys, key);
 
     return kvi_max_u64(n ? (uint64_t)n->note : 0, last_range_delete(r, key));
 }
 
-static bool has_value(const kvi_recent *r, const kvi_key_node *n, int64_t now_ms)
+static bool has_value(const kvi_recent_writes *r, const kvi_key_node *n, int64_t now_ms)
 {
     int64_t expires_ms;
 
@@ -74,8 +74,9 @@ static bool has_value(const kvi_recent *r, const kvi_key_node *n, int64_t now_ms
     return expires_ms == 0 || expires_ms > now_ms;
 }
 
-enum kvi_recent_found kvi_recent_find_change(const kvi_recent *r, kvi_slice from, kvi_slice to,
-                                             uint64_t offset, int64_t now_ms, kvi_slice *key)
+enum kvi_recent_found kvi_recent_find_change(const kvi_recent_writes *r, kvi_slice from,
+                                             kvi_slice to, uint64_t offset, int64_t now_ms,
+                                             kvi_slice *key)
 {
     enum kvi_recent_found found = KVI_RECENT_UNCHANGED;
 

@@ -14,7 +14,7 @@
 
 #define KVI_RECENT_RANGES_MAX 64u
 
-typedef struct kvi_recent {
+typedef struct kvi_recent_writes {
     kvi_key_pool pool;
     kvi_key_map keys; /* note: the offset of the write. value: its expiry, or empty for a delete */
     struct kvi_recent_range {
@@ -24,15 +24,15 @@ typedef struct kvi_recent {
     unsigned range_count;
     uint64_t since; /* it has all writes from this offset on, unless it is full */
     bool full;      /* it lacks a write, so no further request can be judged */
-} kvi_recent;
+} kvi_recent_writes;
 
 /** bytes: the limit for its memory. Does not allocate. */
-void kvi_recent_init(kvi_recent *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes);
-void kvi_recent_deinit(kvi_recent *r);
-void kvi_recent_clear(kvi_recent *r, uint64_t since);
+void kvi_recent_init(kvi_recent_writes *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes);
+void kvi_recent_deinit(kvi_recent_writes *r);
+void kvi_recent_clear(kvi_recent_writes *r, uint64_t since);
 
 /** Adds a put, a delete or a range delete, or sets `full`. */
-void kvi_recent_add(kvi_recent *r, const kvi_commit_op *op, uint64_t offset);
+void kvi_recent_add(kvi_recent_writes *r, const kvi_commit_op *op, uint64_t offset);
 
 enum kvi_recent_found {
     KVI_RECENT_UNCHANGED,
@@ -44,10 +44,11 @@ enum kvi_recent_found {
 
 /** Searches the keys from <= key < to for writes from an offset on, which is not below `since`.
  *  Unless they are unchanged, *key is one that was written, valid until the next call. */
-enum kvi_recent_found kvi_recent_find_change(const kvi_recent *r, kvi_slice from, kvi_slice to,
-                                             uint64_t offset, int64_t now_ms, kvi_slice *key);
+enum kvi_recent_found kvi_recent_find_change(const kvi_recent_writes *r, kvi_slice from,
+                                             kvi_slice to, uint64_t offset, int64_t now_ms,
+                                             kvi_slice *key);
 
 /** Returns the offset of the last put, delete or range delete of a key; 0: there is none. */
-uint64_t kvi_recent_last_write(const kvi_recent *r, kvi_slice key);
+uint64_t kvi_recent_last_write(const kvi_recent_writes *r, kvi_slice key);
 
 #endif
