@@ -85,7 +85,7 @@ void kvi_calls_unchain(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
 
-    for (kvi_list *l = o->calls.next; o->chained > 0; l = l->next)
+    for (kvi_list *l = o->calls.next; l != &o->calls && o->chained > 0; l = l->next)
         set_unchained(o, KVI_CONTAINER_OF(l, kvi_commit_call, link));
     o->unsent = o->calls.next;
     kvi_commits_due(log, 0);

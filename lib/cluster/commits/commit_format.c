@@ -5,6 +5,7 @@
 
 #include "cluster/wire/wire_format.h"
 #include "engine/manifest/manifest_format.h"
+#include "system/base/check.h"
 #include "system/base/error.h"
 
 /* Room for the numbers and lengths of any item, besides the bytes of its strings. */
@@ -18,8 +19,11 @@ static int begin_item(kvi_buf *out, size_t string_bytes, kvi_field_writer *w)
 {
     int err = kvi_buf_reserve(out, FIELDS_MAX + string_bytes);
 
-    *w = (kvi_field_writer){.p = err ? NULL : out->data + out->len};
-    return err;
+    if (err)
+        return err;
+    KVI_ASSERT(out->data);
+    *w = (kvi_field_writer){.p = out->data + out->len};
+    return KV_OK;
 }
 
 static int end_item(kvi_buf *out, const kvi_field_writer *w)
