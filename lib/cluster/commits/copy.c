@@ -8,7 +8,7 @@
 
 #define AHEAD_MAX     64u
 #define AHEAD_DIVISOR 16u /* the part of the memory budget for proposed commits */
-#define LOG_MIN       ((uint64_t)4 << 20)
+#define LOG_COMMITS   4u  /* the log has space for this many commits of the largest size */
 #define ENTRIES_KEPT  ((size_t)16 << 10) /* the head is copied to free more entries than this */
 #define PUTS_KEPT     ((size_t)64 << 10)
 #define RETRY_NS      (100 * KVI_MS_NS)
@@ -327,7 +327,8 @@ static void submit_write(kvi_commit_log *log, bool needed)
  *  leaves a range tombstone. */
 static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
 {
-    uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64, limit = LOG_MIN;
+    uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64,
+             limit = LOG_COMMITS * (uint64_t)kvi_commit_bytes_max(log->cluster->value_max);
     uint64_t below = kvi_min_u64(s->keep, s->start);
 
     if (s->start < trimmed + step)
