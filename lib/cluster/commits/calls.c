@@ -97,7 +97,7 @@ void kvi_calls_end(kvi_commit_log *log, kvi_commit_call *call, int err)
 
     if (o->unsent == &call->link)
         o->unsent = call->link.next;
-    if (call == kvi_calls_first(log))
+    if (o->calls.next == &call->link)
         o->blocked_ns = 0;
     set_unchained(o, call);
     kvi_list_remove(&call->link);
@@ -144,10 +144,8 @@ void kvi_commit_log_cancel_due(kvi_commit_log *log)
     kvi_commits_due(log, 0);
 }
 
-void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_view **shared)
+void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared)
 {
-    kvi_commit_call *call = kvi_calls_first(log);
-
     kvi_calls_end(log, call,
                   give_view(log, call, shared, kvi_commits_head(log)->end, KVI_LSM_SEQ_LATEST));
 }

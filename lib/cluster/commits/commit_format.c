@@ -21,13 +21,13 @@ static int begin_item(kvi_buf *out, size_t string_bytes, kvi_field_writer *w)
 
     if (err)
         return err;
-    KVI_ASSERT(out->data);
     *w = (kvi_field_writer){.p = out->data + out->len};
     return KV_OK;
 }
 
 static int end_item(kvi_buf *out, const kvi_field_writer *w)
 {
+    KVI_ASSERT(w->p); /* begin_item() has made space, so the writer does not only measure */
     out->len = (size_t)(w->p - out->data);
     return KV_OK;
 }

@@ -356,8 +356,8 @@ void kvi_calls_end(kvi_commit_log *log, kvi_commit_call *call, int err);
 void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err);
 /** Forgets what was sent, so that the requests are sent again from the present slot on. */
 void kvi_calls_unchain(kvi_commit_log *log);
-/** Ends the first call, a read, with the view in *shared, or else with a new one of the head. */
-void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_view **shared);
+/** Ends a read with the view in *shared, or else with a new one of the head. */
+void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared);
 /** Ends the calls that a commit has decided, right after it was written with sequences from
  *  first_seq on. */
 void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_seq);

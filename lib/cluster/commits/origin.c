@@ -140,7 +140,7 @@ static bool serve_reads(kvi_commit_log *log)
             if (needs_commit)
                 break;
         }
-        kvi_calls_end_read(log, &view);
+        kvi_calls_end_read(log, call, &view);
     }
     kvi_commit_view_unref(view);
     return needs_commit;
