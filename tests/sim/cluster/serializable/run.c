@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "sim/cluster/serializable/clients.h"
 #include "sim/cluster/serializable/restores.h"
 #include "sim/cluster/simulation.h"
@@ -220,6 +222,22 @@ static bool end_requests(run *r)
     return goes_on(r, true);
 }
 
+/** Returns how long kv_options.transfer_rate has made the transfers of these sessions take. */
+static uint64_t throttled_ns(const run *r)
+{
+    uint64_t ns = 0;
+
+    for (unsigned i = 0; i < r->plan.machines; i++) {
+        kv *db = r->cluster.machines[i].db;
+        uint64_t rate = db->store->node->cluster.transfer.rate;
+        kv_statistics stats = KV_STATISTICS_INIT;
+
+        if (rate > 0 && kv_stats(db, &stats) == KV_OK)
+            ns += stats.copied_bytes * C1_S / rate;
+    }
+    return ns;
+}
+
 /* The put is not part of the history. It also ends the uncertain writes of its node. */
 static bool all_serve(run *r)
 {
@@ -228,7 +246,7 @@ static bool all_serve(run *r)
     for (unsigned i = 0; i < r->plan.machines;) {
         const c1_machine *m = &r->cluster.machines[i];
         int err = kv_put(m->db, "probe", strlen("probe"), "", 0, NULL, NULL);
-        bool is_late = now_of(r) > end;
+        bool is_late = now_of(r) > end + throttled_ns(r);
 
         if (is_late)
             c12_clients_report(&r->clients, "m%u does not serve after the faults: %s", i,
