@@ -85,13 +85,15 @@ static void end_walk(kvi_orphans *s)
 {
     /* The pause grows with the read time of the quicker of the last two scans. A single slow scan
      * may only have waited for other reads, such as those of an exchange. */
-    uint64_t cost_ns = s->arrived ? 0 : kvi_min_u64(s->spent_ns, s->spent_before_ns);
+    uint64_t cost_ns = kvi_min_u64(s->spent_ns, s->spent_before_ns);
 
     s->spent_before_ns = s->spent_ns;
     if (!s->left) {
         s->given = s->epoch;
         s->retry_ns = 0;
-        rest(s, kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
+        rest(s, s->arrived
+                    ? kvi_orphans_arrival_ns(cluster_of(s))
+                    : kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
     } else if (is_leaving(cluster_of(s))) { /* retry soon: the plan waits for this node */
         rest(s, KVI_ORPHANS_RETRY_NS);
     } else { /* back off from a short pause: most obstacles, such as a write, are brief */
@@ -483,12 +485,12 @@ static void run_sending(kvi_orphans *s)
     }
 }
 
-/* Limits the pause before the next scan to KVI_ORPHANS_PERIOD_NS if the update has stored orphaned
- * data. An object with a hint does not count, because it is deleted with the hint. */
+/* Shortens the pause before the next scan if the update has stored orphaned data. An object with a
+ * hint does not count, because it is deleted with the hint. */
 static void note_arrival(kvi_orphans *s, const kvi_update *u)
 {
     kvi_cluster *c = s->replica->cluster;
-    uint64_t latest_ns = c->now_ns + KVI_ORPHANS_PERIOD_NS;
+    uint64_t latest_ns = c->now_ns + kvi_orphans_arrival_ns(c);
     bool paused = s->state == KVI_ORPHANS_PAUSED;
 
     if ((paused && s->resume_ns <= latest_ns) || (u->hint_for && u->hint_for != c->self))

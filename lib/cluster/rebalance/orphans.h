@@ -42,6 +42,15 @@
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
 #define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* pause after a failure or while blocked */
 
+/** Returns how soon a scan follows new orphaned data. After a plan, such data is a write that was
+ *  sent under the previous ring, and the change is not over until that is gone. */
+static inline uint64_t kvi_orphans_arrival_ns(const kvi_cluster *c)
+{
+    return c->plan_ns != 0 && c->now_ns - c->plan_ns < KVI_ORPHANS_PERIOD_NS
+               ? 2 * KVI_ORPHANS_RETRY_NS
+               : KVI_ORPHANS_PERIOD_NS;
+}
+
 enum kvi_orphans_state {
     KVI_ORPHANS_PAUSED,
     KVI_ORPHANS_SCANNING,
