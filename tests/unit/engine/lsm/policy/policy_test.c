@@ -24,7 +24,9 @@ static uint64_t snapshots[2], read_due;
 static void begin(void)
 {
     static const kvi_lsm_retention readers = {
-        .snapshots = {.data = (uint8_t *)snapshots, .len = sizeof snapshots}, .now_ms = NOW_MS};
+        .snapshots = {.data = (uint8_t *)snapshots, .len = sizeof snapshots},
+        .kept_from = UINT64_MAX,
+        .now_ms = NOW_MS};
 
     setup();
     snapshots[0] = snapshots[1] = KVI_SEQ_MAX;
