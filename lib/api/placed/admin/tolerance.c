@@ -121,11 +121,19 @@ static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint
     return r;
 }
 
+/* A member with a broken link is suspected again and again, and each time counts as away. */
+static bool is_current(const kvi_member_statuses *all, const kvi_member_status *s)
+{
+    return !s->numbers[KVI_WIRE_STATUS_WAS_AWAY] &&
+           kvi_api_first_unreached(all, (size_t)(s - all->at)) == all->count;
+}
+
 /** Returns the surplus of one partition. origin: NULL for one that reaches all members that run. */
 static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
                       const replicas *r, needs need)
 {
     int readers = 0, voters = 0, fallbacks = 0, taken = 0, surplus = (int)all->count;
+    int current = 0, missing = 0;
 
     for (unsigned i = 0; i < r->count; i++) {
         const kvi_member_status *s = &all->at[kvi_api_status_index(all, r->nodes[i])];
@@ -135,7 +143,9 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
             !(origin && (reports_unreached(origin, s->node) || reports_unreached(s, origin->node)));
         bool accepts = is_usable && !s->numbers[KVI_WIRE_STATUS_REFUSES_WRITES];
 
+        missing += i < r->fallbacks_end && !is_usable;
         if (i < r->n) {
+            current += is_usable && is_current(all, s);
             readers += is_usable;
             voters += accepts;
         } else if (i < r->fallbacks_end) {
@@ -147,6 +157,9 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
     fallbacks -= least(fallbacks, taken);
     if (need.r > 0)
         surplus = least(surplus, readers - need.r);
+    if (need.r > 0 && need.r + need.w > (int)r->n && r->fallbacks_end > r->n && current == 0 &&
+        readers < (int)r->n && missing >= need.w)
+        return -1;
     if (need.w > 0)
         surplus = least(surplus, (int)r->n < need.w ? -1 : voters + fallbacks - need.w);
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;

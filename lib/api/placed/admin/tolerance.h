@@ -5,7 +5,8 @@
  * members that run as the origin of the request. A replica is usable if it runs, its disk does not
  * hang, and neither it nor the origin reports the other as unreached.
  *
- * 1. A get needs r primaries. A fallback replica's "not found" does not count.
+ * 1. A get needs r primaries. A fallback replica's "not found" does not count. If a primary and
+ *    w nodes in all are missing, it also needs one that was not away lately (jobs/certainty.h).
  * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that does not.
  * 3. In a strong keyspace, both need a majority of primaries that accept writes.
  * 4. While the ring changes, puts need that in both documents. A primary of the other document
