@@ -67,6 +67,7 @@ struct store_options {
     std::optional<std::string> store_key{}, old_store_key{};
     /* The store creates a missing store_key_file for a new store. An empty path is KV_EINVAL. */
     std::optional<std::filesystem::path> store_key_file{}, old_store_key_file{};
+    std::string client_listen{};
 };
 
 /** A kv_loop, which connects stores within one process. Its transports keep it alive. */
@@ -221,6 +222,7 @@ inline kv_options struct_of(const store_options &from, path_texts &paths)
         to.old_store_key = {from.old_store_key->data(), from.old_store_key->size()};
     to.store_key_file = paths.add(from.store_key_file, "store_key_file");
     to.old_store_key_file = paths.add(from.old_store_key_file, "old_store_key_file");
+    to.client_listen = c_str_or_null(from.client_listen, "client_listen");
     return to;
 }
 

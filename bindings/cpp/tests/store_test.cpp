@@ -101,7 +101,7 @@ TEST(each_option_reaches_its_field)
     /* clang-format off */
     const libkv::store_options from{libkv::default_policy, 1, 2, 3, 4, 5, 6, 7, 8, &allocator, {},
         {}, 9, 10, "l", "a", {}, "z", 11, transport, {}, "key", 12, 13, 14, "f", "d", "sk", "o",
-        "kf", "of"};
+        "kf", "of", "cl"};
     /* clang-format on */
     libkv::detail::path_texts paths;
     const kv_options to = libkv::detail::struct_of(from, paths);
@@ -115,9 +115,9 @@ TEST(each_option_reaches_its_field)
     assert(to.transfer_rate == 14 && to.cluster_key_file == "f"sv && to.checkpoint_dir == "d"sv);
     assert(to.store_key.len == 2 && to.old_store_key.len == 1);
     assert(to.store_key_file == "kf"sv && to.old_store_key_file == "of"sv);
+    assert(to.client_listen == "cl"sv);
     /* A new field of kv_options needs one in store_options, and a place in this test. */
-    static_assert(offsetof(kv_options, old_store_key_file) + sizeof to.old_store_key_file ==
-                  sizeof to);
+    static_assert(offsetof(kv_options, client_listen) + sizeof to.client_listen == sizeof to);
 }
 
 TEST(the_log_outlives_the_options_and_may_throw)
