@@ -103,6 +103,7 @@ typedef struct handle {
     pthread_t taker;
     unsigned waiters;        /* threads that wait for their turn */
     bool reverse, keys_only; /* of an iterator's __next__() */
+    bool reads_ahead;        /* of an iterator for asyncio: a page may have several entries */
     unsigned pages;          /* of an iterator for asyncio: the index of its next page size */
 } handle;
 

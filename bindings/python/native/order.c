@@ -46,7 +46,7 @@ static bool snapshot_would_block(const session *s)
     kv_txn *txn = NULL;
     int err;
 
-    if (s->writes == 0)
+    if (s->writes == 0 || s->client) /* kv_txn_new() may wait for a client's first contact */
         return false;
     err = kv_txn_new(s->db, &txn);
     kv_txn_free(txn);
@@ -76,16 +76,18 @@ int order_snapshot(handle *space, PyObject **out)
     return *out ? 1 : -1;
 }
 
-/** Returns the handle of an iterator for (transaction, reverse). Its first request opens it. */
+/** Returns the handle of an iterator for (transaction, reverse, reads_ahead). Its first request
+ *  opens it. */
 PyObject *py_pages(PyObject *self, PyObject *args)
 {
     handle *h, *view;
-    int reverse;
+    int reverse, reads_ahead;
 
-    if (!PyArg_ParseTuple(args, "O&p", to_view, &view, &reverse) ||
+    if (!PyArg_ParseTuple(args, "O&pp", to_view, &view, &reverse, &reads_ahead) ||
         (view && !handle_is_usable(view, KIND_TXN)) || !(h = handle_new((handle *)self, KIND_ITER)))
         return NULL;
     h->reverse = reverse;
+    h->reads_ahead = reads_ahead;
     h->txn = (handle *)Py_XNewRef((PyObject *)view);
     return (PyObject *)h;
 }

@@ -277,9 +277,7 @@ static bool parse(const handle *h, PyObject *const *args, Py_ssize_t count, requ
     } else if (h->kind == KIND_ITER) {
         q->call = h->reverse ? KV_REQUEST_PREV : KV_REQUEST_NEXT;
         q->iter = h->object;
-        /* In a transaction, entries that are fetched early would miss its later writes, and would
-           count as read. */
-        q->limit = h->txn ? 1 : PAGE_ENTRIES[h->pages];
+        q->limit = h->reads_ahead ? PAGE_ENTRIES[h->pages] : 1;
     } else if (to_settings(args, count, true, &r->settings)) {
         q->call = h->kind == KIND_BATCH ? KV_REQUEST_BATCH : KV_REQUEST_COMMIT;
         q->batch = h->kind == KIND_BATCH ? h->object : NULL;

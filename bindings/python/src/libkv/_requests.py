@@ -41,6 +41,11 @@ async def patiently(
                 raise
 
 
+def _is_serializable(store: Handle) -> bool:
+    """For a node or a client. A client waits for its first contact, or raises UnavailableError."""
+    return _supports(lambda: store.transaction().close())
+
+
 def _supports(call: Callable[[], object]) -> bool:
     try:
         call()
@@ -52,7 +57,7 @@ def _supports(call: Callable[[], object]) -> bool:
 class Requests:
     """The requests of a store. native/submit.c moves them, and sets their futures."""
 
-    def __init__(self, blocking: _blocking.Store) -> None:
+    def __init__(self, blocking: _blocking.Store, knows_mode: bool) -> None:
         self._store = store = blocking._handle
         self._close = blocking.close
         self._pid = os.getpid()
@@ -62,12 +67,19 @@ class Requests:
         self.admissions = Admission(), Admission()  # of transactions, and of nested ones
         self.repeats = Repeats()
         self.in_cluster = _supports(blocking.cluster.members)
-        # There, taking a snapshot would block the loop until the network has answered.
-        self.serializable = self.in_cluster and _supports(lambda: store.transaction().close())
+        # There, taking a snapshot would block the loop until the network has answered. None: the
+        # store is a client that has not reached its cluster yet.
+        self.serializable = self.in_cluster and _is_serializable(store) if knows_mode else None
         self._reads_left = _READS_PER_TURN
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
+
+    async def learn_mode(self) -> bool:
+        """Returns `serializable`. It suspends the task only if that is not known yet."""
+        if self.serializable is None:
+            self.serializable = await self.read_in_thread(lambda: _is_serializable(self._store))
+        return self.serializable
 
     def _collect(self) -> None:
         if self._store.collect(self._waiting, self._running):
