@@ -1,4 +1,5 @@
-/* Batches, iterators and snapshots. No call of JavaScript waits for the disk or the network. */
+/* Batches, iterators, snapshots, transactions and watches. No call of JavaScript waits for the disk
+   or the network. */
 #include "addon.h"
 
 #include <stdlib.h>
@@ -8,19 +9,18 @@ static void release(const object *o)
     kv_batch_free(o->batch);
     kv_iter_close(o->iter);
     kv_snapshot_free(o->snapshot);
+    kv_txn_free(o->txn);
+    kv_watch_close(o->watch);
 }
 
-/* Hands over what a call has made, or throws the call's error. */
-static napi_value adopt(napi_env env, store *s, int err, const object *made)
+napi_value addon_adopt(napi_env env, store *s, const object *made)
 {
     napi_value handle = NULL;
-    object *o;
+    object *o = malloc(sizeof *o);
 
-    if (err != KV_OK)
-        return addon_throw(env, err);
-    if (!(o = malloc(sizeof *o))) {
+    if (!o) {
         release(made);
-        return addon_throw(env, kv_fail(KV_ENOMEM, "no memory for an object"));
+        return NULL;
     }
     *o = *made;
     o->link = &s->objects;
@@ -29,6 +29,16 @@ static napi_value adopt(napi_env env, store *s, int err, const object *made)
     s->objects = o;
     napi_create_external(env, o, NULL, NULL, &handle);
     return handle;
+}
+
+/* Hands over what a call has made, or throws the call's error. */
+static napi_value adopt(napi_env env, store *s, int err, const object *made)
+{
+    if (err != KV_OK)
+        return addon_throw(env, err);
+    napi_value handle = addon_adopt(env, s, made);
+
+    return handle ? handle : addon_throw(env, kv_fail(KV_ENOMEM, "no memory for an object"));
 }
 
 void addon_free_objects(store *s)
@@ -86,7 +96,7 @@ static size_t longest_bound(const kv_range *range)
     return len > range->prefix.len ? len : range->prefix.len;
 }
 
-/* iterator(store, range, snapshot) */
+/* iterator(store, range, view). The view is a snapshot, a transaction or undefined. */
 napi_value addon_iterator(napi_env env, napi_callback_info info)
 {
     napi_value args[3];
@@ -98,6 +108,7 @@ napi_value addon_iterator(napi_env env, napi_callback_info info)
     const object *view = addon_pointer(env, args[2]);
 
     range.snapshot = view ? view->snapshot : NULL;
+    range.txn = view ? view->txn : NULL;
     int err = kv_iter_open(s->space, &range, &made.iter);
 
     return err == KV_OK ? adopt(env, s, err, &made)
@@ -162,4 +173,40 @@ napi_value addon_batch_clear(napi_env env, napi_callback_info info)
     kv_range range = range_of(env, args[1]);
 
     return addon_throw_for_key(env, kv_batch_delete_range(o->batch, &range), longest_bound(&range));
+}
+
+/* transaction(store) */
+napi_value addon_transaction(napi_env env, napi_callback_info info)
+{
+    napi_value handle = NULL;
+    object made = {0};
+
+    addon_arguments(env, info, 1, &handle);
+    store *s = addon_pointer(env, handle);
+
+    return adopt(env, s, kv_txn_new(s->space, &made.txn), &made);
+}
+
+/* watch(store, { key, isPrefix, changesOnly, memory }). In a cluster, it returns a promise. */
+napi_value addon_watch(napi_env env, napi_callback_info info)
+{
+    kv_watch_options options = KV_WATCH_OPTIONS_INIT;
+    napi_value args[2];
+    object made = {0};
+
+    addon_arguments(env, info, 2, args);
+    store *s = addon_pointer(env, args[0]);
+
+    options.key = addon_buffer(env, addon_field(env, args[1], "key"));
+    options.memory = (size_t)addon_number(env, addon_field(env, args[1], "memory"));
+    if (addon_flag(env, addon_field(env, args[1], "isPrefix")))
+        options.flags |= KV_WATCH_PREFIX;
+    if (addon_flag(env, addon_field(env, args[1], "changesOnly")))
+        options.flags |= KV_WATCH_CHANGES;
+    if (s->options.store.mode != KV_STEPPED)
+        return addon_open_watch_in_pool(s, &options);
+    int err = kv_watch_open(s->space, &options, &made.watch);
+
+    return err == KV_OK ? adopt(env, s, err, &made)
+                        : addon_throw_for_key(env, err, options.key.len);
 }

@@ -112,8 +112,9 @@ void addon_read_options(napi_env env, napi_value from, open_options *out)
     *out = (open_options){.store = KV_OPTIONS_INIT, .policy = KV_POLICY_INIT, .tls = KV_TLS_INIT};
     out->path = buffer(env, from, "location").data;
     out->keyspace = buffer(env, from, "keyspace").data;
-    o->flags |= flag(env, from, "mustExist") ? KV_MUST_EXIST : 0;
-    o->flags |= flag(env, from, "mustCreate") ? KV_MUST_CREATE : 0;
+    *(out->path ? &o->flags : &out->keyspace_flags) =
+        (flag(env, from, "mustExist") ? KV_MUST_EXIST : 0) |
+        (flag(env, from, "mustCreate") ? KV_MUST_CREATE : 0);
     o->flags |= flag(env, from, "readOnly") ? KV_READ_ONLY : 0;
     o->flags |= flag(env, from, "encryptExisting") ? KV_ENCRYPT_EXISTING : 0;
     o->flags |= flag(env, from, "tableFormat1") ? KV_TABLE_FORMAT_1 : 0;

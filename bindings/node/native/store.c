@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define ATTACH_INTERVAL_MS 20
 
@@ -25,24 +26,14 @@ static int close_locked(store *s)
 {
     int err;
 
+    kv_watch_close(s->opened_watch);
+    s->opened_watch = NULL;
     addon_free_objects(s);
     if (s->space != s->db)
         kv_close(s->space);
     err = kv_close(s->db);
     s->db = s->space = NULL;
     return err;
-}
-
-static int choose_keyspace(store *s)
-{
-    const open_options *o = &s->options;
-
-    if (o->keyspace)
-        return kv_space(s->db, o->keyspace, o->has_policy ? &o->policy : NULL, &s->space);
-    if (o->policy_conflict[0])
-        return kv_fail(KV_ECONFLICT, o->policy_conflict);
-    s->space = s->db;
-    return KV_OK;
 }
 
 /* Completes the open if the store knows its cluster. Nothing can interrupt a blocking call, and a
@@ -56,7 +47,7 @@ static int attach_locked(store *s)
 
     if (err == KV_EUNAVAILABLE && uv_hrtime() < s->deadline_ns)
         return KV_OK;
-    return err != KV_OK ? err : choose_keyspace(s);
+    return err != KV_OK ? err : addon_choose_keyspace(s);
 }
 
 static int open_locked(store *s)
@@ -70,7 +61,7 @@ static int open_locked(store *s)
     s->deadline_ns = uv_hrtime() + timeout_ms * NS_PER_MS;
     if (err != KV_OK)
         return err;
-    return o->awaits_cluster ? attach_locked(s) : choose_keyspace(s);
+    return o->awaits_cluster ? attach_locked(s) : addon_choose_keyspace(s);
 }
 
 static void open_in_pool(napi_env env, void *data)
@@ -136,7 +127,7 @@ static void adopt_handle(store *s, uv_handle_t *handle)
 static void close_handles(store *s)
 {
     uv_handle_t *all[] = {(uv_handle_t *)&s->poll, (uv_handle_t *)&s->timer,
-                          (uv_handle_t *)&s->idle};
+                          (uv_handle_t *)&s->idle, (uv_handle_t *)&s->tick};
 
     for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
         if (all[i]->data && !uv_is_closing(all[i]))
@@ -167,14 +158,14 @@ static void register_exit_handler(void)
     atexit(on_process_exit);
 }
 
-static void call_on_ready(store *s)
+static void call_host(store *s, const char *function)
 {
     napi_handle_scope scope = NULL;
     napi_value host = NULL, exception = NULL;
 
     napi_open_handle_scope(s->env, &scope);
     napi_get_reference_value(s->env, s->host, &host);
-    if (napi_make_callback(s->env, s->context, host, addon_field(s->env, host, "onReady"), 0, NULL,
+    if (napi_make_callback(s->env, s->context, host, addon_field(s->env, host, function), 0, NULL,
                            NULL) == napi_pending_exception &&
         napi_get_and_clear_last_exception(s->env, &exception) == napi_ok)
         napi_fatal_exception(s->env, exception);
@@ -185,18 +176,18 @@ static void on_readable(uv_poll_t *poll, int status, int events)
 {
     (void)status;
     (void)events;
-    call_on_ready(poll->data);
+    call_host(poll->data, "onReady");
 }
 
 static void on_step_due(uv_timer_t *timer)
 {
-    call_on_ready(timer->data);
+    call_host(timer->data, "onReady");
 }
 
 static void on_idle(uv_idle_t *idle)
 {
     uv_idle_stop(idle);
-    call_on_ready(idle->data);
+    call_host(idle->data, "onReady");
 }
 
 void addon_schedule_step(store *s)
@@ -210,6 +201,24 @@ void addon_schedule_step(store *s)
         uv_timer_start(&s->timer, on_step_due, ((uint64_t)due_ns + NS_PER_MS - 1) / NS_PER_MS, 0);
     else
         uv_timer_stop(&s->timer);
+}
+
+static void on_tick(uv_timer_t *tick)
+{
+    call_host(tick->data, "onTick");
+}
+
+/* tick(store) */
+napi_value addon_tick(napi_env env, napi_callback_info info)
+{
+    napi_value handle = NULL;
+
+    addon_arguments(env, info, 1, &handle);
+    store *s = addon_pointer(env, handle);
+
+    uv_ref((uv_handle_t *)&s->tick);
+    uv_timer_start(&s->tick, on_tick, 1, 0);
+    return NULL;
 }
 
 static void start_polling(store *s)
@@ -226,7 +235,9 @@ static void start_polling(store *s)
     uv_poll_start(&s->poll, UV_READABLE, on_readable);
 }
 
-static void queue_work(store *s, napi_async_execute_callback run);
+static void queue_work(store *s, napi_async_execute_callback run,
+                       napi_async_complete_callback done);
+static void on_work_done(napi_env env, napi_status status, void *data);
 
 static void on_attach_due(uv_timer_t *timer)
 {
@@ -235,8 +246,17 @@ static void on_attach_due(uv_timer_t *timer)
 
     uv_unref((uv_handle_t *)timer);
     napi_open_handle_scope(s->env, &scope);
-    queue_work(s, open_in_pool);
+    queue_work(s, open_in_pool, on_work_done);
     napi_close_handle_scope(s->env, scope);
+}
+
+static void settle(store *s, napi_value result)
+{
+    if (s->err == KV_OK)
+        napi_resolve_deferred(s->env, s->promise, result);
+    else
+        napi_reject_deferred(s->env, s->promise, addon_error(s->env, s->err, s->detail, NULL));
+    free_if_unused(s);
 }
 
 /* Settles the promise of addon_open() or addon_close(), unless the open waits for its cluster. */
@@ -261,11 +281,7 @@ static void on_work_done(napi_env env, napi_status status, void *data)
         napi_get_undefined(env, &handle);
         close_handles(s);
     }
-    if (s->err == KV_OK)
-        napi_resolve_deferred(env, s->promise, handle);
-    else
-        napi_reject_deferred(env, s->promise, addon_error(env, s->err, s->detail, NULL));
-    free_if_unused(s);
+    settle(s, handle);
 }
 
 static napi_value resource_name(napi_env env)
@@ -276,20 +292,61 @@ static napi_value resource_name(napi_env env)
     return name;
 }
 
-static void queue_work(store *s, napi_async_execute_callback run)
+static void queue_work(store *s, napi_async_execute_callback run, napi_async_complete_callback done)
 {
-    if (napi_create_async_work(s->env, NULL, resource_name(s->env), run, on_work_done, s,
-                               &s->work) == napi_ok)
+    if (napi_create_async_work(s->env, NULL, resource_name(s->env), run, done, s, &s->work) ==
+        napi_ok)
         napi_queue_async_work(s->env, s->work);
 }
 
-static napi_value start_work(store *s, napi_async_execute_callback run)
+static napi_value start_work(store *s, napi_async_execute_callback run,
+                             napi_async_complete_callback done)
 {
     napi_value promise = NULL;
 
     if (napi_create_promise(s->env, &s->promise, &promise) == napi_ok)
-        queue_work(s, run);
+        queue_work(s, run, done);
     return promise;
+}
+
+static void watch_in_pool(napi_env env, void *data)
+{
+    store *s = data;
+
+    (void)env;
+    pthread_mutex_lock(&s->lock);
+    if (!s->ending)
+        set_outcome(s, kv_watch_open(s->space, &s->watch_options, &s->opened_watch));
+    pthread_mutex_unlock(&s->lock);
+}
+
+static void on_watch_opened(napi_env env, napi_status status, void *data)
+{
+    store *s = data;
+    napi_value handle = NULL;
+
+    (void)status;
+    napi_delete_async_work(env, s->work);
+    s->work = NULL;
+    free(s->watch_key);
+    if (s->ending)
+        set_outcome(s, kv_fail(KV_ECANCELED, "the store is closed"));
+    else if (s->err == KV_OK &&
+             !(handle = addon_adopt(env, s, &(object){.watch = s->opened_watch})))
+        set_outcome(s, kv_fail(KV_ENOMEM, "no memory for a watch"));
+    s->opened_watch = NULL;
+    settle(s, handle);
+}
+
+napi_value addon_open_watch_in_pool(store *s, const kv_watch_options *options)
+{
+    if (!(s->watch_key = malloc(options->key.len + 1)))
+        return addon_throw(s->env, kv_fail(KV_ENOMEM, "no memory for a watch"));
+    if (options->key.len > 0)
+        memcpy(s->watch_key, options->key.data, options->key.len);
+    s->watch_options = *options;
+    s->watch_options.key.data = s->watch_key;
+    return start_work(s, watch_in_pool, on_watch_opened);
 }
 
 /* open(host) */
@@ -316,10 +373,12 @@ napi_value addon_open(napi_env env, napi_callback_info info)
     adopt_handle(s, (uv_handle_t *)&s->timer);
     uv_idle_init(loop, &s->idle);
     adopt_handle(s, (uv_handle_t *)&s->idle);
+    uv_timer_init(loop, &s->tick);
+    adopt_handle(s, (uv_handle_t *)&s->tick);
     napi_create_reference(env, host, 1, &s->host);
     napi_async_init(env, host, resource_name(env), &s->context);
     napi_add_async_cleanup_hook(env, on_environment_end, s, &s->hook);
-    return start_work(s, open_in_pool);
+    return start_work(s, open_in_pool, on_work_done);
 }
 
 /* close(store) */
@@ -331,5 +390,5 @@ napi_value addon_close(napi_env env, napi_callback_info info)
     store *s = addon_pointer(env, handle);
 
     close_handles(s);
-    return start_work(s, close_in_pool);
+    return start_work(s, close_in_pool, on_work_done);
 }

@@ -73,6 +73,20 @@ napi_value addon_copy(napi_env env, const void *data, size_t len)
     return buffer;
 }
 
+napi_value addon_copy_values(napi_env env, const kv_result *result)
+{
+    napi_value array = NULL;
+
+    napi_create_array(env, &array);
+    for (uint32_t i = 0; i < result->count; i++) {
+        napi_value copy = addon_copy(env, result->values[i].data, result->values[i].len);
+
+        if (napi_set_element(env, array, i, copy) != napi_ok)
+            return NULL;
+    }
+    return array;
+}
+
 int addon_bytes_init(bytes *b, napi_env env, napi_value value)
 {
     size_t len = 0;
@@ -140,11 +154,7 @@ static void add_result(napi_env env, napi_value error, int err, const kv_result 
         napi_create_uint32(env, result->acks, &value);
         napi_set_named_property(env, error, "acks", value);
     } else if (err == KV_ESIBLINGS) {
-        napi_create_array(env, &value);
-        for (uint32_t i = 0; i < result->count; i++)
-            napi_set_element(env, value, i,
-                             addon_copy(env, result->values[i].data, result->values[i].len));
-        napi_set_named_property(env, error, "siblings", value);
+        napi_set_named_property(env, error, "siblings", addon_copy_values(env, result));
         napi_set_named_property(env, error, "context",
                                 addon_copy(env, result->context.data, result->context.len));
     }
@@ -197,6 +207,7 @@ NAPI_MODULE_INIT()
         {.utf8name = "submit", .method = addon_submit},
         {.utf8name = "step", .method = addon_step},
         {.utf8name = "wait", .method = addon_wait},
+        {.utf8name = "tick", .method = addon_tick},
         {.utf8name = "getSync", .method = addon_get_sync},
         {.utf8name = "getNow", .method = addon_get_now},
         {.utf8name = "snapshot", .method = addon_snapshot},
@@ -205,6 +216,8 @@ NAPI_MODULE_INIT()
         {.utf8name = "batch", .method = addon_batch},
         {.utf8name = "batchAdd", .method = addon_batch_add},
         {.utf8name = "batchClear", .method = addon_batch_clear},
+        {.utf8name = "transaction", .method = addon_transaction},
+        {.utf8name = "watch", .method = addon_watch},
         {.utf8name = "free", .method = addon_free},
     };
 

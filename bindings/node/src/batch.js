@@ -5,13 +5,17 @@ const { AbstractChainedBatch } = require("abstract-level");
 const { checkData } = require("./keys");
 const { Call, Form, addon, errorWith } = require("./native");
 const { ttlOf, writeSettings } = require("./options");
-const { Request } = require("./store");
+const { Request } = require("./request");
 
 /** @typedef {import("./types").CallOptions} CallOptions */
 /** @typedef {import("./types").Data} Data */
 
 /** @param {CallOptions} options */
-function refuseContext({ context }) {
+function refuseContext({ context, kvCondition }) {
+    if (kvCondition) {
+        throw errorWith("LEVEL_NOT_SUPPORTED", "A prewrite hook makes a batch of each write, " +
+            "and a batch cannot have a condition: use a transaction");
+    }
     if (context !== undefined) {
         throw errorWith("LEVEL_NOT_SUPPORTED", "A write in a batch cannot have a context");
     }

@@ -6,8 +6,8 @@
 const { Call, Form, addon } = require("./native");
 const { writeSettings } = require("./options");
 const { PageReader } = require("./page");
+const { Request } = require("./request");
 const { Snapshot } = require("./snapshot");
-const { Request } = require("./store");
 
 const CLEAR_PAGE = 1000; // keys
 

@@ -7,12 +7,17 @@ const fs = require("node:fs/promises");
 const path = require("node:path");
 const { Batch, ChainedBatch } = require("./batch");
 const { clearEach } = require("./clear");
+const { ADDITIONAL_METHODS, coordinating } = require("./coordination");
 const { EntryIterator, KeyIterator, ValueIterator } = require("./iterator");
 const { Keys, checkData } = require("./keys");
+const { stores } = require("./levels");
 const { Call, Form, addon, errorWith } = require("./native");
-const { clusterSettings, openSettings, splitOptions, tagOf, writeSettings } = require("./options");
+const {
+    clusterSettings, conditionSettings, openSettings, splitOptions, tagOf, writeSettings,
+} = require("./options");
+const { Request } = require("./request");
 const { Snapshot } = require("./snapshot");
-const { Request, Store } = require("./store");
+const { Store } = require("./store");
 
 /** @typedef {import("./types").CallOptions} CallOptions */
 /** @typedef {import("./types").Data} Data */
@@ -21,8 +26,7 @@ const { Request, Store } = require("./store");
 /** @param {CallOptions} options */
 const formOf = (options) => options.valueEncoding === "utf8" ? Form.TEXT : Form.BUFFER;
 
-/** @extends {AbstractLevel<Data, string, string>} */
-class KvLevel extends AbstractLevel {
+class KvLevel extends coordinating(AbstractLevel) {
     #location;
     #options;
     #store;
@@ -40,9 +44,8 @@ class KvLevel extends AbstractLevel {
         super({
             encodings: { buffer: true, utf8: true },
             has: true,
-            // @ts-expect-error: the types of level-supports lack this feature.
             getSync: true,
-            additionalMethods: { touch: true },
+            additionalMethods: ADDITIONAL_METHODS,
             createIfMissing: tag === undefined,
             errorIfExists: tag === undefined,
             implicitSnapshots: tag === undefined,
@@ -51,30 +54,11 @@ class KvLevel extends AbstractLevel {
         this.#location = location;
         this.#options = own;
         this.#store = new Store(new Keys(tag), !!cluster);
+        stores.set(this, this.#store);
     }
 
     get location() {
         return this.#location;
-    }
-
-    /**
-     * @param {unknown} key @param {number} ttl
-     * @param {import("..").TouchOptions<unknown>} [options] @returns {Promise<boolean>}
-     */
-    async touch(key, ttl, options) {
-        if (this.status === "opening") {
-            return this.deferAsync(() => this.touch(key, ttl, options));
-        }
-        if (this.status !== "open") {
-            throw errorWith("LEVEL_DATABASE_NOT_OPEN", "Database is not open");
-        }
-        if (key === undefined || key === null) {
-            throw errorWith("LEVEL_INVALID_KEY", "Key cannot be null or undefined");
-        }
-        // A missing ttl must be refused, because the default would remove the expiry.
-        const settings = writeSettings({ sync: options?.sync, ttl: ttl ?? NaN });
-        const encoding = this.keyEncoding(/** @type {any} */ (options?.keyEncoding));
-        return this.#write(Call.TOUCH, checkData(encoding.encode(key)), undefined, settings);
     }
 
     /** @param {import("..").DatabaseOptions} given */
@@ -139,16 +123,23 @@ class KvLevel extends AbstractLevel {
 
     /** @param {Data} key @param {Data} value @param {CallOptions} options */
     _put(key, value, options) {
-        return this.#write(Call.PUT, key, checkData(value), writeSettings(options));
+        return this.#write(Call.PUT, key, checkData(value), options);
     }
 
     /** @param {Data} key @param {CallOptions} options */
-    _del(key, { sync, context }) {
-        return this.#write(Call.DELETE, key, undefined, writeSettings({ sync, context }));
+    _del(key, { sync, context, kvCondition, kvTransaction }) {
+        return this.#write(Call.DELETE, key, undefined,
+            { sync, context, kvCondition, kvTransaction });
     }
 
     /** @param {import("./types").Operation[]} operations @param {CallOptions} options */
     _batch(operations, options) {
+        const { kvTransaction } = options;
+        if (kvTransaction) {
+            return Promise.all(operations.map(async ({ type, key, value, ttl, context }) =>
+                type === "put" ? this._put(key, checkData(value), { ttl, context, kvTransaction })
+                    : this._del(key, { context, kvTransaction })));
+        }
         return this.#commit(options, (batch) => {
             for (const operation of operations) {
                 batch.add(operation.type === "put", operation.key, operation.value, operation);
@@ -195,8 +186,8 @@ class KvLevel extends AbstractLevel {
         if (options.snapshot) {
             return this.#readMany([key], form, options).then((results) => results[0]);
         }
-        return new Promise((resolve, reject) => this.#store.submit(
-            new Request(Call.GET, form, this.#store.keys.stored(key), undefined, resolve, reject)));
+        return this.#store.request(Call.GET, form, key, undefined, undefined,
+            options.kvTransaction);
     }
 
     /** @param {Data[]} keys @param {number} form @param {CallOptions} options */
@@ -205,7 +196,7 @@ class KvLevel extends AbstractLevel {
         // has() and hasMany() of abstract-level release the snapshot before they have completed.
         snapshot?.ref();
         try {
-            return await this.#getEach(form, keys, snapshot);
+            return await this.#getEach(form, keys, snapshot, options.kvTransaction);
         } finally {
             snapshot?.unref();
         }
@@ -214,9 +205,10 @@ class KvLevel extends AbstractLevel {
     /**
      * Settles only after all requests, because they use the snapshot.
      * @param {number} form @param {Data[]} keys at least one
-     * @param {Snapshot | undefined} snapshot @returns {Promise<unknown[]>}
+     * @param {Snapshot | undefined} snapshot
+     * @param {import("./scope").Scope | undefined} scope @returns {Promise<unknown[]>}
      */
-    #getEach(form, keys, snapshot) {
+    #getEach(form, keys, snapshot, scope) {
         const stored = keys.map((key) => this.#store.keys.stored(key));
         const results = new Array(keys.length);
         let left = keys.length;
@@ -230,22 +222,24 @@ class KvLevel extends AbstractLevel {
                 failure ??= Object.assign(/** @type {Error} */ (error), { index });
                 end(undefined);
             });
-            request.snapshot = snapshot;
-            this.#store.submit(request);
+            request.view = snapshot;
+            (scope ?? this.#store).submit(request);
         }));
     }
 
     /**
      * @param {number} call @param {Data} key @param {Data | undefined} value
-     * @param {import("./types").WriteSettings | undefined} settings
+     * @param {CallOptions} options
      */
-    #write(call, key, value, settings) {
-        return new Promise((resolve, reject) => {
-            const stored = this.#store.keys.stored(key);
-            const form = call === Call.TOUCH ? Form.PRESENCE : Form.NOTHING;
-            const request = new Request(call, form, stored, value, resolve, reject);
-            request.settings = settings;
-            this.#store.submit(request);
+    #write(call, key, value, options) {
+        const store = this.#store;
+        const { kvCondition: conditional, kvTransaction: scope } = options;
+        if (!conditional) {
+            return store.request(call, Form.NOTHING, key, value, writeSettings(options), scope);
+        }
+        const settings = conditionSettings(conditional.condition, options, store.keys.hasTag);
+        return store.request(call, Form.CONTEXT, key, value, settings, scope).then((context) => {
+            conditional.context = context;
         });
     }
 

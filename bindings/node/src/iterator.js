@@ -6,8 +6,8 @@ const { AbstractIterator, AbstractKeyIterator, AbstractValueIterator } = require
 const { inRange, readData, successor } = require("./keys");
 const { Call, Form, addon, errorWith } = require("./native");
 const { PageReader } = require("./page");
+const { Request, Turn } = require("./request");
 const { Snapshot } = require("./snapshot");
-const { Request, Turn } = require("./store");
 
 /** @typedef {import("./store").Store} Store */
 /** @typedef {import("./types").Data} Data */
@@ -41,14 +41,16 @@ class Cursor {
         this.#part = part;
         const range = this.#range = store.keys.range(options);
         const snapshot = Snapshot.of(store, options);
-        const opening = new Promise((resolve) => store.inTurn(new Turn(() => {
+        const scope = options.kvTransaction;
+        const opening = new Promise((resolve) => (scope ?? store).inTurn(new Turn(() => {
             try {
-                this.#handle = addon.iterator(store.handle, range, snapshot?.handle);
+                this.#handle = addon.iterator(store.handle, range, (scope ?? snapshot)?.handle);
             } catch (error) {
                 this.#openError = error;
+                scope?.noteFailure(error);
             }
             resolve(undefined);
-        }, { range })));
+        }, scope ? {} : { range })));
         // Level reports a closed snapshot at the first read.
         if (this.#openError && !snapshot) {
             throw this.#openError;
@@ -140,15 +142,21 @@ class Cursor {
         if (!handle) {
             throw this.#openError;
         }
-        if (this.#target) {
-            addon.seek(handle, this.#target);
-            this.#target = undefined;
+        const { reverse, limit, kvTransaction: scope } = this.#options;
+        const target = this.#target;
+        if (target && scope) {
+            await scope.whenIdle(() => addon.seek(handle, target));
+        } else if (target) {
+            addon.seek(handle, target);
         }
-        const { reverse, limit } = this.#options;
-        const size = Math.min(Math.max(wanted, this.#pageSize), limit > 0 ? limit : PAGE_MAX);
+        this.#target = undefined;
+        // In a transaction, an entry that is fetched ahead would count as read, and would not show
+        // a later write.
+        const size = Math.min(scope ? wanted : Math.max(wanted, this.#pageSize),
+            limit > 0 ? limit : PAGE_MAX);
         this.#pageSize = Math.min(4 * size, PAGE_MAX);
         this.#page.load(await new Promise((resolve, reject) =>
-            this.#store.submit(new Request(reverse ? Call.PREV : Call.NEXT,
+            (scope ?? this.#store).submit(new Request(reverse ? Call.PREV : Call.NEXT,
                 this.#wantsValues ? Form.ENTRIES : Form.KEYS, handle, size, resolve, reject))));
     }
 

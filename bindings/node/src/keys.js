@@ -39,6 +39,10 @@ class Keys {
         this.#prefix = Buffer.from(this.#text);
     }
 
+    get hasTag() {
+        return this.#text !== "";
+    }
+
     /** @param {Data} key @returns {Data} */
     stored(key) {
         if (typeof key === "string" && (this.#text !== "" || key.charCodeAt(0) > 0)) {
@@ -54,6 +58,15 @@ class Keys {
             return Buffer.concat([this.#prefix, bytes]);
         }
         return onlyZeros(bytes, 0, bytes.length) ? successor(bytes) : bytes;
+    }
+
+    /**
+     * Returns the start of the stored keys for a prefix. If that has only zero bytes, the stored
+     * key of the next shorter one begins with it, too.
+     * @param {Buffer} prefix
+     */
+    storedPrefix(prefix) {
+        return Buffer.concat([this.#prefix, prefix]);
     }
 
     /**

@@ -2,7 +2,7 @@
 "use strict";
 
 const { isUint8Array } = require("node:util").types;
-const { errorWith } = require("./native");
+const { Condition, Flag, errorWith } = require("./native");
 
 /** @typedef {(value: unknown, name: string) => unknown} Convert */
 
@@ -80,6 +80,17 @@ const CLUSTER = {
         ? value : refuse(name, "a string that is not empty, and has no braces"),
 };
 
+/** @type {Convert} */
+const abortSignal = (value, name) =>
+    value instanceof AbortSignal ? value : refuse(name, "an AbortSignal");
+
+/** @type {Record<string, Convert>} */
+const TRANSACT = { sync: flag, attempts: count(Number.MAX_SAFE_INTEGER, { Infinity }),
+    signal: abortSignal };
+
+/** @type {Record<string, Convert>} */
+const WATCH = { changesOnly: flag, memory: size, signal: abortSignal };
+
 /**
  * Level passes any option on, so an unknown name is an error only inside a group.
  * @param {unknown} options @param {Record<string, Convert>} table @param {string} [group]
@@ -120,9 +131,6 @@ function tagOf({ cluster, policy }) {
     const settings = clusterSettings(cluster);
     if (!settings || policy?.serializable !== true) {
         return settings && String(settings.tag ?? DEFAULT_TAG);
-    }
-    if (!settings.listen) {
-        refuse("cluster.listen", "given, because only nodes serve a serializable cluster");
     }
     if (settings.tag !== undefined) {
         refuse("cluster.tag", "left out in a serializable cluster: use 'keyspace', or a sublevel");
@@ -173,11 +181,48 @@ function writeSettings({ sync, overwrite, ttl, context }) {
     }
     return {
         sync: sync === undefined ? undefined : Boolean(sync),
-        overwrite: Boolean(overwrite),
+        flags: overwrite ? Flag.OVERWRITE : 0,
+        condition: Condition.ALWAYS,
         ttl: ttlOf(ttl),
         context: context === undefined ? undefined : isUint8Array(context)
-            ? Buffer.from(context) : refuse("context", "the context of an error"),
+            ? Buffer.from(context) : refuse("context", "a context from read() or from an error"),
     };
 }
 
-module.exports = { clusterSettings, openSettings, splitOptions, tagOf, ttlOf, writeSettings };
+/**
+ * A missing or empty context must be refused, or a lock that was lost could be renewed or released.
+ * @param {unknown} condition @param {import("./types").CallOptions} options
+ * @param {boolean} isSharded @returns {import("./types").WriteSettings}
+ */
+function conditionSettings(condition, { sync, ttl, context }, isSharded) {
+    const isContext = isUint8Array(condition) && condition.length > 0;
+    if (!isContext && condition !== "absent" && condition !== "present") {
+        throw new TypeError("The condition must be 'absent', 'present' or a context");
+    }
+    if (context !== undefined) {
+        refuse("context", "left out: give the context as the condition");
+    }
+    return {
+        sync: sync === undefined ? undefined : Boolean(sync),
+        // A keyspace with siblings would accept any context as a success, but refuses this flag.
+        flags: isContext && isSharded ? Flag.RETURN_CURRENT : 0,
+        condition: isContext ? Condition.ALWAYS
+            : condition === "absent" ? Condition.IF_ABSENT : Condition.IF_PRESENT,
+        ttl: ttlOf(ttl),
+        context: isContext ? Buffer.from(condition) : undefined,
+    };
+}
+
+/** @param {unknown} options @returns {import("..").TransactOptions} */
+const transactSettings = (options) => convert(options, TRANSACT);
+
+/**
+ * @param {unknown} options
+ * @returns {{ changesOnly?: boolean, memory?: number, signal?: AbortSignal }}
+ */
+const watchSettings = (options) => convert(options, WATCH);
+
+module.exports = {
+    clusterSettings, conditionSettings, openSettings, splitOptions, tagOf, transactSettings, ttlOf,
+    watchSettings, writeSettings,
+};

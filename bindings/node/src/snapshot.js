@@ -3,7 +3,7 @@
 
 const { AbstractSnapshot } = require("abstract-level");
 const { addon } = require("./native");
-const { Turn } = require("./store");
+const { Turn } = require("./request");
 
 /** @typedef {import("./store").Store} Store */
 
@@ -27,9 +27,12 @@ class Snapshot extends AbstractSnapshot {
      * Returns the snapshot of a call. That of another store would be a pointer to foreign memory.
      * @param {Store} store @param {import("./types").CallOptions} options
      */
-    static of(store, { snapshot }) {
+    static of(store, { snapshot, kvTransaction }) {
         if (snapshot === undefined || snapshot === null) {
             return undefined;
+        }
+        if (kvTransaction) {
+            throw new TypeError("A transaction reads its own snapshot, and takes no other");
         }
         if (!(snapshot instanceof Snapshot) || snapshot.#store !== store) {
             throw new TypeError("The snapshot is not one of this database");

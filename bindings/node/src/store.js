@@ -4,120 +4,27 @@
 // over in order: no call overtakes one that waits here, for example under backpressure.
 "use strict";
 
-const { inRange, overlap } = require("./keys");
-const { Call, addon, errorWith } = require("./native");
+const { Admission } = require("./admission");
+const { inRange } = require("./keys");
+const { Call, Form, addon, errorWith } = require("./native");
+const { Pauses } = require("./pauses");
+const { Queue, Request, Turn } = require("./request");
 
 /** @typedef {import("./types").Data} Data */
 /** @typedef {import("./types").Handle} Handle */
 /** @typedef {import("./types").Range} Range */
-/** @typedef {Request | Turn} Item */
+/** @typedef {import("./request").Item} Item */
 
 // More requests would only wait in the cluster's queues, where their timeouts run.
 const CLUSTER_PENDING_MAX = 256;
-const WAITING_OVERHEAD = 256; // about the bytes of a request and its promises
 // After this many gets from memory, the event loop must take a turn, so that timers and sockets are
 // served. That is about a millisecond. A get counts once more for each GET_BYTES of its value.
 const GETS_PER_TURN = 1000;
 const GET_BYTES = 8192;
 
-class Request {
-    /** @type {import("./types").WriteSettings | undefined} */ settings = undefined;
-    /** @type {{ handle: Handle } | undefined} */ snapshot = undefined;
-    /** @type {Item | undefined} */ next = undefined;
-    bytes = 0;
-
-    /**
-     * @param {number} call @param {number} form @param {Data | Handle} subject
-     * @param {Data | number | undefined} argument
-     * @param {(result: any) => void} resolve @param {(error: unknown) => void} reject
-     */
-    constructor(call, form, subject, argument, resolve, reject) {
-        this.call = call;
-        this.form = form;
-        this.subject = subject;
-        this.argument = argument;
-        this.resolve = resolve;
-        this.reject = reject;
-    }
-
-    get writes() {
-        return this.call !== Call.GET && this.call !== Call.NEXT && this.call !== Call.PREV;
-    }
-
-    /** A batch may have any key. A page has had the turn of its iterator. @param {Range} range */
-    mayTouch(range) {
-        const { subject } = this;
-        return typeof subject === "string" || subject instanceof Buffer
-            ? inRange(range, Buffer.from(subject)) : this.call === Call.BATCH;
-    }
-
-    /** Copies the buffers, which the program may reuse, and counts the bytes. */
-    keep() {
-        for (const field of /** @type {const} */ (["subject", "argument"])) {
-            const data = this[field];
-            if (typeof data === "string" || ArrayBuffer.isView(data)) {
-                this[field] = typeof data === "string" ? data : Buffer.from(data);
-                this.bytes += Buffer.byteLength(data);
-            }
-        }
-        this.bytes += WAITING_OVERHEAD;
-    }
-}
-
-/** A function that runs after the earlier requests are submitted, and before the later ones. */
-class Turn {
-    /** @type {Item | undefined} */ next = undefined;
-    bytes = 0;
-
-    /**
-     * @param {() => void} run must not throw
-     * @param {{ range?: Range, writes?: boolean, afterWrites?: boolean }} kind
-     *     range: its keys, by default all; afterWrites: the earlier writes must have completed
-     */
-    constructor(run, { range, writes = false, afterWrites = false }) {
-        this.run = run;
-        this.range = range;
-        this.writes = writes;
-        this.afterWrites = afterWrites;
-    }
-
-    /** @param {Range} range */
-    mayTouch(range) {
-        return !this.range || overlap(this.range, range);
-    }
-}
-
-/** The requests and turns that wait, first in, first out. */
-class Queue {
-    /** @type {Item | undefined} */ first = undefined;
-    /** @type {Item | undefined} */ #last = undefined;
-    bytes = 0;
-    writes = 0;
-
-    /** @param {Item} item */
-    push(item) {
-        if (this.first && this.#last) {
-            this.#last.next = item;
-        } else {
-            this.first = item;
-        }
-        this.#last = item;
-        this.bytes += item.bytes;
-        this.writes += Number(item.writes);
-    }
-
-    /** Removes items until the function refuses one. @param {(item: Item) => boolean} start */
-    drain(start) {
-        for (let item; (item = this.first) && start(item); item.next = undefined) {
-            this.first = item.next;
-            this.bytes -= item.bytes;
-            this.writes -= Number(item.writes);
-        }
-        this.#last = this.first && this.#last;
-    }
-}
-
 class Store {
+    pauses = new Pauses(() => this.#handle);
+    admission = new Admission(this.pauses);
     /** @type {Handle | undefined} */ #handle;
     #waiting = new Queue();
     #clearing = new Queue(); // the requests of the running clear, which overtake the others
@@ -125,9 +32,13 @@ class Store {
     /** @type {(Request | undefined)[]} by id */ #pending = [];
     /** @type {number[]} */ #freeIds = [];
     #writes = 0;
+    #watching = 0; // the pending requests that wait for an event
+    /** @type {Promise<unknown>} */ #lastWatchOpened = Promise.resolve();
     #getsLeft = GETS_PER_TURN;
     /** @type {(() => void) | undefined} */ #onIdle;
     #maxQueueBytes = 0;
+    #checksMode = false; // the database has a tag, and its cluster has not answered yet
+    /** @type {Error | undefined} the outcome of all requests if the check has failed */ #wrongMode;
 
     /** @param {import("./keys").Keys} keys @param {boolean} inCluster */
     constructor(keys, inCluster) {
@@ -145,18 +56,24 @@ class Store {
     /** @param {object} options for the native module @param {number} maxQueueBytes */
     async open(options, maxQueueBytes) {
         this.#maxQueueBytes = maxQueueBytes;
-        this.#handle = await addon.open({ ...options, onReady: () => this.#step() });
+        this.#checksMode = this.keys.hasTag;
+        this.#wrongMode = undefined;
+        this.#handle = await addon.open({
+            ...options, onReady: () => this.#step(), onTick: () => this.pauses.tick(),
+        });
         this.#step();
     }
 
     /** Completes all requests first. The store is closed even after an error. */
     async close() {
+        await this.#lastWatchOpened;
         await new Promise((resolve) => {
             this.#onIdle = () => resolve(undefined);
             this.#advance();
         });
         const handle = this.#handle;
         this.#handle = this.#onIdle = undefined;
+        this.pauses.endAll();
         await (handle && addon.close(handle));
     }
 
@@ -180,6 +97,46 @@ class Store {
         } else {
             queue.push(request);
         }
+    }
+
+    /**
+     * Submits a request on a key.
+     * @param {number} call @param {number} form @param {Data} key a key of the database
+     * @param {Data | bigint | undefined} argument
+     * @param {import("./types").WriteSettings | undefined} settings
+     * @param {import("./scope").Scope | undefined} scope its transaction @returns {Promise<any>}
+     */
+    request(call, form, key, argument, settings, scope) {
+        return new Promise((resolve, reject) => {
+            const stored = this.keys.stored(key);
+            const request = new Request(call, form, stored, argument, resolve, reject);
+            request.settings = settings;
+            (scope ?? this).submit(request);
+        });
+    }
+
+    /**
+     * Opens watches one at a time, so that a slow cluster occupies one thread of libuv's pool.
+     * @param {import("./types").WatchSettings} settings @param {() => boolean} isWanted
+     * @param {(watch: Handle) => void} take gets the watch if it is still wanted
+     */
+    openWatch(settings, isWanted, take) {
+        const opened = this.#lastWatchOpened.then(async () => {
+            const watch = isWanted() ? await addon.watch(this.handle, settings) : undefined;
+            return watch && isWanted() ? take(watch) : this.free(watch);
+        });
+        this.#lastWatchOpened = opened.catch(() => undefined);
+        return opened;
+    }
+
+    /**
+     * Asks for the next event, and throws if that is refused. The request has no place in the order
+     * of the others, and counts towards no limit.
+     * @param {Handle} watch @param {(outcome: any) => void} end gets the event or an error
+     */
+    awaitEvent(watch, end) {
+        this.#handOver(new Request(Call.WATCH, Form.EVENT, watch, undefined, end, end));
+        this.#watching++;
     }
 
     /** @param {Turn} turn */
@@ -237,21 +194,26 @@ class Store {
             item.run();
             return true;
         }
-        if (this.inCluster && this.#pendingCount >= CLUSTER_PENDING_MAX) {
+        if (this.inCluster && this.#pendingCount - this.#watching >= CLUSTER_PENDING_MAX) {
             return false;
         }
-        const id = this.#freeIds.at(-1) ?? this.#pending.length;
         try {
-            if (item.call === Call.GET && this.#answerNow(item)) {
-                return true;
-            }
-            if (!addon.submit(this.handle, id, item.call, item.form, item.subject, item.argument,
-                item.settings ?? item.snapshot?.handle)) {
-                return false;
-            }
+            return item.isPlainGet && this.#answerNow(item) || this.#handOver(item);
         } catch (error) {
             item.reject(error);
             return true;
+        }
+    }
+
+    /** Returns false under backpressure. @param {Request} item */
+    #handOver(item) {
+        if (this.#wrongMode) {
+            throw this.#wrongMode;
+        }
+        const id = this.#freeIds.at(-1) ?? this.#pending.length;
+        if (!addon.submit(this.handle, id, item.call, item.form, item.subject, item.argument,
+            item.settings, item.view?.handle)) {
+            return false;
         }
         item.argument = undefined;
         this.#freeIds.pop();
@@ -263,13 +225,30 @@ class Store {
     /** Returns false if the get has to be submitted. @param {Request} get */
     #answerNow(get) {
         const found = this.#getsLeft > 0
-            ? addon.getNow(this.handle, get.form, get.subject, get.snapshot?.handle) : null;
+            ? addon.getNow(this.handle, get.form, get.subject, get.view?.handle) : null;
         if (found === null) {
             return false;
         }
         this.#getsLeft -= 1 + (found && found !== true ? Math.floor(found.length / GET_BYTES) : 0);
         get.resolve(found);
         return true;
+    }
+
+    /**
+     * libkv lets any client use a serializable cluster. But with its tag, this database would not
+     * see the keys of the nodes. Only such a cluster has transactions, and once it has answered,
+     * asking for one does not wait.
+     */
+    #checkMode() {
+        this.#checksMode = false;
+        try {
+            addon.free(addon.transaction(this.handle));
+        } catch {
+            return;
+        }
+        this.#wrongMode = errorWith("KV_EINVAL", "The cluster is serializable: give the option " +
+            "'policy: { serializable: true }' to the constructor. The first writes without it " +
+            "may have been stored under the hash tag", { kvCode: "KV_EINVAL" });
     }
 
     #advance() {
@@ -295,12 +274,15 @@ class Store {
             this.#pending[id] = undefined;
             this.#freeIds.push(id);
             this.#writes -= Number(request.writes);
-            (label < 0 ? request.reject : request.resolve)(outcomes[i + 1]);
+            this.#watching -= Number(request.call === Call.WATCH);
+            if (this.#checksMode && label >= 0) {
+                this.#checkMode();
+            }
+            (label < 0 || this.#wrongMode ? request.reject : request.resolve)(
+                this.#wrongMode ?? outcomes[i + 1]);
         }
         this.#advance();
     }
 }
 
-exports.Request = Request;
 exports.Store = Store;
-exports.Turn = Turn;

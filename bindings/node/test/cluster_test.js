@@ -7,7 +7,7 @@ const path = require("node:path");
 const test = require("tape");
 const { KvLevel } = require("..");
 const {
-    failureOf, freeAddresses, newLocation, run, startCluster, whenAvailable,
+    failureOf, freeAddresses, newLocation, run, startCluster, untilCurrent, whenAvailable,
 } = require("./support");
 
 test("a database is one hash tag, and survives the loss of a node", async (t) => {
@@ -24,13 +24,19 @@ test("a database is one hash tag, and survives the loss of a node", async (t) =>
     t.is((await failureOf(cluster.nodes[0].has("k".repeat(65529)))).code, "LEVEL_INVALID_KEY");
     t.is((await failureOf(other.clear({ gte: "k".repeat(65535) }))).code, "LEVEL_INVALID_KEY");
     t.throws(() => other.snapshot(), { code: "LEVEL_NOT_SUPPORTED" });
-    t.is((await failureOf(shop.touch("", 1))).code, "LEVEL_NOT_SUPPORTED");
+    const { context } = await shop.read("");
+    const refused = [shop.touch("", 1), shop.add("n"), shop.putIf("n", "", "absent"),
+        shop.putIf("", "", context), shop.delIf("", context), shop.transact(() => 0)];
+    for (const { code } of await Promise.all(refused.map(failureOf))) {
+        t.is(code, "LEVEL_NOT_SUPPORTED");
+    }
+    t.same((await untilCurrent(shop.watch())).map(({ key }) => key).sort(), ["", "{a}"]);
     await cluster.nodes[0].close();
     t.is(await whenAvailable(() => cluster.nodes[1].get("key")), "of the nodes");
     t.same(await whenAvailable(() => shop.iterator().all()), [["", "0"], ["{a}", "1"]]);
 });
 
-test("a strong keyspace has all calls but batches", async (t) => {
+test("a strong keyspace has all calls but batches and transactions", async (t) => {
     const cluster = await startCluster();
     const db = cluster.client({ keyspace: "strong", policy: { strong: true } });
     t.teardown(() => Promise.all([db.close(), cluster.close()]));
@@ -39,6 +45,20 @@ test("a strong keyspace has all calls but batches", async (t) => {
     await db.clear({ gt: "b" });
     t.same(await Promise.all([db.touch("a", 3600000), db.touch("c", 3600000)]), [true, false]);
     t.same(await db.values({ reverse: true }).all(), ["b", "a"]);
+    const taken = await db.putIf("lock", "1", "absent", { ttl: 3600000 });
+    const renewed = await db.touchIf("lock", 3600000, taken);
+    t.is(await db.putIf("lock", "2", "absent"), undefined);
+    t.same([await db.delIf("lock", taken), await db.delIf("lock", renewed)], [false, true]);
+    const watch = db.watch({ key: "n", changesOnly: true });
+    await untilCurrent(watch);
+    t.is(await db.add("n", 5), 5);
+    for await (const { type, value } of watch) {
+        if (type === "put") {
+            t.is(value, "5");
+            break;
+        }
+    }
+    t.throws(() => db.transaction(), { code: "LEVEL_NOT_SUPPORTED" });
 });
 
 test("a put without a context replaces a value that its database has not read", async (t) => {
@@ -73,6 +93,9 @@ test("siblings are errors that have all values, until a write resolves them", as
     t.throws(() => db.getSync("k"), { code: "KV_ESIBLINGS" });
     t.is((await failureOf(db.getMany(["a", "k"]))).index, 1);
     t.is(await db.has("k"), true);
+    t.is((await failureOf(db.read("k"))).siblings.length, 2);
+    const [event] = await untilCurrent(db.watch({ key: "k" }));
+    t.same([event.type, event.siblings.map(String).sort()], ["siblings", ["node 0", "node 1"]]);
     t.same(await db.keys().all(), ["a", "k", "l", "m", "z"]);
     t.same(await db.keys({ reverse: true, limit: 3 }).all(), ["z", "m", "l"]);
     // The limit is also the size of a page, which so ends between the siblings of a key.

@@ -27,12 +27,18 @@ async function load(db) {
     db.keys();
     db.batch().put("never", "written");
     const snapshot = listen ? undefined : db.snapshot();
+    const transaction = listen ? undefined : db.transaction();
+    transaction?.put("never", "committed");
+    await transaction?.keys().next();
+    await db.watch({ key: "acknowledged" }).next();
     const value = "v".repeat(20000);
     return Array.from({ length: 150 }, (_, i) => [
         db.put(`put ${i}`, value, { sync: i % 50 === 0 }),
         db.batch([{ type: "put", key: `batch ${i}`, value }]),
         db.has("acknowledged", { snapshot }),
         db.values({ snapshot }).next(),
+        i % 50 === 0 && db.watch({ prefix: "put" }).next(),
+        i % 50 === 0 && transaction?.get("acknowledged"),
         i === 140 && db.clear({ gte: "batch", lt: "c", limit: 9 }),
     ]).flat();
 }
@@ -60,11 +66,14 @@ const programs = {
         process.on("exit", () => assert.equal(db.getSync("acknowledged"), "yes"));
         process.exit(0);
     },
-    // A snapshot must not be freed before the gets that read it have ended.
+    // A snapshot must not be freed before the gets that read it have ended. A watch never ends.
     async exitsWithSnapshotReads() {
         const db = open();
         await db.put("acknowledged", "yes");
         const snapshot = listen ? undefined : db.snapshot();
+        const watch = db.watch({ key: "never" });
+        await watch.next();
+        watch.next();
         const gets = Array.from({ length: 3000 }, () => {
             db.put("key", "value");
             return db.get("key", { snapshot });
@@ -173,6 +182,9 @@ const programs = {
             for (const [call, write] of Object.entries({
                 put: () => db.put("key", "value", { sync }),
                 touch: () => db.touch("key", 3600000, { sync }),
+                putIf: () => db.putIf("key", "value", "present", { sync }),
+                add: () => db.add("count", 1, { sync }),
+                transact: () => db.transact((transaction) => transaction.add("count"), { sync }),
                 del: () => db.del("key", { sync }),
                 batch: () => db.batch([{ type: "put", key: "key", value: "value" }], { sync }),
                 chained: () => db.batch().put("key", "value").write({ sync }),
@@ -215,6 +227,11 @@ const programs = {
         const iterator = db.iterator({ reverse: true });
         iterator.seek("5");
         await iterator.all();
+        await db.transact(async (transaction) => {
+            await transaction.put("sum", (await transaction.getMany(keys.slice(0, 99))).length);
+            await transaction.keys({ gte: "7" }).all();
+        });
+        await db.watch({ prefix: "8" }).next();
         await db.clear({ limit: 100 });
         await db.clear();
         await db.close();

@@ -1,15 +1,23 @@
-// The test suite of abstract-level. Each database is a node of a serializable cluster of three.
+// The test suite of abstract-level on a serializable cluster of three: through nodes, and through
+// clients.
 "use strict";
 
 const suite = require("abstract-level/test");
 const { randomBytes } = require("node:crypto");
 const test = require("tape");
 const { KvLevel } = require("..");
-const { MEMORY, freeAddresses, lacking, newLocation } = require("./support");
+const { MEMORY, freeAddresses, lacking, newLocation, startCluster } = require("./support");
 
 const CLUSTERS_MAX = 40; // at one time
 const addresses = [];
-const members = new Set();
+const databases = new Set();
+
+/** close() would run the listeners and hooks that the test of a database has left. */
+async function closeQuietly(db) {
+    databases.delete(db);
+    await db.open({ passive: true }).catch(() => undefined);
+    await db._close();
+}
 
 /** A node that starts two further ones when it has been opened for the first time. */
 class Member extends KvLevel {
@@ -30,7 +38,7 @@ class Member extends KvLevel {
         super(newLocation(), { ...optionsOf(0), ...options });
         this.#seeds = seeds;
         this.#optionsOf = optionsOf;
-        members.add(this);
+        databases.add(this);
     }
 
     async _open(options) {
@@ -39,24 +47,36 @@ class Member extends KvLevel {
         await Promise.all(this.#peers.map((peer) => peer.open()));
     }
 
-    /** close() would run the listeners and hooks that its test has left. */
     async end() {
-        members.delete(this);
-        await this.open({ passive: true }).catch(() => undefined);
-        await this._close();
+        await closeQuietly(this);
         await Promise.all((this.#peers ?? []).map((peer) => peer.close()));
         addresses.push(...this.#seeds);
     }
 }
 
+/** A client with a keyspace of its own. */
+class Client extends KvLevel {
+    static #keyspaces = 0;
+
+    constructor(cluster, options) {
+        super(null, { memory: MEMORY, policy: { serializable: true }, cluster,
+            keyspace: `suite ${Client.#keyspaces++}`, ...options });
+        databases.add(this);
+    }
+
+    end() {
+        return closeQuietly(this);
+    }
+}
+
 // The suite leaves many databases open. Only that of a setup is used after the end of its test.
-function endingMembers(parent) {
+function endingDatabases(parent) {
     let shared = new Set();
     return (name, body) => parent.test(name, (t) => {
         t.teardown(async () => {
-            shared = new Set([...members].filter((db) =>
+            shared = new Set([...databases].filter((db) =>
                 /setup/i.test(name) || shared.has(db) && db.status !== "closed"));
-            await Promise.all([...members].filter((db) => !shared.has(db)).map((db) => db.end()));
+            await Promise.all([...databases].filter((db) => !shared.has(db)).map((db) => db.end()));
         });
         return body(t);
     });
@@ -65,6 +85,13 @@ function endingMembers(parent) {
 test("a serializable cluster passes the whole suite", async (t) => {
     addresses.push(...await freeAddresses(3 * CLUSTERS_MAX));
     t.same(lacking(new Member()), [], "nothing is declared unsupported");
-    suite({ test: endingMembers(t), factory: (options) => new Member(options) });
-    t.test("all nodes close", () => Promise.all([...members].map((db) => db.end())));
+    suite({ test: endingDatabases(t), factory: (options) => new Member(options) });
+    t.test("all nodes close", () => Promise.all([...databases].map((db) => db.end())));
+});
+
+test("a client of a serializable cluster passes the whole suite", async (t) => {
+    const { access, close } = await startCluster({ policy: { serializable: true } });
+    t.same(lacking(new Client(access)), [], "nothing is declared unsupported");
+    suite({ test: endingDatabases(t), factory: (options) => new Client(access, options) });
+    t.test("all close", () => Promise.all([...databases].map((db) => db.end())).then(close));
 });

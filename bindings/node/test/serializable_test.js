@@ -3,7 +3,9 @@
 
 const test = require("tape");
 const { KvLevel } = require("..");
-const { failureOf, newLocation, run, startCluster, whenAvailable } = require("./support");
+const {
+    failureOf, newLocation, run, startCluster, untilCurrent, whenAvailable,
+} = require("./support");
 
 const policy = { serializable: true };
 
@@ -47,9 +49,36 @@ test("without a majority, snapshots are read, and other reads do not block", asy
     t.same(await Promise.all(reads), ["value", "value", [["key", "value"]]]);
 });
 
+test("clients go on when their members fail, and one without the policy is refused", async (t) => {
+    const cluster = await startCluster({ policy });
+    const [db, tagged] = [cluster.client({ policy }), cluster.client()];
+    t.teardown(() => Promise.all([db.close(), tagged.close(), cluster.close()]));
+    await cluster.nodes[0].put("count", "0");
+    t.match((await failureOf(tagged.get("count"))).message, /serializable: true/);
+    t.match((await failureOf(tagged.put("count", "9"))).message, /serializable: true/);
+    const watch = db.watch();
+    t.same((await untilCurrent(watch)).map(({ key }) => key), ["count"]);
+    // Each node is restarted during a transaction, so one of them is the client's member.
+    let attempts = 0;
+    for (const node of cluster.nodes) {
+        let restarted;
+        await db.transact(async (transaction) => {
+            attempts++;
+            const count = Number(await transaction.get("count"));
+            await (restarted ??= node.close().then(() => node.open()));
+            await transaction.has("another key");
+            await transaction.put("count", count + 1);
+        });
+    }
+    t.ok(attempts > 3, "a transaction was repeated");
+    while ((await watch.next()).value.value !== "3") {
+        // It may be stale, and skip counts.
+    }
+    t.same(await cluster.nodes[0].iterator().all(), [["count", "3"]]);
+});
+
 test("options that contradict the mode are refused", async (t) => {
     const cluster = { listen: "127.0.0.1:1" };
-    t.throws(() => new KvLevel(null, { cluster: {}, policy }), /cluster\.listen/);
     t.throws(() => new KvLevel(newLocation(), { cluster: { ...cluster, tag: "t" }, policy }),
         /cluster\.tag/);
     const causeOf = async (own, given) =>

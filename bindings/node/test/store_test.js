@@ -298,7 +298,7 @@ test("each write is synced, unless it or its database says otherwise", async (t)
         process.execPath, path.join(__dirname, "programs.js"), "writesInEachWay", newLocation()]);
     t.is(status, 0, stderr);
     const parts = [...fs.readFileSync(trace, "utf8").matchAll(/"begin ([\w ]+)([^]*?)"end\\n"/g)];
-    t.is(parts.length, 24);
+    t.is(parts.length, 36);
     for (const [, what, calls] of parts) {
         const syncs = calls.match(/sync\(|RWF_DSYNC/g)?.length ?? 0;
         t.is(syncs >= 10, /(undefined undefined|true)$/.test(what), `${what}: ${syncs} syncs`);

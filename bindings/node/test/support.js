@@ -75,10 +75,14 @@ async function startCluster(options) {
     let tags = 0;
     return {
         nodes,
+        access,
         kvctl,
         healthy: () => waitForThreeNodes(kvctl),
         client: (more) => new KvLevel(null, {
-            memory: MEMORY, ...more, cluster: { ...access, tag: `t${tags++}`, ...more?.cluster },
+            memory: MEMORY, ...more, cluster: {
+                ...access, tag: more?.policy?.serializable ? undefined : `t${tags++}`,
+                ...more?.cluster,
+            },
         }),
         close: () => Promise.all(nodes.map((node) => node.close())),
     };
@@ -99,6 +103,15 @@ async function waitForThreeNodes(kvctl) {
 /** Returns the error with which a promise is rejected. */
 const failureOf = (promise) => promise.then(() => new Error("it succeeded"), (error) => error);
 
+/** Returns the events of a watch before the end of their round. */
+async function untilCurrent(watch) {
+    const events = [];
+    for (let event; (event = (await watch.next()).value).type !== "current";) {
+        events.push(event);
+    }
+    return events;
+}
+
 const OPTIONAL = ["implicitSnapshots", "explicitSnapshots", "createIfMissing", "errorIfExists",
     "permanence", "deferredOpen", "seek", "has", "getSync"];
 
@@ -107,5 +120,5 @@ const lacking = (db) => OPTIONAL.filter((feature) => !db.supports[feature]);
 
 module.exports = {
     MEMORY, eventually, failureOf, freeAddresses, lacking, newLocation, run, startCluster,
-    whenAvailable,
+    untilCurrent, whenAvailable,
 };
