@@ -18,6 +18,10 @@ const { Watch } = require("./watch");
 
 /** Returns undefined if the condition of a write does not hold. @param {any} error */
 function unlessConflict(error) {
+    // libkv names the flag by which the binding has it refuse a context.
+    if (error?.kvCode === "KV_ENOTSUP") {
+        error.message = error.message.replace("KV_RETURN_CURRENT", "A condition");
+    }
     if (error?.kvCode !== "KV_ECONFLICT") {
         throw error;
     }

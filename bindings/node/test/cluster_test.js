@@ -30,6 +30,8 @@ test("a database is one hash tag, and survives the loss of a node", async (t) =>
     for (const { code } of await Promise.all(refused.map(failureOf))) {
         t.is(code, "LEVEL_NOT_SUPPORTED");
     }
+    t.match((await failureOf(shop.touchIf("", 1, context))).message, /not supported.*KV_STRONG/);
+    t.match((await failureOf(refused[3])).message, /^A condition is not supported/);
     t.same((await untilCurrent(shop.watch())).map(({ key }) => key).sort(), ["", "{a}"]);
     await cluster.nodes[0].close();
     t.is(await whenAvailable(() => cluster.nodes[1].get("key")), "of the nodes");
