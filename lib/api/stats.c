@@ -44,10 +44,17 @@ static void add_times(const kvi_api_store *s, kv_statistics *out)
 /** Adds the figures that the node has published. In an ordered store all are 0. */
 static void add_figures(const kvi_api_store *s, kv_statistics *out)
 {
+    const kvi_outcome_sums *clients = &s->figures.clients;
+
 #define X(name) out->name += kvi_node_stat_read(&s->figures, KVI_NODE_STAT_##name);
     KVI_NODE_STATS_EACH(X)
 #undef X
     kvi_histogram_add_to(&s->figures.forward_latency, &out->forward_latency);
+    out->client_gets = atomic_load(&clients->gets);
+    out->client_writes = atomic_load(&clients->writes);
+    out->client_failures = atomic_load(&clients->failures);
+    kvi_histogram_add_to(&clients->get_latency, &out->client_get_latency);
+    kvi_histogram_add_to(&clients->write_latency, &out->client_write_latency);
 }
 
 static int fill(const kv *db, kv_statistics *stats)

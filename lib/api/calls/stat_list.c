@@ -176,9 +176,14 @@ static const row ROWS[] = {
     GAUGE(last_commit, "", "Number of the last commit in the copy of a serializable cluster"),
     GAUGE(commits_behind, "", "Known commits that the copy lacks"),
     COUNTER(copied_bytes, "bytes", "Data fetched to replace or repair the copy"),
+    COUNTER(client_gets, "", "Successful gets that clients have reported to this member"),
+    COUNTER(client_writes, "", "Successful puts and deletes that clients have reported"),
+    COUNTER(client_failures, "", "Failed requests that clients have reported"),
+    HISTOGRAM(client_get_latency, "Latency of the gets that clients have reported"),
+    HISTOGRAM(client_write_latency, "Latency of the writes that clients have reported"),
 };
 
-static_assert(AT(copied_bytes) + sizeof(uint64_t) == sizeof(kv_statistics),
+static_assert(AT(client_write_latency) + sizeof(kv_latency) == sizeof(kv_statistics),
               "a new field of kv_statistics needs a row, and its name here");
 
 /** Fills *stat, except its value and latency, and sets *offset to the position of the figure in

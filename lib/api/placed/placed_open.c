@@ -1,6 +1,7 @@
 /*
  * Opens and closes the node above the engine of a placed store; see placed.h for the contract.
  */
+#include "api/latency.h"
 #include "api/placed/placed.h"
 #include "api/submitted.h"
 #include "api/wait.h"
@@ -86,6 +87,22 @@ static int own_stats(void *user, kv_statistics *out)
     return kv_stats(&((kvi_api_store *)user)->root, out);
 }
 
+static void own_outcomes(void *user, kvi_outcomes *out)
+{
+    kvi_api_store *s = user;
+    kvi_api_counters *c = &s->counters;
+
+    out->gets += kvi_api_counted(c, KVI_API_GETS_FOUND) + kvi_api_counted(c, KVI_API_GETS_MISSED);
+    out->writes += kvi_api_counted(c, KVI_API_PUTS) + kvi_api_counted(c, KVI_API_DELETES);
+    out->failures += kvi_api_counted(c, KVI_API_UNAVAILABLE) +
+                     kvi_api_counted(c, KVI_API_UNCERTAIN) + kvi_api_counted(c, KVI_API_BUSY) +
+                     kvi_api_counted(c, KVI_API_STORAGE_FAILED);
+    kvi_api_latency_sum(s, KVI_API_TIME_GET, &out->get_latency);
+    kvi_api_latency_sum(s, KVI_API_TIME_PUT, &out->write_latency);
+    kvi_api_latency_sum(s, KVI_API_TIME_DELETE, &out->write_latency);
+    kvi_api_latency_sum(s, KVI_API_TIME_BATCH, &out->write_latency);
+}
+
 static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
                                  const kvi_api_node_hooks *hooks)
 {
@@ -122,7 +139,8 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
         .user = s,
         .posts_lock = &s->calls.lock,
         .figures = &s->figures,
-        .host = {own_stats, s, kv_version(), set->checkpoint_dir},
+        .host = {own_stats, s, kv_version(), set->checkpoint_dir,
+                 set->client ? own_outcomes : NULL},
     };
 
     return c;

@@ -1,7 +1,7 @@
 /*
  * The messages of calls on another node (remote/remote.h): an inquiry, a task, and the report that
- * answers both. Each struct is followed by its codec, which defines its bytes (codec.h). The rules
- * of message.h apply.
+ * answers both. Also the outcomes that a client reports (remote/outcomes.h). Each struct is
+ * followed by its codec, which defines its bytes (codec.h). The rules of message.h apply.
  *
  * A report has a list of numbers, whose meaning depends on the call. A later version may append
  * numbers: the reader ignores those that it does not know, and takes missing ones for 0.
@@ -143,6 +143,25 @@ KVI_WIRE_CODEC kvi_wire_code_report(kvi_wire_io io, kvi_wire_report *m)
     while (!numbers.why && kvi_field_left(&numbers) > 0)
         (void)kvi_field_get_varint64(&numbers);
     return numbers.why ? "its numbers are malformed" : NULL;
+}
+
+/* A histogram is empty, or has these varints: the sum of its samples and the longest one in
+ * nanoseconds, and then the index and the count of each bucket of kv_latency that has samples. */
+#define KVI_WIRE_LATENCY_BYTES_MAX (2 * 10 + KV_LATENCY_BUCKETS * (2 + 10))
+
+typedef struct kvi_wire_outcomes {
+    uint64_t gets, writes, failures;
+    kvi_slice get_latency, write_latency; /* histograms */
+} kvi_wire_outcomes;
+
+KVI_WIRE_CODEC kvi_wire_code_outcomes(kvi_wire_io io, kvi_wire_outcomes *m)
+{
+    kvi_wire_varint64(io, &m->gets);
+    kvi_wire_varint64(io, &m->writes);
+    kvi_wire_varint64(io, &m->failures);
+    kvi_wire_bytes(io, &m->get_latency, KVI_WIRE_LATENCY_BYTES_MAX);
+    kvi_wire_bytes(io, &m->write_latency, KVI_WIRE_LATENCY_BYTES_MAX);
+    return NULL;
 }
 
 #endif

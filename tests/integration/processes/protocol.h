@@ -28,7 +28,7 @@
 #define METAL_VALUES_MAX  64 /* in an answer; the count may be larger */
 #define METAL_MEMBERS_MAX 8
 #define METAL_DETAIL_MAX  512
-#define METAL_ANSWER_MAX  16384
+#define METAL_ANSWER_MAX  32768
 
 /** How a node opens its store. Zero is the default, "" means none. */
 typedef struct metal_setup {
