@@ -17,7 +17,9 @@ static const char *content_of(const kv_replica *r)
         return "nothing";
     if (r->answer != KV_OK)
         return "unknown";
-    return r->values == 0 ? "deleted" : r->values == 1 ? "value" : "siblings";
+    if (r->values == 0)
+        return r->expired ? "expired" : "deleted";
+    return r->values == 1 ? "value" : "siblings";
 }
 
 static void print_version(const kv_replica *r)

@@ -80,6 +80,13 @@ static inline uint64_t kvi_register_sweeper(uint64_t session_id)
     return ~session_id;
 }
 
+/** Returns true if kvi_register_sweeper() has made this writer id. A session id begins with the
+ *  minute of its start, so for decades it has the same first bit as own_session_id. */
+static inline bool kvi_register_is_sweeper(uint64_t writer, uint64_t own_session_id)
+{
+    return (writer ^ own_session_id) >> 63 != 0;
+}
+
 static inline uint64_t kvi_register_first_of(uint64_t generation)
 {
     return generation << KVI_REGISTER_GENERATION_BITS;

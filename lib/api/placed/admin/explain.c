@@ -37,6 +37,7 @@ static void fill(kv_replica *out, const kvi_node *n, const kvi_explained *found)
         (void)snprintf(shown.address, sizeof shown.address, "%s", m->address);
     if (!found->err) {
         shown.values = found->values;
+        shown.expired = found->expired;
         shown.version = found->digest;
         shown.bytes = found->bytes;
         shown.written_ms = found->written_ms;

@@ -41,6 +41,31 @@ static int64_t youngest_ms(const kvi_object *o)
     return youngest;
 }
 
+/* Returns true if a register's tombstone has replaced an expired value, and not a missing one. */
+static bool was_swept(const kvi_cluster *c, const kvi_object *o, const kvi_sibling *tombstone)
+{
+    if (!kvi_register_is_sweeper(tombstone->dot.actor.session_id, c->session_id))
+        return false;
+    for (uint32_t i = 0; i < o->seen.count; i++)
+        if (!kvi_register_is_sweeper(o->seen.entries[i].actor.session_id, c->session_id))
+            return true;
+    return false;
+}
+
+/* Returns true if an object without a live value has expired, and false if it was deleted. A delete
+ * leaves a tombstone. An expired value stays, vanishes, or leaves a tombstone with a mark. */
+static bool has_expired(const kvi_cluster *c, const kvi_object *o, bool is_register)
+{
+    for (uint32_t i = 0; i < o->count; i++) {
+        const kvi_sibling *s = &o->siblings[i];
+
+        if (!(s->flags & KVI_SIBLING_TOMBSTONE) || s->dot.actor.birth & KVI_BIRTH_STRIPPED ||
+            (is_register && was_swept(c, o, s)))
+            return true;
+    }
+    return o->count == 0;
+}
+
 /* Returns the digest of a register's version, which does not depend on the ballots of the replica.
  * KV_ENOTFOUND: the replica has only promised a ballot. KV_ECORRUPT, KV_ENOMEM. */
 static int digest_register(const kvi_jobs *jobs, kvi_object *o, uint64_t *out)
@@ -63,16 +88,18 @@ static int digest_register(const kvi_jobs *jobs, kvi_object *o, uint64_t *out)
 /* Fills in the description of an encoded object. KV_ENOTFOUND, KV_ECORRUPT, KV_ENOMEM. */
 static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi_explained *out)
 {
+    bool is_register = kvi_cluster_is_strong(jobs->cluster, space);
     uint64_t digest = kvi_object_digest(encoded);
     kvi_object o;
     int err;
 
     kvi_object_init(&o, jobs->mem);
     err = kvi_object_decode(&o, encoded);
-    if (!err && kvi_cluster_is_strong(jobs->cluster, space))
+    if (!err && is_register)
         err = digest_register(jobs, &o, &digest);
     if (!err) {
         out->values = kvi_object_values(&o, jobs->cluster->wall_ms);
+        out->expired = out->values == 0 && has_expired(jobs->cluster, &o, is_register);
         out->digest = digest;
         out->bytes = encoded.len;
         out->written_ms = youngest_ms(&o);
