@@ -127,19 +127,42 @@ json_t *kvctl_json_redundancy(const kvctl_redundancy *spaces);
 /** Prints a warning to the standard error if a change leaves keys with too few replicas. */
 void kvctl_warn_of_redundancy(const kvctl_redundancy *spaces);
 
-/* --- Problems and next steps (findings.c) -------------------------------------------------- */
+/* --- The verdict (verdict.c) --------------------------------------------------------------- */
 
-#define KVCTL_STEP_WITHOUT_NODES                                                              \
-    "check the seeds and the network, name all nodes as seeds, and start them. If all disks " \
-    "are lost, restore the backups before you start any node: see kvctl restore --help"
+typedef struct kvctl_verdict {
+    bool healthy;
+    bool has_fault; /* it is not healthy, and waiting for a plan or for hints will not suffice */
+    char why[3072]; /* empty if it is healthy */
+} kvctl_verdict;
 
-/** Returns an array of objects, each with the printable strings "problem" and "next", and the ids
- *  of all "nodes" that have the problem. health and members are of one kv_cluster_health(). */
-json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
-                       const kvctl_redundancy *spaces);
+/** The commands that a verdict may name, and then NULL. */
+extern const char *const kvctl_verdict_commands[];
+
+/** health and members are of one kv_cluster_health(). A ring of stage 0 is unknown. If
+ *  awaits_hints, a cluster with hints is not healthy. */
+void kvctl_judge(const kv_health *health, const kvctl_members *members, const kv_ring_status *ring,
+                 bool awaits_hints, kvctl_verdict *verdict);
+
+/** Returns true if no member runs, as far as this client knows. The nodes may also have become a
+ *  new cluster, as after kvctl serve --lost, which only a new client can reach. */
+bool kvctl_nobody_answers(const kv_health *health);
+
+/** Returns true if the table of the replicas that are left is worth showing. */
+bool kvctl_lacks_replicas(const kv_health *health);
 
 /** Returns whether requests work, as the text after "Requests: ". */
 kvctl_long_text kvctl_requests(const kv_health *health);
+
+/* --- Problems and next steps (findings.c) -------------------------------------------------- */
+
+/** Returns an array of objects. Each has the printable strings "problem" and "next", the "commands"
+ *  and options that occur in "next", the ids of all "nodes" that have the problem, and "past" if it
+ *  only recalls a loss. health and members are of one kv_cluster_health(). */
+json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
+                       const kvctl_redundancy *spaces);
+
+/** Returns such an array, with one object, for a client that knows no member. */
+json_t *kvctl_findings_without_members(void);
 
 /* --- Asking and waiting (follow.c) --------------------------------------------------------- */
 
@@ -172,8 +195,9 @@ typedef struct kvctl_follower {
 /** Updates f->ring and the progress bar. Prints the reason of a long wait, once. */
 int kvctl_follow(kv *db, kvctl_follower *f);
 
-/** Returns how much of a plan is done: of its partitions or of its bytes, whichever is less. Empty
- *  keyspaces have many partitions, which move at once. */
+/** Returns how many percent of a plan's bytes have moved; 100 only if all its partitions have, too.
+ *  Partitions are no measure of the time that is left: those of an empty keyspace move at once, and
+ *  may be the first or the last. They count only in a plan without bytes. */
 uint64_t kvctl_plan_percent(const kv_ring_status *r);
 
 #endif

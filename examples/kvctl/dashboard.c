@@ -5,6 +5,8 @@
  *    listen elsewhere.
  * 2. A cluster that does not answer is shown as such, also at the start. The command goes on.
  * 3. All threads block the signals that end it, and the main thread takes them between two polls.
+ * 4. A client stays with its cluster. But a recovery makes a new cluster of the remaining nodes. So
+ *    while no member answers, a second client asks the seeds, and takes over if it finds a cluster.
  */
 #include "dashboard.h"
 #include "serve.h"
@@ -32,6 +34,7 @@ typedef struct dashboard {
     uint64_t interval_ms;
     sigset_t signals;
     dashboard_history history;
+    kv *successor; /* the second client; NULL: none is needed */
 } dashboard;
 
 static in_port_t *port_of(dashboard_address *a)
@@ -129,6 +132,32 @@ static bool await_turn(const dashboard *d)
     return kvctl_await_signal(&d->signals, (int64_t)d->interval_ms) < 0;
 }
 
+static void close_successor(dashboard *d)
+{
+    kvctl_check(kv_close(d->successor), "close the client");
+    d->successor = NULL;
+}
+
+static void follow_new_cluster(kvctl *ctl, dashboard *d, dashboard_server *server,
+                               const dashboard_poll *last)
+{
+    kv *old = ctl->store;
+    kv_op brief = KV_OP_INIT;
+
+    brief.timeout_ms = 1;
+    /* A client that knows no member yet still takes any cluster. */
+    if (!last->error[0] || last->members.count == 0) {
+        close_successor(d);
+    } else if (!d->successor) {
+        (void)kvctl_open_second_client(ctl, &d->successor); /* the next poll tries again */
+    } else if (kv_wait_cluster(d->successor, &brief) == KV_OK) {
+        ctl->store = d->successor;
+        d->successor = old;
+        dashboard_use(server, ctl->store);
+        close_successor(d);
+    }
+}
+
 static int serve(kvctl *ctl, dashboard *d)
 {
     dashboard_server *server = NULL;
@@ -144,6 +173,7 @@ static int serve(kvctl *ctl, dashboard *d)
         print_urls(ctl, d);
         while (await_turn(d)) {
             before = now;
+            follow_new_cluster(ctl, d, server, &before);
             dashboard_poll_init(&now, ctl->store);
             dashboard_history_add(&d->history, &before, &now);
             dashboard_poll_deinit(&before);
@@ -153,6 +183,7 @@ static int serve(kvctl *ctl, dashboard *d)
     }
     if (server)
         dashboard_stop(server);
+    close_successor(d);
     dashboard_poll_deinit(&now);
     return code;
 }

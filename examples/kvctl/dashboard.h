@@ -45,13 +45,12 @@ typedef struct dashboard_poll {
     kv_space_info *spaces;
     size_t space_count;
     kvctl_redundancy redundancy;
+    bool has_copies; /* the cluster is serializable; `spaces` is then empty */
 } dashboard_poll;
 
 /** Asks the cluster, and fills *poll, also if no member answers. */
 void dashboard_poll_init(dashboard_poll *poll, kv *db);
 void dashboard_poll_deinit(dashboard_poll *poll);
-
-bool dashboard_is_healthy(const dashboard_poll *poll);
 
 /* --- Texts (dashboard_text.c). Any thread. ------------------------------------------------- */
 
@@ -84,7 +83,7 @@ char *dashboard_metrics(const dashboard_poll *poll);
 /* --- The history of the plots (dashboard_history.c) ---------------------------------------- */
 
 #define DASHBOARD_POINTS 300 /* a newer point replaces the oldest one */
-#define DASHBOARD_SERIES 19
+#define DASHBOARD_SERIES 18
 
 /** Figures of the whole cluster, so its size does not depend on the members. It starts as {0}. */
 typedef struct dashboard_history {
@@ -132,7 +131,7 @@ bool dashboard_parse_loopback(const char *text, dashboard_address *address, int 
 typedef struct dashboard_server dashboard_server;
 
 /** Serves the listening socket, which the server then owns, also after a failure. It takes the
- *  texts as dashboard_publish() does. db must outlive it. */
+ *  texts as dashboard_publish() does. db must stay open while it uses it. */
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out);
 
 /** Also serves the metrics, and nothing else, to any host at this listening socket. The server then
@@ -141,6 +140,9 @@ int dashboard_export(dashboard_server *server, int listener);
 
 /** Replaces the texts that the server sends. It owns them afterwards. */
 void dashboard_publish(dashboard_server *server, char *metrics, char *state);
+
+/** Makes the server use another client. When it returns, no lookup uses the old one any more. */
+void dashboard_use(dashboard_server *server, kv *db);
 
 /** Waits for the requests in progress, and frees the server. */
 void dashboard_stop(dashboard_server *server);

@@ -3,10 +3,14 @@
  *
  * 1. Texts reach the page only as text nodes, never as markup.
  * 2. A new state replaces no element that can have the focus.
+ * 3. A lookup fetches whole values from the replicas. So it is repeated only when a member stops
+ *    or returns, and the page says how old it is.
  *
  * dashboard_state.c makes the State and the Placement.
  */
-import {NONE, byId, bytes, clock, html, setRows, setText, svg, typed} from "./dashboard_parts.js";
+import {
+    NONE, byId, bytes, clock, html, setChildren, setRows, setText, svg, typed, withCommands,
+} from "./dashboard_parts.js";
 import {drawPlots} from "./dashboard_plots.js";
 
 /**
@@ -17,6 +21,7 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {boolean} refuses_writes
  * @property {boolean} damaged
  * @property {string} version
+ * @property {number} commits_behind
  *
  * @typedef {object} Member
  * @property {string} node
@@ -42,14 +47,29 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {number} bytes_moved
  * @property {string} why
  *
+ * @typedef {object} Verdict that of kvctl status
+ * @property {boolean} reachable
+ * @property {boolean} healthy
+ * @property {boolean} has_fault
+ * @property {string} why
+ * @property {string[]} commands that may occur in `why`
+ *
+ * @typedef {object} Redundancy
+ * @property {string} name
+ * @property {number} replicas
+ * @property {number} left
+ * @property {number} running
+ * @property {number} percent_silent
+ * @property {number} percent_lost
+ *
  * @typedef {object} State
  * @property {number} time_ms
  * @property {number} interval_ms
- * @property {boolean} reachable
- * @property {boolean} healthy
- * @property {string} why
+ * @property {Verdict} verdict
+ * @property {boolean} has_copies the cluster is serializable
+ * @property {Redundancy[]} redundancy empty while all replicas run
  * @property {string} requests whether they work; empty: unknown
- * @property {{problem: string, next: string}[]} findings
+ * @property {{problem: string, next: string, commands: string[], past?: boolean}[]} findings
  * @property {?Ring} ring
  * @property {Member[]} members
  * @property {string[]} keyspaces
@@ -59,7 +79,7 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {string} node
  * @property {string} address
  * @property {"primary" | "fallback"} role
- * @property {"value" | "siblings" | "deleted" | "nothing" | "unknown"} has
+ * @property {"value" | "siblings" | "deleted" | "expired" | "nothing" | "unknown"} has
  * @property {string} [version]
  * @property {number} [written_ms]
  * @property {number} [bytes]
@@ -84,26 +104,45 @@ const colours = new Map();
 /**
  * @param {string} verdict
  * @param {string} tone
- * @param {string} why
+ * @param {{why: string, commands: string[]}} reason
  */
-function drawHealth(verdict, tone, why) {
+function drawHealth(verdict, tone, {why, commands}) {
     setText("verdict", verdict);
-    setText("why", why);
+    setChildren("why", withCommands(why, commands));
     byId("verdict").className = tone;
     document.title = `${verdict} · libkv`;
 }
 
-/**
- * Keeps a list that has not changed, so that the user can select and copy a command.
- * @param {Pick<State, "requests" | "findings">} state
- */
-function drawFindings({requests, findings}) {
-    const items = findings.map(({problem, next}) =>
-        html("li", "", html("strong", "", problem), html("p", "", `Next: ${next}`)));
-    setText("requests-work", requests && `Requests: ${requests}`);
-    if (byId("findings").textContent !== items.map((item) => item.textContent).join("")) {
-        byId("findings").replaceChildren(...items);
+/** @param {Verdict} verdict */
+function drawVerdict(verdict) {
+    if (!verdict.reachable) {
+        drawHealth("Cluster unreachable", "bad", verdict);
+    } else if (!verdict.healthy) {
+        drawHealth("Not healthy", verdict.has_fault ? "bad" : "warn", verdict);
+    } else {
+        drawHealth("Healthy", "good", verdict);
     }
+}
+
+/** @param {Pick<State, "requests" | "findings">} state */
+function drawFindings({requests, findings}) {
+    setText("requests-work", requests && `Requests: ${requests}`);
+    setChildren("findings", findings.map(({problem, next, commands, past}) =>
+        html("li", "", html("strong", past ? "warn" : "bad", problem),
+            html("p", "", "Next: ", ...withCommands(next, commands)))));
+}
+
+/** @param {Redundancy[]} spaces */
+function drawRedundancy(spaces) {
+    /** @param {number} percent */
+    const keysCell = (percent) =>
+        html("td", percent > 0 ? "number bad" : "number", `${percent.toFixed(1)}%`);
+
+    byId("redundancy").hidden = spaces.length === 0;
+    setRows("spaces", spaces.map((space) => html("tr", "", html("td", "", space.name),
+        html("td", "number", `${space.left} of ${space.replicas}`),
+        html("td", "number", String(space.running)),
+        keysCell(space.percent_silent), keysCell(space.percent_lost))));
 }
 
 /** @param {{node: string, address: string}} member */
@@ -147,16 +186,16 @@ function share(member, partitions) {
 /**
  * @param {Member} member
  * @param {number} partitions of all members
- * @param {boolean} certificates whether the table has that column
+ * @param {{certificates: boolean, copies: boolean}} columns
  */
-function memberRow(member, partitions, certificates) {
+function memberRow(member, partitions, {certificates, copies}) {
     const report = member.report;
     const numbers = [
-        share(member, partitions),
+        ...(copies ? [] : [share(member, partitions)]),
         String(member.weight),
         report ? bytes(report.disk_bytes) : NONE,
         report && report.disk_left !== null ? bytes(report.disk_left) : NONE,
-        report ? String(report.hints) : NONE,
+        report ? String(copies ? report.commits_behind : report.hints) : NONE,
     ];
     return html("tr", "", memberCell(member), stateCell(member),
         html("td", "", member.zone || NONE),
@@ -185,7 +224,7 @@ function drawRing(members, partitions) {
             "pathLength": 360,
             "stroke-dasharray": `${length - gap} 360`,
             "transform": `rotate(${begin + gap / 2 - 90})`,
-        }, svg("title", {}, `${member.address}: ${share(member, partitions)}, ${member.state}`));
+        }, svg("title", {}, `${member.address}: ${member.state}`));
         begin += length;
         return arc;
     });
@@ -211,24 +250,27 @@ function assignColours(members) {
     });
 }
 
-/** @param {Member[]} members */
-function drawMembers(members) {
-    const partitions = members.reduce((sum, member) => sum + member.partitions, 0);
+/** @param {State} state */
+function drawMembers({members, has_copies: copies}) {
+    // Each member of a serializable cluster has all data, whatever partitions it owns.
+    const owners = copies ? members.map((member) => ({...member, partitions: 1})) : members;
+    const partitions = owners.reduce((sum, member) => sum + member.partitions, 0);
     const certificates = members.some((member) => member.certificate_ends);
     const empty = html("td", "quiet", "No member is known yet.");
 
-    members.sort((a, b) => a.address.localeCompare(b.address, "en", {numeric: true}));
     assignColours(members);
     byId("certificates").hidden = !certificates;
+    byId("share").hidden = copies;
+    setText("backlog", copies ? "Commits behind" : "Hints");
     setRows("members", members.length === 0 ? [html("tr", "", empty)] :
-        members.map((member) => memberRow(member, partitions, certificates)));
-    drawRing(members, partitions);
+        members.map((member) => memberRow(member, partitions, {certificates, copies})));
+    drawRing(owners, partitions);
 }
 
 /** @param {Ring} ring */
 function describePlan(ring) {
     const moved = `${ring.partitions_moved} of ${ring.partitions} partitions, ` +
-        `${bytes(ring.bytes_moved)} of about ${bytes(ring.bytes)}`;
+        `${bytes(ring.bytes_moved)} of about ${bytes(ring.bytes)}: ${ring.percent}%`;
     return {
         settled: `No plan is in progress. The ring has ${ring.ring_partitions} partitions, ` +
             `in epoch ${ring.epoch}.`,
@@ -292,6 +334,8 @@ function judge(replicas) {
 /** @param {Placement} placement */
 function drawPlacement(placement) {
     byId("placement").hidden = "error" in placement;
+    byId("placement").classList.remove("stale");
+    setText("looked", `As of ${clock(Date.now())}`);
     if ("error" in placement) {
         byId("found").replaceChildren(
             html("span", "bad", `Cannot find the key: ${placement.error}`));
@@ -303,19 +347,22 @@ function drawPlacement(placement) {
 }
 
 let lookups = 0; // an answer counts only if no other lookup has begun since
+let lastQuery = "";
+let lastAnswering = "";
 
-async function lookUp() {
+/** @param {string} query */
+async function lookUp(query) {
     const mine = ++lookups;
-    const query = new URLSearchParams({
-        key: typed("key", HTMLInputElement).value,
-        keyspace: typed("keyspace", HTMLSelectElement).value,
-        escaped: typed("escaped", HTMLInputElement).checked ? "1" : "",
-    });
     /** @type {Placement} */
     let placement;
 
     setText("found", "Asking the replicas…");
-    byId("placement").hidden = true;
+    byId("placement").classList.add("stale");
+    if (query !== lastQuery) {
+        byId("placement").hidden = true;
+        setText("looked", "");
+    }
+    lastQuery = query;
     try {
         const response = await fetch(`explain?${query}`);
         placement = await response.json().catch(() => ({error: response.statusText}));
@@ -327,23 +374,31 @@ async function lookUp() {
     }
 }
 
+/** @param {Member[]} members */
+function repeatLookupAfterChange(members) {
+    const answering = members.filter(({report}) => report).map(({node}) => node).join();
+
+    if (lastQuery && answering !== lastAnswering) {
+        lookUp(lastQuery);
+    }
+    lastAnswering = answering;
+}
+
 /* --- The loop ------------------------------------------------------------------------------ */
 
 /** @param {State} state */
 function draw(state) {
-    if (!state.reachable) {
-        drawHealth("Cluster unreachable", "bad", state.why);
-    } else if (!state.healthy) {
-        drawHealth("Not healthy", "bad", state.why);
-    } else {
-        drawHealth("Healthy", state.why ? "warn" : "good", state.why);
-    }
+    state.members.sort((a, b) => a.address.localeCompare(b.address, "en", {numeric: true}));
+    drawVerdict(state.verdict);
     drawFindings(state);
     setText("updated", `As of ${clock(state.time_ms)}`);
-    drawMembers(state.members);
+    drawRedundancy(state.redundancy);
+    drawMembers(state);
     drawPlan(state.ring);
     drawKeyspaces(state.keyspaces);
-    drawPlots(state.history);
+    drawPlots(state.history, state.has_copies);
+    byId("where").hidden = state.has_copies;
+    repeatLookupAfterChange(state.members);
 }
 
 /** @returns {Promise<?State>} */
@@ -370,14 +425,19 @@ async function refresh() {
     if (state) {
         draw(state);
     } else {
-        drawHealth("No connection", "warn", `${NO_SERVER}. The page keeps trying.`);
+        drawHealth("No connection", "warn",
+            {why: `${NO_SERVER}. The page keeps trying.`, commands: []});
         drawFindings({requests: "", findings: []});
     }
 }
 
 byId("lookup").addEventListener("submit", (event) => {
     event.preventDefault();
-    lookUp();
+    lookUp(String(new URLSearchParams({
+        key: typed("key", HTMLInputElement).value,
+        keyspace: typed("keyspace", HTMLSelectElement).value,
+        escaped: typed("escaped", HTMLInputElement).checked ? "1" : "",
+    })));
 });
 drawKeyspaces([]);
 refresh();

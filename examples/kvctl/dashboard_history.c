@@ -4,57 +4,49 @@
  * 1. A member counts only if it has answered both polls, and its counters have not begun again.
  *    So a node that joins, returns or restarts causes no peak.
  * 2. A percentile is that of the measurements of all members between the two polls.
+ * 3. Requests are counted by their outcome, which only their origin knows: a member for those of
+ *    its own program, and a client in its reports. What a replica is asked may yet fail.
  */
 #include "dashboard.h"
 
 #include <math.h>
 
-enum {
-    GETS,
-    WRITES,
-    FORWARDED,
-    READS,
-    PROPOSALS,
-    FAILURES,
-    MESSAGES,
-    SENT_BYTES,
-    LOG_BYTES,
-    RATES
-};
-enum { GET, PUT, SYNC, FORWARD, LATENCIES };
-enum { ANSWER = RATES + 2 * LATENCIES, HINTS, SERIES };
+enum { GETS, WRITES, FAILURES, READS, STORED, PROPOSALS, MESSAGES, SENT_BYTES, LOG_BYTES, RATES };
+enum { GET, WRITE, SYNC, LATENCIES };
+enum { ANSWER = RATES + 2 * LATENCIES, HINTS, BEHIND, SERIES };
 
-/* The rates per second, two percentiles of each latency and the slowest answer in seconds, and the
-   number of hints. */
-static const char *const NAMES[] = {
-    "gets",       "writes",      "forwarded",   "reads",   "proposals", "failures", "messages",
-    "sent_bytes", "log_bytes",   "get_p50",     "get_p99", "put_p50",   "put_p99",  "sync_p50",
-    "sync_p99",   "forward_p50", "forward_p99", "answer",  "hints"};
+/* The rates per second, two percentiles of each latency and the slowest answer in seconds, the
+   number of hints, and the commits that the slowest copy lacks. */
+static const char *const NAMES[] = {"gets",      "writes",   "failures",   "reads",     "stored",
+                                    "proposals", "messages", "sent_bytes", "log_bytes", "get_p50",
+                                    "get_p99",   "put_p50",  "put_p99",    "sync_p50",  "sync_p99",
+                                    "answer",    "hints",    "behind"};
 
 static_assert(sizeof NAMES / sizeof *NAMES == SERIES && SERIES == DASHBOARD_SERIES,
               "each series has a name");
 
 typedef struct figures {
     uint64_t counts[RATES];
-    const kv_latency *latencies[LATENCIES];
 } figures;
 
 static figures figures_of(const kv_statistics *s)
 {
-    return (figures){.counts = {[GETS] = s->gets,
-                                [WRITES] = s->puts + s->deletes,
-                                [FORWARDED] = s->forwards_served,
-                                [READS] = s->reads_served,
-                                [PROPOSALS] = s->proposals_served,
-                                [FAILURES] = s->failed_unavailable + s->failed_uncertain +
-                                             s->failed_busy + s->failed_storage,
-                                [MESSAGES] = s->messages_received,
-                                [SENT_BYTES] = s->bytes_sent,
-                                [LOG_BYTES] = s->log_bytes},
-                     .latencies = {[GET] = &s->get_latency,
-                                   [PUT] = &s->put_latency,
-                                   [SYNC] = &s->sync_latency,
-                                   [FORWARD] = &s->forward_latency}};
+    return (figures){{[GETS] = s->gets + s->client_gets,
+                      [WRITES] = s->puts + s->deletes + s->client_writes,
+                      [FAILURES] = s->failed_unavailable + s->failed_uncertain + s->failed_busy +
+                                   s->failed_storage + s->client_failures,
+                      [READS] = s->reads_served,
+                      [STORED] = s->forward_latency.count,
+                      [PROPOSALS] = s->proposals_served,
+                      [MESSAGES] = s->messages_received,
+                      [SENT_BYTES] = s->bytes_sent,
+                      [LOG_BYTES] = s->log_bytes}};
+}
+
+static void raise_to(double *highest, double value)
+{
+    if (isnan(*highest) || value > *highest)
+        *highest = value;
 }
 
 static void add(double *sum, double value)
@@ -74,6 +66,17 @@ static void add_latency(kv_latency *sum, const kv_latency *before, const kv_late
         sum->max_ns = now->max_ns;
 }
 
+static void add_latencies(kv_latency *sums, const kv_statistics *before, const kv_statistics *now)
+{
+    add_latency(&sums[GET], &before->get_latency, &now->get_latency);
+    add_latency(&sums[GET], &before->client_get_latency, &now->client_get_latency);
+    add_latency(&sums[WRITE], &before->put_latency, &now->put_latency);
+    add_latency(&sums[WRITE], &before->delete_latency, &now->delete_latency);
+    add_latency(&sums[WRITE], &before->batch_latency, &now->batch_latency);
+    add_latency(&sums[WRITE], &before->client_write_latency, &now->client_write_latency);
+    add_latency(&sums[SYNC], &before->sync_latency, &now->sync_latency);
+}
+
 static void add_member(double *values, kv_latency *sums, const dashboard_node *before,
                        const dashboard_node *now)
 {
@@ -85,8 +88,7 @@ static void add_member(double *values, kv_latency *sums, const dashboard_node *b
             return;
     for (size_t i = 0; i < RATES; i++)
         add(&values[i], (double)(b.counts[i] - a.counts[i]) / seconds);
-    for (size_t i = 0; i < LATENCIES; i++)
-        add_latency(&sums[i], a.latencies[i], b.latencies[i]);
+    add_latencies(sums, &before->stats, &now->stats);
 }
 
 void dashboard_history_add(dashboard_history *history, const dashboard_poll *before,
@@ -102,13 +104,12 @@ void dashboard_history_add(dashboard_history *history, const dashboard_poll *bef
     for (size_t i = 0; i < now->members.count; i++) {
         const kv_member *old = kvctl_member_with(&before->members, now->members.at[i].node);
         const dashboard_node *n = &now->nodes[i];
-        double answer = (double)n->answer_ns / 1e9;
 
         if (!n->up)
             continue;
         add(&values[HINTS], (double)n->stats.hints);
-        if (isnan(values[ANSWER]) || answer > values[ANSWER])
-            values[ANSWER] = answer;
+        raise_to(&values[ANSWER], (double)n->answer_ns / 1e9);
+        raise_to(&values[BEHIND], (double)now->members.at[i].commits_behind);
         if (old && before->nodes[old - before->members.at].up)
             add_member(values, sums, &before->nodes[old - before->members.at], n);
     }

@@ -31,6 +31,7 @@
 
 struct dashboard_server {
     struct MHD_Daemon *daemon;
+    pthread_rwlock_t db_lock; /* lookups hold it for reading */
     kv *db;
     pthread_mutex_t lock; /* protects the texts */
     char *metrics, *state;
@@ -107,8 +108,10 @@ static reply answer(dashboard_server *s, struct MHD_Connection *c, const char *p
         return published(s, JSON, &s->state);
     if (strcmp(path, "/explain") != 0)
         return copy_of(MHD_HTTP_NOT_FOUND, PLAIN, "There is no such page. See / and /metrics.\n");
+    pthread_rwlock_rdlock(&s->db_lock);
     r.status = dashboard_explain(s->db, parameter(c, "keyspace"), parameter(c, "key"),
                                  parameter(c, "escaped").len > 0, &r.body);
+    pthread_rwlock_unlock(&s->db_lock);
     return r;
 }
 
@@ -217,6 +220,7 @@ int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_
 
     *s = (dashboard_server){.db = db, .metrics = metrics, .state = state};
     pthread_mutex_init(&s->lock, NULL);
+    pthread_rwlock_init(&s->db_lock, NULL);
     s->daemon = MHD_start_daemon(
         MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC, 0, NULL, NULL,
         on_request, s, MHD_OPTION_LISTEN_SOCKET, listener, MHD_OPTION_CONNECTION_LIMIT,
@@ -251,6 +255,13 @@ void dashboard_publish(dashboard_server *s, char *metrics, char *state)
     pthread_mutex_unlock(&s->lock);
 }
 
+void dashboard_use(dashboard_server *s, kv *db)
+{
+    pthread_rwlock_wrlock(&s->db_lock);
+    s->db = db;
+    pthread_rwlock_unlock(&s->db_lock);
+}
+
 void dashboard_stop(dashboard_server *s)
 {
     if (s->exporter)
@@ -259,5 +270,6 @@ void dashboard_stop(dashboard_server *s)
         MHD_stop_daemon(s->daemon);
     dashboard_publish(s, NULL, NULL);
     pthread_mutex_destroy(&s->lock);
+    pthread_rwlock_destroy(&s->db_lock);
     free(s);
 }

@@ -98,7 +98,8 @@ static void print_health(printer *p)
     print_gauge(p, "survey_timestamp_seconds", (uint64_t)s->time_ms / 1000,
                 "When the dashboard last asked the cluster");
     print_gauge(p, "cluster_up", !s->error[0], "Whether any member answers");
-    print_gauge(p, "cluster_healthy", dashboard_is_healthy(s), "Whether the cluster is healthy");
+    print_gauge(p, "cluster_healthy", !s->error[0] && s->health.problems == 0,
+                "Whether the cluster is healthy, apart from a plan in progress");
     if (s->members.count == 0)
         return;
     begin(p, "gauge", "cluster_problem", "Whether the cluster has this kind of problem");

@@ -62,6 +62,33 @@ export function setText(id, text) {
 }
 
 /**
+ * Leaves equal content alone, so that the user can select and copy it.
+ * @param {string} id
+ * @param {(Node | string)[]} children
+ */
+export function setChildren(id, children) {
+    const wanted = /** @type {HTMLElement} */ (byId(id).cloneNode());
+
+    wanted.append(...children);
+    if (!wanted.isEqualNode(byId(id))) {
+        byId(id).replaceChildren(...wanted.childNodes);
+    }
+}
+
+/**
+ * Returns the parts of a text, with each of the commands in it as code.
+ * @param {string} text
+ * @param {string[]} commands
+ * @returns {(Node | string)[]}
+ */
+export function withCommands(text, commands) {
+    const [longest, ...others] = [...commands].sort((a, b) => b.length - a.length);
+
+    return !longest ? [text] : text.split(longest).flatMap((part, i) =>
+        [...(i > 0 ? [html("code", "", longest)] : []), ...withCommands(part, others)]);
+}
+
+/**
  * Leaves equal rows alone, so that the user can select and copy their text.
  * @param {string} id
  * @param {HTMLElement[]} rows

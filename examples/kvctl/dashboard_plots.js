@@ -11,35 +11,47 @@ import {NONE, byId, byteRate, clock, count, duration, html, rate, svg} from "./d
  * @property {(value: number) => string} format
  * @property {string} [empty] what to say if no series has a value
  * @property {Record<string, string>} series the labels, by the names in the history
- * @property {string[]} [own] series that are left out while they are 0, as with kvctl serve
+ * @property {string[]} [optional] series that are left out while they are 0
+ * @property {boolean} [copies] it is only for serializable clusters, or only for the others
  */
 
 /** @type {Plot[]} */
 const PLOTS = [
-    {
-        title: "Requests",
-        format: rate,
-        series: {forwarded: "writes", reads: "reads of replicas", proposals: "strong proposals",
-            gets: "own gets", writes: "own writes", failures: "failed"},
-        own: ["proposals", "gets", "writes", "failures"],
-    },
-    {title: "Messages received", format: rate, series: {messages: "all members"}},
-    {title: "Data", format: byteRate, series: {sent_bytes: "sent", log_bytes: "logged"}},
+    {title: "Requests", format: rate, series: {writes: "writes", gets: "gets", failures: "failed"}},
     {
         title: "Latency of writes",
         format: duration,
-        empty: "No member has written",
-        series: {forward_p50: "p50", forward_p99: "p99", sync_p50: "sync p50",
-            sync_p99: "sync p99"},
+        empty: "Nothing was written",
+        series: {put_p50: "p50", put_p99: "p99", sync_p50: "sync p50", sync_p99: "sync p99"},
     },
-    {title: "Time to answer the dashboard", format: duration, series: {answer: "slowest member"}},
-    {title: "Hints", format: count, series: {hints: "writes that wait for a member"}},
     {
-        title: "Latency of own requests",
+        title: "Latency of gets",
         format: duration,
-        series: {get_p50: "get p50", get_p99: "get p99", put_p50: "put p50", put_p99: "put p99"},
-        own: ["get_p50", "get_p99", "put_p50", "put_p99"],
+        empty: "Nothing was read",
+        series: {get_p50: "p50", get_p99: "p99"},
     },
+    {
+        title: "Work of the replicas",
+        format: rate,
+        series: {stored: "stored for others", reads: "reads", proposals: "strong proposals"},
+        optional: ["proposals"],
+        copies: false,
+    },
+    {
+        title: "Hints",
+        format: count,
+        series: {hints: "writes that wait for a member"},
+        copies: false,
+    },
+    {
+        title: "Lag",
+        format: count,
+        series: {behind: "commits that the slowest copy lacks"},
+        copies: true,
+    },
+    {title: "Messages received", format: rate, series: {messages: "all members"}},
+    {title: "Data", format: byteRate, series: {sent_bytes: "sent", log_bytes: "logged"}},
+    {title: "Time to answer the dashboard", format: duration, series: {answer: "slowest member"}},
 ];
 
 const AREA = {width: 360, height: 128, left: 58, right: 356, top: 8, bottom: 108};
@@ -107,7 +119,7 @@ function axes(plot, times, top) {
 function linesOf(plot, all) {
     return Object.entries(plot.series).flatMap(([name, label], i) => {
         const values = all[name] || [];
-        const unused = plot.own && plot.own.includes(name) && !values.some(Boolean);
+        const unused = plot.optional?.includes(name) && !values.some(Boolean);
         return unused ? [] : [{label, colour: name === "failures" ? "failing" : `c${i}`, values}];
     });
 }
@@ -142,9 +154,12 @@ function plotSection(plot, all) {
     return html("section", "", html("h2", "", plot.title), picture, html("ul", "", ...legend));
 }
 
-/** @param {Series} all */
-export function drawPlots(all) {
+/**
+ * @param {Series} all
+ * @param {boolean} copies whether the cluster is serializable
+ */
+export function drawPlots(all, copies) {
     byId("plots").replaceChildren(...PLOTS
-        .filter((plot) => linesOf(plot, all).length > 0)
+        .filter((plot) => (plot.copies ?? copies) === copies)
         .map((plot) => plotSection(plot, all)));
 }

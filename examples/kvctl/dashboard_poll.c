@@ -105,8 +105,11 @@ void dashboard_poll_init(dashboard_poll *s, kv *db)
     err = ask_health(db, s);
     if (err == KV_OK) {
         ask_members(db, s);
-        (void)kvctl_list_spaces(db, &s->spaces, &s->space_count); /* the list then stays empty */
-        if (s->health.answered == 0 && !(s->health.problems & KV_HEALTH_UNKNOWN))
+        s->has_copies = kvctl_is_serializable(db);
+        if (!s->has_copies) /* there, the keyspaces are data, which an outage makes unreadable */
+            (void)kvctl_list_spaces(db, &s->spaces,
+                                    &s->space_count); /* the list then stays empty */
+        if (kvctl_nobody_answers(&s->health))
             snprintf(s->error, sizeof s->error, "no member answers%s",
                      s->health.problems & KV_HEALTH_HANDSHAKE
                          ? ": a key or certificate is not accepted"
@@ -126,9 +129,4 @@ void dashboard_poll_deinit(dashboard_poll *s)
     free(s->nodes);
     free(s->spaces);
     free(s->redundancy.at);
-}
-
-bool dashboard_is_healthy(const dashboard_poll *s)
-{
-    return !s->error[0] && s->health.problems == 0;
 }

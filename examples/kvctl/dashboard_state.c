@@ -43,10 +43,11 @@ static json_t *json_member(const kv_member *m, const dashboard_node *n)
         object, "report",
         !n->up
             ? json_null()
-            : json_pack("{so so so sb sb so}", "disk_bytes", json_count(m->disk_bytes), "disk_left",
-                        json_count(m->disk_left), "hints", json_count(n->stats.hints),
+            : json_pack("{so so so sb sb so so}", "disk_bytes", json_count(m->disk_bytes),
+                        "disk_left", json_count(m->disk_left), "hints", json_count(n->stats.hints),
                         "refuses_writes", m->refuses_writes, "damaged", n->stats.damaged_places > 0,
-                        "version", dashboard_json_text(m->version)));
+                        "version", dashboard_json_text(m->version), "commits_behind",
+                        json_count(m->commits_behind)));
     return object;
 }
 
@@ -65,9 +66,38 @@ static json_t *json_ring(const kv_ring_status *r)
 static json_t *json_findings(const dashboard_poll *s)
 {
     if (s->members.count == 0)
-        return json_pack("[{ss s[] ss}]", "problem", "no node answers", "nodes", "next",
-                         KVCTL_STEP_WITHOUT_NODES);
+        return kvctl_findings_without_members();
     return kvctl_findings(&s->health, &s->members, &s->redundancy);
+}
+
+static json_t *json_verdict(const dashboard_poll *s)
+{
+    json_t *commands = json_array();
+    kvctl_verdict v;
+
+    kvctl_judge(&s->health, &s->members, &s->ring, false, &v);
+    for (const char *const *command = kvctl_verdict_commands; *command; command++)
+        json_array_append_new(commands, json_string(*command));
+    return json_pack("{sb sb sb so so}", "reachable", !s->error[0], "healthy", v.healthy,
+                     "has_fault", v.has_fault, "why",
+                     dashboard_json_text(s->error[0] ? s->error : v.why), "commands", commands);
+}
+
+static json_t *json_redundancy(const dashboard_poll *s)
+{
+    json_t *all = json_array();
+
+    for (size_t i = 0; i < s->redundancy.count && kvctl_lacks_replicas(&s->health); i++) {
+        const kv_redundancy *r = &s->redundancy.at[i];
+
+        json_array_append_new(all,
+                              json_pack("{so si si si sf sf}", "name",
+                                        dashboard_json_text(kvctl_space_title(r->name)), "replicas",
+                                        r->n, "left", r->replicas, "running", r->replicas_running,
+                                        "percent_silent", kvctl_percent_of(r, r->partitions_silent),
+                                        "percent_lost", kvctl_percent_of(r, r->partitions_lost)));
+    }
+    return all;
 }
 
 char *dashboard_state(const dashboard_poll *s, const dashboard_history *history,
@@ -80,11 +110,10 @@ char *dashboard_state(const dashboard_poll *s, const dashboard_history *history,
     for (size_t i = 0; i < s->space_count; i++)
         json_array_append_new(spaces, json_escaped(s->spaces[i].name, strlen(s->spaces[i].name)));
     return dashboard_json_dump(json_pack(
-        "{sI so sb sb so so so so so ss so}", "time_ms", (json_int_t)s->time_ms, "interval_ms",
-        json_count(interval_ms), "reachable", !s->error[0], "healthy", dashboard_is_healthy(s),
-        "why", dashboard_json_text(s->error[0] ? s->error : s->health.why), "ring",
-        json_ring(&s->ring), "members", members, "keyspaces", spaces, "history",
-        dashboard_history_json(history), "requests",
+        "{sI so so sb so so so so so ss so}", "time_ms", (json_int_t)s->time_ms, "interval_ms",
+        json_count(interval_ms), "verdict", json_verdict(s), "has_copies", s->has_copies,
+        "redundancy", json_redundancy(s), "ring", json_ring(&s->ring), "members", members,
+        "keyspaces", spaces, "history", dashboard_history_json(history), "requests",
         s->error[0] ? "" : kvctl_requests(&s->health).text, "findings", json_findings(s)));
 }
 

@@ -10,9 +10,14 @@
 #include <stdlib.h>
 #include <time.h>
 
-/* In a step, these characters stand for the ids of all nodes that have the problem. */
+/* In a step, these characters stand for the ids of all nodes that have the problem. Backquotes
+ * enclose a command or an option, and are not printed. */
 #define IDS          "\1"
 #define LOST_OPTIONS "\2"
+
+#define STEP_WITHOUT_NODES                                                                    \
+    "check the seeds and the network, name all nodes as seeds, and start them. If all disks " \
+    "are lost, restore the backups before you start any node: see `kvctl restore --help`"
 
 static const struct kind {
     uint32_t bit;
@@ -22,19 +27,20 @@ static const struct kind {
      "keep the directories of both sides, and follow A fork in kv_recovery(7); the log event "
      "history-forked names the other side"},
     {KV_HEALTH_REPLICAS, "lost, and still in the ring",
-     "start an empty node at the same address, which takes the place; or run kvctl remove" IDS},
+     "start an empty node at the same address, which takes the place; or run `kvctl remove " IDS
+     "`"},
     {KV_HEALTH_DISK, "the disk is full, hangs or has failed",
-     "free disk space, raise --disk, or add nodes; after a disk error, restart the node"},
+     "free disk space, raise `--disk`, or add nodes; after a disk error, restart the node"},
     {KV_HEALTH_REQUESTS, "started from an old directory, and waiting for the newer ring",
      "start the other members, and check the seeds"},
     {KV_HEALTH_STARTING, "starting, and holding requests until the other members have answered",
      "wait a second; if this lasts, start the other members"},
-    {KV_HEALTH_DAMAGE, "damaged data", "run kvctl repair and kvctl verify, and check the disk"},
+    {KV_HEALTH_DAMAGE, "damaged data", "run `kvctl repair` and `kvctl verify`, and check the disk"},
     {KV_HEALTH_LINKS, "no link to some nodes that run", "check the network between the nodes"},
     {KV_HEALTH_HINTS, "hints are not delivered",
      "check the disks of the other nodes, and whether the network passes large messages"},
     {KV_HEALTH_CLOCK, "the clock differs from the others", "set the clock"},
-    {KV_HEALTH_CERTIFICATE, "the certificate has ended", "renew the file of --tls-cert"},
+    {KV_HEALTH_CERTIFICATE, "the certificate has ended", "renew the file of `--tls-cert`"},
     {KV_HEALTH_UNKNOWN, "no report, as from a release before 0.5.0",
      "upgrade these nodes to 0.5.0 first, or stop all nodes; see kv_upgrading(7)"},
 };
@@ -58,21 +64,21 @@ static const char *step_for_unreachable(const kv_health *h, const kvctl_members 
         return "these nodes may run on the other side of the fork, so resolve that first";
     if (h->problems & KV_HEALTH_HANDSHAKE)
         return "a handshake fails, so compare the keys or certificates of kvctl and the nodes";
-    if (h->answered == 0 && !(h->problems & KV_HEALTH_UNKNOWN))
-        return KVCTL_STEP_WITHOUT_NODES;
+    if (kvctl_nobody_answers(h))
+        return STEP_WITHOUT_NODES;
     if (h->problems & KV_HEALTH_NO_MAJORITY)
         return "start these nodes, or repair the network. If their disks are lost, restore "
-               "their backups with kvctl restore --for cluster: see kvctl restore --help. "
-               "Without backups, run kvctl lose --dry-run" IDS ". If you accept that loss, "
-               "restart each remaining node once with its usual kvctl serve and" LOST_OPTIONS
-               ", then start the lost nodes with empty directories, without --create, and with a "
-               "remaining node as seed";
+               "their backups with `kvctl restore --for cluster`: see `kvctl restore --help`. "
+               "Without backups, run `kvctl lose --dry-run " IDS "`. If you accept that loss, "
+               "restart each remaining node once with its usual `kvctl serve` and `" LOST_OPTIONS
+               "`, then start the lost nodes with empty directories, without `--create`, and with "
+               "a remaining node as seed";
     if (only_new_members_are_silent(members))
         return "these nodes have not completed their join, so read their logs. A backup from "
-               "before kvctl serve --lost cannot join: stop its node, move its directory away, "
-               "and start it empty. After that, or if the nodes are gone, run kvctl lose" IDS;
-    return "start each node as usual. If its disk is lost, start it after kvctl restore --for node "
-           "or with an empty directory, and then run kvctl lose" IDS;
+               "before `kvctl serve --lost` cannot join: stop its node, move its directory away, "
+               "and start it empty. After that, or if the nodes are gone, run `kvctl lose " IDS "`";
+    return "start each node as usual. If its disk is lost, start it after `kvctl restore --for "
+           "node` or with an empty directory, and then run `kvctl lose " IDS "`";
 }
 
 /** Closes the text, and returns it as a printable string. */
@@ -84,28 +90,40 @@ static json_t *string_of(dashboard_text *text)
     return string;
 }
 
-static json_t *step_with_ids(const char *step, const json_t *nodes)
+/** Returns the step without its backquotes, and appends what they enclose to commands. */
+static json_t *expand_step(const char *step, const json_t *nodes, json_t *commands)
 {
     dashboard_text text;
     FILE *out = dashboard_text_open(&text);
+    size_t command_at = SIZE_MAX;
 
     for (; *step; step++) {
-        if (*step != *IDS && *step != *LOST_OPTIONS) {
+        if (*step == '`') {
+            fflush(out); /* updates text.data and text.len */
+            if (command_at != SIZE_MAX)
+                json_array_append_new(commands,
+                                      json_stringn(text.data + command_at, text.len - command_at));
+            command_at = command_at == SIZE_MAX ? text.len : SIZE_MAX;
+        } else if (*step == *IDS || *step == *LOST_OPTIONS) {
+            for (size_t i = 0; i < json_array_size(nodes); i++)
+                fprintf(out, "%s%s%s", i > 0 ? " " : "", *step == *IDS ? "" : "--lost ",
+                        json_string_value(json_array_get(nodes, i)));
+        } else {
             fputc(*step, out);
-            continue;
         }
-        for (size_t i = 0; i < json_array_size(nodes); i++)
-            fprintf(out, "%s %s", *step == *IDS ? "" : " --lost",
-                    json_string_value(json_array_get(nodes, i)));
     }
     return string_of(&text);
 }
 
-/** Takes over the references to problem and nodes. */
-static void add(json_t *all, json_t *problem, json_t *nodes, const char *step)
+/** Takes over the references to problem and nodes. Returns the finding, which `all` owns. */
+static json_t *add(json_t *all, json_t *problem, json_t *nodes, const char *step)
 {
-    json_array_append_new(all, json_pack("{so so so}", "problem", problem, "nodes", nodes, "next",
-                                         step_with_ids(step, nodes)));
+    json_t *commands = json_array(), *next = expand_step(step, nodes, commands);
+    json_t *finding = json_pack("{so so so so}", "problem", problem, "nodes", nodes, "next", next,
+                                "commands", commands);
+
+    json_array_append_new(all, finding);
+    return finding;
 }
 
 static void add_members(json_t *all, const kvctl_members *members, const struct kind *kind)
@@ -144,7 +162,26 @@ static void add_missing_nodes(json_t *all, const kvctl_members *members,
         wanted = spaces->at[i].n > wanted ? spaces->at[i].n : wanted;
     if (owners < wanted)
         add(all, json_sprintf("too few nodes with data: %d for %d replicas", owners, wanted),
-            json_array(), "add nodes with kvctl serve, or give a member a share with kvctl weight");
+            json_array(),
+            "add nodes with `kvctl serve`, or give a member a share with `kvctl weight`");
+}
+
+static void print_share(FILE *out, const kv_redundancy *s, uint32_t partitions)
+{
+    fprintf(out, "%.1f%% of the keys of %s%s", kvctl_percent_of(s, partitions),
+            s->name[0] ? "keyspace " : "the default keyspace", s->name);
+}
+
+static void add_unreadable(json_t *all, const kv_redundancy *s)
+{
+    dashboard_text text;
+
+    if (s->partitions_silent == 0)
+        return;
+    print_share(dashboard_text_open(&text), s, s->partitions_silent);
+    fputs(" are unreadable: they are only on nodes that do not answer", text.out);
+    add(all, string_of(&text), json_array(),
+        "start one of these nodes again if you can, because these keys are lost with them");
 }
 
 static void add_loss(json_t *all, const kv_redundancy *s)
@@ -155,17 +192,20 @@ static void add_loss(json_t *all, const kv_redundancy *s)
     time_t seconds = (time_t)(s->last_loss_ms / 1000);
     dashboard_text text;
     char when[48] = "";
+    json_t *finding;
     struct tm tm;
 
     if (lost == 0)
         return;
     if (is_past && gmtime_r(&seconds, &tm))
         strftime(when, sizeof when, " on %Y-%m-%d %H:%M UTC", &tm);
-    fprintf(dashboard_text_open(&text),
-            "DATA LOSS%s: up to %.1f%% of the keys of %s%s lost all replicas", when,
-            kvctl_percent_of(s, lost), s->name[0] ? "keyspace " : "the default keyspace", s->name);
-    add(all, string_of(&text), json_array(),
-        "if these keys are still missing, write them again, for example with kvctl import");
+    fprintf(dashboard_text_open(&text), "DATA LOSS%s: up to ", when);
+    print_share(text.out, s, lost);
+    fputs(" lost all replicas", text.out);
+    finding = add(all, string_of(&text), json_array(),
+                  "if these keys are still missing, write them again, for example with "
+                  "`kvctl import`");
+    json_object_set_new(finding, "past", json_true());
 }
 
 json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
@@ -176,6 +216,9 @@ json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
     json_t *all = json_array();
 
     add_members(all, members, &down);
+    /* If nobody answers, all keys are out of reach, but the fault may be that of this client. */
+    for (size_t i = 0; i < spaces->count && !kvctl_nobody_answers(health); i++)
+        add_unreadable(all, &spaces->at[i]);
     for (size_t i = 0; i < sizeof KINDS / sizeof *KINDS; i++)
         add_members(all, members, &KINDS[i]);
     add_missing_nodes(all, members, spaces);
@@ -184,16 +227,10 @@ json_t *kvctl_findings(const kv_health *health, const kvctl_members *members,
     return all;
 }
 
-kvctl_long_text kvctl_requests(const kv_health *health)
+json_t *kvctl_findings_without_members(void)
 {
-    int32_t tolerated = health->tolerated_failures;
-    kvctl_long_text out;
+    json_t *all = json_array();
 
-    if (tolerated < 0)
-        return (kvctl_long_text){"some fail"};
-    if (tolerated == 0)
-        return (kvctl_long_text){"work, but some fail if one more node stops"};
-    snprintf(out.text, sizeof out.text, "work, also if %" PRId32 " more %s", tolerated,
-             tolerated == 1 ? "node stops" : "nodes stop");
-    return out;
+    add(all, json_string("no node answers"), json_array(), STEP_WITHOUT_NODES);
+    return all;
 }

@@ -74,16 +74,22 @@ int kvctl_follow(kv *db, kvctl_follower *f)
         kvctl_note("the plan waits: %s", kvctl_own_terms(ring.why).text);
         f->reason_shown = true;
     }
-    kvctl_progress("moving", ring.partitions_moved, ring.partitions, "replicas");
+    if (ring.bytes > 0)
+        kvctl_progress("moving", ring.bytes_moved, ring.bytes, "bytes");
+    else
+        kvctl_progress("moving", ring.partitions_moved, ring.partitions, "replicas");
     return KVCTL_OK;
 }
 
 uint64_t kvctl_plan_percent(const kv_ring_status *r)
 {
-    uint64_t percent = r->partitions > 0 ? 100 * r->partitions_moved / r->partitions : 0;
+    uint64_t percent;
 
-    if (r->bytes_moved < r->bytes && r->partitions_moved < r->partitions &&
-        100 * r->bytes_moved / r->bytes < percent)
-        percent = 100 * r->bytes_moved / r->bytes;
-    return percent;
+    if (r->partitions == 0)
+        return 0;
+    if (r->partitions_moved >= r->partitions)
+        return 100;
+    percent =
+        r->bytes > 0 ? 100 * r->bytes_moved / r->bytes : 100 * r->partitions_moved / r->partitions;
+    return percent < 99 ? percent : 99;
 }

@@ -214,6 +214,10 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db);
 /** Opens only ctl->store, unless it is open for this access already. */
 int kvctl_open_store(kvctl *ctl, kvctl_access access);
 
+/** Opens a client like ctl->store, which the caller closes. It does not wait for the cluster, and
+ *  does not listen, because ctl->store may have the address of --listen. */
+int kvctl_open_second_client(kvctl *ctl, kv **out);
+
 /** Closes the target early, so that a command reports success only for data that is stored. */
 int kvctl_close(kvctl *ctl);
 

@@ -3,12 +3,10 @@
  */
 #include "cluster.h"
 
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#define NAMED_MAX      8    /* members in the last line; the findings name all */
 #define ANSWER_MIN_MS  1000 /* members get this long to answer, also at the end of --wait */
 #define RECONNECTS_MAX 8
 
@@ -17,10 +15,10 @@ typedef struct view {
     kvctl_follower follower;
     kv_health health;
     kvctl_redundancy spaces;
-    kv_op op;           /* for the reports of the members */
-    bool awaits_hints;  /* hints count as a problem */
-    bool has_copies;    /* the cluster is serializable */
-    char problem[3072]; /* why the cluster is not healthy; empty: it is */
+    kv_op op;          /* for the reports of the members */
+    bool awaits_hints; /* hints count as a problem */
+    bool has_copies;   /* the cluster is serializable */
+    kvctl_verdict verdict;
 } view;
 
 const char *kvctl_stage_name(uint8_t stage)
@@ -29,54 +27,6 @@ const char *kvctl_stage_name(uint8_t stage)
            : stage == KV_RING_WAITING ? "waiting"
            : stage == KV_RING_MOVING  ? "moving"
                                       : "turned";
-}
-
-static const char *remedy_for(const view *v, const kv_member *m)
-{
-    if (m->state == KV_MEMBER_LOST)
-        return ": see kvctl remove and kvctl replace";
-    if (m->state != KV_MEMBER_DEAD)
-        return "";
-    return v->health.problems & KV_HEALTH_NO_MAJORITY ? ": start it, or see kvctl restore --help"
-                                                      : ": start it, or see kvctl lose";
-}
-
-KVCTL_PRINTF(2, 3) static void add_problem(view *v, const char *format, ...)
-{
-    size_t len = strlen(v->problem);
-    va_list list;
-
-    if (len > 0 && len + 2 < sizeof v->problem)
-        len += (size_t)snprintf(v->problem + len, sizeof v->problem - len, "; ");
-    va_start(list, format);
-    vsnprintf(v->problem + len, sizeof v->problem - len, format, list);
-    va_end(list);
-}
-
-static void judge(view *v)
-{
-    uint32_t problems = v->health.problems;
-    size_t away = 0;
-
-    v->problem[0] = '\0';
-    for (size_t i = 0; i < v->members.count; i++) {
-        const kv_member *m = &v->members.at[i];
-
-        /* A member that is refused for its release seems dead. The health has the reason. */
-        if (m->state == KV_MEMBER_ALIVE || (m->problems & KV_HEALTH_UNKNOWN) || ++away > NAMED_MAX)
-            continue;
-        add_problem(v, "node " KVCTL_ID " at %s is %s%s", m->node, m->address,
-                    kvctl_state_name(m->state), remedy_for(v, m));
-        problems &= ~(uint32_t)KV_HEALTH_UNREACHABLE;
-    }
-    if (away > NAMED_MAX)
-        add_problem(v, "further nodes that are not alive: %zu", away - NAMED_MAX);
-    if (problems)
-        add_problem(v, "%s", v->health.why);
-    if (v->follower.ring.stage != KV_RING_SETTLED)
-        add_problem(v, "the ring is changing");
-    if (v->awaits_hints && v->health.hints > 0)
-        add_problem(v, "%" PRIu64 " hints are not delivered yet", v->health.hints);
 }
 
 static int look(kv *db, view *v)
@@ -96,7 +46,7 @@ static int look(kv *db, view *v)
     if (code != KVCTL_OK)
         return code;
     all->count = found;
-    judge(v);
+    kvctl_judge(&v->health, all, &v->follower.ring, v->awaits_hints, &v->verdict);
     return KVCTL_OK;
 }
 
@@ -143,10 +93,9 @@ static int await_health(kvctl *ctl, view *v, uint64_t end_ms)
     for (;;) {
         limit_timeout(v, end_ms);
         code = look(ctl->store, v);
-        if (code != KVCTL_OK || !v->problem[0] || kvctl_now_ms() >= end_ms)
+        if (code != KVCTL_OK || v->verdict.healthy || kvctl_now_ms() >= end_ms)
             return code;
-        /* After kvctl serve --lost, the nodes are a new cluster, which ignores old clients. */
-        if (reconnects > 0 && v->health.answered == 0 && !(v->health.problems & KV_HEALTH_UNKNOWN))
+        if (reconnects > 0 && kvctl_nobody_answers(&v->health))
             reconnects = reconnect(ctl, end_ms) ? reconnects - 1 : 0;
         kvctl_pause();
     }
@@ -248,17 +197,14 @@ static void print_text(const view *v)
     }
     if (v->health.hints > 0)
         printf("Hints: %" PRIu64 " writes wait for their replicas\n", v->health.hints);
-    if (v->health.problems & (KV_HEALTH_UNREACHABLE | KV_HEALTH_REPLICAS)) {
+    if (kvctl_lacks_replicas(&v->health)) {
         puts("Replicas:");
         kvctl_print_redundancy(&v->spaces);
     }
     printf("Requests: %s\n", kvctl_requests(&v->health).text);
     print_findings(v);
-    fputs(v->problem[0]        ? "Not healthy: "
-          : v->health.problems ? "Healthy, but "
-                               : "Healthy",
-          stdout);
-    kvctl_print_text(stdout, v->problem[0] ? v->problem : v->health.problems ? v->health.why : "");
+    fputs(v->verdict.healthy ? "Healthy" : "Not healthy: ", stdout);
+    kvctl_print_text(stdout, v->verdict.why);
     putchar('\n');
 }
 
@@ -288,7 +234,7 @@ static json_t *member_as_json(const view *v, const kv_member *m)
 static void print_json(const view *v)
 {
     const kv_ring_status *r = &v->follower.ring;
-    json_t *members = json_array(), *all = json_pack("{sb}", "healthy", !v->problem[0]);
+    json_t *members = json_array(), *all = json_pack("{sb}", "healthy", v->verdict.healthy);
     json_t *ring = json_pack("{ss sI sI}", "stage", kvctl_stage_name(r->stage), "epoch",
                              (json_int_t)r->epoch, "partitions", (json_int_t)r->ring_partitions);
 
@@ -304,8 +250,8 @@ static void print_json(const view *v)
     }
     for (size_t i = 0; i < v->members.count; i++)
         json_array_append_new(members, member_as_json(v, &v->members.at[i]));
-    if (v->problem[0])
-        kvctl_json_set_bytes(all, "why", v->problem, strlen(v->problem));
+    if (!v->verdict.healthy)
+        kvctl_json_set_bytes(all, "why", v->verdict.why, strlen(v->verdict.why));
     json_object_set_new(all, "hints", json_integer((json_int_t)v->health.hints));
     json_object_set_new(all, "tolerated_failures", json_integer(v->health.tolerated_failures));
     json_object_set_new(all, "ring", ring);
@@ -313,6 +259,14 @@ static void print_json(const view *v)
     json_object_set_new(all, "keyspaces", kvctl_json_redundancy(&v->spaces));
     json_object_set_new(all, "findings", kvctl_findings(&v->health, &v->members, &v->spaces));
     kvctl_print_json(all);
+}
+
+static void note_step_without_members(void)
+{
+    json_t *all = kvctl_findings_without_members();
+
+    kvctl_note("next: %s", json_string_value(json_object_get(json_array_get(all, 0), "next")));
+    json_decref(all);
 }
 
 static int run(kvctl *ctl)
@@ -331,7 +285,7 @@ static int run(kvctl *ctl)
     if (code == KVCTL_OK)
         code = kvctl_open_store(ctl, KVCTL_READ);
     if (code == KVCTL_UNAVAILABLE)
-        kvctl_note("next: " KVCTL_STEP_WITHOUT_NODES);
+        note_step_without_members();
     if (code != KVCTL_OK)
         return code;
     code = wait_ms > 0 ? await_health(ctl, &v, begin_ms + wait_ms) : look(ctl->store, &v);
@@ -343,7 +297,7 @@ static int run(kvctl *ctl)
         if (v.members.count > 1)
             qsort(v.members.at, v.members.count, sizeof *v.members.at, by_address);
         (ctl->json ? print_json : print_text)(&v);
-        code = v.problem[0] ? KVCTL_NO : KVCTL_OK;
+        code = v.verdict.healthy ? KVCTL_OK : KVCTL_NO;
     }
     free(v.spaces.at);
     free(v.members.at);

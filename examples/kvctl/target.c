@@ -89,7 +89,7 @@ static int await_cluster(kv *db)
     return code;
 }
 
-static int open_cluster(kvctl *ctl, kv_options *options)
+static int use_client_options(kvctl *ctl, kv_options *options)
 {
     uint64_t timeout_ms = 0;
     int code = kvctl_duration(ctl, "timeout", UINT32_MAX, &timeout_ms);
@@ -104,9 +104,28 @@ static int open_cluster(kvctl *ctl, kv_options *options)
         return kvctl_usage(ctl, "a cluster needs --key-file or certificates (--tls-...)");
     options->flags = KV_CLIENT;
     options->memory = options->memory ? options->memory : TOOL_MEMORY;
-    options->listen = kvctl_value(ctl, "listen");
     options->zone = kvctl_value(ctl, "zone");
     options->timeout_ms = (uint32_t)timeout_ms;
+    return KVCTL_OK;
+}
+
+int kvctl_open_second_client(kvctl *ctl, kv **out)
+{
+    kv_options options;
+    int code = kvctl_target_options(ctl, &options);
+
+    if (code == KVCTL_OK)
+        code = use_client_options(ctl, &options);
+    return code == KVCTL_OK ? kvctl_check(kv_open(NULL, &options, out), "open a client") : code;
+}
+
+static int open_cluster(kvctl *ctl, kv_options *options)
+{
+    int code = use_client_options(ctl, options);
+
+    if (code != KVCTL_OK)
+        return code;
+    options->listen = kvctl_value(ctl, "listen");
     code = kvctl_check(kv_open(NULL, options, &ctl->store), "reach the cluster");
     return code == KVCTL_OK ? await_cluster(ctl->store) : code;
 }

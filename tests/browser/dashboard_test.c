@@ -2,8 +2,8 @@
  * kvctl dashboard as other programs see it: its page in Chromium, and its metrics in promtool.
  * `make browser` runs these tests, and `make deps-ci` installs both programs.
  */
+#include "browser/browse.h"
 #include "integration/kvctl/nodes.h"
-
 #include "support/certificates.h"
 #include "support/tags.h"
 
@@ -14,12 +14,6 @@
 #define ZONE     "<u>zone</u>\""
 
 #define TO_KEY "press Tab\npress Tab\npress Tab\n" /* past a link and the table of members */
-
-/** Opens the page, and takes these steps of support/browser.py. */
-static void browse(const char *steps)
-{
-    PRINTS("", "python3 \"$KVT_BROWSER\" $(cat url) <<'END'\n%sEND\n", steps);
-}
 
 static void promtool_accepts_the_metrics(void)
 {
@@ -80,9 +74,9 @@ TEST(page_has_plots_and_fits_every_screen, TAGS(clock))
     PRINTS("", "echo $SEEDS >seeds");
     kvt_dashboard_start("$(cat seeds) --interval 500ms");
     OK(kv_put(db, "key", 3, "value", 5, NULL, NULL));
-    browse("until all('[aria-label^=\"Latency of own requests: at most\"] path[d^=M]').length\n"
+    browse("until all('[aria-label^=\"Latency of writes: at most\"] path[d^=M]').length\n"
            "until all('[aria-label^=\"Messages received: at most\"] path[d*=L]').length\n"
-           "until text('#plots').includes('own writes') && !text('#plots').includes('own gets')\n"
+           "until text('#plots').includes('Nothing was read')\n"
            "until !/NaN|undefined|null/.test(document.body.innerHTML)\n" TO_KEY "type other\n"
            "press Enter\n"
            "until text('#found').endsWith('No primary has it.')\n"

@@ -5,11 +5,15 @@
 Each line is a step. $NAME stands for a variable of the environment.
 
     until JS        waits until the expression is true; it may use the functions of HELPERS
+    define JS       adds a declaration to these functions
     type TEXT       types into the element that has the focus
+    paste TEXT      replaces the text of that element, without a key
     press KEY       presses Tab, Enter, Space or ArrowDown
     width PIXELS    sets the width of the window
     scheme NAME     prefers the light or the dark colours
     run LINE        runs a line of shell
+    keep LINE       runs a line of shell; expressions have its output as `kept`
+    save FILE JS    writes the value of the expression to a file
     shot FILE       saves the whole page as PNG
 
 It fails if the page throws an exception, breaks its Content-Security-Policy, or asks another server
@@ -50,6 +54,8 @@ class Browser:
     def __init__(self, url: str, home: str) -> None:
         self.url = url
         self.calls = 0
+        self.kept = ""
+        self.helpers = HELPERS
         self.received = b""
         self.session: dict[str, str] = {}
         self.mistakes: list[str] = []
@@ -116,8 +122,9 @@ class Browser:
         return message["result"]
 
     def evaluate(self, expression: str) -> Any:
+        kept = f"const kept = {json.dumps(self.kept)};"
         answer = self.call("Runtime.evaluate", returnByValue=True,
-                           expression=f"{{ {HELPERS} {expression} }}")
+                           expression=f"{{ {self.helpers} {kept} {expression} }}")
         if "exceptionDetails" in answer:
             sys.exit(f"{expression}: {answer['result'].get('description')}")
         return answer["result"].get("value")
@@ -126,7 +133,8 @@ class Browser:
         end = time.monotonic() + PATIENCE_S
         while not self.evaluate(f"Boolean({expression})") and not self.mistakes:
             if time.monotonic() > end:
-                sys.exit(f"never true: {expression}\n{self.evaluate('document.body.innerText')}")
+                page = self.evaluate("document.body.innerText")
+                sys.exit(f"never true: {expression}\nkept: {self.kept}\n{page}")
             time.sleep(CHECK_S)
 
     def shot(self, path: str) -> None:
@@ -139,8 +147,13 @@ class Browser:
     def step(self, name: str, argument: str) -> None:
         if name == "until":
             self.until(argument)
+        elif name == "define":
+            self.helpers += f"{argument};"
         elif name == "type":
             self.call("Input.insertText", text=argument)
+        elif name == "paste":
+            self.evaluate("document.activeElement.select()")
+            self.step("type", argument)
         elif name == "press":
             code, text = KEYS[argument]
             for kind in ("keyDown", "keyUp"):
@@ -154,6 +167,12 @@ class Browser:
                       features=[{"name": "prefers-color-scheme", "value": argument}])
         elif name == "run":
             subprocess.run(argument, shell=True, check=True)
+        elif name == "keep":
+            self.kept = subprocess.check_output(argument, shell=True, text=True).rstrip("\n")
+        elif name == "save":
+            path, expression = argument.split(" ", 1)
+            with open(path, "w", encoding="utf-8") as file:
+                file.write(self.evaluate(expression))
         elif name == "shot":
             self.shot(argument)
         else:
