@@ -71,12 +71,13 @@ lint-python:
 	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
 	@echo 'lint: Python ok'
 
+PAGE_SCRIPTS = examples/kvctl/*.js build-aux/site/theme/*.js
 # Debian's ESLint needs this path if Node.js is not Debian's own.
 lint-javascript: export NODE_PATH := $(NODE_PATH):/usr/share/nodejs
 lint-javascript:
-	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json examples/kvctl/*.js
+	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json $(PAGE_SCRIPTS)
 	@tsc --noEmit --allowJs --checkJs --strict --noUncheckedIndexedAccess --skipLibCheck --target es2020 \
-	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl examples/kvctl/*.js
+	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl $(PAGE_SCRIPTS)
 	@echo 'lint: JavaScript ok'
 
 # Compiles every source with fatal warnings, and checks the symbols of the library. The gate builds everything in that

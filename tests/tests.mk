@@ -104,8 +104,9 @@ sim:  ## all simulations; SEEDS= SEED=
 
 # Programs that deps-ci has taken out of their packages.
 FETCHED = $(abspath $(BUILD))/fetched
-browser:  ## kvctl dashboard in Chromium, and its metrics in promtool; needs deps-ci
-	@PATH="$$PATH:$(FETCHED)" KVT_BROWSER='$(CURDIR)/tests/support/browser.py' $(MAKE) test T=tests/browser
+browser: site  ## kvctl dashboard and the search of the manual in Chromium, and the metrics in promtool; needs deps-ci
+	@PATH="$$PATH:$(FETCHED)" KVT_BROWSER='$(CURDIR)/tests/support/browser.py' \
+	  KVT_SITE='$(abspath $(BUILD))/site' $(MAKE) test T=tests/browser
 
 .PHONY: migration
 migration: $(WORKER_DIR)/kvctl  ## the pipelines of kv_migration(7) with the real databases; needs deps-migration

@@ -1,15 +1,21 @@
-"""MkDocs calls these functions. They link the names of manual pages, and trim the search index."""
+"""MkDocs calls these functions. They link the names of manual pages, and edit the search index."""
 
 import json
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
+
+sys.path.insert(0, str(Path(__file__).parent))  # MkDocs loads this file without its folder
+from definitions import Definitions, tag_of  # noqa: E402
 
 # The page of each name. Several calls share one page.
 LIST = subprocess.check_output(["sh", "build-aux/manual", "--list"], text=True).splitlines()
 PAGES = {Path(page).stem: f"man/{Path(source).stem}.html" for page, source in map(str.split, LIST)}
+SOURCES = {f"man/{Path(line.split()[1]).stem}.html": Path(line.split()[1]).name for line in LIST}
+DEFINITIONS = Definitions()
 
 # The search leaves out listings and the maintainers' documents, which would hide the manual.
 SEARCHED = re.compile(r"man/(?!calls)|(bindings/\w+/|examples/)?index\.html|bench/RESULTS|#|$")
@@ -31,6 +37,8 @@ def on_page_content(content: str, page: Any, **_: Any) -> str:
             return match[0]
         return f'<a href="{os.path.relpath(target, Path(page.url).parent)}">{match[0]}</a>'
 
+    if page.url in SOURCES:
+        content = DEFINITIONS.add_page(SOURCES[page.url], page.url, content)
     return CALL.sub(link, MARKUP_OR_NAME.sub(link, content))
 
 
@@ -42,4 +50,7 @@ def on_post_build(config: Any) -> None:
     for entry in index["docs"]:
         if target := PAGES.get(entry["title"].removesuffix("(3)")):
             entry["title"] = ", ".join(sorted(name for name in PAGES if PAGES[name] == target))
+        if names := [name for name in PAGES if PAGES[name] == entry["location"]]:
+            entry["tags"] = [tag_of(name) for name in names]
+    index["docs"] += DEFINITIONS.entries(set(PAGES))
     path.write_text(json.dumps(index))

@@ -157,6 +157,7 @@ def main(work: Path, site: Path) -> None:
     (work / "mkdocs.yml").write_text(json.dumps({
         "INHERIT": str(HERE / "mkdocs.yml"),
         "hooks": [str(HERE / "hooks.py")],
+        "theme": {"custom_dir": str(HERE / "theme")},
         "docs_dir": "pages",
         "site_dir": str(site.resolve()),
         "nav": menu,
