@@ -4,8 +4,6 @@
  */
 #include <stdio.h>
 
-#include "api/layout.h"
-#include "api/store.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -231,21 +229,11 @@ static bool something(void *machine)
     return m->step_due || kvi_sim_endpoint_ready(m->endpoint);
 }
 
-/** Returns how long a call may wait before a deadline of its node is due. Work that only kv_step()
- *  does is ignored. */
-static uint64_t patience(const kvi_sim_machine *m, uint64_t wait_ns)
-{
-    kvi_api_store *s = m->db ? m->db->store : NULL;
-    int64_t left = s && s->node ? s->layout->deadline(s) : -1;
-
-    return left < 0 ? wait_ns : kvi_min_u64(wait_ns, kvi_max_u64((uint64_t)left, KVI_SIM_STEP_NS));
-}
-
 void kvi_sim_machine_wait(void *machine, uint64_t wait_ns)
 {
     kvi_sim_machine *m = machine;
     kvi_sim_world *w = &m->sim->world;
-    uint64_t wait = patience(m, wait_ns);
+    uint64_t wait = kvi_max_u64(wait_ns, KVI_SIM_STEP_NS);
     uint64_t end = wait > UINT64_MAX - w->now_ns ? UINT64_MAX : w->now_ns + wait;
     bool outer = m->stepping;
 

@@ -10,7 +10,8 @@
 static void sleep_or_step(kvi_api_store *s, uint64_t wait_ns)
 {
     if (wait_ns > 0 && s->idle) {
-        s->idle(s->idle_user, wait_ns);
+        /* As in a real wait, work that only kv_step() does is ignored. -1 becomes no limit. */
+        s->idle(s->idle_user, kvi_min_u64(wait_ns, (uint64_t)kvi_node_deadline(s->node)));
         wait_ns = 0;
     }
     kvi_node_step(s->node, wait_ns, 0);
