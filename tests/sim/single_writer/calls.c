@@ -115,7 +115,7 @@ static void keep_context(kvt_program *p, kvt_call *c)
     c->answer.context = old;
 }
 
-static void judge(kvt_program *p, kvt_call *c)
+static void compare(kvt_program *p, kvt_call *c)
 {
     const kvt_answer *a = &c->answer;
     const kv_entry *e = a->entries;
@@ -137,6 +137,17 @@ static void judge(kvt_program *p, kvt_call *c)
         kvt_program_fail(p, c, "its sum is %lld, not %lld", (long long)a->sum, (long long)c->sum);
     else if (c->has_context)
         keep_context(p, c);
+}
+
+static void await_earlier(kvt_program *p, const kvt_call *c);
+
+/* Under faults, an answer depends on the outcomes of the earlier writes. */
+static void judge(kvt_program *p, kvt_call *c)
+{
+    if (p->stage->disturb)
+        await_earlier(p, c);
+    if (!p->stage->disturb || !kvt_failures_judge(p, c))
+        compare(p, c);
     free_answer(&c->answer);
     c->number = 0;
 }
@@ -153,6 +164,7 @@ kvt_call *kvt_call_begin(kvt_program *p, int expected, const char *format, ...)
         c++;
     KVI_ASSERT(c < p->calls + KVT_COUNT(p->calls));
     *c = (kvt_call){.number = ++p->made, .expected = expected, .state = p->h.writes, .program = p};
+    c->in_txn = p->in_txn;
     len = snprintf(c->text, sizeof c->text, "%llu ", (unsigned long long)c->number);
     va_start(args, format);
     (void)vsnprintf(c->text + len, sizeof c->text - (size_t)len, format, args);
@@ -231,6 +243,15 @@ static kvt_call *find_oldest(kvt_program *p, const void *object, const kvt_call 
             oldest = c;
     }
     return oldest;
+}
+
+static void await_earlier(kvt_program *p, const kvt_call *c)
+{
+    unsigned count;
+    kvt_call *oldest;
+
+    while ((oldest = find_oldest(p, NULL, c, &count)) != NULL && oldest->number < c->number)
+        await(p, oldest);
 }
 
 void kvt_program_await(kvt_program *p, const void *object)

@@ -20,7 +20,24 @@ typedef struct filling {
     kv_batch *batch;
     int expected, err;
     char text[KVT_LINE_MAX];
+    kvt_write writes[KVT_SLOTS];
 } filling;
+
+static void set_slot(kvt_program *p, filling *f, size_t slot, kvt_version v)
+{
+    f->writes[slot] = (kvt_write){.is_asked = true, .version = v};
+    if (!f->expected)
+        kvt_history_set(&p->h, slot, v);
+}
+
+static kvt_call *begin_write(kvt_program *p, const filling *f, const char *name)
+{
+    kvt_call *c = kvt_call_begin(p, f->expected, "%s%s", name, f->text);
+
+    c->is_write = true;
+    memcpy(c->writes, f->writes, sizeof c->writes);
+    return c;
+}
 
 static void note_write(filling *f, const char *what, size_t low, size_t high)
 {
@@ -40,8 +57,7 @@ static void add_write(kvt_program *p, filling *f, size_t slot)
     kvt_version v = kvt_one_in(p, 3) ? DELETED : kvt_draw_value(p, slot, false, &op, &value);
 
     note_write(f, v.deleted ? "delete" : "put", slot, slot + 1);
-    if (!f->expected)
-        kvt_history_set(&p->h, slot, v);
+    set_slot(p, f, slot, v);
     if (!f->err)
         f->err = kv_batch_use(f->batch, kvt_space_of(p, slot));
     if (!f->err)
@@ -66,8 +82,8 @@ static void add_writes(kvt_program *p, filling *f, size_t slot)
 static void add_range(kvt_program *p, filling *f, const kvt_span *s)
 {
     note_write(f, "delete range", s->low, s->high);
-    for (size_t slot = s->low; !f->expected && slot < s->high; slot++)
-        kvt_history_set(&p->h, slot, DELETED);
+    for (size_t slot = s->low; slot < s->high; slot++)
+        set_slot(p, f, slot, DELETED);
     if (!f->err)
         f->err = kv_batch_use(f->batch, p->spaces[s->space]);
     if (!f->err)
@@ -87,8 +103,7 @@ static void commit_batch(kvt_program *p, filling *f)
 {
     const kv_request q = {.size = sizeof q, .call = KV_REQUEST_BATCH, .batch = f->batch};
     bool blocking = kvt_draw_blocking(p);
-    kvt_call *c =
-        kvt_call_begin(p, f->expected, "%sbatch%s", blocking ? "" : "submitted ", f->text);
+    kvt_call *c = begin_write(p, f, blocking ? "batch" : "submitted batch");
 
     if (f->err || blocking)
         (void)kvt_call_end(p, c, f->err ? f->err : kv_batch_commit(f->batch, NULL, NULL), NULL);
@@ -129,8 +144,8 @@ void kvt_program_delete_range(kvt_program *p)
         return;
     }
     kv_batch_free(f.batch);
-    (void)KVT_CALL(p, f.expected, kv_delete_range(p->spaces[s.space], &s.range, NULL, NULL),
-                   "kv_delete_range%s", f.text);
+    (void)begin_write(p, &f, "kv_delete_range");
+    (void)kvt_program_end_last(p, kv_delete_range(p->spaces[s.space], &s.range, NULL, NULL));
 }
 
 /* --- the transaction ---------------------------------------------------------------------- */
@@ -228,6 +243,14 @@ static int apply_commit(kvt_program *p)
     return KV_OK;
 }
 
+void kvt_program_drop_transaction(kvt_program *p)
+{
+    if (p->txn.txn)
+        kvt_program_await(p, p->txn.txn);
+    kv_txn_free(p->txn.txn);
+    p->txn = (kvt_transaction){.txn = NULL};
+}
+
 static void commit(kvt_program *p)
 {
     const kv_op op = {.size = sizeof op, .txn = p->txn.txn};
@@ -236,13 +259,19 @@ static void commit(kvt_program *p)
     kvt_call *c;
 
     kvt_program_await(p, op.txn);
+    if (p->txn.failed || p->in_doubt) { /* the map does not know its writes */
+        kvt_program_drop_transaction(p);
+        return;
+    }
     c = kvt_call_begin(p, apply_commit(p), "%scommit", blocking ? "" : "submitted ");
+    c->is_write = true;
+    for (size_t slot = 0; slot < KVT_SLOTS; slot++)
+        c->writes[slot] = (kvt_write){p->txn.written[slot], .version = p->txn.writes[slot]};
     if (blocking)
         (void)kvt_call_end(p, c, kv_txn_commit(op.txn, NULL, NULL), NULL);
     else
         kvt_call_submit(p, c, p->spaces[0], &q);
-    kv_txn_free(op.txn);
-    p->txn = (kvt_transaction){.txn = NULL};
+    kvt_program_drop_transaction(p);
 }
 
 void kvt_program_transact(kvt_program *p)
@@ -255,6 +284,7 @@ void kvt_program_transact(kvt_program *p)
     if (!p->txn.txn && !KVT_CALL(p, p->codes[KVT_ROW_TRANSACTION],
                                  kv_txn_new(p->spaces[0], &p->txn.txn), "new transaction"))
         return;
+    p->in_txn = true;
     if (kind < KVT_COUNT(CALLS))
         kvt_program_key_call(p, CALLS[kind], true);
     else if (kind == 8)
@@ -265,4 +295,5 @@ void kvt_program_transact(kvt_program *p)
         iterate_in_txn(p);
     else
         commit(p);
+    p->in_txn = false;
 }

@@ -42,6 +42,7 @@ typedef struct kvt_cursor {
     kvt_span span;
     uint64_t state; /* the oldest state that it may show */
     bool on_snapshot, unordered;
+    bool failed;              /* a fault has ended one of its calls, so its position is unknown */
     bool in_copy;             /* it reads a standalone copy of the store */
     bool moved, reverse;      /* since it was last positioned; the direction of that move */
     size_t next, previous;    /* it goes on with the slots >= next, or < previous */
@@ -56,10 +57,35 @@ typedef struct kvt_snapshot {
 typedef struct kvt_transaction {
     kv_txn *txn; /* NULL: none */
     bool has_read;
+    bool failed;    /* a fault has ended one of its calls */
     uint64_t state; /* at its first read */
     bool read[KVT_SLOTS], written[KVT_SLOTS];
     kvt_version writes[KVT_SLOTS];
 } kvt_transaction;
+
+/** What a call asks to write to one slot. */
+typedef struct kvt_write {
+    bool is_asked;
+    uint8_t call; /* KV_REQUEST_… of a call on one key */
+    uint8_t condition;
+    bool has_context;
+    int64_t delta;
+    kvt_version version; /* of an addition or a touch: only its expiry */
+} kvt_write;
+
+/** The versions that a slot may have after a write has failed. */
+typedef struct kvt_candidates {
+    kvt_version *at; /* owned */
+    size_t count;    /* 0: no write has had the slot since then */
+} kvt_candidates;
+
+/** A watch of the first keyspace, and the copy that its events have made. */
+typedef struct kvt_follower {
+    kv_watch *watch;           /* NULL: none */
+    kv_value values[KVT_KEYS]; /* owned; data NULL: none */
+    uint64_t state;            /* the oldest one that its last round may have shown */
+    bool is_current, may_fail;
+} kvt_follower;
 
 /** A copy of what a call has returned. */
 typedef struct kvt_answer {
@@ -85,6 +111,11 @@ typedef struct kvt_call {
     int64_t sum;
     uint64_t state;     /* directly after the call */
     kvt_cursor *cursor; /* the position of this iterator decides instead */
+    /* For calls that a fault may end (failures.c). */
+    bool is_write, is_load; /* outside of the transaction; it is not atomic */
+    bool in_txn, at_snapshot;
+    bool reads_latest; /* it is a get without these two */
+    kvt_write writes[KVT_SLOTS];
     /* For the limit of results (results.c). */
     bool on_key, only_reads; /* it has only the key of `slot`; it writes nothing */
     bool returns_current;    /* it is a get, or a write that fails and returns the current value */
@@ -124,6 +155,14 @@ typedef struct kvt_program {
     kvt_cursor cursors[KVT_CURSORS];
     kvt_snapshot snapshots[KVT_SNAPSHOTS];
     kvt_transaction txn;
+    bool in_txn; /* the current operation is one of the transaction */
+    kvt_follower follower;
+    /* Under faults (failures.c). */
+    bool calm;
+    bool in_doubt;          /* a write has failed, so the map is true only up to `sure_state` */
+    uint64_t sure_state;    /* after the last write that was judged before that */
+    uint64_t settled_state; /* the first true one after the last doubt */
+    kvt_candidates candidates[KVT_SLOTS];
     uint8_t *dump; /* the last one, of `dump_state`; NULL: none */
     size_t dump_len, dump_read;
     uint64_t dump_state;
@@ -215,7 +254,25 @@ void kvt_results_note_blocking(kvt_program *p, const kvt_call *c);
 /** Counts the answer of a request in its callback, and sets c->may_be_refused. */
 void kvt_results_note_delivered(kvt_program *p, kvt_call *c);
 
+/* --- failures.c ------------------------------------------------------------------------ */
+
+/** Judges a call that a fault has ended, or whose answer the map cannot know. Returns false for any
+ *  other. All earlier calls have been judged. */
+bool kvt_failures_judge(kvt_program *p, const kvt_call *c);
+/** Between operations: makes the map true again if a write has failed, and calls `disturb`. */
+void kvt_failures_step(kvt_program *p, bool ends);
+
+/* --- watch.c --------------------------------------------------------------------------- */
+
+/** Opens the watch, takes some of its events, or closes it. */
+void kvt_program_watch(kvt_program *p);
+/** Requires that the watch catches up, if there is one, and closes it. */
+void kvt_program_end_watch(kvt_program *p);
+
 /* --- keys.c ---------------------------------------------------------------------------- */
+
+/** Returns the code of a write that finds `old`, whatever its context, and completes its version. */
+int kvt_write_decide(kvt_write *w, size_t slot, const kvt_version *old);
 
 /** Makes a call on one key, in the transaction or outside of it. */
 void kvt_program_key_call(kvt_program *p, uint8_t call, bool in_txn);
@@ -225,6 +282,8 @@ void kvt_program_get_many(kvt_program *p, bool in_txn);
 
 void kvt_program_batch(kvt_program *p);
 void kvt_program_delete_range(kvt_program *p);
+/** Awaits the requests of the transaction, and frees it without a commit. */
+void kvt_program_drop_transaction(kvt_program *p);
 /** Begins, continues or ends the transaction. */
 void kvt_program_transact(kvt_program *p);
 /** Returns the value that the transaction reads, or NULL, and records the read. */
@@ -234,6 +293,9 @@ const kvt_version *kvt_transaction_read(kvt_program *p, size_t slot);
 
 /** Opens, moves, positions or closes one of the iterators. */
 void kvt_program_iterate(kvt_program *p);
+/** Closes the iterators and frees the snapshots of this state and of later ones. No request may be
+ *  pending. */
+void kvt_program_release_readers(kvt_program *p, uint64_t from_state);
 /** Takes or frees a snapshot. */
 void kvt_program_snapshot(kvt_program *p);
 /** Returns a snapshot that the program holds, or NULL. */
@@ -248,6 +310,7 @@ void kvt_program_scan(kvt_program *p, kv *db, unsigned space);
 /** Opens the keyspace that is not the default one. */
 int kvt_program_open_space(kv *db, const kv_policy *policy, kv **out);
 void kvt_program_maintain(kvt_program *p);
+void kvt_program_forget_dump(kvt_program *p);
 /** Makes a checkpoint or a dump and compares it with the map, or loads the last dump. */
 void kvt_program_copy(kvt_program *p);
 

@@ -140,16 +140,20 @@ static void set_position(kvt_cursor *w, size_t next, size_t previous)
     memset(w->returned, false, sizeof w->returned);
 }
 
+/** Like KVT_CALL(), for a call that positions an iterator. */
+#define POSITION(p, w, expected, call, ...) \
+    (kvt_call_begin((p), (expected), __VA_ARGS__)->object = (w), kvt_program_end_last((p), (call)))
+
 static void seek(kvt_program *p, kvt_cursor *w)
 {
     size_t slot = w->span.space * KVT_KEYS + kvt_draw_slot(p) % KVT_KEYS;
     kv_slice key = kvt_key_of(p, slot);
 
     if (w->unordered || kvt_one_in(p, 4)) {
-        if (KVT_CALL(p, refusal_of(p, w, true), kv_iter_seek_last(w->it),
+        if (POSITION(p, w, refusal_of(p, w, true), kv_iter_seek_last(w->it),
                      "seek iterator %u to its end", w->number))
             set_position(w, KVT_SLOTS, KVT_SLOTS);
-    } else if (KVT_CALL(p, KV_OK, kv_iter_seek(w->it, key.data, key.len),
+    } else if (POSITION(p, w, KV_OK, kv_iter_seek(w->it, key.data, key.len),
                         "seek iterator %u to slot %zu", w->number, slot)) {
         set_position(w, slot, slot);
     }
@@ -157,7 +161,7 @@ static void seek(kvt_program *p, kvt_cursor *w)
 
 static void renew(kvt_program *p, kvt_cursor *w)
 {
-    (void)KVT_CALL(p, KV_OK, kv_iter_renew(w->it, NULL), "renew iterator %u", w->number);
+    (void)POSITION(p, w, KV_OK, kv_iter_renew(w->it, NULL), "renew iterator %u", w->number);
     set_position(w, 0, KVT_SLOTS);
     if (!w->on_snapshot)
         w->state = p->h.writes;
@@ -175,7 +179,7 @@ static void open_cursor(kvt_program *p, kvt_cursor *w)
     if (w->it && s.space != w->span.space)
         return;
     s.range.snapshot = snapshot ? snapshot->snap : NULL;
-    if (!KVT_CALL(p, p->codes[row],
+    if (!POSITION(p, w, p->codes[row],
                   w->it ? kv_iter_renew(w->it, &s.range)
                         : kv_iter_open(p->spaces[s.space], &s.range, &w->it),
                   "%s iterator %u over %zu to below %zu%s", w->it ? "renew" : "open", w->number,
@@ -189,6 +193,12 @@ static void open_cursor(kvt_program *p, kvt_cursor *w)
     set_position(w, 0, KVT_SLOTS);
 }
 
+static void close_cursor(kvt_cursor *w)
+{
+    kv_iter_close(w->it);
+    w->it = NULL;
+}
+
 void kvt_program_iterate(kvt_program *p)
 {
     unsigned number = (unsigned)kvt_draw(p, KVT_CURSORS);
@@ -197,18 +207,20 @@ void kvt_program_iterate(kvt_program *p)
 
     w->number = number;
     if (w->it && kind < 2) { /* its request goes on */
-        kv_iter_close(w->it);
-        w->it = NULL;
+        close_cursor(w);
         return;
     }
     kvt_program_await(p, w);
+    if (w->failed)
+        close_cursor(w);
+    w->failed = false;
     if (!w->it || kind == 2)
         open_cursor(p, w);
     else if (kind == 3)
         renew(p, w);
     else if (kind < 6)
         seek(p, w);
-    if (w->it && !kvt_one_in(p, 4))
+    if (w->it && !w->failed && !kvt_one_in(p, 4))
         move_on(p, w);
 }
 
@@ -227,6 +239,18 @@ void kvt_program_scan(kvt_program *p, kv *db, unsigned space)
 }
 
 /* --- snapshots ---------------------------------------------------------------------------- */
+
+void kvt_program_release_readers(kvt_program *p, uint64_t from_state)
+{
+    for (kvt_cursor *w = p->cursors; w < p->cursors + KVT_CURSORS; w++)
+        if (w->state >= from_state)
+            close_cursor(w);
+    for (kvt_snapshot *s = p->snapshots; s < p->snapshots + KVT_SNAPSHOTS; s++)
+        if (s->state >= from_state) {
+            kv_snapshot_free(s->snap);
+            s->snap = NULL;
+        }
+}
 
 void kvt_program_snapshot(kvt_program *p)
 {

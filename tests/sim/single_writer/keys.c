@@ -32,7 +32,7 @@ static void draw_context(kvt_program *p, key_call *k)
 {
     const kvt_known *known = &p->known[k->slot];
 
-    if (known->context.len == 0 ||
+    if (known->context.len == 0 || known->state < p->settled_state ||
         (p->codes[KVT_ROW_CONDITION] && was_written_since(p, k->slot, known->state)))
         return;
     k->op.context = known->context;
@@ -75,39 +75,46 @@ static int refusal_of(const kvt_program *p, const key_call *k)
     return !err && (k->op.condition || k->op.flags) ? p->codes[KVT_ROW_CONDITION] : err;
 }
 
-static int add_to(key_call *k, const kvt_version *old)
+static int add_to(kvt_write *w, size_t slot, const kvt_version *old)
 {
     char text[KVT_NUMBER_TEXT];
     int64_t number = 0;
 
-    if (old && !kvt_version_number(old, k->slot, &number))
+    if (old && !kvt_version_number(old, slot, &number))
         return KV_ERANGE;
     if (old)
-        k->version.expires_ms = old->expires_ms;
-    k->version.numeric = true;
-    k->version.number = number + k->q.delta;
-    k->version.len = (uint32_t)kvt_number_text(k->version.number, text).len;
+        w->version.expires_ms = old->expires_ms;
+    w->version.numeric = true;
+    w->version.number = number + w->delta;
+    w->version.len = (uint32_t)kvt_number_text(w->version.number, text).len;
     return KV_OK;
 }
 
-/** Returns the code of a write that finds `old`, and completes the version that it writes. */
-static int decide(key_call *k, const kvt_version *old)
+int kvt_write_decide(kvt_write *w, size_t slot, const kvt_version *old)
 {
-    if (k->stale || k->op.condition == (old ? KV_IF_ABSENT : KV_IF_PRESENT))
+    if (w->condition == (old ? KV_IF_ABSENT : KV_IF_PRESENT))
         return KV_ECONFLICT;
-    if (k->q.call == KV_REQUEST_TOUCH && !old)
+    if (w->call == KV_REQUEST_TOUCH && !old)
         return KV_ENOTFOUND;
-    if (k->q.call == KV_REQUEST_TOUCH)
-        k->version = kvt_version_touched(*old, k->version.expires_ms);
-    return k->q.call == KV_REQUEST_ADD ? add_to(k, old) : KV_OK;
+    if (w->call == KV_REQUEST_TOUCH)
+        w->version = kvt_version_touched(*old, w->version.expires_ms);
+    return w->call == KV_REQUEST_ADD ? add_to(w, slot, old) : KV_OK;
 }
 
 static void apply_write(kvt_program *p, key_call *k, kvt_call *c)
 {
     bool blind = !k->op.condition && (k->q.call == KV_REQUEST_PUT || k->version.deleted);
     const kvt_version *old = k->op.txn && blind ? NULL : read_slot(p, k->slot, k->op.txn, NULL);
+    kvt_write w = {.is_asked = true,
+                   .call = k->q.call,
+                   .condition = k->op.condition,
+                   .has_context = k->op.context.len > 0,
+                   .delta = k->q.delta,
+                   .version = k->version};
 
-    c->expected = decide(k, old);
+    c->is_write = !k->op.txn;
+    c->writes[k->slot] = w;
+    c->expected = k->stale ? KV_ECONFLICT : kvt_write_decide(&w, k->slot, old);
     if (c->expected == KV_ECONFLICT && k->op.flags) {
         kvt_call_expect_value(c, k->slot, old);
         c->has_context = !k->op.txn;
@@ -115,15 +122,15 @@ static void apply_write(kvt_program *p, key_call *k, kvt_call *c)
     }
     if (c->expected)
         return;
-    c->sum = k->q.call == KV_REQUEST_ADD ? k->version.number : 0;
+    c->sum = k->q.call == KV_REQUEST_ADD ? w.version.number : 0;
     if (k->op.txn) {
         p->txn.written[k->slot] = true;
-        p->txn.writes[k->slot] = k->version;
+        p->txn.writes[k->slot] = w.version;
         return;
     }
     c->state = kvt_history_begin(&p->h, 1);
     c->has_context = true;
-    kvt_history_set(&p->h, k->slot, k->version);
+    kvt_history_set(&p->h, k->slot, w.version);
 }
 
 static void expect_get(kvt_program *p, kvt_call *c, size_t slot, bool in_txn,
@@ -133,6 +140,8 @@ static void expect_get(kvt_program *p, kvt_call *c, size_t slot, bool in_txn,
     c->expected = c->shows ? KV_OK : KV_ENOTFOUND;
     c->has_context = !in_txn;
     c->only_reads = c->returns_current = true;
+    c->at_snapshot = snapshot != NULL;
+    c->reads_latest = !in_txn && !snapshot;
     if (snapshot)
         c->state = snapshot->state;
 }
@@ -221,6 +230,7 @@ void kvt_program_get_many(kvt_program *p, bool in_txn)
     kv_result results[MANY_MAX];
     kv_slice keys[MANY_MAX];
     int codes[MANY_MAX];
+    kvt_call *all;
     bool read;
 
     for (size_t i = 0; i < count; i++) {
@@ -230,9 +240,10 @@ void kvt_program_get_many(kvt_program *p, bool in_txn)
     }
     if (in_txn)
         kvt_program_await(p, op.txn);
-    kvt_call_begin(p, p->codes[KVT_ROW_KEY], "get of %zu keys%s%s", count,
-                   snapshot ? ", at a snapshot" : "", in_txn ? ", in the transaction" : "")
-        ->only_reads = true;
+    all = kvt_call_begin(p, p->codes[KVT_ROW_KEY], "get of %zu keys%s%s", count,
+                         snapshot ? ", at a snapshot" : "", in_txn ? ", in the transaction" : "");
+    all->only_reads = true;
+    all->at_snapshot = snapshot != NULL;
     read = kvt_program_end_last(
         p, kv_get_many(kvt_space_of(p, first), keys, count, &op, results, codes));
     for (size_t i = 0; i < count; i++) {

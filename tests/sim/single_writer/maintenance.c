@@ -52,7 +52,7 @@ static void estimate(kvt_program *p, const kvt_span *s, enum kvt_row row)
     int err = kv_range_size(p->spaces[s->space], &s->range, &e);
 
     if (!err && row == KVT_ROW_WHOLE_KEYSPACE && count_values(p, s) >= KVT_KEYS / 2 &&
-        e.bytes == 0 && stores_any(p, s))
+        e.bytes == 0 && !p->stage->disturb && stores_any(p, s))
         kvt_program_fail(p, c, "it has found no data");
     (void)kvt_call_end(p, c, err, NULL);
 }
@@ -73,8 +73,9 @@ void kvt_program_maintain(kvt_program *p)
     else if (kind == 3)
         (void)KVT_CALL(p, p->codes[KVT_ROW_FILES], kv_verify(db, &report), "verify");
     else if (kind == 4)
-        (void)KVT_CALL(p, p->codes[row], kv_compact(db, &s.range, NULL, NULL, NULL),
-                       "compact %zu to below %zu", s.low, s.high);
+        (void)KVT_CALL(p, p->codes[p->stage->client ? KVT_ROW_FILES : row],
+                       kv_compact(db, &s.range, NULL, NULL, NULL), "compact %zu to below %zu",
+                       s.low, s.high);
     else
         estimate(p, &s, row);
 }
@@ -137,26 +138,39 @@ static void checkpoint(kvt_program *p)
         compare_copy(p, dir);
 }
 
+void kvt_program_forget_dump(kvt_program *p)
+{
+    free(p->dump);
+    p->dump = NULL;
+}
+
 static void dump(kvt_program *p)
 {
     p->dump_len = 0;
     p->dump_state = p->h.writes;
     if (KVT_CALL(p, p->codes[KVT_ROW_DUMP], kv_dump(p->spaces[0], write_dump, p, NULL), "dump"))
         compare_copy(p, NULL);
+    else
+        kvt_program_forget_dump(p);
 }
 
 static void load(kvt_program *p, bool only_missing)
 {
     uint64_t before = kvt_history_begin(&p->h, 1) - 1;
+    kvt_call *c = kvt_call_begin(p, p->codes[KVT_ROW_DUMP], "load%s of the last dump",
+                                 only_missing ? " of the missing keys" : "");
 
+    c->is_write = c->is_load = true;
     for (size_t slot = 0; slot < KVT_SLOTS; slot++) {
         const kvt_version *v = kvt_map_get(p, slot, p->dump_state);
 
+        if (v)
+            c->writes[slot] = (kvt_write){
+                .is_asked = true, .condition = only_missing ? KV_IF_ABSENT : 0, .version = *v};
         if (v && !(only_missing && kvt_map_get(p, slot, before)))
             kvt_history_set(&p->h, slot, *v);
     }
-    (void)KVT_CALL(p, p->codes[KVT_ROW_DUMP], load_into(p, p->spaces[0], only_missing),
-                   "load%s of the last dump", only_missing ? " of the missing keys" : "");
+    (void)kvt_call_end(p, c, load_into(p, p->spaces[0], only_missing), NULL);
 }
 
 void kvt_program_copy(kvt_program *p)

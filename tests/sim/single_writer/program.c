@@ -91,6 +91,7 @@ static const operation OPERATIONS[] = {
     {20, kvt_program_transact, KVT_ROW_TRANSACTION},
     {3, kvt_program_maintain, KVT_ROW_KEY},
     {1, kvt_program_copy, KVT_ROW_DUMP},
+    {5, kvt_program_watch, KVT_ROW_SNAPSHOT},
     {10, step, KVT_ROW_KEY},
     {1, await_all, KVT_ROW_KEY},
 };
@@ -130,10 +131,7 @@ static void run_operation(kvt_program *p)
 
 static void release(kvt_program *p)
 {
-    for (size_t i = 0; i < KVT_CURSORS; i++)
-        kv_iter_close(p->cursors[i].it);
-    for (size_t i = 0; i < KVT_SNAPSHOTS; i++)
-        kv_snapshot_free(p->snapshots[i].snap);
+    kvt_program_release_readers(p, 0);
     for (size_t slot = 0; slot < KVT_SLOTS; slot++)
         free((void *)(uintptr_t)p->known[slot].context.data);
     kv_txn_free(p->txn.txn);
@@ -162,6 +160,7 @@ bool kvt_program_run(const kvt_stage *stage, uint64_t seed, unsigned calls)
     KVI_ASSERT(p);
     p->stage = stage;
     p->seed = seed;
+    p->calm = true;
     p->logs = kvt_env_u64("LOG", 0) != 0;
     p->spaces[0] = stage->db;
     kvt_rng_init(&p->rng, seed);
@@ -172,9 +171,12 @@ bool kvt_program_run(const kvt_stage *stage, uint64_t seed, unsigned calls)
     for (unsigned i = 0; !p->failed && p->made < calls; i++) {
         if (i % HABIT_OPERATIONS == 0)
             draw_habits(p);
+        kvt_failures_step(p, false);
         run_operation(p);
     }
     kvt_program_await(p, NULL);
+    kvt_failures_step(p, true);
+    kvt_program_end_watch(p);
     for (unsigned space = 0; !p->failed && space < KVT_KEYSPACES; space++)
         kvt_program_scan(p, p->spaces[space], space);
     release(p);

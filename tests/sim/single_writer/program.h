@@ -12,8 +12,9 @@
  * 4. The seed alone decides which calls are made, because answers are judged only when the program
  *    awaits them.
  * 5. Times to live are whole days, so no value expires.
- * 6. A node of a KV_SERIALIZABLE cluster must answer like a standalone store. The exception in 2,
- *    and 3, do not apply to it.
+ * 6. A node or client of a KV_SERIALIZABLE cluster must answer like a standalone store. The
+ *    exception in 2, and 3, do not apply to it. It may also run under faults (failures.c), and
+ *    there the answers decide which calls follow.
  *
  * LOG=1 prints each call. PENDING=n limits the requests that are not awaited; with 0, a failure
  * is not one of order. One thread, besides that of the callbacks.
@@ -34,6 +35,12 @@ enum kvt_column {
     KVT_SERIALIZABLE
 };
 
+/** The numbers of calls that faults have ended. */
+typedef struct kvt_failures {
+    uint64_t unavailable, uncertain;
+    uint64_t readers; /* calls of a snapshot, an iterator or a transaction, with any code */
+} kvt_failures;
+
 /** The store on which a program runs. */
 typedef struct kvt_stage {
     kv *db; /* empty, and with the policy of kvt_policy_of(kind) */
@@ -49,6 +56,10 @@ typedef struct kvt_stage {
     /** Opens a standalone store from a checkpoint, or an empty one if that is NULL. The program
      *  closes it before the next call. */
     int (*open_copy)(void *user, const char *checkpoint, kv **out);
+    /** Causes and ends faults between the operations; with `ends`, it ends them all. Returns whether
+     *  the store is calm: no call may fail until the next call of this. NULL: there are no faults. */
+    bool (*disturb)(void *user, bool ends);
+    kvt_failures *failures; /* with `disturb`: the program adds to these */
 } kvt_stage;
 
 /** Returns the default policy with this kind of keyspace. */

@@ -69,10 +69,11 @@ static void open_store(world *w, unsigned machine, const kvt_stage *stage)
 {
     static const char *const FOUNDER[] = {"m0"};
     kv_policy policy = kvt_policy_of(stage->kind);
+    unsigned nodes = w->spare - stage->client;
     kv_options o = KV_OPTIONS_INIT;
 
-    if (stage->kind == KVT_SERIALIZABLE && w->spare < 3)
-        policy.n = (uint8_t)w->spare; /* a cluster forms only with n nodes */
+    if (stage->kind == KVT_SERIALIZABLE && nodes < 3)
+        policy.n = (uint8_t)nodes; /* a cluster forms only with n nodes */
     o.memory = machine == w->writer && kvt_rng_below(&w->rng, 4) == 0 ? 0 : DEFAULT_MEMORY;
     if (stage->kind != KVT_STANDALONE) {
         o.listen = "m";

@@ -58,16 +58,16 @@ static int take_code(const char **at)
     return KV_EINVAL;
 }
 
-static int read_row(const kvt_stage *stage, const char *line, const char *call)
+static int read_row(const kvt_stage *stage, const char *line, enum kvt_row row)
 {
     int cells[KVT_CLIENT + 1];
 
-    if (!take_cell(&line, call))
+    if (!take_cell(&line, CALLS[row]))
         kvi_check_failed("the table of " MANUAL " has an unknown row", __FILE__, __LINE__);
     for (unsigned i = 0; i <= KVT_CLIENT; i++)
         cells[i] = take_code(&line);
     if (stage->kind == KVT_SERIALIZABLE)
-        return cells[KVT_STANDALONE];
+        return cells[stage->client && row == KVT_ROW_FILES ? KVT_CLIENT : KVT_STANDALONE];
     return stage->client && cells[KVT_CLIENT] ? cells[KVT_CLIENT] : cells[stage->kind];
 }
 
@@ -84,7 +84,7 @@ void kvt_table_read(const kvt_stage *stage, int codes[KVT_ROWS])
         if (line[1] == '-')
             continue;
         KVI_ASSERT(rows < KVT_ROWS);
-        codes[rows] = read_row(stage, line, CALLS[rows]);
+        codes[rows] = read_row(stage, line, (enum kvt_row)rows);
         rows++;
     }
     (void)fclose(manual);
