@@ -5,9 +5,12 @@
 #include <string.h>
 
 #include "sim/cluster/serializable/impl.h"
+#include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
 #define UNPROVEN_MAX  2u
+#define ORPHANS_MAX   3u
+#define LARGEST_PUTS  4u /* in a run */
 #define READS_MAX     4u
 #define SMALL_PADDING 400u
 #define USUAL_PADDING 8000u
@@ -44,6 +47,14 @@ unsigned c12_key_named(kv_slice name)
     return key;
 }
 
+/* A time to live is either short, or a number of days. */
+static int64_t expiry_of(const kv_value *value)
+{
+    int64_t days = (value->expires_ms - KVI_SIM_EPOCH_MS + C12_DAY_MS / 2) / C12_DAY_MS;
+
+    return value->expires_ms == 0 ? 0 : days == 0 ? C12_SOON : days;
+}
+
 int64_t c12_number_of(c12_clients *all, const kv_value *value)
 {
     char text[DIGITS_MAX + 1] = "", *end;
@@ -55,16 +66,18 @@ int64_t c12_number_of(c12_clients *all, const kv_value *value)
     if (number <= 0 || (size_t)(end - text) != value->len)
         c12_clients_report(all, "a read has returned %zu bytes that no call has written",
                            value->len);
-    return number;
+    return c12_with_expiry(number, expiry_of(value));
 }
 
 unsigned c12_draw_slot(c12_client *c)
 {
     bool has_both = c12_space_of(c->all, c->event.machine, 1) != NULL;
 
+    if (c->scratch)
+        return C12_SCRATCH;
     if (c12_draw(c, 100) < c->all->hot_percent)
         return c12_draw(c, HOT_SLOTS);
-    return c12_draw(c, has_both ? C12_SLOTS : C12_KEYS);
+    return c12_draw(c, has_both ? C12_SCRATCH : C12_KEYS);
 }
 
 c12_span c12_draw_span(c12_client *c)
@@ -112,28 +125,41 @@ void c12_submit(c12_client *c, kv *db, const kv_request *request, kv_done_fn *do
         done(c, 0, err, NULL);
 }
 
-static bool is_explained(const c12_client *c, int err)
+bool c12_is_explained_at(c12_clients *all, unsigned host, int err)
 {
-    const c1_cluster *cluster = c->all->cluster;
-    const c1_plan *plan = cluster->plan;
-    const c1_machine *m = &cluster->machines[c->event.machine];
-    bool writes = (c->event.sets | c->event.adds) != 0;
+    const c1_plan *plan = all->cluster->plan;
+    const c1_machine *m = c12_host(all, host);
 
     switch (err) {
     case KV_EUNAVAILABLE:
-        return !c->all->calm && (writes || !c->has_read);
-    case KV_EUNCERTAIN:
-        return !c->all->calm && writes;
+        return !all->calm;
     case KV_ECANCELED:
         return !m->db;
-    case KV_ENOSPC:
-        return plan->fills && writes;
     case KV_EIO: /* a crash removes the disk before the last callbacks run */
         return m->ailing || plan->unreadable || !m->db;
     case KV_ECORRUPT:
         return plan->rot || plan->unreadable;
     default:
         return false;
+    }
+}
+
+static bool is_explained(const c12_client *c, int err)
+{
+    c12_clients *all = c->all;
+    bool writes = c12_event_writes(&c->event) || c->has_receipt;
+
+    switch (err) {
+    case KV_EUNAVAILABLE:
+        return !all->calm && (writes || !c->has_read || c12_is_guest(all, c->event.machine));
+    case KV_EUNCERTAIN:
+        return !all->calm && writes;
+    case KV_ENOSPC:
+        return all->cluster->plan->fills && writes;
+    case KV_ENOENT:
+        return c->scratch && all->drops > 0;
+    default:
+        return c12_is_explained_at(all, c->event.machine, err);
     }
 }
 
@@ -166,6 +192,13 @@ size_t c12_record(c12_client *c)
 
 /* --- operations ------------------------------------------------------------------------------- */
 
+/* No later write ends the uncertain ones of a guest that is gone. */
+static bool may_leave_no_proof(const c12_clients *all, unsigned host)
+{
+    return all->unproven[host] < UNPROVEN_MAX &&
+           (!c12_is_guest(all, host) || all->orphans < ORPHANS_MAX);
+}
+
 static void begin_transaction(c12_client *c)
 {
     c->reads_left = c12_draw(c, READS_MAX);
@@ -179,6 +212,26 @@ static void take_snapshot(c12_client *c)
         return;
     c->event.end = ++c->all->clock;
     c->has_read = true;
+}
+
+/* The call may create the keyspace, so it fails like a write. It changes no slot. */
+static void open_scratch(c12_client *c)
+{
+    int err = kv_space(c12_store_of(c, 0), C12_SCRATCH_NAME, NULL, &c->scratch);
+
+    c->event.sets = 1u << C12_SCRATCH;
+    (void)c12_succeeded(c, err);
+    c->event.sets = 0;
+    c->reads_left = 1;
+}
+
+/* Time has passed since the handle was opened, in which its keyspace may have been dropped. */
+static void use_scratch(c12_client *c)
+{
+    bool may_write = may_leave_no_proof(c->all, c->event.machine);
+
+    c->event.begin = ++c->all->clock;
+    (may_write && c12_draw(c, 2) ? c12_put_or_delete : c12_get)(c);
 }
 
 static const struct operation {
@@ -195,7 +248,11 @@ static const struct operation {
     {"write", c12_put_or_delete, 10, true},
     {"conditional write", c12_write_conditionally, 15, true},
     {"addition", c12_add, 10, true},
+    {"touch", c12_touch, 8, true},
     {"range delete", c12_delete_range, 1, true},
+    {"largest put", c12_put_largest, 1, false},
+    {"use of a keyspace", open_scratch, 4, false},
+    {"drop", c12_drop_scratch, 1, true},
 };
 
 #define OPERATION_COUNT (sizeof OPERATIONS / sizeof *OPERATIONS)
@@ -207,7 +264,7 @@ static const struct operation *draw_operation(c12_client *c, unsigned machine)
 
     for (unsigned i = 0; i < OPERATION_COUNT; i++) {
         if (c->all->left_out >> i & 1 ||
-            (OPERATIONS[i].unproven && c->all->unproven[machine] >= UNPROVEN_MAX))
+            (OPERATIONS[i].unproven && !may_leave_no_proof(c->all, machine)))
             continue;
         total += OPERATIONS[i].weight;
         if (c12_draw(c, total) < OPERATIONS[i].weight)
@@ -216,11 +273,19 @@ static const struct operation *draw_operation(c12_client *c, unsigned machine)
     return chosen;
 }
 
+/* Guests get half of the operations, however many nodes there are. */
+static unsigned draw_host(c12_client *c)
+{
+    unsigned nodes = c->all->cluster->plan->machines, guests = c->all->hosts - nodes;
+
+    return guests > 0 && c12_draw(c, 2) ? nodes + c12_draw(c, guests) : c12_draw(c, nodes);
+}
+
 static void begin_operation(c12_client *c)
 {
     c12_clients *all = c->all;
-    unsigned machine = c12_draw(c, all->cluster->plan->machines);
-    const c1_machine *m = &all->cluster->machines[machine];
+    unsigned machine = draw_host(c);
+    const c1_machine *m = c12_host(all, machine);
     const struct operation *operation = draw_operation(c, machine);
 
     c->operations--;
@@ -232,6 +297,7 @@ static void begin_operation(c12_client *c)
                            .machine = machine,
                            .node = m->node,
                            .begin = ++all->clock};
+    c->began_at = c->event.begin;
     operation->begin(c);
 }
 
@@ -241,6 +307,9 @@ static void release(c12_client *c)
     kv_txn_free(c->txn);
     kv_snapshot_free(c->snapshot);
     kv_batch_free(c->batch);
+    if (c->scratch && kv_close(c->scratch))
+        c12_clients_report(c->all, "a keyspace does not close: %s", kv_error_detail());
+    c->scratch = NULL;
     c->iterator = NULL;
     c->txn = NULL;
     c->snapshot = NULL;
@@ -265,7 +334,7 @@ static void continue_operation(c12_client *c)
         c12_read_page(c);
     } else if (!c->failed && c->reads_left > 0) {
         c->reads_left--;
-        (c12_draw(c, 3) == 0 ? c12_iterate : c12_get)(c);
+        (c->scratch ? use_scratch : c12_draw(c, 3) == 0 ? c12_iterate : c12_get)(c);
     } else if (!c->failed && c->txn && !c->has_receipt && c12_draw(c, 8) != 0) {
         record_reads(c);
         c12_commit(c);
@@ -289,11 +358,12 @@ bool c12_clients_step(c12_clients *all)
     const c1_cluster *cluster = all->cluster;
     bool busy = false;
 
+    c12_watches_step(all);
     for (c12_client *c = all->clients; c < all->clients + all->count; c++) {
         busy = busy || c->active || c->operations > 0;
         if (c->waiting || kv_sim_now(cluster->sim) < c->due_ns)
             continue;
-        if (c->active && !cluster->machines[c->event.machine].paused)
+        if (c->active && !c12_host(all, c->event.machine)->paused)
             continue_operation(c);
         if (!c->active && c->operations > 0)
             begin_operation(c);
@@ -308,6 +378,16 @@ void c12_clients_allow(c12_clients *all, unsigned operations)
         all->clients[i].operations = operations;
 }
 
+void c12_clients_leave(c12_clients *all, unsigned host)
+{
+    c12_watch_close(&all->watches[host]);
+    for (c12_client *c = all->clients; c < all->clients + all->count; c++)
+        if (c->active && c->event.machine == host) {
+            release(c);
+            c->failed = true;
+        }
+}
+
 static void leave_machine(void *user, unsigned machine)
 {
     c12_clients *all = user;
@@ -315,25 +395,23 @@ static void leave_machine(void *user, unsigned machine)
 
     if (kv_stats(all->cluster->machines[machine].db, &stats) == KV_OK)
         all->transfers += stats.copied_bytes > 0;
-    for (c12_client *c = all->clients; c < all->clients + all->count; c++)
-        if (c->active && c->event.machine == machine) {
-            release(c);
-            c->failed = true;
-        }
+    c12_clients_leave(all, machine);
 }
 
-void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned ids_max)
+void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned guests,
+                      unsigned ids_max)
 {
     const c1_plan *plan = cluster->plan;
     bool is_narrow = c1_plan_tiny(plan) || plan->links.rate > 0 || plan->slow_disks != 0;
     kvt_rng *r = &all->rng;
 
     *all = (c12_clients){.cluster = cluster,
+                         .hosts = plan->machines + guests,
                          .receipts = calloc(ids_max + 1, sizeof *all->receipts),
                          .ids_max = ids_max,
                          .calm = calm,
                          .logs = kvt_env_u64("LOG", 0) != 0};
-    KVI_ASSERT(all->receipts);
+    KVI_ASSERT(all->receipts && ids_max < C12_SOON);
     kvt_rng_init(r, plan->seed ^ UINT64_C(0x436c69656e74));
     all->count = (unsigned)c1_between(r, 2, C12_CLIENTS_MAX);
     all->hot_percent = c1_chance(r, 30) ? 70 : 0;
@@ -341,6 +419,9 @@ void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned
     all->padding = is_narrow || c1_chance(r, 60) ? SMALL_PADDING : USUAL_PADDING;
     if (!is_narrow && plan->machines <= 4 && c1_chance(r, 12))
         all->padding = C12_PADDING_MAX; /* the others delete commits that an absent node needs */
+    all->soon_percent = c1_chance(r, 40) ? 25 : 0;
+    all->largest_left = plan->links.rate == 0 && plan->slow_disks == 0 ? LARGEST_PUTS : 0;
+    all->has_watches = c1_chance(r, 50);
     all->think_ns = c1_chance(r, 60) ? 0 : 10 * C1_MS;
     for (unsigned i = 1; i < OPERATION_COUNT; i++)
         all->left_out |= (uint32_t)c1_chance(r, 20) << i;
@@ -353,5 +434,6 @@ void c12_clients_init(c12_clients *all, c1_cluster *cluster, bool calm, unsigned
 void c12_clients_deinit(c12_clients *all)
 {
     c12_history_deinit(&all->history);
+    c12_history_deinit(&all->conflicts);
     free(all->receipts);
 }

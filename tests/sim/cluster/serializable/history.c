@@ -15,7 +15,7 @@
 #define VISITED_CAP (2 * VISITS_MAX)
 #define REPORTED    12u /* events of the furthest attempt */
 
-/** A value of a slot, and the number of open events that must see it. */
+/** A value of a slot without its expiry, and the number of open events that must see it. */
 typedef struct need {
     int64_t value;
     unsigned slot, count;
@@ -32,6 +32,8 @@ typedef struct search {
     item *items, open;
     item **order; /* the events taken so far, including those that were left out */
     size_t depth, required;
+    const c12_event *events;
+    bool *is_taken; /* by the index of an event */
     int64_t state[C12_SLOTS];
     uint64_t taken; /* a digest of the set of events in `order` */
     need *needs;
@@ -62,8 +64,11 @@ void c12_event_print(const c12_event *e, FILE *out)
         if (has(e->equal | e->unequal, slot))
             print_value(has(e->equal, slot) ? "==" : "!=", slot, e->seen[slot], out);
     for (unsigned slot = 0; slot < C12_SLOTS; slot++)
-        if (has(e->sets | e->adds, slot))
-            print_value(has(e->sets, slot) ? ":=" : "+=", slot, e->written[slot], out);
+        if (has(c12_event_writes(e), slot))
+            print_value(has(e->sets, slot)   ? ":="
+                        : has(e->adds, slot) ? "+="
+                                             : "~=",
+                        slot, e->written[slot], out);
     fprintf(out, "\n");
 }
 
@@ -96,7 +101,7 @@ static int compare_needs(const void *left, const void *right)
 
 static need *find_need(const search *s, unsigned slot, int64_t value)
 {
-    const need key = {.value = value, .slot = slot};
+    const need key = {.value = c12_with_expiry(value, 0), .slot = slot};
 
     return bsearch(&key, s->needs, s->need_count, sizeof key, compare_needs);
 }
@@ -121,7 +126,8 @@ static void list_needs(search *s, const c12_history *h)
     for (const c12_event *e = h->events; e < h->events + h->count; e++)
         for (unsigned slot = 0; slot < C12_SLOTS; slot++)
             if (has(e->equal, slot) && e->seen[slot] != 0)
-                s->needs[count++] = (need){.value = e->seen[slot], .slot = slot};
+                s->needs[count++] =
+                    (need){.value = c12_with_expiry(e->seen[slot], 0), .slot = slot};
     qsort(s->needs, count, sizeof *s->needs, compare_needs);
     for (size_t i = 0; i < count; i++)
         if (s->need_count == 0 || compare_needs(&s->needs[s->need_count - 1], &s->needs[i]) != 0)
@@ -135,6 +141,7 @@ static void take(search *s, item *it)
     it->previous->next = it->next;
     it->next->previous = it->previous;
     s->order[s->depth++] = it;
+    s->is_taken[it->event - s->events] = true;
     s->taken ^= kvi_mix64((uint64_t)(it - s->items) + 1);
     count_needs(s, it->event, false);
 }
@@ -145,6 +152,7 @@ static void put_back(search *s, size_t depth)
         item *it = s->order[--s->depth];
 
         it->previous->next = it->next->previous = it;
+        s->is_taken[it->event - s->events] = false;
         s->taken ^= kvi_mix64((uint64_t)(it - s->items) + 1);
         count_needs(s, it->event, true);
     }
@@ -162,15 +170,27 @@ static uint64_t find_horizon(const search *s)
 
 static bool guards_hold(const search *s, const c12_event *e)
 {
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
-        if (has(s->state[slot] == e->seen[slot] ? e->unequal : e->equal, slot))
+    if (e->follows && !s->is_taken[e->follows - 1])
+        return false;
+    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
+        int64_t value = has(e->adds, slot) ? c12_with_expiry(s->state[slot], 0) : s->state[slot];
+
+        if (has(value == e->seen[slot] ? e->unequal : e->equal, slot))
             return false;
+    }
     return true;
 }
 
 static bool writes(const c12_event *e)
 {
-    return (e->sets | e->adds) != 0;
+    return c12_event_writes(e) != 0;
+}
+
+static bool is_needed(const search *s, unsigned slot)
+{
+    const need *n = find_need(s, slot, s->state[slot]);
+
+    return n && n->count > 0;
 }
 
 static void take_reads(search *s)
@@ -202,12 +222,11 @@ static bool take_write(search *s, item *write)
     }
     take(s, write);
     for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
-        const need *n;
-
+        if (has(e->touches, slot))
+            s->state[slot] = c12_with_expiry(s->state[slot], c12_expiry_of(e->written[slot]));
         if (!has(e->sets | e->adds, slot))
             continue;
-        n = find_need(s, slot, s->state[slot]);
-        if (n && n->count > 0)
+        if (is_needed(s, slot))
             return false;
         s->state[slot] = e->written[slot] + (has(e->adds, slot) ? s->state[slot] : 0);
     }
@@ -271,6 +290,19 @@ static void describe(const search *s)
             c12_event_print(it->event, s->report);
 }
 
+/** Returns whether an event that can be next may depend on the expiry of a slot's value. Any other
+ *  expiry can be put off, which excludes no order. */
+static bool needs_absence(const search *s, unsigned slot, uint64_t horizon)
+{
+    for (const item *it = s->open.next; it->event && it->event->begin < horizon; it = it->next) {
+        const c12_event *e = it->event;
+
+        if (has(e->equal, slot) ? e->seen[slot] == 0 : has(e->unequal | e->adds, slot))
+            return true;
+    }
+    return false;
+}
+
 /** Returns true if the search is over, because the order is complete or was described. */
 static bool extend(search *s)
 {
@@ -293,6 +325,16 @@ static bool extend(search *s)
     memcpy(state, s->state, sizeof state);
     for (item *it = next_write(s, horizon, NULL); it; it = next_write(s, horizon, it)) {
         if (take_write(s, it) && extend(s))
+            return true;
+        put_back(s, depth);
+        memcpy(s->state, state, sizeof state);
+    }
+    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
+        if (c12_expiry_of(state[slot]) != C12_SOON || is_needed(s, slot) ||
+            !needs_absence(s, slot, horizon))
+            continue;
+        s->state[slot] = 0;
+        if (extend(s))
             return true;
         put_back(s, depth);
         memcpy(s->state, state, sizeof state);
@@ -331,12 +373,14 @@ enum c12_verdict c12_history_check(const c12_history *h, FILE *report)
 {
     search s = {.items = calloc(h->count + 1, sizeof(item)),
                 .order = calloc(h->count + 1, sizeof(item *)),
+                .events = h->events,
+                .is_taken = calloc(h->count + 1, sizeof(bool)),
                 .needs = calloc(h->count + 1, C12_SLOTS * sizeof(need)),
                 .visited = calloc(VISITED_CAP, sizeof(uint64_t)),
                 .furthest = SIZE_MAX};
     enum c12_verdict verdict = C12_SERIALIZABLE;
 
-    KVI_ASSERT(s.items && s.order && s.needs && s.visited);
+    KVI_ASSERT(s.items && s.order && s.is_taken && s.needs && s.visited);
     list_needs(&s, h);
     list_events(&s, h);
     if (!extend(&s))
@@ -350,6 +394,7 @@ enum c12_verdict c12_history_check(const c12_history *h, FILE *report)
     }
     free(s.items);
     free(s.order);
+    free(s.is_taken);
     free(s.needs);
     free(s.visited);
     return verdict;

@@ -9,6 +9,8 @@
  *    begun since then. Unless it is known to have taken effect, it may also be left out.
  * 3. Values are positive numbers, and 0 stands for none. A key never has the same value twice,
  *    which keeps the search short.
+ * 4. The upper bits of a value are its *expiry*. A touch replaces them, and an addition neither sees
+ *    nor changes them. A value with C12_SOON may vanish at any moment, and never returns.
  */
 #ifndef KVT_SIM_C12_HISTORY_H
 #define KVT_SIM_C12_HISTORY_H
@@ -17,9 +19,14 @@
 #include <stdint.h>
 #include <stdio.h>
 
-#define C12_SPACES 2u
-#define C12_KEYS   6u
-#define C12_SLOTS  (C12_SPACES * C12_KEYS) /* a slot is a key in a keyspace */
+#define C12_SPACES  2u
+#define C12_KEYS    6u
+/* A slot is a key in a keyspace. The last one is the only key of a keyspace that clients drop. */
+#define C12_SCRATCH (C12_SPACES * C12_KEYS)
+#define C12_SLOTS   (C12_SCRATCH + 1)
+
+#define C12_EXPIRY_SHIFT 51u
+#define C12_SOON         INT64_C(4095) /* the greatest expiry; 0: none */
 
 enum c12_fate {
     C12_DONE,    /* it has taken effect before its end */
@@ -34,9 +41,10 @@ typedef struct c12_event {
     uint64_t node;
     uint64_t begin, end; /* of one clock, which never gives the same time twice */
     enum c12_fate fate;
+    size_t follows; /* 1 + the index of an event that takes effect before it; 0: none */
     /* Bits of slots. The slot must have the value in `seen`; must have another; gets the value in
-     * `written`; grows by that. */
-    uint32_t equal, unequal, sets, adds;
+     * `written`; grows by that; gets the expiry of that. */
+    uint32_t equal, unequal, sets, adds, touches;
     int64_t seen[C12_SLOTS], written[C12_SLOTS];
 } c12_event;
 
@@ -46,6 +54,22 @@ typedef struct c12_history {
 } c12_history;
 
 enum c12_verdict { C12_SERIALIZABLE, C12_VIOLATED, C12_UNDECIDED };
+
+static inline int64_t c12_expiry_of(int64_t value)
+{
+    return value >> C12_EXPIRY_SHIFT;
+}
+
+static inline int64_t c12_with_expiry(int64_t value, int64_t expiry)
+{
+    return (value & ((INT64_C(1) << C12_EXPIRY_SHIFT) - 1)) | expiry << C12_EXPIRY_SHIFT;
+}
+
+/** Returns the bits of the slots that the event writes. */
+static inline uint32_t c12_event_writes(const c12_event *e)
+{
+    return e->sets | e->adds | e->touches;
+}
 
 static inline void c12_event_see(c12_event *e, unsigned slot, int64_t value)
 {

@@ -63,3 +63,32 @@ Test(c12_history, an_uncertain_write_precedes_later_writes_of_its_node)
                    {AT(1, 2), .fate = fate, SETS(X, 1)}, {AT(3, 4), .node = node, SETS(Y, 2)},
                    {AT(5, 6), SEES(X, 0)}, {AT(7, 8), SEES(X, 1)});
 }
+
+Test(c12_history, a_touch_changes_only_the_expiry)
+{
+    const int64_t touched = c12_with_expiry(1, 7);
+    const c12_event touch = {AT(3, 4), .unequal = 1u << X, .touches = 1u << X,
+                             .written[X] = c12_with_expiry(0, 7)};
+
+    EXPECT(C12_SERIALIZABLE, {AT(1, 2), SETS(X, 1)}, touch, {AT(5, 6), SEES(X, touched)});
+    EXPECT(C12_VIOLATED, {AT(1, 2), SETS(X, 1)}, touch, {AT(5, 6), SEES(X, 1)});
+    EXPECT(C12_VIOLATED, touch);
+}
+
+Test(c12_history, only_a_short_lived_value_expires_and_it_never_returns)
+{
+    const int64_t soon = c12_with_expiry(1, C12_SOON);
+
+    EXPECT(C12_SERIALIZABLE, {AT(1, 2), SETS(X, soon)}, {AT(3, 4), SEES(X, soon)},
+           {AT(5, 6), SEES(X, 0)});
+    EXPECT(C12_VIOLATED, {AT(1, 2), SETS(X, soon)}, {AT(3, 4), SEES(X, 0)},
+           {AT(5, 6), SEES(X, soon)});
+    EXPECT(C12_VIOLATED, {AT(1, 2), SETS(X, c12_with_expiry(1, 7))}, {AT(3, 4), SEES(X, 0)});
+}
+
+Test(c12_history, the_rounds_of_a_watch_do_not_go_back)
+{
+    for (size_t follows = 0; follows < 2; follows++)
+        EXPECT(follows ? C12_VIOLATED : C12_SERIALIZABLE, {AT(1, 5), SEES(X, 1)},
+               {AT(2, 6), .follows = follows, SEES(X, 0)}, {AT(3, 4), SETS(X, 1)});
+}

@@ -41,7 +41,7 @@ static void on_get(void *user, uint64_t, int err, const kv_result *r)
     value = err == KV_OK ? c12_number_of(c->all, r->values) : 0;
     note_answer(c);
     see(c, c->slot, value);
-    if (c->txn || c->snapshot || c->failed)
+    if (c->txn || c->snapshot || c->scratch || c->failed)
         return;
     KVI_ASSERT(r->context.len > 0 && r->context.len <= sizeof context->bytes);
     *context = (c12_context){.len = r->context.len, .value = value};
@@ -146,21 +146,38 @@ static uint64_t digest_bytes(uint64_t digest, const void *data, size_t len)
     return kvi_mix64(digest + len);
 }
 
+static bool is_filling(const kv_value *value)
+{
+    const uint8_t *bytes = value->data;
+
+    return value->len > 0 && bytes[0] == C12_FILLING &&
+           memcmp(bytes, bytes + 1, value->len - 1) == 0;
+}
+
+/* After the cluster's time has been ahead, a short-lived value may expire between two audits. */
 static void note_entry(audit *a, unsigned space, const kv_entry *e)
 {
     unsigned key = c12_key_named(e->key);
+    int64_t value = key < C12_KEYS ? c12_number_of(a->all, &e->value) : 0;
     char name[32] = "";
 
-    a->digest = digest_bytes(a->digest + space, e->key.data, e->key.len);
-    a->digest = digest_bytes(a->digest + (e->value.expires_ms != 0), e->value.data, e->value.len);
+    if (c12_expiry_of(value) != C12_SOON) {
+        a->digest = digest_bytes(a->digest + space, e->key.data, e->key.len);
+        a->digest = kvi_mix64(a->digest + (uint64_t)value) + (uint64_t)e->value.expires_ms;
+        a->digest = kvi_mix64(a->digest) + e->value.len;
+    } else if (!a->all->cluster->plan->clocks) {
+        c12_clients_report(a->all, "m%u has a value long after its expiry", a->event.machine);
+    }
     memcpy(name, e->key.data, kvi_min_size(e->key.len, sizeof name - 1));
     if (key < C12_KEYS) {
-        c12_event_see(&a->event, space * C12_KEYS + key, c12_number_of(a->all, &e->value));
+        c12_event_see(&a->event, space * C12_KEYS + key, value);
     } else if (strncmp(name, C12_RECEIPTS, strlen(C12_RECEIPTS)) == 0) {
         unsigned long id = strtoul(name + strlen(C12_RECEIPTS), NULL, 16);
 
         KVI_ASSERT(id <= a->all->ids);
         a->found[id] = true;
+        if (!is_filling(&e->value))
+            c12_clients_report(a->all, "the receipt of operation %lx has other bytes", id);
     }
 }
 
@@ -197,7 +214,7 @@ int c12_clients_audit(c12_clients *all, unsigned machine, bool settles, uint64_t
                .event = {.call = "final read",
                          .machine = machine,
                          .begin = ++all->clock,
-                         .equal = (1u << C12_SLOTS) - 1},
+                         .equal = (1u << C12_SCRATCH) - 1},
                .found = calloc(all->ids + 1, sizeof(bool))};
     int err = KV_OK;
 
@@ -207,6 +224,7 @@ int c12_clients_audit(c12_clients *all, unsigned machine, bool settles, uint64_t
     a.event.end = ++all->clock;
     if (!err)
         (void)c12_history_add(&all->history, &a.event);
+    memcpy(all->last_state, a.event.seen, sizeof all->last_state);
     if (!err && settles)
         settle_receipts(all, a.found);
     free(a.found);

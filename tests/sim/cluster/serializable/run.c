@@ -9,6 +9,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/serializable/clients.h"
+#include "sim/cluster/serializable/guests.h"
 #include "sim/cluster/serializable/restores.h"
 #include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/changes.h"
@@ -39,7 +40,9 @@ typedef struct run {
     c1_cluster cluster;
     c1_nemesis nemesis;
     c1_changes changes;
+    unsigned guest_count;
     c12_clients clients;
+    c12_guests guests;
     c12_backup backup;
     kvt_rng rng;
     uint64_t change_at, restore_at, burst_at, reopen_at, busy_until;
@@ -84,6 +87,8 @@ static void draw_plan(run *r, uint64_t seed)
     p->rot = p->rot && redundant && !r->restores;
     p->unreadable = p->unreadable && redundant && !r->restores && c1_chance(&r->rng, 50);
     p->timeout_ms = r->calm ? 0 : TIMEOUT_MS;
+    r->guest_count = (unsigned)kvt_env_u64("GUESTS", 0);
+    KVI_ASSERT(r->guest_count <= C1_GUESTS);
     if (r->calm)
         remove_faults(p);
 }
@@ -113,10 +118,12 @@ static void print_plan(const run *r)
         {p->links.rate > 0, "narrow"},
         {p->changes, "changes"},
         {r->restores, "restores"},
+        {r->clients.has_watches, "watches"},
+        {r->clients.soon_percent > 0, "short lives"},
     };
 
-    fprintf(stderr, "c12: SEED=%llu: %u machines, n %u, %u clients", (unsigned long long)p->seed,
-            p->machines, p->n, r->clients.count);
+    fprintf(stderr, "c12: SEED=%llu: %u machines, n %u, %u clients, %u guests",
+            (unsigned long long)p->seed, p->machines, p->n, r->clients.count, r->guest_count);
     for (size_t i = 0; i < sizeof FEATURES / sizeof *FEATURES; i++)
         if (FEATURES[i].is_set)
             fprintf(stderr, ", %s", FEATURES[i].name);
@@ -152,7 +159,7 @@ static bool change_ring(run *r)
 /* That needs a majority. Until it succeeds, the clients of a node use only the first keyspace. */
 static void open_second_space(run *r, unsigned machine)
 {
-    c1_machine *m = &r->cluster.machines[machine];
+    c1_machine *m = c12_host(&r->clients, machine);
 
     if (m->db && !m->strong && !m->paused && kv_space(m->db, C1_STRONG, NULL, &m->strong) != KV_OK)
         r->reopen_at = now_of(r) + c1_between(&r->rng, 0, REOPEN_NS);
@@ -172,7 +179,7 @@ static bool step(run *r)
     bool busy;
 
     if (now_of(r) >= r->reopen_at && c1_chance(&r->rng, 5))
-        open_second_space(r, (unsigned)kvt_rng_below(&r->rng, r->plan.machines));
+        open_second_space(r, (unsigned)kvt_rng_below(&r->rng, r->clients.hosts));
     busy = c12_clients_step(&r->clients);
     if (clock != r->clients.clock)
         r->busy_until = now_of(r) + BURST_NS;
@@ -243,8 +250,8 @@ static bool all_serve(run *r)
 {
     uint64_t end = now_of(r) + SERVES_NS;
 
-    for (unsigned i = 0; i < r->plan.machines;) {
-        const c1_machine *m = &r->cluster.machines[i];
+    for (unsigned i = 0; i < r->clients.hosts;) {
+        const c1_machine *m = c12_host(&r->clients, i);
         int err = kv_put(m->db, "probe", strlen("probe"), "", 0, NULL, NULL);
         bool is_late = now_of(r) > end + throttled_ns(r);
 
@@ -254,7 +261,7 @@ static bool all_serve(run *r)
         open_second_space(r, i);
         if (is_late)
             return false;
-        if (!err && m->strong && c1_cluster_is_repaired(&r->cluster, i))
+        if (!err && m->strong && (i >= r->plan.machines || c1_cluster_is_repaired(&r->cluster, i)))
             i++;
         else
             kv_sim_run(r->cluster.sim, CALM_STEP_NS);
@@ -267,6 +274,7 @@ static bool recover(run *r)
 {
     if (!goes_on(r, c1_nemesis_end(&r->nemesis)))
         return false;
+    c12_guests_recover(&r->guests);
     c1_nemesis_set_network(&r->nemesis, false);
     c1_changes_end(&r->changes);
     return settle_ring(r) && end_requests(r) && all_serve(r);
@@ -326,6 +334,10 @@ static bool run_faults(run *r)
         }
         if (now_of(r) >= r->burst_at)
             begin_burst(r);
+        if (c12_guests_is_due(&r->guests)) {
+            run_burst(r, c1_between(&r->rng, 1, BURST_NS));
+            c12_guests_step(&r->guests);
+        }
         (void)step(r);
     }
     return goes_on(r, true);
@@ -339,7 +351,7 @@ static bool compare_copies(run *r)
 
     kv_sim_run(r->cluster.sim, IN_FLIGHT_NS);
     end = now_of(r) + SERVES_NS;
-    for (unsigned i = 0; i < r->plan.machines && goes_on(r, true); i++) {
+    for (unsigned i = 0; i < r->clients.hosts && goes_on(r, true); i++) {
         int err;
 
         /* A block that could not be read is fetched again, which takes a moment. */
@@ -356,10 +368,27 @@ static bool compare_copies(run *r)
     return goes_on(r, true);
 }
 
+static bool end_watches(run *r)
+{
+    uint64_t end = now_of(r) + SERVES_NS;
+    unsigned late;
+
+    while ((late = c12_clients_find_late_watch(&r->clients)) < r->clients.hosts &&
+           goes_on(r, true)) {
+        if (now_of(r) > end)
+            c12_clients_report(&r->clients, "the watch of m%u does not catch up", late);
+        (void)step(r);
+    }
+    c12_guests_vanish(&r->guests);
+    c12_clients_end_watches(&r->clients);
+    return goes_on(r, true);
+}
+
 static void check_history(run *r)
 {
     enum c12_verdict verdict = c12_history_check(&r->clients.history, stderr);
 
+    c12_clients_judge_conflicts(&r->clients);
     if (verdict == C12_VIOLATED)
         c12_clients_report(&r->clients, "the history is not strictly serializable");
     else if (verdict == C12_UNDECIDED)
@@ -383,7 +412,18 @@ static void add_totals(const run *r)
     t->crashes += r->cluster.crashes;
     t->plans += r->changes.plans;
     t->deaths += r->changes.deaths;
+    t->rounds += r->clients.rounds;
+    t->drops += r->clients.drops;
+    t->vanished += r->guests.vanished;
     t->transfers += r->clients.transfers;
+}
+
+static bool form(run *r)
+{
+    if (!goes_on(r, c1_cluster_form(&r->cluster)))
+        return false;
+    c12_guests_recover(&r->guests);
+    return all_serve(r);
 }
 
 static void begin_secrecy(uint64_t seed)
@@ -410,12 +450,14 @@ bool c12_run(uint64_t seed, c12_totals *totals)
     c1_nemesis_init(&r.nemesis, &r.cluster, seed);
     c1_changes_init(&r.changes, &r.cluster, seed);
     r.changes.died = r.restores;
-    c12_clients_init(&r.clients, &r.cluster, r.calm, OPERATIONS_MAX);
+    c12_clients_init(&r.clients, &r.cluster, r.calm, r.guest_count, OPERATIONS_MAX);
+    c12_guests_init(&r.guests, &r.clients);
     if (r.clients.logs)
         print_plan(&r);
-    if (goes_on(&r, c1_cluster_form(&r.cluster)) && all_serve(&r) && run_faults(&r) &&
-        recover(&r) && compare_copies(&r))
+    if (form(&r) && run_faults(&r) && recover(&r) && compare_copies(&r) && end_watches(&r) &&
+        c12_guests_leave_nothing(&r.guests))
         check_history(&r);
+    c12_guests_vanish(&r.guests);
     totals->traces = totals->traces * 31 + kv_sim_trace(r.cluster.sim);
     c1_cluster_deinit(&r.cluster);
     kvt_secrecy_end();

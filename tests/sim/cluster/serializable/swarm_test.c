@@ -2,6 +2,7 @@
  * The serializable swarm, for the property C12 of tests/README.md: see run.h.
  *
  * SEED: the first seed. SEEDS: their number. FAILURES: a test stops after this many failing seeds.
+ * GUESTS: the number of stores with KV_CLIENT in all seeds.
  * LOG=1 prints the logs of the machines, and each operation with its outcome. Two tests share the
  * seeds, so that they use two processors.
  */
@@ -24,13 +25,15 @@ static void print_totals(const c12_totals *t, double seconds)
         stderr,
         "c12: %llu seeds, %.2f s a seed, %llu events; writes: %llu acknowledged, %llu conflicts, "
         "%llu unavailable, %llu uncertain (%llu known to have taken effect)\n"
-        "c12: %llu crashes, %llu plans, %llu deaths, %llu restores, %llu transfers\n",
+        "c12: %llu crashes, %llu plans, %llu deaths, %llu restores, %llu transfers\n"
+        "c12: %llu rounds of watches, %llu drops, %llu guests have vanished\n",
         (unsigned long long)t->seeds, seconds / (double)t->seeds, (unsigned long long)t->events,
         (unsigned long long)t->acknowledged, (unsigned long long)t->conflicts,
         (unsigned long long)t->unavailable, (unsigned long long)t->uncertain,
         (unsigned long long)t->late, (unsigned long long)t->crashes, (unsigned long long)t->plans,
         (unsigned long long)t->deaths, (unsigned long long)t->restores,
-        (unsigned long long)t->transfers);
+        (unsigned long long)t->transfers, (unsigned long long)t->rounds,
+        (unsigned long long)t->drops, (unsigned long long)t->vanished);
 }
 
 static char running[32]; /* names the seed if the library crashes */
@@ -66,7 +69,7 @@ static void run_seeds(uint64_t half)
     if (t.seeds >= COVERED_SEEDS)
         cr_assert(t.acknowledged > t.uncertain + t.unavailable && t.conflicts > 0 &&
                       t.unavailable > 0 && t.late > 0 && t.crashes > 0 && t.plans > 0 &&
-                      t.restores > 0 && t.transfers > 0,
+                      t.restores > 0 && t.transfers > 0 && t.rounds > 0 && t.drops > 0,
                   "the swarm has judged too little");
 }
 

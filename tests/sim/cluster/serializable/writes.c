@@ -1,25 +1,36 @@
 /*
  * The writes of the clients; see clients.h. A value begins with the id of its operation, and an
- * addition changes only the digits below that.
+ * addition changes only the digits below that. A time to live is short, or has as many days as that
+ * id. So the value and its expiry together tell each version from all others.
  */
+#include <stdlib.h>
 #include <string.h>
 
 #include "sim/cluster/serializable/impl.h"
+#include "system/base/check.h"
 
-#define DELTA_BITS 36u
-#define ID_SHIFT   44u
-#define WRITES_MAX 4u
-#define TEXT_MAX   32u
-#define DAY_MS     86400000u
+#define DELTA_BITS  31u
+#define ID_SHIFT    39u
+#define WRITES_MAX  4u
+#define TEXT_MAX    32u
+#define SOON_MAX_MS 1000u
 
 /** Draws a put or a delete of the slot, and adds it to the event. Returns the value, which is empty
  *  for a delete. */
-static kv_slice draw_value(c12_client *c, unsigned slot, char text[TEXT_MAX])
+static kv_slice draw_value(c12_client *c, unsigned slot, char text[TEXT_MAX], uint64_t *ttl_ms)
 {
-    int64_t value = c12_draw(c, 4) == 0 ? 0 : (int64_t)c->event.id << ID_SHIFT;
+    int64_t value = c12_draw(c, 4) == 0 ? 0 : (int64_t)c->event.id << ID_SHIFT, expiry = 0;
     int len = snprintf(text, TEXT_MAX, "%lld", (long long)value);
 
-    c12_event_set(&c->event, slot, value);
+    *ttl_ms = 0;
+    if (value && c12_draw(c, 100) < c->all->soon_percent) {
+        expiry = C12_SOON;
+        *ttl_ms = 1 + c12_draw(c, SOON_MAX_MS >> c12_draw(c, 8));
+    } else if (value && c12_draw(c, 8) == 0) {
+        expiry = c->event.id;
+        *ttl_ms = (uint64_t)(expiry * C12_DAY_MS);
+    }
+    c12_event_set(&c->event, slot, c12_with_expiry(value, expiry));
     return kvi_slice_of(text, value ? (size_t)len : 0);
 }
 
@@ -44,7 +55,7 @@ static void note_refusal(c12_client *c, const kv_result *r)
 
     e->equal = e->unequal;
     e->unequal = equal;
-    e->sets = 0;
+    e->sets = e->touches = 0;
     if (!r || r->count == 0)
         return;
     current = c12_number_of(c->all, r->values);
@@ -53,6 +64,41 @@ static void note_refusal(c12_client *c, const kv_result *r)
                            e->call, e->id);
     e->unequal = 0;
     c12_event_see(e, c->slot, current);
+}
+
+static void notice_transfers(c12_clients *all)
+{
+    uint64_t bytes = 0;
+    bool waits = false;
+
+    for (unsigned i = 0; i < all->cluster->plan->machines; i++) {
+        kv_statistics stats = KV_STATISTICS_INIT;
+        kv *db = c12_host(all, i)->db;
+
+        if (db && kv_stats(db, &stats) == KV_OK) {
+            bytes += stats.copied_bytes;
+            waits = waits || stats.waits_for != 0;
+        }
+    }
+    if (waits || bytes != all->copied_bytes)
+        all->copied_at = all->clock;
+    all->copied_bytes = bytes;
+}
+
+/* Only the detail tells that a guest has lost its session. */
+static void note_conflict(c12_client *c)
+{
+    const char *detail = kv_error_detail();
+    c12_event conflict = c->event;
+    bool is_lost = c12_is_guest(c->all, conflict.machine) && strstr(detail, "session");
+
+    conflict.begin = c->began_at;
+    conflict.end = ++c->all->clock;
+    if (c->all->logs)
+        fprintf(stderr, "    %x conflicts: %s\n", conflict.id, detail);
+    notice_transfers(c->all);
+    if (c->all->calm || (!is_lost && c->all->copied_at < conflict.begin))
+        (void)c12_history_add(&c->all->conflicts, &conflict);
 }
 
 static void on_write(void *user, uint64_t, int err, const kv_result *r)
@@ -64,11 +110,11 @@ static void on_write(void *user, uint64_t, int err, const kv_result *r)
 
     c->waiting = false;
     all->outcomes[-err]++;
-    if (err == KV_ECONFLICT && e->equal | e->unequal) {
-        if (c->has_receipt)
-            e->fate = C12_NOTHING;
-        else
-            note_refusal(c, r);
+    if (err == KV_ECONFLICT && c->has_receipt) {
+        note_conflict(c);
+        e->fate = C12_NOTHING;
+    } else if (err == (e->touches ? KV_ENOTFOUND : KV_ECONFLICT) && e->equal | e->unequal) {
+        note_refusal(c, r);
     } else if (c12_succeeded(c, err)) {
         all->unproven[e->machine] = 0;
         if (e->adds)
@@ -86,11 +132,11 @@ static void on_write(void *user, uint64_t, int err, const kv_result *r)
 
 /* --- calls on one key or range ---------------------------------------------------------------- */
 
-static void submit_value(c12_client *c, const kv_op *op)
+static void submit_value(c12_client *c, kv_op *op)
 {
     kv_request q = {.size = sizeof q, .key = c12_key_name(c->slot % C12_KEYS), .op = op};
     char text[TEXT_MAX];
-    kv_slice value = draw_value(c, c->slot, text);
+    kv_slice value = draw_value(c, c->slot, text, &op->ttl_ms);
 
     q.call = value.len > 0 ? KV_REQUEST_PUT : KV_REQUEST_DELETE;
     if (value.len > 0)
@@ -100,7 +146,7 @@ static void submit_value(c12_client *c, const kv_op *op)
 
 void c12_put_or_delete(c12_client *c)
 {
-    const kv_op op = c12_draw_op(c);
+    kv_op op = c12_draw_op(c);
 
     c->slot = c12_draw_slot(c);
     submit_value(c, &op);
@@ -139,6 +185,67 @@ void c12_add(c12_client *c)
     c->event.adds = 1u << c->slot;
     c->event.written[c->slot] = q.delta;
     c12_submit(c, c12_store_of(c, c->slot), &q, on_write);
+}
+
+void c12_touch(c12_client *c)
+{
+    kv_op op = c12_draw_op(c);
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_TOUCH, .op = &op};
+
+    c->slot = c12_draw_slot(c);
+    q.key = c12_key_name(c->slot % C12_KEYS);
+    op.ttl_ms = (uint64_t)(c->event.id * C12_DAY_MS);
+    c->event.touches = c->event.unequal = 1u << c->slot;
+    c->event.written[c->slot] = c12_with_expiry(0, c->event.id);
+    c12_submit(c, c12_store_of(c, c->slot), &q, on_write);
+}
+
+static kv_slice receipt_key(const c12_client *c, char key[TEXT_MAX])
+{
+    return kvi_slice_of(key, (size_t)snprintf(key, TEXT_MAX, C12_RECEIPTS "%04x", c->event.id));
+}
+
+static kv_slice receipt_value(size_t len)
+{
+    static char filling[C1_LONGEST];
+
+    KVI_ASSERT(len <= sizeof filling);
+    return kvi_slice_of(memset(filling, C12_FILLING, len), len);
+}
+
+/* Two of them at one host would meet backpressure. */
+void c12_put_largest(c12_client *c)
+{
+    const kv_op op = c12_draw_op(c);
+    kv_request q = {.size = sizeof q, .call = KV_REQUEST_PUT, .op = &op};
+    char key[TEXT_MAX];
+
+    if (c->all->largest_left == 0)
+        return;
+    for (unsigned i = 0; i < c->all->count; i++)
+        if (c->all->clients[i].puts_largest && c->all->clients[i].waiting)
+            return;
+    c->all->largest_left--;
+    c->has_receipt = c->puts_largest = true;
+    q.key = receipt_key(c, key);
+    q.value = receipt_value(c1_plan_longest(c->all->cluster->plan) - c12_draw(c, 3));
+    c12_submit(c, c12_store_of(c, 0), &q, on_write);
+}
+
+/* A keyspace that does not exist has no value. Another client of this host may be using it. */
+void c12_drop_scratch(c12_client *c)
+{
+    int err;
+
+    c->all->drops++;
+    err = kv_space_drop(c12_store_of(c, 0), C12_SCRATCH_NAME);
+    if (err == KV_ENOENT) {
+        c12_event_see(&c->event, C12_SCRATCH, 0);
+        (void)c12_record(c);
+    } else if (err != KV_EBUSY) {
+        c12_event_set(&c->event, C12_SCRATCH, 0);
+        on_write(c, 0, err, NULL);
+    }
 }
 
 void c12_delete_range(c12_client *c)
@@ -188,24 +295,23 @@ static int stage_value(c12_client *c)
 {
     unsigned slot = c12_draw_slot(c);
     char text[TEXT_MAX];
+    uint64_t ttl_ms;
+    kv_slice value;
 
     if (c->event.equal && c12_draw(c, 2))
         while (!(c->event.equal >> slot & 1))
             slot = (slot + 1) % C12_SLOTS;
-    return stage(c, c12_store_of(c, slot), c12_key_name(slot % C12_KEYS), draw_value(c, slot, text),
-                 0);
+    value = draw_value(c, slot, text, &ttl_ms);
+    return stage(c, c12_store_of(c, slot), c12_key_name(slot % C12_KEYS), value, ttl_ms);
 }
 
 static int stage_receipt(c12_client *c)
 {
-    static char filling[C12_PADDING_MAX];
     char key[TEXT_MAX];
-    int key_len = snprintf(key, sizeof key, C12_RECEIPTS "%04x", c->event.id);
-    size_t len = 1 + c12_draw(c, c->all->padding);
+    kv_slice value = receipt_value(1 + c12_draw(c, c->all->padding));
 
-    memset(filling, C12_FILLING, len);
-    return stage(c, c12_store_of(c, 0), kvi_slice_of(key, (size_t)key_len),
-                 kvi_slice_of(filling, len), c12_draw(c, 4) == 0 ? DAY_MS : 0);
+    return stage(c, c12_store_of(c, 0), receipt_key(c, key), value,
+                 c12_draw(c, 4) == 0 ? C12_DAY_MS : 0);
 }
 
 static void stage_and_submit(c12_client *c, uint8_t call)
@@ -233,4 +339,28 @@ void c12_batch(c12_client *c)
 void c12_commit(c12_client *c)
 {
     stage_and_submit(c, KV_REQUEST_COMMIT);
+}
+
+/* --- the causes of conflicts ------------------------------------------------------------------ */
+
+static bool has_cause(const c12_history *h, const c12_event *conflict)
+{
+    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+        if (conflict->equal >> slot & 1 && c12_expiry_of(conflict->seen[slot]) == C12_SOON)
+            return true;
+    for (const c12_event *e = h->events; e < h->events + h->count; e++)
+        if (c12_event_writes(e) & conflict->equal && e->fate != C12_NOTHING &&
+            e->begin < conflict->end && (e->end > conflict->begin || e->fate != C12_DONE))
+            return true;
+    return false;
+}
+
+void c12_clients_judge_conflicts(c12_clients *all)
+{
+    const c12_history *conflicts = &all->conflicts;
+
+    for (const c12_event *e = conflicts->events; e < conflicts->events + conflicts->count; e++)
+        if (!has_cause(&all->history, e))
+            c12_clients_report(all, "%s %x at m%u has conflicted without cause", e->call, e->id,
+                               e->machine);
 }

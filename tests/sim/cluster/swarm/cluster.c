@@ -73,6 +73,11 @@ bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine)
             kvi_ring_epoch(n->cluster.ring) == n->identity.opened_epoch);
 }
 
+const kvi_lsm_sizes *c1_cluster_sizes(const c1_cluster *c)
+{
+    return c->plan->large ? &ROOMY : c1_plan_tiny(c->plan) ? &c1_tiny : NULL;
+}
+
 bool c1_cluster_open(c1_cluster *c, unsigned machine)
 {
     c1_machine *m = &c->machines[machine];
@@ -112,11 +117,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
     o.flags |= m->open_flags;
     m->open_flags = 0;
-    err = kvi_sim_open_sized(c->sim, machine, &o,
-                             c->plan->large          ? &ROOMY
-                             : c1_plan_tiny(c->plan) ? &c1_tiny
-                                                     : NULL,
-                             &m->db);
+    err = kvi_sim_open_sized(c->sim, machine, &o, c1_cluster_sizes(c), &m->db);
     if (err)
         return failed(c, machine, "open", err);
     c->opens++;

@@ -68,8 +68,9 @@ typedef struct c1_cluster {
 /** Counts the machines of the nodes, of the guests, and then of the newcomer of backups.h. */
 static inline unsigned c1_plan_all_machines(const c1_plan *plan)
 {
-    return plan->machines + (plan->backups || plan->days & 1u << C1_DAY_CLIENTS ? C1_GUESTS : 0) +
-           plan->backups;
+    bool has_guests = plan->backups || plan->serializable || plan->days & 1u << C1_DAY_CLIENTS;
+
+    return plan->machines + (has_guests ? C1_GUESTS : 0) + plan->backups;
 }
 
 /** Returns false on failure; then c->why has the reason. */
@@ -80,6 +81,8 @@ void c1_cluster_deinit(c1_cluster *c);
 /** Runs until every node knows all others as members. */
 bool c1_cluster_form(c1_cluster *c);
 
+/** Returns the sizes of the plan's stores, for kvi_sim_open_sized(). */
+const kvi_lsm_sizes *c1_cluster_sizes(const c1_cluster *c);
 bool c1_cluster_open(c1_cluster *c, unsigned machine);
 /** Opens the strong keyspace on each machine that is up and knows it. */
 void c1_cluster_open_strong(c1_cluster *c);

@@ -1,0 +1,201 @@
+/* See guests.h. */
+#include "sim/cluster/serializable/guests.h"
+
+#include <string.h>
+
+#include "sim/sim_cluster.h"
+#include "system/base/check.h"
+
+#define STEP_MAX_NS  (4 * C1_S)
+#define FORGET_NS    (120 * C1_S)
+#define GUEST_MEMORY ((size_t)32 << 20) /* enough for the largest value of any plan */
+
+static kv_sim *sim_of(const c12_guests *g)
+{
+    return g->clients->cluster->sim;
+}
+
+static unsigned nodes_of(const c12_guests *g)
+{
+    return g->clients->cluster->plan->machines;
+}
+
+static void trace(const c12_guests *g, unsigned host, const char *what)
+{
+    if (g->clients->logs)
+        fprintf(stderr, "%.3f m%u %s\n", (double)kv_sim_now(sim_of(g)) / 1e9, host, what);
+}
+
+static void come(c12_guests *g, unsigned host)
+{
+    const c1_cluster *cluster = g->clients->cluster;
+    c1_machine *m = c12_host(g->clients, host);
+    const char *seeds[C1_MACHINES_MAX];
+    const kv_options o = {.size = sizeof o,
+                          .flags = KV_CLIENT,
+                          .seeds = seeds,
+                          .seed_count = nodes_of(g),
+                          .memory = cluster->plan->large ? GUEST_MEMORY : 0,
+                          .timeout_ms = cluster->plan->timeout_ms};
+    int err = kv_sim_set_role(sim_of(g), host, KV_ROLE_NODE);
+
+    for (unsigned i = 0; i < nodes_of(g); i++)
+        seeds[i] = cluster->machines[i].address;
+    if (!err)
+        err = kvi_sim_open_sized(sim_of(g), host, &o, c1_cluster_sizes(cluster), &m->db);
+    KVI_ASSERT(err == KV_OK);
+    m->node = ++g->lives;
+    trace(g, host, "is a new guest");
+}
+
+static void set_paused(c12_guests *g, unsigned host, bool paused)
+{
+    c1_machine *m = c12_host(g->clients, host);
+
+    if (m->paused != paused)
+        trace(g, host, paused ? "is paused" : "resumes");
+    m->paused = paused;
+    kv_sim_pause(sim_of(g), host, paused);
+}
+
+static void cut_links(c12_guests *g, unsigned host, uint64_t to_nodes, uint64_t from_nodes)
+{
+    for (unsigned i = 0; i < nodes_of(g); i++) {
+        kv_sim_cut(sim_of(g), host, i, to_nodes >> i & 1);
+        kv_sim_cut(sim_of(g), i, host, from_nodes >> i & 1);
+    }
+}
+
+/* The simulator ends a process only when its objects are freed. A guest that vanishes is cut off
+ * before that, so that no node hears of it. */
+static void go(c12_guests *g, unsigned host, bool vanishes)
+{
+    c12_clients *all = g->clients;
+    c1_machine *m = c12_host(all, host);
+    kv *db = m->db;
+    int err;
+
+    trace(g, host, vanishes ? "vanishes" : "closes");
+    if (vanishes)
+        cut_links(g, host, UINT64_MAX, UINT64_MAX);
+    c12_clients_leave(all, host);
+    set_paused(g, host, false);
+    m->db = NULL; /* callbacks must not use the store */
+    err = kv_close(m->strong);
+    m->strong = NULL;
+    if (!err)
+        err = vanishes ? kv_sim_crash(sim_of(g), host, KV_SIM_PROCESS_END) : kv_close(db);
+    KVI_ASSERT(err == KV_OK);
+    cut_links(g, host, 0, 0);
+    all->orphans += all->unproven[host];
+    all->unproven[host] = 0;
+    g->vanished += vanishes;
+}
+
+void c12_guests_init(c12_guests *g, c12_clients *clients)
+{
+    *g = (c12_guests){.clients = clients};
+    kvt_rng_init(&g->rng, clients->cluster->plan->seed ^ UINT64_C(0x477565737473));
+}
+
+bool c12_guests_is_due(const c12_guests *g)
+{
+    return g->clients->hosts > nodes_of(g) && kv_sim_now(sim_of(g)) >= g->due_ns;
+}
+
+void c12_guests_step(c12_guests *g)
+{
+    const c1_plan *plan = g->clients->cluster->plan;
+    unsigned host = (unsigned)c1_between(&g->rng, nodes_of(g), g->clients->hosts - 1);
+    uint64_t kind = kvt_rng_below(&g->rng, 8), nodes = kvt_rng_next(&g->rng);
+
+    g->due_ns = kv_sim_now(sim_of(g)) + c1_between(&g->rng, 1, STEP_MAX_NS);
+    if (c12_host(g->clients, host)->paused) {
+        set_paused(g, host, false);
+    } else if (kind == 0) {
+        go(g, host, c1_chance(&g->rng, 70));
+        come(g, host);
+    } else if (kind == 1 && plan->pauses) {
+        set_paused(g, host, true);
+    } else if (kind < 6 && plan->cuts) {
+        trace(g, host, "loses links");
+        cut_links(g, host, kind == 2 ? 0 : nodes, kind == 3 ? 0 : nodes);
+    } else {
+        cut_links(g, host, 0, 0);
+    }
+}
+
+void c12_guests_recover(c12_guests *g)
+{
+    for (unsigned host = nodes_of(g); host < g->clients->hosts; host++)
+        if (c12_host(g->clients, host)->db)
+            set_paused(g, host, false);
+        else
+            come(g, host);
+}
+
+/* --- the end ---------------------------------------------------------------------------------- */
+
+static void vanish_while_reading(c12_guests *g, unsigned host)
+{
+    kv *db = c12_host(g->clients, host)->db;
+    kv_op in_txn = KV_OP_INIT;
+    kv_entry e = KV_ENTRY_INIT;
+    kv_snap *snapshot = NULL;
+    kv_iter *it = NULL;
+    int err = kv_snapshot(db, &snapshot);
+
+    if (!err)
+        err = kv_txn_new(db, &in_txn.txn);
+    if (!err)
+        err = kv_get(db, "probe", strlen("probe"), &in_txn, NULL);
+    if (!err)
+        err = kv_iter_open(db, NULL, &it);
+    if (!err)
+        err = kv_iter_next(it, &e);
+    if (err)
+        c12_clients_report(g->clients, "m%u cannot read after the faults: %s", host,
+                           kv_error_detail());
+    cut_links(g, host, UINT64_MAX, UINT64_MAX);
+    kv_iter_close(it);
+    kv_txn_free(in_txn.txn);
+    kv_snapshot_free(snapshot);
+    go(g, host, true);
+}
+
+void c12_guests_vanish(c12_guests *g)
+{
+    for (unsigned host = nodes_of(g); host < g->clients->hosts; host++)
+        if (c12_host(g->clients, host)->db && g->clients->violation[0])
+            go(g, host, true);
+        else if (c12_host(g->clients, host)->db)
+            vanish_while_reading(g, host);
+}
+
+/** Returns what a node still holds, or NULL. */
+static const char *find_remains(kv *db)
+{
+    kv_statistics stats = KV_STATISTICS_INIT;
+    int err = kv_stats(db, &stats);
+
+    KVI_ASSERT(err == KV_OK);
+    return stats.snapshots > 0 ? "a snapshot" : stats.iterators > 0 ? "an iterator" : NULL;
+}
+
+bool c12_guests_leave_nothing(c12_guests *g)
+{
+    uint64_t end = kv_sim_now(sim_of(g)) + FORGET_NS;
+
+    for (unsigned i = 0; i < nodes_of(g); i++) {
+        const char *remains;
+
+        while ((remains = find_remains(c12_host(g->clients, i)->db)) != NULL) {
+            if (kv_sim_now(sim_of(g)) > end) {
+                c12_clients_report(g->clients, "m%u still holds %s", i, remains);
+                return false;
+            }
+            kv_sim_run(sim_of(g), C1_S);
+        }
+    }
+    return true;
+}

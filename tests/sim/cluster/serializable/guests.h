@@ -1,0 +1,35 @@
+/*
+ * The guests of the serializable swarm: stores with KV_CLIENT, on the machines after those of the
+ * nodes. The clients (clients.h) use them like nodes.
+ *
+ * 1. A guest is closed, or vanishes with its snapshots, transactions and requests. A new one takes
+ *    its place. That is no fault, so it also happens in a calm run.
+ * 2. Where the plan has such faults, a guest is paused, or loses its links to some of the nodes.
+ */
+#ifndef KVT_SIM_C12_GUESTS_H
+#define KVT_SIM_C12_GUESTS_H
+
+#include "sim/cluster/serializable/clients.h"
+
+typedef struct c12_guests {
+    c12_clients *clients; /* borrowed; it has their stores */
+    kvt_rng rng;
+    uint64_t due_ns; /* of the next step */
+    uint64_t lives, vanished;
+} c12_guests;
+
+void c12_guests_init(c12_guests *g, c12_clients *clients);
+
+bool c12_guests_is_due(const c12_guests *g);
+/** Replaces a guest, or begins or ends one of its faults. */
+void c12_guests_step(c12_guests *g);
+/** Opens the guests that do not run, and resumes those that are paused. */
+void c12_guests_recover(c12_guests *g);
+
+/** Lets all guests vanish. Each first opens a snapshot, an iterator and a transaction. */
+void c12_guests_vanish(c12_guests *g);
+/** Waits until no node holds anything for a guest, and otherwise reports a violation and returns
+ *  false. The guests have vanished, and the clients have ended their operations and watches. */
+bool c12_guests_leave_nothing(c12_guests *g);
+
+#endif
