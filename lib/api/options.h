@@ -61,6 +61,8 @@ typedef struct kvi_api_settings {
     kv_slice cluster_key;
     const char *cluster_key_file;
     const char *listen, *advertise, *zone, *checkpoint_dir;
+    const char *client_listen;            /* NULL: the node is no gateway */
+    const kv_transport *client_transport; /* TCP for client_listen, once it was created */
     const char *const *seeds;
     size_t seed_count;
     uint16_t weight;

@@ -215,11 +215,16 @@ bool kvi_mailbox_empty(kvi_mailbox *m)
     return !(m->contents & (HAS_MAIL | HAS_LOST));
 }
 
+bool kvi_mailbox_has_refused(kvi_mailbox *m)
+{
+    return (m->contents & HAS_REFUSED) != 0;
+}
+
 char *kvi_mailbox_take_resumable(kvi_mailbox *m)
 {
     char *address = NULL;
 
-    if (!(m->contents & HAS_REFUSED))
+    if (!kvi_mailbox_has_refused(m))
         return NULL;
     kvi_os_mutex_lock(&m->lock);
     if (m->refused_count > 0 && m->bytes == 0)

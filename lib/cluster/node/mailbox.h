@@ -74,6 +74,8 @@ void kvi_mailbox_deinit(kvi_mailbox *m);
 /** Moves all messages to out, in order of arrival. */
 void kvi_mailbox_take(kvi_mailbox *m, kvi_list *out);
 bool kvi_mailbox_empty(kvi_mailbox *m);
+/** Returns true if a refused peer waits to be resumed. */
+bool kvi_mailbox_has_refused(kvi_mailbox *m);
 /** Removes and returns the address of a refused peer that the transport may now resume. The caller
  *  frees the address. NULL: there is none. */
 char *kvi_mailbox_take_resumable(kvi_mailbox *m);

@@ -54,7 +54,10 @@ static inline int hand_over(kvi_peers *p, const char *address, uint64_t node,
         return KV_EUNAVAILABLE;
     }
     KVI_ASSERT(len > 0 && len <= p->transport->max_message);
-    err = p->transport->send(p->transport->self, address, parts, count, urgency);
+    if (KVI_UNLIKELY(kvi_peers_is_relayed(p, address)))
+        err = p->relay(p->user, address, node, parts, count, urgency);
+    else
+        err = p->transport->send(p->transport->self, address, parts, count, urgency);
     if (err)
         return count_refusal(p, address, node, err);
     p->sent++;

@@ -132,7 +132,7 @@ static void drop_stalled(kvi_peers *p)
 
 void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail)
 {
-    size_t most = kvi_peers_whole_max(p), len = envelope->len + tail.bytes.len;
+    size_t most = kvi_peers_whole_max(p, peer), len = envelope->len + tail.bytes.len;
     kvi_peer_fragmenter *s = NULL;
 
     if (len > p->fragmenter_bytes_max) { /* it would not fit later, either */
@@ -185,7 +185,7 @@ static bool has_space(const kvi_peers *p, const kvi_peer *peer, const kvi_peer_f
                       uint64_t now_ns)
 {
     uint64_t len = s->fragmenter.len / s->fragmenter.count;
-    uint64_t least = (uint64_t)kvi_peers_whole_max(p) * FLIGHTS_MIN *
+    uint64_t least = (uint64_t)kvi_peers_whole_max(p, peer) * FLIGHTS_MIN *
                      (kvi_link_is_narrow(&peer->link, now_ns) ? 1 : 2);
 
     return flying_bytes(peer, s->label.background) + len <=

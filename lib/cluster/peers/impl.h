@@ -4,12 +4,23 @@
 #ifndef KVI_PEERS_IMPL_H
 #define KVI_PEERS_IMPL_H
 
+#include <string.h>
+
 #include "cluster/peers/peers.h"
+
+/** Returns true if envelopes to this address go through a gateway. */
+static inline bool kvi_peers_is_relayed(const kvi_peers *p, const char *address)
+{
+    return p->gateway_max != 0 || (address[0] == KVI_PEERS_VIA[0] && p->relay &&
+                                   strncmp(address, KVI_PEERS_VIA, strlen(KVI_PEERS_VIA)) == 0);
+}
 
 /** Returns the length of the longest envelope that is sent to a peer without fragments. Requires a
  *  transport. */
-static inline size_t kvi_peers_whole_max(const kvi_peers *p)
+static inline size_t kvi_peers_whole_max(const kvi_peers *p, const kvi_peer *peer)
 {
+    if (KVI_UNLIKELY(kvi_peers_is_relayed(p, peer->address)))
+        return p->gateway_max != 0 ? p->gateway_max : kvi_peers_relayed_max(p);
     return kvi_min_size(p->transport->max_message, KVI_PEERS_FRAGMENT_MAX);
 }
 

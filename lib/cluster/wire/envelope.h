@@ -87,4 +87,14 @@ static inline unsigned kvi_wire_next_kind(kvi_wire_reader reader)
     return reader.p < reader.end ? *reader.p : 0;
 }
 
+/** Returns the kind of an envelope's first message, without checking anything; 0: there is none. */
+static inline unsigned kvi_wire_first_kind(kvi_slice envelope)
+{
+    const uint8_t *p = envelope.data;
+
+    if (envelope.len <= KVI_WIRE_HEADER_LEN)
+        return 0;
+    return kvi_wire_next_kind((kvi_wire_reader){p + KVI_WIRE_HEADER_LEN, p + envelope.len, 0});
+}
+
 #endif

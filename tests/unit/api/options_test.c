@@ -269,6 +269,34 @@ static void node_refused(int code, const char *detail)
     begin_node();
 }
 
+Test(api_options, client_listen_needs_a_member_with_a_transport_and_a_key, .init = begin_node)
+{
+    static const char *const WRONG[][2] = {{"", "kv_options.client_listen"},
+                                           {"0.0.0.0:7000", "every address of this host"},
+                                           {"[::]:7000", "every address of this host"}};
+
+    options.client_listen = "host:7000";
+    options.flags = KV_TRUSTED_NETWORK;
+    node_refused(KV_EINVAL, "client_listen must authenticate clients");
+    options.client_listen = "host:7000";
+    options.flags = KV_CLIENT;
+    node_refused(KV_EINVAL, "client_listen is only for members");
+    options.client_listen = "host:7000";
+    options.transport = NULL;
+    node_refused(KV_EINVAL, "client_listen needs kv_options.transport");
+    options = (kv_options){.size = sizeof options, .client_listen = "host:7000"};
+    node_refused(KV_EINVAL, "client_listen has no meaning without listen");
+    for (size_t i = 0; i < sizeof WRONG / sizeof *WRONG; i++) {
+        options.cluster_key_file = "cluster.key";
+        options.client_listen = WRONG[i][0];
+        node_refused(KV_EINVAL, WRONG[i][1]);
+    }
+    options.cluster_key_file = "cluster.key";
+    options.client_listen = "host:7000";
+    OK(kvi_api_options_resolve("x", &options, true, &set));
+    cr_assert_str_eq(set.client_listen, "host:7000");
+}
+
 Test(api_options, a_client_keeps_nothing, .init = begin_node)
 {
     options.flags = KV_CLIENT;
