@@ -6,6 +6,8 @@
  *
  *     custom_transport
  *
+ * With arguments it runs one node instead, which kvctl can reach: see custom_transport_node.c.
+ *
  * Exit status: 0 all tests passed, 1 a test failed.
  */
 #include <kv_sim.h>
@@ -13,6 +15,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "custom_transport_node.h"
 #include "custom_transport_unix.h"
 
 #define NODES KV_TRANSPORT_CHECK_ENDPOINTS
@@ -113,11 +116,13 @@ static int run_cluster(struct trial *t)
     return err;
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     struct trial t = {0};
     int err = KV_OK;
 
+    if (argc > 1)
+        return serve_node(argc, argv);
     for (unsigned i = 0; i < NODES; i++) {
         (void)snprintf(t.address[i], sizeof t.address[i], "@custom-transport-%ld-%u",
                        (long)getpid(), i);

@@ -69,9 +69,11 @@ $(TEST_SRC:%.c=$(OUT)/%): %: %.o $(call objects,$(PROFILE),$(RUNNER_SRC)) $(LINK
 # The programs that tests start, all in one directory. The tools are linked with the library of the profile.
 WORKER_DIR  = $(OUT)/tests/workers
 OWN_WORKERS = $(filter $(if $(SMALL),tests/integration/engine/)%,$(WORKER_SRC))
-WORKERS     = $(addprefix $(WORKER_DIR)/,$(basename $(notdir $(OWN_WORKERS))) kv-dump kv-salvage $(KVCTL_PROGRAMS))
+WORKERS     = $(addprefix $(WORKER_DIR)/,$(basename $(notdir $(OWN_WORKERS))) kv-dump kv-salvage $(KVCTL_PROGRAMS) \
+                $(if $(SMALL),,custom_transport))
 $(foreach source,$(WORKER_SRC),$(eval $(WORKER_DIR)/$(basename $(notdir $(source))): $(OUT)/$(source:.c=.o)))
 $(WORKER_DIR)/kv-dump $(WORKER_DIR)/kv-salvage: $(WORKER_DIR)/kv-%: $(OUT)/examples/%.o $(OUT)/examples/tools.o
+$(WORKER_DIR)/custom_transport: $(call objects,$(PROFILE),$(wildcard examples/custom_transport*.c))
 $(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) examples/tools.c)
 $(WORKER_DIR)/kvctl: private LDLIBS += $(KVCTL_LIBS)
 $(WORKER_DIR)/kvctl-dashboard: $(call objects,$(PROFILE),$(DASHBOARD_SRC) examples/tools.c)

@@ -53,14 +53,14 @@ void kvt_nodes_keygen(void)
     PRINTS("", "kvctl keygen cluster.key");
 }
 
-static void start(unsigned i, const char *command, const char *options)
+void kvt_node_start_program(unsigned i, const char *program, const char *options)
 {
     const char *dir = kvt_shell_path("");
     char line[1024], name[8];
 
     snprintf(line, sizeof line,
-             "cd \"$1\" && exec \"$KVT_BIN_DIR/kvctl\" %s %s </dev/null >>n%u.log 2>&1", command,
-             options, i);
+             "cd \"$1\" && exec \"$KVT_BIN_DIR\"/%s %s </dev/null >>n%u.log 2>&1", program, options,
+             i);
     cr_assert_eq(pids[i], 0);
     pids[i] = fork();
     if (pids[i] == 0) {
@@ -76,7 +76,7 @@ static void start(unsigned i, const char *command, const char *options)
 
 void kvt_node_start_bare(unsigned i, const char *options)
 {
-    start(i, "serve", options);
+    kvt_node_start_program(i, "kvctl serve", options);
 }
 
 void kvt_dashboard_start(const char *options)
@@ -88,7 +88,7 @@ void kvt_dashboard_start(const char *options)
     PRINTS("", ": >n%u.log", KVT_DASHBOARD);
     snprintf(all, sizeof all, "--http 127.0.0.1:0 --interval 100ms %s %s",
              strstr(options, "--tls") ? "" : "--key-file cluster.key", options);
-    start(KVT_DASHBOARD, "dashboard", all);
+    kvt_node_start_program(KVT_DASHBOARD, "kvctl dashboard", all);
     PRINTS("",
            AWAIT "await 'grep ^http n%u.log >url || ! grep -q \"^State:.[^Z]\" /proc/$P%u/status';"
                  " [ -s url ] || cat n%u.log",

@@ -24,6 +24,9 @@ void kvt_node_start(unsigned i, const char *options);
 /** Starts node i with nothing but these words of shell. */
 void kvt_node_start_bare(unsigned i, const char *options);
 
+/** Starts another program of the tests as node i, with these words of shell. */
+void kvt_node_start_program(unsigned i, const char *program, const char *options);
+
 /** Sends node i a signal, unless that is 0, and waits for its end. Returns its exit code, or 128
  *  and the number of the signal that has ended it. */
 int kvt_node_stop(unsigned i, int signal);
