@@ -222,16 +222,38 @@ static void open_scratch(c12_client *c)
     c->event.sets = 1u << C12_SCRATCH;
     (void)c12_succeeded(c, err);
     c->event.sets = 0;
-    c->reads_left = 1;
+    c->reads_left = 1 + c12_draw(c, 2 * READS_MAX);
 }
 
-/* Time has passed since the handle was opened, in which its keyspace may have been dropped. */
+/* The reads of a transaction must be one state, whether it commits or not. */
+static void record_reads(c12_client *c)
+{
+    if (c->has_read)
+        (void)c12_record(c);
+    c->has_read = false;
+}
+
+static void begin_event(c12_client *c, const char *name, unsigned host)
+{
+    c12_clients *all = c->all;
+
+    c->event = (c12_event){.call = name,
+                           .id = ++all->ids,
+                           .machine = host,
+                           .node = c12_host(all, host)->node,
+                           .begin = ++all->clock};
+}
+
+/* Each call on the handle is an event. Its keyspace may be dropped between any two. */
 static void use_scratch(c12_client *c)
 {
-    bool may_write = may_leave_no_proof(c->all, c->event.machine);
+    unsigned host = c->event.machine;
 
-    c->event.begin = ++c->all->clock;
-    (may_write && c12_draw(c, 2) ? c12_put_or_delete : c12_get)(c);
+    record_reads(c);
+    if (c->all->ids == c->all->ids_max)
+        return;
+    begin_event(c, c->event.call, host);
+    (may_leave_no_proof(c->all, host) && c12_draw(c, 2) ? c12_put_or_delete : c12_get)(c);
 }
 
 static const struct operation {
@@ -252,7 +274,7 @@ static const struct operation {
     {"range delete", c12_delete_range, 1, true},
     {"largest put", c12_put_largest, 1, false},
     {"use of a keyspace", open_scratch, 4, false},
-    {"drop", c12_drop_scratch, 1, true},
+    {"drop", c12_drop_scratch, 2, true},
 };
 
 #define OPERATION_COUNT (sizeof OPERATIONS / sizeof *OPERATIONS)
@@ -292,11 +314,7 @@ static void begin_operation(c12_client *c)
     if (!m->db || m->paused || all->ids == all->ids_max)
         return;
     *c = (c12_client){.all = all, .active = true, .operations = c->operations};
-    c->event = (c12_event){.call = operation->name,
-                           .id = ++all->ids,
-                           .machine = machine,
-                           .node = m->node,
-                           .begin = ++all->clock};
+    begin_event(c, operation->name, machine);
     c->began_at = c->event.begin;
     operation->begin(c);
 }
@@ -314,14 +332,6 @@ static void release(c12_client *c)
     c->txn = NULL;
     c->snapshot = NULL;
     c->batch = NULL;
-}
-
-/* The reads of a transaction must be one state, whether it commits or not. */
-static void record_reads(c12_client *c)
-{
-    if (c->has_read)
-        (void)c12_record(c);
-    c->has_read = false;
 }
 
 static void continue_operation(c12_client *c)
