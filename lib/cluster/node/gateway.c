@@ -161,6 +161,11 @@ static int send_relayed(void *user, const char *address, uint64_t node, const kv
 
 /* --- receiving -------------------------------------------------------------------------------- */
 
+static void deny_mail(kvi_node *n, const kvi_mail *mail)
+{
+    kvi_sender_refuse(n, &(kvi_sender){.address = mail->address}, &n->local.counters.denied);
+}
+
 /** Decodes an envelope that begins with a RELAY. Returns false if it was refused. */
 static bool unwrap_parcel(kvi_node *n, const char *address, uint8_t role, kvi_slice bytes,
                           relay_parcel *out)
@@ -243,12 +248,14 @@ bool kvi_gateway_receive(kvi_node *n, const kvi_mail *mail)
             n->peers.gateway_max = 0; /* the cluster now uses the client's transport */
         return false;
     }
+    if (mail->role != KV_ROLE_NODE) {
+        deny_mail(n, mail);
+        return true;
+    }
     if (!unwrap_parcel(n, mail->address, mail->role, mail->bytes, &p))
         return true;
     p.from.standing = kvi_sender_standing(n, &p.from);
-    if (mail->role != KV_ROLE_NODE)
-        kvi_sender_refuse(n, &p.from, &n->local.counters.denied);
-    else if (n->cluster.outside || n->client.pending)
+    if (n->cluster.outside || n->client.pending)
         take_from_gateway(n, &p);
     else if (kvi_sender_is_member(&p.from))
         take_from_member(n, &p);
@@ -323,7 +330,7 @@ static void take_from_listener(kvi_node *n, const kvi_mail *mail)
     if (kind == KVI_WIRE_JOIN)
         turn_away(n, mail->address);
     if (kind == KVI_WIRE_JOIN || strlen(mail->address) > KVI_WIRE_RELAY_NAME_MAX)
-        kvi_sender_refuse(n, &(kvi_sender){.address = mail->address}, &n->local.counters.denied);
+        deny_mail(n, mail);
     else if (kind != KVI_WIRE_RELAY)
         take_inner(n, client, role, mail->bytes);
     else if (!unwrap_parcel(n, mail->address, role, mail->bytes, &p))
