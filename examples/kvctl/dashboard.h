@@ -52,6 +52,10 @@ typedef struct dashboard_poll {
 void dashboard_poll_init(dashboard_poll *poll, kv *db);
 void dashboard_poll_deinit(dashboard_poll *poll);
 
+/** Returns true if no number of commits says what the member's copy lacks. A copy in a transfer has
+ *  the last commit, but only a part of the keys. */
+bool dashboard_is_incomplete(const kv_member *member, const dashboard_node *node);
+
 /* --- Texts (dashboard_text.c). Any thread. ------------------------------------------------- */
 
 /** A text that grows in memory. The struct must not move while it is open. */

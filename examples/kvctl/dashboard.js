@@ -21,7 +21,7 @@ import {drawPlots} from "./dashboard_plots.js";
  * @property {boolean} refuses_writes
  * @property {boolean} damaged
  * @property {string} version
- * @property {number} commits_behind
+ * @property {?number} commits_behind null: its copy lacks keys, as in a transfer
  *
  * @typedef {object} Member
  * @property {string} node
@@ -195,7 +195,7 @@ function memberRow(member, partitions, {certificates, copies}) {
         String(member.weight),
         report ? bytes(report.disk_bytes) : NONE,
         report && report.disk_left !== null ? bytes(report.disk_left) : NONE,
-        report ? String(copies ? report.commits_behind : report.hints) : NONE,
+        report ? String(copies ? report.commits_behind ?? "incomplete" : report.hints) : NONE,
     ];
     return html("tr", "", memberCell(member), stateCell(member),
         html("td", "", member.zone || NONE),

@@ -97,6 +97,7 @@ void dashboard_history_add(dashboard_history *history, const dashboard_poll *bef
     struct dashboard_point *point = &history->points[history->added++ % DASHBOARD_POINTS];
     kv_latency sums[LATENCIES] = {{0}};
     double *values = point->values;
+    bool knows_lag = true;
 
     point->time_ms = now->time_ms;
     for (size_t i = 0; i < DASHBOARD_SERIES; i++)
@@ -110,9 +111,12 @@ void dashboard_history_add(dashboard_history *history, const dashboard_poll *bef
         add(&values[HINTS], (double)n->stats.hints);
         raise_to(&values[ANSWER], (double)n->answer_ns / 1e9);
         raise_to(&values[BEHIND], (double)now->members.at[i].commits_behind);
+        knows_lag = knows_lag && !dashboard_is_incomplete(&now->members.at[i], n);
         if (old && before->nodes[old - before->members.at].up)
             add_member(values, sums, &before->nodes[old - before->members.at], n);
     }
+    if (!knows_lag)
+        values[BEHIND] = NAN;
     for (size_t i = 0; i < LATENCIES; i++) {
         if (sums[i].count > 0) {
             values[RATES + 2 * i] = (double)kv_latency_percentile(&sums[i], 50) / 1e9;

@@ -130,3 +130,8 @@ void dashboard_poll_deinit(dashboard_poll *s)
     free(s->spaces);
     free(s->redundancy.at);
 }
+
+bool dashboard_is_incomplete(const kv_member *m, const dashboard_node *n)
+{
+    return n->stats.waits_for == KV_WAITS_FOR_COPY && m->commits_behind == 0;
+}

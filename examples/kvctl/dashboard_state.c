@@ -41,13 +41,13 @@ static json_t *json_member(const kv_member *m, const dashboard_node *n)
     json_object_set_new(object, "certificate_ends", json_count(m->certificate_ends));
     json_object_set_new(
         object, "report",
-        !n->up
-            ? json_null()
-            : json_pack("{so so so sb sb so so}", "disk_bytes", json_count(m->disk_bytes),
-                        "disk_left", json_count(m->disk_left), "hints", json_count(n->stats.hints),
-                        "refuses_writes", m->refuses_writes, "damaged", n->stats.damaged_places > 0,
-                        "version", dashboard_json_text(m->version), "commits_behind",
-                        json_count(m->commits_behind)));
+        !n->up ? json_null()
+               : json_pack(
+                     "{so so so sb sb so so}", "disk_bytes", json_count(m->disk_bytes), "disk_left",
+                     json_count(m->disk_left), "hints", json_count(n->stats.hints),
+                     "refuses_writes", m->refuses_writes, "damaged", n->stats.damaged_places > 0,
+                     "version", dashboard_json_text(m->version), "commits_behind",
+                     dashboard_is_incomplete(m, n) ? json_null() : json_count(m->commits_behind)));
     return object;
 }
 

@@ -33,8 +33,10 @@ static const struct kind {
      "free disk space, raise `--disk`, or add nodes; after a disk error, restart the node"},
     {KV_HEALTH_REQUESTS, "started from an old directory, and waiting for the newer ring",
      "start the other members, and check the seeds"},
-    {KV_HEALTH_STARTING, "starting, and holding requests until the other members have answered",
-     "wait a second; if this lasts, start the other members"},
+    {KV_HEALTH_STARTING,
+     "starting, and holding requests until the others have answered, or a transfer has ended",
+     "wait a second, or for the transfer of a serializable copy; if this lasts, start the other "
+     "members"},
     {KV_HEALTH_DAMAGE, "damaged data", "run `kvctl repair` and `kvctl verify`, and check the disk"},
     {KV_HEALTH_LINKS, "no link to some nodes that run", "check the network between the nodes"},
     {KV_HEALTH_HINTS, "hints are not delivered",

@@ -41,6 +41,15 @@ static void start_client(const char *commands)
            commands);
 }
 
+static void serve_serializable(void)
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --serializable");
+    kvt_node_start(2, "--seeds $A1 --serializable");
+    kvt_node_start(3, "--seeds $A1 --serializable");
+    PRINTS("", K AWAIT "await '[ $(k status --wait 60s | grep -c \" alive \") = 3 ]'");
+}
+
 static void lose_disk(unsigned i)
 {
     cr_assert_eq(kvt_node_stop(i, SIGKILL), 128 + SIGKILL);
@@ -152,13 +161,9 @@ TEST(lookup_tells_expiry_and_does_not_outlive_its_nodes, TAGS(clock))
            "until column('#replicas', 3).join() === 'no answer,no answer,no answer'\n");
 }
 
-TEST(serializable_cluster_shows_its_requests_and_the_lag_of_each_copy, TAGS(clock))
+TEST(serializable_cluster_shows_its_requests, TAGS(clock))
 {
-    kvt_nodes_keygen();
-    kvt_node_start(1, "--create --serializable");
-    kvt_node_start(2, "--seeds $A1 --serializable");
-    kvt_node_start(3, "--seeds $A1 --serializable");
-    PRINTS("", K AWAIT "await '[ $(k status --wait 60s | grep -c \" alive \") = 3 ]'");
+    serve_serializable();
     kvt_dashboard_start("-s $NODE_SEEDS --timeout 1s --interval 1s");
     /* The client and the member that runs its request must not both count it. */
     PRINTS("value 1 1\n", K GET AWAIT
@@ -179,17 +184,33 @@ TEST(serializable_cluster_shows_its_requests_and_the_lag_of_each_copy, TAGS(cloc
            "until column('#members', 2).join() === 'alive,dead,dead'\n" AGREES_WITH_STATUS);
 }
 
-TEST(new_copy_is_behind_until_its_transfer_ends, TAGS(clock))
+/* A member cannot catch up past a value that is too large for its memory budget. */
+TEST(copy_that_is_behind_shows_its_lag, TAGS(clock))
+{
+    serve_serializable();
+    PRINTS("", K "k put key value");
+    cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
+    PRINTS("",
+           K "head -c 2000000 /dev/zero | k put large && for i in 1 2 3; do k put key $i; done");
+    kvt_node_start(3, "--seeds $A1 --memory 8M");
+    kvt_dashboard_start("-s $NODE_SEEDS --timeout 1s");
+    browse(HELPERS
+           "keep kvctl status --timeout 1s" CLUSTER " | awk '$2 == \"$A3\" { print $(NF - 1) }'\n"
+           "until kept >= 4 && column('#members', 7).join() === '0,0,' + kept\n"
+           "until figure('Lag', 'commits that the slowest copy lacks') >= 4\n" AGREES_WITH_STATUS);
+}
+
+TEST(new_copy_is_incomplete_until_its_transfer_ends, TAGS(clock))
 {
     kvt_nodes_keygen();
-    PRINTS("", "head -c 1500000 /dev/urandom | base64 -w 4000 | nl |"
+    PRINTS("", "head -c 1000000 /dev/urandom | base64 -w 4000 | nl |"
                " kvctl import -d alone --format tsv --no-header - >imported &&"
                " kvctl dump -d alone | kvctl load -d n1 --serializable >loaded");
     kvt_node_start(1, "--serializable --transfer-rate 64K");
     kvt_dashboard_start("-s $A1 --timeout 1s");
     kvt_node_start(2, "--seeds $A1 --serializable --transfer-rate 64K");
-    browse(HELPERS "until all('#members tr').some((row) => row.textContent.includes('$A2') &&"
-                   " row.children[6].textContent > 0)\n"
-                   "until figure('Lag', 'commits that the slowest copy lacks') > 0\n"
-                   "until column('#members', 7).join() === '0,0'\n");
+    browse(HELPERS
+           "until column('#members', 7).join() === '0,incomplete'\n"
+           "until text('#findings').includes('transfer') && text('#plots').includes('lacks –')\n"
+           "until column('#members', 7).join() === '0,0'\n");
 }

@@ -12,7 +12,7 @@ Each line is a step. $NAME stands for a variable of the environment.
     width PIXELS    sets the width of the window
     scheme NAME     prefers the light or the dark colours
     run LINE        runs a line of shell
-    keep LINE       runs a line of shell; expressions have its output as `kept`
+    keep LINE       names a line of shell, which each check of `kept` runs for its output
     save FILE JS    writes the value of the expression to a file
     shot FILE       saves the whole page as PNG
 
@@ -54,7 +54,7 @@ class Browser:
     def __init__(self, url: str, home: str) -> None:
         self.url = url
         self.calls = 0
-        self.kept = ""
+        self.kept_line = self.kept = ""
         self.helpers = HELPERS
         self.received = b""
         self.session: dict[str, str] = {}
@@ -122,6 +122,8 @@ class Browser:
         return message["result"]
 
     def evaluate(self, expression: str) -> Any:
+        if "kept" in expression:
+            self.kept = subprocess.check_output(self.kept_line, shell=True, text=True).rstrip("\n")
         kept = f"const kept = {json.dumps(self.kept)};"
         answer = self.call("Runtime.evaluate", returnByValue=True,
                            expression=f"{{ {self.helpers} {kept} {expression} }}")
@@ -168,7 +170,7 @@ class Browser:
         elif name == "run":
             subprocess.run(argument, shell=True, check=True)
         elif name == "keep":
-            self.kept = subprocess.check_output(argument, shell=True, text=True).rstrip("\n")
+            self.kept_line = argument
         elif name == "save":
             path, expression = argument.split(" ", 1)
             with open(path, "w", encoding="utf-8") as file:
