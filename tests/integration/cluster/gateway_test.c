@@ -21,6 +21,7 @@
 #include "support/check.h"
 #include "support/ports.h"
 #include "support/tags.h"
+#include "support/tmpdir.h"
 
 #define NODES      3u
 #define MEMORY     ((size_t)16 << 20)
@@ -42,6 +43,7 @@ static struct {
     struct kvt_pem pems[KV_ROLE_READER + 1];
     char listeners[NODES][32];
     kv *nodes[NODES], *client;
+    char dir[256];     /* of the client; "": it is in memory */
     unsigned gateways; /* the first nodes have a listener */
     bool stepped;
     pthread_t thread;
@@ -111,7 +113,7 @@ static void open_client(int role)
     o.seeds = seeds;
     o.seed_count = w.gateways;
     o.timeout_ms = PATIENCE_S * 1000;
-    OK(kv_open(NULL, &o, &w.client));
+    OK(kv_open(w.dir[0] ? w.dir : NULL, &o, &w.client));
     OK(kv_wait_cluster(w.client, NULL));
 }
 
@@ -128,8 +130,7 @@ static bool is_healthy(void)
 
     (void)kv_step(w.client, 0);
     return kv_members(w.client, NULL, &members) == KV_OK && members == NODES &&
-           kv_cluster_health(w.client, NULL, &health, NULL, NULL) == KV_OK &&
-           health.problems == 0;
+           kv_cluster_health(w.client, NULL, &health, NULL, NULL) == KV_OK && health.problems == 0;
 }
 
 /** Starts the cluster, and opens w.client. */
@@ -172,6 +173,8 @@ static void end(void)
     for (unsigned i = 0; i < NODES; i++)
         (void)kv_close(w.nodes[i]);
     kv_loop_free(w.loop);
+    if (w.dir[0])
+        kvt_rmtree(w.dir);
     for (int role = KV_ROLE_NODE; role <= KV_ROLE_READER; role++)
         kvt_pem_free(&w.pems[role]);
 }
@@ -277,6 +280,17 @@ TEST(a_client_goes_on_at_another_gateway)
     w.nodes[used] = NULL;
     round_trip(NODES - 1, 2);
     cr_assert_str_eq(w.client->store->node->gateway.address, w.listeners[1 - used]);
+}
+
+/* It has the addresses of the members before it learns that it needs a gateway. */
+TEST(a_client_with_a_directory_finds_its_gateway_again)
+{
+    kvt_tmpdir(w.dir, sizeof w.dir);
+    serve(false, 1, KV_ROLE_WRITER);
+    round_trip(NODES, 1);
+    close_client();
+    open_client(KV_ROLE_WRITER);
+    round_trip(NODES, VALUE_LEN);
 }
 
 TEST(a_gateway_that_is_not_stepped_pauses_its_clients)
