@@ -104,7 +104,7 @@ endif()
 if(KV_CLUSTER)
   list(FILTER kv_sources EXCLUDE REGEX "^lib/api/no_cluster/")
 else()
-  list(FILTER kv_sources EXCLUDE REGEX "^(transport/|lib/cluster/|lib/api/placed/|lib/api/serial/)")
+  list(FILTER kv_sources EXCLUDE REGEX "^(transport/|lib/cluster/|lib/api/placed/|lib/api/serial/|lib/api/client/)")
 endif()
 
 # ---- libraries ----

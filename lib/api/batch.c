@@ -4,6 +4,7 @@
 #include "api/batch.h"
 
 #include "api/latency.h"
+#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "system/base/error.h"
 
@@ -126,8 +127,9 @@ static int add_bytes(kv_batch *b, const kvi_api_batch_entry *e, kvi_slice user_k
 static int check_commit_size(const kv_batch *b, size_t bytes)
 {
     size_t count = kvi_api_batch_count(b);
+    size_t each = COMMIT_ENTRY_BYTES + (b->space.prefix_len ? 0 : KVI_API_PREFIX_MAX);
 
-    if (b->bytes.len + bytes + (count + 1) * COMMIT_ENTRY_BYTES + COMMIT_OTHER_BYTES <=
+    if (b->bytes.len + bytes + (count + 1) * each + COMMIT_OTHER_BYTES <=
         kvi_commit_bytes_max(b->object.store->value_max))
         return KV_OK;
     return kvi_error_set(KV_ETOOBIG,
@@ -152,7 +154,7 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
                              "1/8 of it, up to 512 MiB; in a store of kv_sim_open() the limit is "
                              "fixed",
                              b->bytes.len, bytes, b->object.store->batch_max);
-    err = b->object.store->serial ? check_commit_size(b, bytes) : KV_OK;
+    err = kvi_api_log_of(b->object.store) ? check_commit_size(b, bytes) : KV_OK;
     if (!err)
         err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
     if (!err)
@@ -165,6 +167,15 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
     }
     b->user_bytes += (uint64_t)user_key.len + value.len;
     return KV_OK;
+}
+
+int kvi_api_batch_check_ranges(const kv_batch *b)
+{
+    if (b->ranges < KV_BATCH_RANGES_MAX)
+        return KV_OK;
+    return kvi_error_set(KV_ETOOBIG,
+                         "the batch deletes %u ranges already, which is the fixed limit",
+                         KV_BATCH_RANGES_MAX);
 }
 
 void kvi_api_batch_end_commit(kv_batch *b, uint64_t begin, int err)

@@ -36,6 +36,7 @@ struct kv_batch {
     size_t charged; /* bytes charged to the budget for the three buffers */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */
+    bool unchecked;  /* a client has added entries without the rules of a placed store */
 };
 
 /** The operations of a layout on its batches. The public call has checked their arguments. */
@@ -61,6 +62,8 @@ static inline const kvi_api_batch_entry *kvi_api_batch_entries(const kv_batch *b
 /** Appends an entry in the selected keyspace. KV_ETOOBIG, KV_ENOMEM. */
 int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_slice value,
                       uint64_t ttl_ms) KVI_NODISCARD;
+/** Checks that the batch may have another range delete. KV_ETOOBIG. */
+int kvi_api_batch_check_ranges(const kv_batch *b) KVI_NODISCARD;
 /** Selects the keyspace of the next entries. KV_ENOMEM. */
 int kvi_api_batch_select(kv_batch *b, const kv *space) KVI_NODISCARD;
 /** Empties b->ops, and makes space in it for this many bytes. KV_ENOMEM. */

@@ -50,6 +50,13 @@ int kvi_api_check_may_block(const kv *db)
     return err ? err : kvi_api_check_not_in_callback(db->store);
 }
 
+bool kvi_api_is_event_loop(const kvi_api_store *s)
+{
+    return s->callbacks_in_step ||
+           atomic_load_explicit(&s->calls.inside, memory_order_relaxed) == kvi_thread_id() ||
+           is_node(s);
+}
+
 int kvi_api_check_writable(const kvi_api_store *s)
 {
     return KVI_LIKELY(!s->read_only)
@@ -168,7 +175,7 @@ int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const ch
 int kvi_api_no_txn_error(void)
 {
     return kvi_error_set(KV_ENOTSUP,
-                         "this cluster node has no transactions: use a member of a KV_SERIALIZABLE "
+                         "this cluster node has no transactions: use a KV_SERIALIZABLE "
                          "cluster, contexts or kv_add() in a KV_STRONG keyspace, or a batch; see "
                          "kv_txn_new(3)");
 }
@@ -176,7 +183,7 @@ int kvi_api_no_txn_error(void)
 int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
                       const char *owner)
 {
-    if (s->placed)
+    if (kvi_api_hashes_keys(s))
         return kvi_api_no_txn_error();
     if (txn->object.store != s)
         return kvi_error_set(KV_EINVAL, "%s.txn belongs to another store", owner);
@@ -255,11 +262,11 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
 /** Refuses fields that only placed stores support. */
 static int check_for_ordered(const kvi_api_store *s, const kv_op *op)
 {
-    const char *field = op->r                          ? "r"
-                        : op->w                        ? "w"
-                        : op->timeout_ms && !s->serial ? "timeout_ms"
-                                                       : NULL;
-    const char *whom = s->serial ? "KV_AP and KV_STRONG keyspaces" : "cluster nodes";
+    const char *field = op->r                                   ? "r"
+                        : op->w                                 ? "w"
+                        : op->timeout_ms && !kvi_api_is_node(s) ? "timeout_ms"
+                                                                : NULL;
+    const char *whom = kvi_api_is_node(s) ? "KV_AP and KV_STRONG keyspaces" : "cluster nodes";
     uint32_t placed_flags = op->flags & (KV_OVERWRITE | KV_PRIMARIES_ONLY);
 
     if (placed_flags)
@@ -315,7 +322,7 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     if ((op->flags & KV_REQUIRE_CONTEXT) && op->context.len == 0)
         return kvi_error_set(KV_EINVAL, "cannot write with KV_REQUIRE_CONTEXT: kv_op.context is "
                                         "empty, as in a new result or in a transaction");
-    return s->placed ? check_for_placed(op) : check_for_ordered(s, op);
+    return kvi_api_hashes_keys(s) ? check_for_placed(op) : check_for_ordered(s, op);
 }
 
 /** Checks an op that has a transaction, or a reserved field that is not 0. */

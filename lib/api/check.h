@@ -58,6 +58,9 @@ KVI_NODISCARD static inline int kvi_api_check_not_in_callback(const kvi_api_stor
 
 /** Checks the handle and that the caller may wait. */
 int kvi_api_check_may_block(const kv *db) KVI_NODISCARD;
+/** Returns whether the caller may be an event loop or a callback, which must be able to open an
+ *  iterator without waiting. */
+bool kvi_api_is_event_loop(const kvi_api_store *s);
 
 /** Checks that the store can be written to: KV_EREADONLY. Writes check it before their
  *  arguments. */

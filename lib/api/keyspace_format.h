@@ -9,6 +9,8 @@
  *    0.1.0a have no copies of their older records.
  * 4. A KV_SERIALIZABLE cluster has these records among its data, without the copies and that of the
  *    default keyspace. Each named keyspace also has a *marker*: key 'i' and the id, u32; no value.
+ * 5. Such a cluster also keeps the *fences* of clients there (cluster/channel/channel.h): key 'f',
+ *    the node id of the client and the id of its channel, u64 each; no value, but an expiry.
  */
 #ifndef KVI_API_KEYSPACE_FORMAT_H
 #define KVI_API_KEYSPACE_FORMAT_H
@@ -18,6 +20,7 @@
 #define KVI_KEYSPACE_RECORD_KEY  'n'
 #define KVI_KEYSPACE_COUNTER_KEY 'c'
 #define KVI_KEYSPACE_MARKER_KEY  'i'
+#define KVI_KEYSPACE_FENCE_KEY   'f'
 
 #define KVI_KEYSPACE_VERSION     1u
 #define KVI_KEYSPACE_VERSION_AT  0u

@@ -1,7 +1,7 @@
 /*
  * The table of operations of a layout: ordered/ordered_layout.c has that of a standalone store, and
- * placed/placed_layout.c and serial/serial_layout.c those of cluster nodes. kv_open() selects one,
- * as kvi_api_store.layout.
+ * placed/placed_layout.c, serial/serial_layout.c and client/client_layout.c those of cluster nodes.
+ * kv_open() selects one, as kvi_api_store.layout.
  *
  * 1. The files that serve both layouts call the cluster only through this table. So a build without
  *    the cluster lacks one table, and needs no replacement for its functions.
@@ -37,6 +37,8 @@ typedef struct kvi_api_placed_iter_ops {
     int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
     /* Makes a submitted call fetch the next entries in its direction (page.h). */
     int (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
+    /* Returns its transaction, unless it has none, or that has ended. May be NULL. */
+    kv_txn *(*txn)(const kvi_api_placed_iter *w);
 } kvi_api_placed_iter_ops;
 
 /** The gets or the puts of many keys, which a node runs concurrently. Whenever one has ended, the
@@ -65,9 +67,10 @@ typedef struct kvi_api_layout {
     int (*space_open)(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out);
     int (*space_drop)(kvi_api_store *s, const char *name);
     /* Calls visit for each keyspace in the order of the names, the default one first. Returns the
-     * first error. A standalone store is read as of seq, one record at a time. A node waits for the
-     * owner thread; KV_EUNAVAILABLE: it is not a member of a cluster yet. */
-    int (*space_list)(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit, void *user);
+     * first error. The records are read at a snapshot that was taken, unless that is NULL. A node
+     * waits for the owner thread; KV_EUNAVAILABLE: it is not a member of a cluster yet. */
+    int (*space_list)(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
+                      void *user);
     int (*watch_open)(kv_watch *w); /* watch.h */
     /* Deletes a range, and waits. receipt gets only the durability and the counts of replicas. */
     int (*delete_range)(const kv *db, const kv_range *range, const kv_op *op, kv_result *receipt);
@@ -110,13 +113,25 @@ typedef struct kvi_api_layout {
     bool (*has_work)(kvi_node *n, bool was_busy);
     void (*set_host_busy)(kvi_node *n, bool busy);
     int (*pollfd)(kvi_node *n);
+
+    /* Only a client has these. The first waits until it knows its mode; op may be NULL. */
+    int (*await_mode)(kvi_api_store *s, const kv_op *op);
+    int (*estimate)(kvi_api_store *s, const kvi_lsm_bounds *b, kv_size_estimate *out);
 } kvi_api_layout;
+
+/** For a blocking call: waits until the store knows the mode of its cluster. op may be NULL. */
+KVI_NODISCARD static inline int kvi_api_learn_mode(kvi_api_store *s, const kv_op *op)
+{
+    return KVI_LIKELY(s->client_state.mode != KVI_API_MODE_UNKNOWN) ? KV_OK
+                                                                    : s->layout->await_mode(s, op);
+}
 
 const kvi_api_layout *kvi_api_ordered_layout(void);
 /** Returns NULL in a build without the cluster. */
 const kvi_api_layout *kvi_api_placed_layout(void);
+const kvi_api_layout *kvi_api_client_layout(void);
 
-/** Sets s->layout, s->placed and s->serial for a node whose engine is open: by the mode of its
+/** Sets s->layout, s->placed and s->serial for a member whose engine is open: by the mode of its
  *  cluster or, if it has none yet, by the options. Returns the errors of reading. */
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set) KVI_NODISCARD;
 

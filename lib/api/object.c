@@ -156,8 +156,8 @@ void kvi_api_snap_unref(kv_snap *snap)
     KVI_ASSERT(before > 0);
     if (before > 1)
         return;
-    if (s->serial) {
-        s->serial->free_snapshot(snap);
+    if (s->serial || s->client) { /* an iterator may have one before the mode is known */
+        (s->serial ? s->serial : s->client_state.log)->free_snapshot(snap);
     } else {
         kvi_lsm_snapshot_drop(s->lsm, &snap->view);
         kvi_mem_free(s->env.mem, snap);

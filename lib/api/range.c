@@ -97,7 +97,9 @@ int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
     if (!err && range && range->snapshot)
         err = kvi_error_set(KV_EINVAL,
                             "kv_range.snapshot is set, but data cannot be deleted from a snapshot");
-    return err || !s->placed ? err : s->layout->check_delete_range(range);
+    if (err || !s->placed || s->client_state.mode != KVI_API_MODE_PLAIN)
+        return err;
+    return s->layout->check_delete_range(range);
 }
 
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range)

@@ -1,7 +1,8 @@
 /*
  * What the code of a standalone store calls when it runs on the copy of a KV_SERIALIZABLE member.
  * serial/serial.h has the design. The calls pass through this table, kvi_api_store.serial, so that
- * a build without the cluster needs no replacement for them.
+ * a build without the cluster needs no replacement for them. A client of such a cluster has a table,
+ * too (client/client.h), which lacks `sleep` and `generation`.
  *
  * 1. Every read has a snapshot, which the commit log takes in the read's *turn*: after the earlier
  *    calls of this node and all acknowledged writes of the others, and before this node's next
@@ -22,9 +23,11 @@ typedef struct kvi_api_writes {
     uint32_t count;
     kvi_lsm_read_set *reads; /* NULL, or reads that must still hold */
     const kv_snap *read_at;  /* the snapshot of those reads */
-    kvi_slice guard;         /* empty, or a key that must still have this version; 0: no value */
-    uint64_t guard_version;
-    bool needed; /* as in kvi_lsm_write */
+    struct {
+        kvi_slice key, value;
+    } guards[2];    /* each key that is not empty must have this value or, if that is empty, none */
+    bool if_absent; /* no key of the writes may have a value */
+    bool needed;    /* as in kvi_lsm_write */
 } kvi_api_writes;
 
 typedef struct kvi_api_serial_ops {
@@ -50,10 +53,16 @@ typedef struct kvi_api_serial_ops {
     uint64_t (*generation)(const kvi_api_store *s);
 } kvi_api_serial_ops;
 
+/** Returns the table of a member or a client of a KV_SERIALIZABLE cluster; otherwise NULL. */
+static inline const kvi_api_serial_ops *kvi_api_log_of(const kvi_api_store *s)
+{
+    return KVI_UNLIKELY(kvi_api_is_serial_client(s)) ? s->client_state.log : s->serial;
+}
+
 /** Returns kvi_api_serial_ops.outcome for a snapshot of the application, in any store. */
 KVI_NODISCARD static inline int kvi_api_snap_outcome(const kv_snap *snap, bool waits)
 {
-    const kvi_api_serial_ops *serial = snap->store->serial;
+    const kvi_api_serial_ops *serial = kvi_api_log_of(snap->store);
 
     return KVI_UNLIKELY(serial != NULL) ? serial->outcome(snap, waits) : KV_OK;
 }

@@ -85,7 +85,24 @@ typedef struct kvi_api_serial_state {
     bool probing;              /* a probe for the watches is due or running (serial_watch.c) */
     _Atomic uint64_t probe_ns; /* when it is due; 0: none is. May be read without the lock. */
     bool reads_ready; /* only the owner thread uses it: this step has passed calls to the runner */
+    struct kvi_api_server *server; /* runs the calls of clients (serial/serve.h) */
 } kvi_api_serial_state;
+
+/** What a client knows of the mode of its cluster (client/client.h, 1). */
+enum kvi_api_client_mode {
+    KVI_API_MODE_PLAIN, /* it is not KV_SERIALIZABLE, or the store is no client */
+    KVI_API_MODE_UNKNOWN,
+    KVI_API_MODE_SERIAL
+};
+
+/** The state of a client (client/client.h). */
+typedef struct kvi_api_client_state {
+    _Atomic(enum kvi_api_client_mode) mode;
+    uint64_t ttl_ms; /* of the default keyspace; set before the mode becomes KVI_API_MODE_SERIAL */
+    _Atomic int64_t time_ms; /* the time of the commit log minus the monotonic one; 0: unknown */
+    const struct kvi_api_serial_ops *log;
+    struct kvi_api_client *impl;
+} kvi_api_client_state;
 
 struct kvi_api_store {
     kvi_api_counters counters;
@@ -105,7 +122,7 @@ struct kvi_api_store {
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
     bool client;                 /* KV_CLIENT: only other nodes store its writes */
-    bool placed;                 /* its keys are hashed to the partitions of a ring */
+    bool placed;                 /* it has a node, and no copy of a commit log */
     /* NULL, unless it is a member of a KV_SERIALIZABLE cluster. That has a node, but is not
      * `placed`. See serial_ops.h. */
     const struct kvi_api_serial_ops *serial;
@@ -138,6 +155,8 @@ struct kvi_api_store {
     kvi_post resume;
     atomic_bool resume_posted;
     kvi_api_serial_state serial_state;
+    kvi_api_client_state client_state;
+    kvi_service *service; /* NULL, or that of one of these two */
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;
@@ -176,11 +195,23 @@ static inline bool kvi_api_is_node(const kvi_api_store *s)
     return s->placed || s->serial;
 }
 
+/** Returns whether the store is known to be a client of a KV_SERIALIZABLE cluster. */
+static inline bool kvi_api_is_serial_client(const kvi_api_store *s)
+{
+    return s->client_state.mode == KVI_API_MODE_SERIAL;
+}
+
+/** Returns whether the keys of the store are hashed to the partitions of a ring, or may be. */
+static inline bool kvi_api_hashes_keys(const kvi_api_store *s)
+{
+    return s->placed && !kvi_api_is_serial_client(s);
+}
+
 /** Writes the prefix of a keyspace's physical keys to p, which has KVI_API_PREFIX_MAX bytes.
  *  Returns its length. */
 static inline size_t kvi_api_put_prefix(const kvi_api_store *s, uint8_t *p, uint32_t space)
 {
-    size_t at = s->serial != NULL;
+    size_t at = s->serial || s->client;
 
     p[0] = KVI_KEYSPACE_SERIAL;
     return at + kvi_keyspace_put_prefix(p + at, space);
@@ -190,6 +221,17 @@ static inline size_t kvi_api_put_prefix(const kvi_api_store *s, uint8_t *p, uint
 static inline void kvi_api_set_prefix(kv *db)
 {
     db->prefix_len = (uint8_t)kvi_api_put_prefix(db->store, db->prefix, db->space);
+}
+
+/** Returns a copy of a handle that has its prefix and its time to live, also at a client. */
+static inline kv kvi_api_prefixed(const kv *db)
+{
+    kv space = *db;
+
+    kvi_api_set_prefix(&space);
+    if (db->space == KVI_KEYSPACE_DEFAULT && kvi_api_is_serial_client(db->store))
+        space.ttl_ms = db->store->client_state.ttl_ms;
+    return space;
 }
 
 /** Converts a value that the engine has returned with its bytes. The copy of a KV_SERIALIZABLE

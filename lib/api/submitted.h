@@ -79,6 +79,9 @@ typedef struct kvi_api_submitted {
             kvi_post begin, cancel;
             kvi_request request;
             kvi_turn *turn; /* of a page, between its requests */
+            /* Only at a client (client/client.h), for a call that is not at the coordinator: */
+            struct kvi_api_client_task *task;
+            void (*cancel_elsewhere)(struct kvi_api_submitted *call);
         } placed;
     };
 } kvi_api_submitted;

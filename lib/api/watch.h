@@ -5,6 +5,7 @@
  *     watch_request.c  KV_REQUEST_WATCH, from kv_submit() to its callback
  *     ordered_watch.c  the side of an ordered store
  *     placed_watch.c   the side of a placed store
+ *     client_watch.c   the side of a client of a KV_SERIALIZABLE cluster
  *
  * 1. A watch has references: the host's until kv_watch_close(), that of a request until its
  *    callback has returned, and any that its side takes. So a callback may still pass its watch to
@@ -35,13 +36,16 @@ typedef struct kvi_api_watch_ops {
     void (*close)(kv_watch *w);
     /* Frees `side` after the last reference. On any thread; the node may have ended. */
     void (*free)(kv_watch *w);
+    /* May be NULL. Takes over a request that the placed side has refused for the mode of the
+     * cluster, or returns false. On the owner thread. */
+    bool (*redirect)(kvi_api_submitted *call);
 } kvi_api_watch_ops;
 
 /** The fields before `refs` do not change after kv_watch_open(). */
 struct kv_watch {
     kv space; /* a copy: the handle may be closed first */
     const kvi_api_watch_ops *ops;
-    void *side;
+    void *side, *client_side;
     kvi_slice key;  /* stored after this struct; physical in a standalone store */
     size_t memory;  /* limit of the known keys, in bytes */
     uint32_t flags; /* KV_WATCH_… */

@@ -269,10 +269,18 @@ static int follow(many *m)
     return KV_OK;
 }
 
+/* Waits until a client knows its mode, by which the op is checked again. */
+static int learn_mode(const many *m)
+{
+    int err = kvi_api_learn_mode(m->db->store, m->op);
+
+    return err ? err : kvi_api_check_op(m->db, m->op, KVI_API_OP_OF_GET);
+}
+
 /* Reads all keys. Returns an error only if the call has failed as a whole. */
 static int run(many *m)
 {
-    int err = m->db->store->placed ? KV_OK : follow(m);
+    int err = m->db->store->placed ? learn_mode(m) : follow(m);
 
     if (err)
         return err;

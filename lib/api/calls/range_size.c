@@ -1,5 +1,6 @@
 /*
- * kv_range_size(): asks the engine for an estimate, in the caller's thread.
+ * kv_range_size(): asks the engine for an estimate, in the caller's thread. A client of a
+ * KV_SERIALIZABLE cluster asks its member.
  */
 #include "api/check.h"
 #include "api/order.h"
@@ -22,8 +23,11 @@ static int check(const kv *db, const kv_range *range, const kv_size_estimate *es
         err = kvi_error_set(KV_EINVAL,
                             "kv_range.snapshot is set, but only the current data can be estimated");
     if (!err)
-        err = kvi_api_check_has_data(db->store, "estimate a size",
-                                     "ask a node, or count the keys with an iterator");
+        err = kvi_api_learn_mode(db->store, NULL);
+    if (err || kvi_api_is_serial_client(db->store))
+        return err;
+    err = kvi_api_check_has_data(db->store, "estimate a size",
+                                 "ask a node, or count the keys with an iterator");
     if (!err && db->store->placed && range &&
         (range->from.len || range->to.len || range->prefix.len))
         err = kvi_error_set(KV_ENOTSUP,
@@ -46,12 +50,12 @@ int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
     if (err)
         return err;
     kvi_api_follow(db->store, KVI_API_READS);
-    space = *db; /* a handle of a placed store has no prefix */
-    kvi_api_set_prefix(&space);
+    space = kvi_api_prefixed(db);
     err = kvi_api_bounds_init(&b, &space, range);
     if (err)
         return err;
-    err = kvi_lsm_estimate(db->store->lsm, &b.physical, &e->keys, &e->bytes);
+    err = db->store->client ? db->store->layout->estimate(db->store, &b.physical, e)
+                            : kvi_lsm_estimate(db->store->lsm, &b.physical, &e->keys, &e->bytes);
     kvi_api_bounds_deinit(&b, &space);
     if (!err)
         kvi_struct_copy_out(estimate, e);

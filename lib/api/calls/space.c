@@ -7,6 +7,7 @@
 #include "api/check.h"
 #include "api/order.h"
 #include "api/policy.h"
+#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "engine/lsm/condition.h"
 #include "system/base/error.h"
@@ -38,8 +39,13 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     err = check_name(db, name);
     if (!err)
         err = kvi_api_check_not_null(out, "out");
+    if (!err && policy && db->store->client) /* invalid fields are refused without waiting */
+        err = kvi_api_check_policy(policy, true);
+    if (!err)
+        err = kvi_api_learn_mode(db->store, NULL);
     if (!err && policy)
-        err = kvi_api_check_named_policy(policy, db->store->placed, db->store->serial != NULL);
+        err = kvi_api_check_named_policy(policy, kvi_api_hashes_keys(db->store),
+                                         kvi_api_log_of(db->store) != NULL);
     if (err)
         return err;
     err = db->store->layout->space_open(db->store, name, policy, out);
@@ -66,6 +72,8 @@ int kv_space_drop(kv *db, const char *name)
     kvi_os_cancel_point();
     if (!err)
         err = kvi_api_check_writable(db->store);
+    if (!err)
+        err = kvi_api_learn_mode(db->store, NULL);
     if (err)
         return err;
     kvi_api_follow(db->store, KVI_API_WRITES);
@@ -84,7 +92,7 @@ static int take_first_policy(void *policy, const kvi_api_space_info *info)
 
 int kvi_api_space_default_policy(kvi_api_store *s, kv_policy *out)
 {
-    int err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, take_first_policy, out);
+    int err = s->layout->space_list(s, NULL, take_first_policy, out);
 
     return err == LIST_STOPPED ? KV_OK : err;
 }
@@ -152,7 +160,7 @@ int kv_spaces(kv *db, kv_space_info *spaces, size_t *count)
         return err;
     w.capacity = spaces ? *count : 0;
     kvi_buf_init(&w.staged, db->store->env.mem);
-    err = db->store->layout->space_list(db->store, KVI_LSM_SEQ_LATEST, stage, &w);
+    err = db->store->layout->space_list(db->store, NULL, stage, &w);
     for (size_t i = 0, at = 0; !err && spaces && at < w.staged.len; i++)
         at += show(w.staged.data + at, kvi_struct_array_at(spaces, i));
     if (!err)
@@ -186,7 +194,10 @@ int kv_space_policy(kv *db, kv_policy *given)
     if (err)
         return err;
     found.id = db->space;
-    err = db->store->layout->space_list(db->store, KVI_LSM_SEQ_LATEST, copy_if_same_id, &found);
+    if (db->space == KVI_KEYSPACE_DEFAULT) /* a client needs no majority for that */
+        err = kvi_api_space_default_policy(db->store, &found.policy);
+    else
+        err = db->store->layout->space_list(db->store, NULL, copy_if_same_id, &found);
     if (!err && found.policy.size == 0)
         err = kvi_condition_dropped_error();
     if (!err)

@@ -60,9 +60,11 @@ static int check_request(const kv *db, const kv_request *request)
                              request->call == KV_REQUEST_ADD ? "value" : "delta");
     ask = (kvi_api_key_op){request->call, request->key, request->value, request->op};
     err = kvi_api_check_key_op(db, &ask, 0);
-    if (err || db->store->placed || !request->op)
+    if (err || !request->op)
         return err;
-    return request->op->txn ? NAMES_OBJECT : kvi_api_ordered_check_context(db, &ask);
+    if (request->op->txn)
+        return NAMES_OBJECT;
+    return db->store->placed ? KV_OK : kvi_api_ordered_check_context(db, &ask);
 }
 
 /* Converts the request and its op, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and

@@ -22,8 +22,8 @@ static int find_object(const kv *db, const kv_request *q, kvi_api_object **out)
             err = kvi_api_check_op(db, q->op, KVI_API_OP_OF_BATCH);
     } else if (q->call == KV_REQUEST_COMMIT) {
         field = "kv_op.txn";
-        err = db->store->placed ? kvi_api_no_txn_error()
-                                : kvi_api_check_op(db, q->op, KVI_API_OP_OF_COMMIT);
+        err = kvi_api_hashes_keys(db->store) ? kvi_api_no_txn_error()
+                                             : kvi_api_check_op(db, q->op, KVI_API_OP_OF_COMMIT);
         o = !err && q->op ? (void *)q->op->txn : NULL;
     }
     if (!err)

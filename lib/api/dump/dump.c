@@ -15,7 +15,7 @@
 
 typedef struct dump {
     kv *db;
-    kv_snap *snap; /* NULL in a cluster node */
+    kv_snap *snap; /* NULL if the keys are hashed */
     kvi_dump_stream out;
     uint64_t spaces, entries;
     uint64_t pending; /* entries in the current chunk */
@@ -86,7 +86,7 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
     int err;
 
     kvi_put_u64(head, p->ttl_ms == KV_TTL_NONE ? 0 : p->ttl_ms);
-    if (d->db->store->placed) { /* a KV_SERIALIZABLE cluster has the dump of a standalone store */
+    if (!d->snap) { /* a KV_SERIALIZABLE cluster has the dump of a standalone store */
         head[8] = p->n;
         head[9] = p->r;
         head[10] = p->w;
@@ -129,14 +129,14 @@ static int end_dump(dump *d)
 static int dump_all(dump *d)
 {
     kvi_api_store *s = d->db->store;
-    int err = KV_OK;
+    int err = kvi_api_learn_mode(s, NULL);
 
-    if (!s->placed)
+    if (!err && !kvi_api_hashes_keys(s))
         err = kv_snapshot(d->db, &d->snap);
     if (!err && d->snap)
         err = kvi_api_snap_outcome(d->snap, true);
     if (!err)
-        err = s->layout->space_list(s, d->snap ? d->snap->view.seq : 0, dump_space, d);
+        err = s->layout->space_list(s, d->snap, dump_space, d);
     if (!err)
         err = end_dump(d);
     kv_snapshot_free(d->snap);

@@ -95,7 +95,7 @@ static kv_policy new_policy(const load *l, const kv_policy *dumped)
 {
     const kv_policy standalone = {.size = sizeof standalone, .ttl_ms = dumped->ttl_ms};
 
-    return l->db->store->placed && dumped->n > 0 ? *dumped : standalone;
+    return kvi_api_hashes_keys(l->db->store) && dumped->n > 0 ? *dumped : standalone;
 }
 
 static int open_space(load *l, const kv_policy *dumped, const char *name)
@@ -123,8 +123,9 @@ static int load_space(load *l, kvi_slice payload)
         return err;
     KVI_ASSERT(l->space);
     l->policy = l->own;
-    if (!l->db->store->placed) /* kv_space_policy() would read the records of all keyspaces */
-        l->policy.ttl_ms = l->space->ttl_ms;
+    if (!kvi_api_hashes_keys(
+            l->db->store)) /* kv_space_policy() would read the records of all keyspaces */
+        l->policy.ttl_ms = kvi_api_prefixed(l->space).ttl_ms;
     else if (*l->name)
         err = kv_space_policy(l->space, &l->policy);
     if (err)
@@ -139,7 +140,7 @@ static int load_space(load *l, kvi_slice payload)
 
 static int make_ops(load *l)
 {
-    const kv *space = l->space;
+    const kv prefixed = kvi_api_prefixed(l->space), *space = &prefixed;
     size_t at = 0;
     int err = KV_OK;
 
@@ -165,14 +166,14 @@ static int make_ops(load *l)
 static int load_ordered(load *l)
 {
     kvi_api_store *s = l->db->store;
+    const kvi_api_serial_ops *log = kvi_api_log_of(s);
     kvi_lsm_write w = {.count = (uint32_t)count_of(l)};
     int err = make_ops(l);
 
     if (err || w.count == 0)
         return err;
     w.ops = (const kvi_lsm_op *)(const void *)l->ops.data;
-    err = s->serial
-              ? s->serial->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, NULL, NULL)
+    err = log ? log->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, NULL, NULL)
               : kvi_api_write(s, &w);
     if (err)
         return err;
@@ -269,9 +270,9 @@ static int put_siblings(load *l, kv_result *before)
     kvi_slice key = entry_at(l, 0)->key;
     int err;
 
-    if (!l->db->store->placed && count_of(l) > 1)
+    if (!kvi_api_hashes_keys(l->db->store) && count_of(l) > 1)
         return siblings_error(key, count_of(l));
-    if (!l->db->store->placed)
+    if (!kvi_api_hashes_keys(l->db->store))
         return load_ordered(l);
     if (l->policy.mode == KV_STRONG && count_of(l) > 1) {
         skip_key(l, key);
@@ -355,7 +356,7 @@ static int load_chunk(load *l, uint32_t kind, kvi_slice payload)
         return load_siblings(l);
     if (l->keeps)
         return load_missing(l);
-    return l->db->store->placed ? load_placed(l) : load_ordered(l);
+    return kvi_api_hashes_keys(l->db->store) ? load_placed(l) : load_ordered(l);
 }
 
 static int load_all(load *l)

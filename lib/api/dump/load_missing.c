@@ -114,6 +114,17 @@ typedef struct attempt {
     kv_snap *turn; /* NULL, or the snapshot that the commit log has taken */
 } attempt;
 
+static int take_physical_key(kvi_key_pool *pool, const kv *space, kvi_slice key, uint8_t **out)
+{
+    int err = kvi_key_pool_take_briefly(pool, space->prefix_len + key.len, out);
+
+    if (err)
+        return err;
+    memcpy(*out, space->prefix, space->prefix_len);
+    memcpy(*out + space->prefix_len, key.data, key.len);
+    return KV_OK;
+}
+
 /* Compares entry i with the snapshot of the attempt, or adds it to the write. */
 static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
 {
@@ -122,12 +133,10 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
     kvi_lsm_get g = {{NULL, space->prefix_len + e->key.len}, w->m->last_seq, now_ms, false};
     kvi_lsm_value found;
     uint8_t *key;
-    int err = kvi_key_pool_take_briefly(&a->pool, g.key.len, &key);
+    int err = take_physical_key(&a->pool, space, e->key, &key);
 
     if (err)
         return err;
-    memcpy(key, space->prefix, space->prefix_len);
-    memcpy(key + space->prefix_len, e->key.data, e->key.len);
     g.key.data = key;
     err = kvi_lsm_get_value(w->store->lsm, &g, &a->value, &found);
     if (err == KV_ENOTFOUND) {
@@ -313,6 +322,61 @@ static int load_placed(window *w)
     return err ? err : compare_present(w);
 }
 
+/* --- a client of a serializable cluster --------------------------------------------------- */
+
+static int end_member_get(kvi_api_many *many, size_t i, int err, const kv_result *found)
+{
+    window *w = KVI_CONTAINER_OF(many, requests, many)->w;
+
+    if (!err)
+        w->states[i] = (uint8_t)compare(&w->entries[i], 1, found);
+    return failure_of_get(err);
+}
+
+/* Writes the missing keys at once. KV_ECONFLICT: one of them has a value by now. */
+static int put_missing(window *w, kvi_key_pool *pool)
+{
+    const kv space = kvi_api_prefixed(w->m->space);
+    kvi_api_writes writes = {.if_absent = true};
+    uint8_t *bytes, *key;
+    int err = kvi_key_pool_take_briefly(pool, w->count * sizeof *writes.ops, &bytes);
+    kvi_lsm_op *ops = err ? NULL : (kvi_lsm_op *)(void *)bytes;
+
+    for (size_t i = 0; !err && i < w->count; i++) {
+        const kvi_dump_entry *e = &w->entries[i];
+
+        if (w->states[i] != KEY_MISSING)
+            continue;
+        err = take_physical_key(pool, &space, e->key, &key);
+        if (!err)
+            ops[writes.count++] =
+                kvi_load_lsm_op(w->store, e, kvi_slice_of(key, space.prefix_len + e->key.len));
+    }
+    writes.ops = ops;
+    return err || writes.count == 0
+               ? err
+               : kvi_api_log_of(w->store)->write(w->store, &writes, NULL, NULL);
+}
+
+static int load_through_member(window *w)
+{
+    kvi_api_store *s = w->store;
+    requests r = {{KV_REQUEST_GET, w->count, w->count, NULL, 0, begin_get, end_member_get}, w};
+    int err = KV_ECONFLICT;
+    kvi_key_pool pool;
+
+    kvi_key_pool_init(&pool, s->env.mem, &s->budget, s->budget.limit);
+    for (unsigned tries = 0; err == KV_ECONFLICT; tries++) {
+        err = tries < KVI_API_TRIES_MAX ? s->layout->run_many(w->m->space, &r.many)
+                                        : kvi_api_conflict_error();
+        if (!err)
+            err = put_missing(w, &pool);
+        kvi_key_pool_clear(&pool);
+    }
+    kvi_key_pool_deinit(&pool);
+    return err;
+}
+
 /* --- windows ------------------------------------------------------------------------------ */
 
 static int load_window(window *w)
@@ -322,7 +386,10 @@ static int load_window(window *w)
 
     for (size_t i = 0; i < w->count; i++)
         w->states[i] = kvi_load_has_expired(&w->entries[i], now_ms) ? KEY_EXPIRED : KEY_MISSING;
-    err = w->store->placed ? load_placed(w) : load_ordered(w);
+    if (kvi_api_is_serial_client(w->store))
+        err = load_through_member(w);
+    else
+        err = w->store->placed ? load_placed(w) : load_ordered(w);
     for (size_t i = 0; !err && i < w->count; i++) {
         if (w->states[i] == KEY_MISSING)
             kvi_load_count_put(w->store, &w->entries[i]);

@@ -21,6 +21,11 @@ const kvi_api_layout *kvi_api_placed_layout(void)
     return NULL;
 }
 
+const kvi_api_layout *kvi_api_client_layout(void)
+{
+    return NULL;
+}
+
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
 {
     (void)s, (void)set;

@@ -5,6 +5,7 @@
 #define KVI_API_ORDERED_H
 
 #include "api/layout.h"
+#include "api/space_change.h"
 
 /* ordered_layout.c */
 
@@ -14,16 +15,24 @@ void kvi_api_ordered_deliver(kvi_api_submitted *call);
 
 /* ordered_space.c and ordered_space_list.c */
 
-/** The decoded record of a keyspace. */
-typedef struct kvi_api_space_record {
-    uint32_t id;
-    uint64_t ttl_ms;
-} kvi_api_space_record;
-
 /** Reads the record of a keyspace at a sequence number, or its copy if damage or a salvage has
  *  taken the record. KV_ENOTFOUND: there is no such keyspace. */
 int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq,
                               kvi_api_space_record *out) KVI_NODISCARD;
+
+/** Returns the time to live that a keyspace records for a policy, which may be NULL. */
+static inline uint64_t kvi_api_space_ttl(const kv_policy *policy)
+{
+    return policy && policy->ttl_ms != KV_TTL_NONE ? policy->ttl_ms : 0;
+}
+
+/** Checks that a keyspace has the policy, unless that is NULL. KV_ECONFLICT. */
+int kvi_api_space_check_policy(const kvi_api_space_record *r, kvi_slice name,
+                               const kv_policy *policy) KVI_NODISCARD;
+/** Checks that another keyspace may be created with this id. KV_ETOOBIG, or the error of a list. */
+int kvi_api_space_check_limit(kvi_api_store *s, uint32_t id) KVI_NODISCARD;
+/** Returns KV_ENOENT, for the drop of a keyspace that does not exist. */
+int kvi_api_space_missing_error(kvi_slice name) KVI_NODISCARD;
 
 /** Makes s->root the handle of the default keyspace. In a new store, records its policy. The engine
  *  is open. policy may be NULL. */
@@ -32,7 +41,7 @@ int kvi_api_space_open_default(kvi_api_store *s, const kv_policy *policy) KVI_NO
 int kvi_api_ordered_space_open(kvi_api_store *s, const char *name, const kv_policy *policy,
                                kv **out) KVI_NODISCARD;
 int kvi_api_ordered_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
-int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                                void *user) KVI_NODISCARD;
 
 /* ordered_batch.c */

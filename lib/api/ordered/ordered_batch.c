@@ -62,11 +62,9 @@ static int add_bounds(kv_batch *b, const kvi_lsm_bounds *bounds)
 
     if (kvi_slice_eq(bounds->from, bounds->to))
         return KV_OK;
-    if (b->ranges == KV_BATCH_RANGES_MAX)
-        return kvi_error_set(KV_ETOOBIG,
-                             "the batch deletes %u ranges already, which is the fixed limit",
-                             KV_BATCH_RANGES_MAX);
-    err = kvi_api_batch_add(b, KVI_KIND_DELETE_RANGE, from, bounds->to, 0);
+    err = kvi_api_batch_check_ranges(b);
+    if (!err)
+        err = kvi_api_batch_add(b, KVI_KIND_DELETE_RANGE, from, bounds->to, 0);
     b->ranges += err == KV_OK;
     return err;
 }

@@ -13,7 +13,6 @@
  * Any thread.
  */
 #include "api/check.h"
-#include "api/dropped.h"
 #include "api/ordered/ordered.h"
 #include "api/ordered/watch_feed.h"
 #include "api/serial_ops.h"
@@ -194,21 +193,15 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     return kvi_sst_is_damage(err) ? KV_OK : err;
 }
 
-/** Writes a record, its marker and the counter through the commit log, unless the counter has
- *  changed since it was read. */
-static int record_commit(kvi_api_store *s, const own_key *counter_key, uint32_t id, kvi_lsm_op *ops)
+/** Writes the record of a new keyspace through the commit log. KVI_STALE: another keyspace was
+ *  created concurrently. */
+static int record_commit(kvi_api_store *s, kvi_slice name, const record *r)
 {
-    uint8_t marker[KVI_API_MARKER_LEN], counter[KVI_KEYSPACE_COUNTER_LEN];
-    kvi_api_writes w = {.ops = ops, .count = 3, .guard = counter_key->own, .needed = true};
-    bool lost;
-    int err = read_one(s, counter_key, false, counter, sizeof counter, &lost, &w.guard_version);
+    kvi_api_space_change change;
+    int err;
 
-    if (err && err != KV_ENOTFOUND)
-        return err;
-    if (err)
-        w.guard_version = 0;
-    ops[1] = (kvi_lsm_op){.kind = KVI_KIND_PUT, .key = kvi_api_marker_key(marker, id)};
-    err = s->serial->write(s, &w, NULL, NULL);
+    kvi_api_space_creation(&change, name, r);
+    err = s->serial->write(s, &change.writes, NULL, NULL);
     return err == KV_ECONFLICT ? KVI_STALE : err;
 }
 
@@ -231,12 +224,9 @@ static int record_write(kvi_api_store *s, const own_key *record_key, const own_k
                        .precondition = *precondition};
     int err;
 
-    value[KVI_KEYSPACE_VERSION_AT] = counter[KVI_KEYSPACE_VERSION_AT] = KVI_KEYSPACE_VERSION;
-    kvi_put_u32(value + KVI_KEYSPACE_ID_AT, r->id);
-    kvi_put_u64(value + KVI_KEYSPACE_TTL_AT, r->ttl_ms);
+    (void)kvi_api_space_record_encode(value, r);
+    counter[KVI_KEYSPACE_VERSION_AT] = KVI_KEYSPACE_VERSION;
     kvi_put_u32(counter + KVI_KEYSPACE_ID_AT, r->id + 1);
-    if (s->serial)
-        return record_commit(s, counter_key, r->id, ops);
     err = kvi_api_write(s, &w);
     if (!err && kvi_api_logged(s))
         err = kvi_api_sync(s, w.last_seq);
@@ -249,9 +239,8 @@ static int count_named(void *count, const kvi_api_space_info *info)
     return KV_OK;
 }
 
-/** Checks that another keyspace may be created with this id. If the id is low, the keyspaces need
- *  not be counted. */
-static int check_limit(kvi_api_store *s, uint32_t id)
+/* If the id is low, the keyspaces need not be counted. */
+int kvi_api_space_check_limit(kvi_api_store *s, uint32_t id)
 {
     uint32_t named = 0;
     int err;
@@ -260,23 +249,19 @@ static int check_limit(kvi_api_store *s, uint32_t id)
         return KV_OK;
     if (id == KVI_KEYSPACE_COPIES)
         return kvi_error_set(KV_ETOOBIG, "the store has used up its fixed number of keyspace ids");
-    err = s->layout->space_list(s, KVI_LSM_SEQ_LATEST, count_named, &named);
+    err = s->layout->space_list(s, NULL, count_named, &named);
     if (!err && named >= SPACES_MAX)
         err = kvi_error_set(
             KV_ETOOBIG, "the store has %u keyspaces already, which is the fixed limit", SPACES_MAX);
     return err;
 }
 
-static uint64_t policy_ttl(const kv_policy *policy)
-{
-    return policy && policy->ttl_ms != KV_TTL_NONE ? policy->ttl_ms : 0;
-}
-
-static int record_check_policy(const record *r, kvi_slice name, const kv_policy *policy)
+int kvi_api_space_check_policy(const kvi_api_space_record *r, kvi_slice name,
+                               const kv_policy *policy)
 {
     char text[KVI_KEY_TEXT_MAX];
 
-    if (!policy || policy_ttl(policy) == r->ttl_ms)
+    if (!policy || kvi_api_space_ttl(policy) == r->ttl_ms)
         return KV_OK;
     return kvi_error_set(
         KV_ECONFLICT,
@@ -285,14 +270,14 @@ static int record_check_policy(const record *r, kvi_slice name, const kv_policy 
         "put, or use a new keyspace",
         name.len ? "keyspace " : "default keyspace",
         name.len ? kvi_name_text(name, text, sizeof text) : "", (unsigned long long)r->ttl_ms,
-        (unsigned long long)policy_ttl(policy));
+        (unsigned long long)kvi_api_space_ttl(policy));
 }
 
 /** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */
 static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
 {
     kvi_os_log(&s->env, KV_LOG_ERROR, "default-policy-lost",
-               kvi_log_number("ttl_ms", policy_ttl(policy)),
+               kvi_log_number("ttl_ms", kvi_api_space_ttl(policy)),
                kvi_log_text("error", kvi_error_detail()));
 }
 
@@ -312,7 +297,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     if (!err)
         err = record_read(s, &record_key, out);
     if (!err)
-        return record_check_policy(out, name, policy);
+        return kvi_api_space_check_policy(out, name, policy);
     lost = err == KV_ECORRUPT && name.len == 0;
     if (lost)
         log_default_lost(s, policy);
@@ -324,14 +309,16 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
         return err;
     if (name.len == 0)
         out->id = KVI_KEYSPACE_DEFAULT;
-    else if ((err = check_limit(s, out->id)) != KV_OK)
+    else if ((err = kvi_api_space_check_limit(s, out->id)) != KV_OK)
         return err;
-    out->ttl_ms = policy_ttl(policy);
+    out->ttl_ms = kvi_api_space_ttl(policy);
     /* Write no record for the default keyspace if the store is read-only, or if its record is
      * damaged and the host has not passed the policy. A read-only store may have no such record
      * because it crashed before the record was written. */
     if (s->read_only || (lost && !policy))
         return KV_OK;
+    if (s->serial)
+        return record_commit(s, name, out);
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
@@ -399,11 +386,28 @@ int kvi_api_ordered_space_open(kvi_api_store *s, const char *name, const kv_poli
     return err;
 }
 
+int kvi_api_space_missing_error(kvi_slice name)
+{
+    char text[KVI_KEY_TEXT_MAX];
+
+    return kvi_error_set(KV_ENOENT, "the store has no keyspace %s",
+                         kvi_name_text(name, text, sizeof text));
+}
+
+/** Drops a keyspace through the commit log. Like any write to the keyspace, this fails if another
+ *  node has dropped it. */
+static int commit_drop(kvi_api_store *s, kvi_slice name, const record *r)
+{
+    kvi_api_space_change change;
+
+    kvi_api_space_removal(&change, name, r);
+    return s->serial->write(s, &change.writes, NULL, NULL);
+}
+
 /** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
 static int drop_ordered(kvi_api_store *s, kvi_slice name, uint64_t seq)
 {
-    char text[KVI_KEY_TEXT_MAX];
-    uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX], marker[KVI_API_MARKER_LEN];
+    uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX];
     kvi_lsm_op ops[3] = {{.kind = KVI_KIND_DELETE}, {.kind = KVI_KIND_DELETE}};
     kvi_lsm_write w = {.ops = ops, .count = 3, .needed = true};
     own_key key;
@@ -413,21 +417,17 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name, uint64_t seq)
     own_key_make(s, &key, KVI_KEYSPACE_RECORD_KEY, name, seq);
     err = record_read(s, &key, &r);
     if (err == KV_ENOTFOUND)
-        return kvi_error_set(KV_ENOENT, "the store has no keyspace %s",
-                             kvi_name_text(name, text, sizeof text));
+        return kvi_api_space_missing_error(name);
     if (!err && (r.id < KVI_KEYSPACE_NAMED || r.id == KVI_KEYSPACE_COPIES))
         err = kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: its id is reserved");
-    if (err)
-        return err;
+    if (err || s->serial)
+        return err ? err : commit_drop(s, name, &r);
     ops[0].key = key.own;
-    ops[1].key = s->serial ? kvi_api_marker_key(marker, r.id) : key.copy;
+    ops[1].key = key.copy;
     ops[2] = (kvi_lsm_op){KVI_KIND_DELETE_RANGE,
                           {from, kvi_api_put_prefix(s, from, r.id)},
                           {to, kvi_api_put_prefix(s, to, r.id + 1)},
                           0};
-    if (s->serial) /* like any write to the keyspace, this fails if another node has dropped it */
-        return s->serial->write(s, &(kvi_api_writes){.ops = ops, .count = 3, .needed = true}, NULL,
-                                NULL);
     err = kvi_api_write(s, &w);
     if (!err)
         kvi_api_feeds_drop(s, ops[2].key, ops[2].value);

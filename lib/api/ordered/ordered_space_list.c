@@ -60,10 +60,11 @@ static int visit_one(kvi_api_space_visit_fn *visit, void *user, kvi_slice name,
 
 /* A salvage may have lost a record or its copy, so the list has the names of both. Each is then
  * read as kv_space() reads it. */
-int kvi_api_ordered_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                                void *user)
 {
     kvi_api_space_record r = {KVI_KEYSPACE_DEFAULT, s->root.ttl_ms};
+    uint64_t seq = snap ? snap->view.seq : KVI_LSM_SEQ_LATEST;
     names own, copies;
     int err = visit_one(visit, user, kvi_slice_of(NULL, 0), &r);
 

@@ -209,8 +209,15 @@ void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f)
 
 /* --- taking the changes ------------------------------------------------------------------- */
 
-/** Appends the keys that the follower has not seen, each after its length. Writers wait meanwhile,
- *  so this only copies bytes. */
+static int append_key(kvi_buf *keys, kvi_slice key)
+{
+    int err = kvi_buf_append(keys, &key.len, sizeof key.len);
+
+    return err ? err : kvi_buf_append(keys, key.data, key.len);
+}
+
+/** Appends the keys that the follower has not seen. Writers wait meanwhile, so this only copies
+ *  bytes. */
 static int copy_changes(const kvi_api_follower *f, kvi_buf *keys)
 {
     kvi_watch_changes *c = &f->feed->changes;
@@ -219,47 +226,57 @@ static int copy_changes(const kvi_api_follower *f, kvi_buf *keys)
 
     while (l->prev != &c->order && kvi_watch_change_of(l->prev)->number > f->seen)
         l = l->prev;
-    for (; !err && l != &c->order; l = l->next) {
-        kvi_slice key = kvi_watch_keys_slice(&c->keys, &kvi_watch_change_of(l)->key);
-
-        err = kvi_buf_append(keys, &key.len, sizeof key.len);
-        if (!err)
-            err = kvi_buf_append(keys, key.data, key.len);
-    }
+    for (; !err && l != &c->order; l = l->next)
+        err = append_key(keys, kvi_watch_keys_slice(&c->keys, &kvi_watch_change_of(l)->key));
     return err;
 }
 
-static void mark_copied(kvi_watch_rounds *rounds, const kvi_buf *keys)
+/** Works like kvi_api_feed_take_keys(). In a feed of one key it only sets *of_one_key, which needs
+ *  no memory. */
+static bool take_changes(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes, kvi_buf *keys,
+                         kvi_lsm_snapshot *snapshot, bool *of_one_key)
 {
-    for (size_t at = 0, len; at < keys->len; at += sizeof len + len) {
-        memcpy(&len, keys->data + at, sizeof len);
-        kvi_watch_rounds_mark(rounds, kvi_slice_of(keys->data + at + sizeof len, len));
-    }
+    kvi_api_feed *feed = f->feed;
+    bool changed, missed;
+
+    kvi_lsm_observers_lock(s->lsm);
+    kvi_lsm_snapshot_take(s->lsm, snapshot);
+    changed = kvi_api_feed_has_news(f);
+    missed = feed->lost > f->seen || copy_changes(f, keys) != KV_OK;
+    f->seen = kvi_lsm_last_seq(s->lsm);
+    kvi_list_remove(&f->link);
+    kvi_list_push_back(&feed->followers, &f->link);
+    trim_feed(feed);
+    kvi_watch_changes_allow_for(&feed->changes, known_bytes);
+    kvi_lsm_observers_unlock(s->lsm);
+    *of_one_key = !missed && !feed->range.prefix && changed;
+    return !missed;
 }
 
 void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
                        kvi_lsm_snapshot *snapshot)
 {
-    kvi_api_feed *feed = f->feed;
-    bool changed, missed;
+    bool of_one_key;
+    kvi_slice key;
     kvi_buf keys;
 
     kvi_buf_init(&keys, s->env.mem);
-    kvi_lsm_observers_lock(s->lsm);
-    kvi_lsm_snapshot_take(s->lsm, snapshot);
-    changed = kvi_api_feed_has_news(f);
-    missed = feed->lost > f->seen || copy_changes(f, &keys) != KV_OK;
-    f->seen = kvi_lsm_last_seq(s->lsm);
-    kvi_list_remove(&f->link);
-    kvi_list_push_back(&feed->followers, &f->link);
-    trim_feed(feed);
-    kvi_watch_changes_allow_for(&feed->changes, kvi_watch_rounds_bytes(rounds));
-    kvi_lsm_observers_unlock(s->lsm);
-    if (missed)
+    if (take_changes(s, f, kvi_watch_rounds_bytes(rounds), &keys, snapshot, &of_one_key)) {
+        for (size_t at = 0; kvi_api_feed_next_key(&keys, &at, &key);)
+            kvi_watch_rounds_mark(rounds, key);
+    } else {
         kvi_watch_rounds_mark_all(rounds);
-    else if (feed->range.prefix)
-        mark_copied(rounds, &keys);
-    else if (changed)
-        kvi_watch_rounds_mark(rounds, feed->range.key);
+    }
+    if (of_one_key)
+        kvi_watch_rounds_mark(rounds, f->feed->range.key);
     kvi_buf_deinit(&keys);
+}
+
+bool kvi_api_feed_take_keys(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes,
+                            kvi_buf *keys, kvi_lsm_snapshot *snapshot)
+{
+    bool of_one_key;
+
+    return take_changes(s, f, known_bytes, keys, snapshot, &of_one_key) &&
+           (!of_one_key || append_key(keys, f->feed->range.key) == KV_OK);
 }

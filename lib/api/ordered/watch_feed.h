@@ -59,6 +59,22 @@ void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f);
 void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
                        kvi_lsm_snapshot *snapshot);
 
+/** Works like kvi_api_feed_take(), but appends the keys to a buffer. Returns false if any key may
+ *  have changed instead. known_bytes: see kvi_watch_changes_allow_for(). */
+bool kvi_api_feed_take_keys(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes,
+                            kvi_buf *keys, kvi_lsm_snapshot *snapshot) KVI_NODISCARD;
+
+/** Reads the key at *at in such a buffer, and moves on. Returns false at its end. */
+static inline bool kvi_api_feed_next_key(const kvi_buf *keys, size_t *at, kvi_slice *key)
+{
+    if (*at == keys->len)
+        return false;
+    memcpy(&key->len, keys->data + *at, sizeof key->len);
+    key->data = keys->data + *at + sizeof key->len;
+    *at += sizeof key->len + key->len;
+    return true;
+}
+
 /** Returns whether there are changes to take. Takes no lock. */
 static inline bool kvi_api_feed_has_news(const kvi_api_follower *f)
 {

@@ -180,7 +180,7 @@ size_t kvi_api_members_list(const kvi_node *n, kv_member *out, size_t capacity);
 int kvi_api_placed_space_open(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out)
     KVI_NODISCARD;
 int kvi_api_placed_space_drop(kvi_api_store *s, const char *name) KVI_NODISCARD;
-int kvi_api_placed_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+int kvi_api_placed_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                               void *user) KVI_NODISCARD;
 
 /* placed_batch.c: see layout.h. */
@@ -188,6 +188,28 @@ int kvi_api_placed_check_delete_range(const kv_range *range) KVI_NODISCARD;
 int kvi_api_placed_delete_range(const kv *db, const kv_range *range, const kv_op *op,
                                 kv_result *receipt) KVI_NODISCARD;
 extern const struct kvi_api_batch_ops kvi_api_placed_batches;
+/** Returns the range delete that begins with entry i of a batch, and has two entries. */
+kv_range kvi_api_placed_batch_range(const kv_batch *b, size_t i);
+/** Checks the entries of a batch as if they were added now. */
+int kvi_api_placed_check_batch(const kv_batch *b) KVI_NODISCARD;
+
+/* placed_layout.c: the operations that a client has in any mode. */
+bool kvi_api_placed_enqueue(kvi_api_store *s, kvi_api_submitted *call);
+void kvi_api_placed_wake(kvi_api_store *s);
+bool kvi_api_placed_cancel_begin(kvi_api_submitted *call);
+int kvi_api_placed_outcome(const kvi_api_submitted *call);
+void kvi_api_placed_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
+void kvi_api_placed_after_jobs(kvi_api_store *s);
+int64_t kvi_api_placed_deadline(kvi_api_store *s);
+
+#define KVI_API_PLACED_NODE_OPS                                                                   \
+    .enqueue = kvi_api_placed_enqueue, .wake = kvi_api_placed_wake,                               \
+    .resume = kvi_api_placed_resume, .cancel_begin = kvi_api_placed_cancel_begin,                 \
+    .cancel = kvi_api_placed_cancel, .outcome = kvi_api_placed_outcome,                           \
+    .step = kvi_api_placed_step, .after_jobs = kvi_api_placed_after_jobs,                         \
+    .deadline = kvi_api_placed_deadline, .check_delete_range = kvi_api_placed_check_delete_range, \
+    .is_self = kvi_node_is_self, .has_work = kvi_node_has_work,                                   \
+    .set_host_busy = kvi_node_set_host_busy, .pollfd = kvi_node_pollfd
 
 /** placed_watch.c: Ends the request of a watch, which has not ended yet. On the owner thread. */
 void kvi_api_placed_watch_cancel(kv_watch *w);

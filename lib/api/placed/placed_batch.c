@@ -76,16 +76,24 @@ KVI_NOINLINE static int hash_tag_error(kvi_slice key, kvi_slice first_key)
                          kvi_name_text(first_key, first, sizeof first));
 }
 
-static int add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, const kv_op *op)
+/** Checks that a key has the hash tag of the first entry, if there is one. */
+static int check_hash_tag(const kv_batch *b, kvi_slice key)
 {
     kvi_slice first = key;
 
-    if (b->ranges > 0)
-        return mixed_error();
     if (kvi_api_batch_count(b) > 0)
         first = kvi_slice_of(b->bytes.data, kvi_api_batch_entries(b)->key_len);
-    if (!kvi_slice_eq(kvi_ring_hash_tag(first), kvi_ring_hash_tag(key)))
-        return hash_tag_error(key, first);
+    return kvi_slice_eq(kvi_ring_hash_tag(first), kvi_ring_hash_tag(key))
+               ? KV_OK
+               : hash_tag_error(key, first);
+}
+
+static int add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, const kv_op *op)
+{
+    int err = b->ranges > 0 ? mixed_error() : check_hash_tag(b, key);
+
+    if (err)
+        return err;
     /* The coordinator applies the keyspace's default time to live. */
     return kvi_api_batch_add(b, kind, key, value, op ? op->ttl_ms : 0);
 }
@@ -103,16 +111,42 @@ static int add_range(kv_batch *b, const kv_range *range)
     return err;
 }
 
+kv_range kvi_api_placed_batch_range(const kv_batch *b, size_t i)
+{
+    const kvi_api_batch_entry *e = kvi_api_batch_entries(b) + i;
+    kv_range range = KV_RANGE_INIT;
+
+    if (b->bytes.len == 0) /* the range is a whole keyspace */
+        return range;
+    range.prefix = kvi_slice_of(b->bytes.data + e[0].key_at, e[0].key_len);
+    range.from = kvi_slice_of(b->bytes.data + e[0].key_at + e[0].key_len, e[0].value_len);
+    range.to = kvi_slice_of(b->bytes.data + e[1].key_at + e[1].key_len, e[1].value_len);
+    return range;
+}
+
 /** Returns the range that a batch deletes. */
 static tag_range range_of(const kv_batch *b)
 {
-    const kvi_api_batch_entry *e = kvi_api_batch_entries(b);
-    const uint8_t *at = b->bytes.data + e->key_len;
+    kv_range range = kvi_api_placed_batch_range(b, 0);
 
-    return (tag_range){.space = e->space,
-                       .prefix = {b->bytes.data, e->key_len},
-                       .from = {at, e[0].value_len},
-                       .to = {at + e[1].key_at, e[1].value_len}};
+    return (tag_range){kvi_api_batch_entries(b)->space, range.prefix, range.from, range.to};
+}
+
+int kvi_api_placed_check_batch(const kv_batch *b)
+{
+    const kvi_api_batch_entry *e = kvi_api_batch_entries(b);
+    kv_range range;
+    int err = KV_OK;
+
+    if (b->ranges == 0) {
+        for (size_t i = 1; !err && i < kvi_api_batch_count(b); i++)
+            err = check_hash_tag(b, kvi_slice_of(b->bytes.data + e[i].key_at, e[i].key_len));
+        return err;
+    }
+    if (kvi_api_batch_count(b) > 2)
+        return mixed_error();
+    range = kvi_api_placed_batch_range(b, 0);
+    return kvi_api_placed_check_delete_range(&range);
 }
 
 /* --- committing a batch ----------------------------------------------------------------------- */

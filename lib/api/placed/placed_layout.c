@@ -16,17 +16,17 @@ static void placed_call_deinit(kvi_api_submitted *call)
     kvi_request_deinit(&call->placed.request);
 }
 
-static bool placed_enqueue(kvi_api_store *s, kvi_api_submitted *call)
+bool kvi_api_placed_enqueue(kvi_api_store *s, kvi_api_submitted *call)
 {
     return kvi_node_post_locked(s->node, &call->placed.begin);
 }
 
-static void placed_wake(kvi_api_store *s)
+void kvi_api_placed_wake(kvi_api_store *s)
 {
     kvi_node_wake(s->node);
 }
 
-static bool placed_cancel_begin(kvi_api_submitted *call)
+bool kvi_api_placed_cancel_begin(kvi_api_submitted *call)
 {
     if (call->cancel_posted)
         return false;
@@ -34,7 +34,7 @@ static bool placed_cancel_begin(kvi_api_submitted *call)
     return true;
 }
 
-static int placed_outcome(const kvi_api_submitted *call)
+int kvi_api_placed_outcome(const kvi_api_submitted *call)
 {
     return kvi_api_request_code(&call->placed.request);
 }
@@ -51,18 +51,18 @@ static void placed_deliver(kvi_api_submitted *call)
     kvi_api_answer_deinit(&a);
 }
 
-static void placed_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns)
+void kvi_api_placed_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns)
 {
     (void)end_ns;
     kvi_node_step(s->node, 0, slice_ns);
 }
 
-static void placed_after_jobs(kvi_api_store *s)
+void kvi_api_placed_after_jobs(kvi_api_store *s)
 {
     kvi_node_step(s->node, 0, 0);
 }
 
-static int64_t placed_deadline(kvi_api_store *s)
+int64_t kvi_api_placed_deadline(kvi_api_store *s)
 {
     return s->node ? kvi_node_deadline(s->node) : -1; /* a callback may ask during kv_close() */
 }
@@ -80,25 +80,12 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .batch = &kvi_api_placed_batches,
         .call_init = placed_call_init,
         .call_deinit = placed_call_deinit,
-        .enqueue = placed_enqueue,
-        .wake = placed_wake,
-        .resume = kvi_api_placed_resume,
-        .cancel_begin = placed_cancel_begin,
-        .cancel = kvi_api_placed_cancel,
         .deliver = placed_deliver,
-        .outcome = placed_outcome,
-        .step = placed_step,
-        .after_jobs = placed_after_jobs,
         .follow = kvi_api_placed_follow,
-        .deadline = placed_deadline,
         .run = kvi_api_placed_run,
         .run_many = kvi_api_placed_run_many,
-        .check_delete_range = kvi_api_placed_check_delete_range,
         .iter = &kvi_api_placed_iterators,
-        .is_self = kvi_node_is_self,
-        .has_work = kvi_node_has_work,
-        .set_host_busy = kvi_node_set_host_busy,
-        .pollfd = kvi_node_pollfd,
+        KVI_API_PLACED_NODE_OPS,
     };
 
     return &layout;

@@ -328,6 +328,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
         kvi_api_object_call_of(call)->canceled = true; /* a page may need further requests */
     if (orphan)
         kvi_api_submitted_free(call);
+    else if (!ended && call->placed.cancel_elsewhere)
+        call->placed.cancel_elsewhere(call);
     else if (!ended && call->ask.call == KV_REQUEST_WATCH)
         kvi_api_placed_watch_cancel(call->watch);
     else if (!ended && !kvi_list_empty(&call->link))

@@ -141,6 +141,7 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
         .user = s,
         .posts_lock = &s->calls.lock,
         .figures = &s->figures,
+        .service = s->service,
         .host = {own_stats, s, kv_version(), set->checkpoint_dir,
                  set->client ? own_outcomes : NULL},
     };

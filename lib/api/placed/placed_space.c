@@ -175,13 +175,13 @@ static int visit_sorted(const kvi_buf *infos, kvi_api_space_visit_fn *visit, voi
     return err;
 }
 
-int kvi_api_placed_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+int kvi_api_placed_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                               void *user)
 {
     kvi_buf infos;
     int err;
 
-    (void)seq;
+    (void)snap;
     kvi_buf_init(&infos, s->env.mem);
     err = copy_from_ring(s, &infos);
     if (!err)

@@ -130,8 +130,11 @@ static int next_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
 static void request_ended(kvi_watch_wait *wait, int err)
 {
     kvi_api_submitted *call = KVI_CONTAINER_OF(wait, placed_watch, wait)->call;
+    const kvi_api_watch_ops *ops = call->watch->ops;
     kvi_request *q = &call->placed.request;
 
+    if (err == KV_ENOTSUP && ops->redirect && ops->redirect(call))
+        return;
     q->err = err;
     if (err)
         (void)snprintf(q->detail, sizeof q->detail, "%s", kvi_error_detail());

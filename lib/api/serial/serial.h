@@ -8,6 +8,7 @@
  *     serial_request.c converts writes to requests
  *     serial_op.c      blocking and submitted calls
  *     serial_watch.c   tells the watches when their node is cut off
+ *     serve.h          runs the calls of clients
  *
  * 1. Each call is posted to the node, and the log keeps the order of the posts. That gives the
  *    order of api/order.h, so nothing overtakes, and no blocking call runs the runner.
@@ -23,6 +24,9 @@
 
 #include "api/placed/placed.h"
 #include "api/serial_ops.h"
+
+/* All members and clients use the same seed, so that each accepts the contexts of the others. */
+#define KVI_API_SERIAL_CONTEXT_SEED UINT64_C(0x6c61697265737bd1)
 
 /** Replaces the outcome of a call that has just ended by what the application sees. On the owner
  *  thread. */

@@ -5,11 +5,9 @@
 #include "api/ordered/ordered.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/serial/serial.h"
+#include "api/serial/serve.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
-
-/* All members use the same seed, so that each accepts the contexts of the others. */
-#define CONTEXT_SEED UINT64_C(0x6c61697265737bd1)
 
 /* --- stepping --------------------------------------------------------------------------------- */
 
@@ -107,17 +105,17 @@ static int visit_inheriting(void *user, const kvi_api_space_info *info)
     return l->visit(l->user, &shown);
 }
 
-static int serial_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit_fn *visit,
+static int serial_space_list(kvi_api_store *s, const kv_snap *at, kvi_api_space_visit_fn *visit,
                              void *user)
 {
     listing l = {visit, user, KV_POLICY_INIT};
     kv_snap *snap = NULL;
-    int err = seq == KVI_LSM_SEQ_LATEST ? kvi_api_turn_await(s, NULL, &snap) : KV_OK;
+    int err = at ? KV_OK : kvi_api_turn_await(s, NULL, &snap);
 
     if (!err)
-        err = kvi_api_placed_space_list(s, 0, take_default, &l);
+        err = kvi_api_placed_space_list(s, NULL, take_default, &l);
     if (!err)
-        err = kvi_api_ordered_space_list(s, snap ? snap->view.seq : seq, visit_inheriting, &l);
+        err = kvi_api_ordered_space_list(s, at ? at : snap, visit_inheriting, &l);
     if (snap)
         kvi_api_snap_unref(snap);
     return err;
@@ -128,9 +126,14 @@ static int serial_space_list(kvi_api_store *s, uint64_t seq, kvi_api_space_visit
 static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
 {
     static const kvi_api_node_hooks hooks = {after_step, callbacks_due, after_step_due};
-    int err;
+    kvi_api_server *server;
+    int err = kvi_api_server_new(s, s->context_seed, &server);
 
-    s->context_seed = CONTEXT_SEED;
+    if (err)
+        return err;
+    s->serial_state.server = server;
+    s->service = &server->service;
+    s->context_seed = KVI_API_SERIAL_CONTEXT_SEED;
     s->batch_max = kvi_min_size(s->batch_max, s->value_max + KVI_LSM_KEY_MAX);
     s->runner.stop = false; /* kv_open() may have started and stopped the runner's thread */
     kvi_api_txns_init(s);
@@ -139,8 +142,10 @@ static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     s->root.space = KVI_KEYSPACE_DEFAULT;
     kvi_api_set_prefix(&s->root);
     err = kvi_api_node_open(s, set, ring_bits, &hooks);
-    if (err)
+    if (err) {
         kvi_api_ordered_watches_close(s);
+        kvi_api_server_free(server);
+    }
     return err;
 }
 
@@ -153,6 +158,7 @@ static void serial_close(kvi_api_store *s)
     (void)kvi_api_deferred_wait_join(&s->runner.job_end);
     kvi_node_close(s->node);
     s->node = NULL;
+    kvi_api_server_free(s->serial_state.server);
     kvi_api_ordered_layout()->close(s);
 }
 
@@ -211,7 +217,7 @@ int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
         policy = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy;
         kvi_ring_free(ring);
     }
-    s->placed = policy.mode != KV_SERIALIZABLE || set->client;
+    s->placed = policy.mode != KV_SERIALIZABLE;
     s->layout = s->placed ? kvi_api_placed_layout() : serial_layout();
     s->serial = s->placed ? NULL : &ops;
     s->root.ttl_ms = policy.ttl_ms;

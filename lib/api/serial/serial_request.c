@@ -80,7 +80,8 @@ static int require_reads(kvi_api_commit *c, const kvi_api_writes *w)
     if (!span)
         return KV_OK;
     c->reads = w->reads;
-    c->call.base = kvi_api_turn_position(w->read_at);
+    if (c->store->serial) /* a client names its snapshot to the member instead */
+        c->call.base = kvi_api_turn_position(w->read_at);
     c->call.validate = validate;
     for (; span && !err; span = kvi_key_node_next(span))
         err = append(c, KVI_OP_IF_UNCHANGED, 0, span->key, span->value);
@@ -105,6 +106,19 @@ static int require_spaces(kvi_api_commit *c, const kvi_api_writes *w)
     return err;
 }
 
+static int require_guards(kvi_api_commit *c, const kvi_api_writes *w)
+{
+    int err = KV_OK;
+
+    for (size_t i = 0; !err && i < sizeof w->guards / sizeof *w->guards; i++)
+        if (w->guards[i].key.len > 0)
+            err = append(c, w->guards[i].value.len > 0 ? KVI_OP_IF_VALUE : KVI_OP_IF_ABSENT, 0,
+                         w->guards[i].key, w->guards[i].value);
+    for (uint32_t i = 0; !err && w->if_absent && i < w->count; i++)
+        err = append_condition(c, KVI_OP_IF_ABSENT, 0, w->ops[i].key);
+    return err;
+}
+
 static int append_write(kvi_api_commit *c, const kvi_lsm_op *op)
 {
     enum kvi_op_kind kind = op->kind == KVI_KIND_DELETE         ? KVI_OP_DELETE
@@ -120,8 +134,8 @@ int kvi_api_commit_set_writes(kvi_api_commit *c, const kvi_api_writes *w)
 
     if (!err)
         err = require_reads(c, w);
-    if (!err && w->guard.len > 0)
-        err = append_condition(c, KVI_OP_IF_VERSION, (int64_t)w->guard_version, w->guard);
+    if (!err)
+        err = require_guards(c, w);
     if (!err && w->needed)
         err = append_condition(c, KVI_OP_NEEDED, 0, kvi_slice_of(NULL, 0));
     for (uint32_t i = 0; !err && i < w->count; i++)

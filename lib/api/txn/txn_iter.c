@@ -142,10 +142,9 @@ int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key)
 
 /* --- the snapshot ------------------------------------------------------------------------- */
 
-static int step_walk(kvi_api_txn_iter *it, kvi_lsm_iter *walk)
+static int step_walk(kvi_api_txn_iter *it, const kvi_api_walk *walk)
 {
-    int err = it->heading == HEADING_UP ? kvi_lsm_iter_next(walk, &it->ahead)
-                                        : kvi_lsm_iter_prev(walk, &it->ahead);
+    int err = walk->move(walk->self, it->heading == HEADING_DOWN, &it->ahead);
 
     it->ended = err == KV_ENOTFOUND;
     return it->ended ? KV_OK : err;
@@ -157,7 +156,7 @@ static bool has_passed(const kvi_api_txn_iter *it, kvi_slice start)
 }
 
 /** Makes `ahead` the first value of the snapshot at or above start, or the last one below it. */
-static int look_ahead(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading heading,
+static int look_ahead(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum heading heading,
                       kvi_slice start)
 {
     int err = KV_OK;
@@ -169,19 +168,21 @@ static int look_ahead(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading hea
             return err;
     }
     it->heading = heading;
-    err = kvi_lsm_iter_seek(walk, start);
+    err = walk->seek(walk->self, start);
     return err ? err : step_walk(it, walk);
 }
 
 /** Reads the snapshot from one end of a stretch, from < to, up to its first value. KV_ENOTFOUND: it
- *  has none. */
-static int read_stretch(kvi_api_txn_iter *it, kvi_lsm_iter *walk, enum heading heading,
+ *  has none. KVI_AGAIN: `spare` has that end. */
+static int read_stretch(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum heading heading,
                         kvi_slice from, kvi_slice to, kvi_lsm_entry *out)
 {
     kvi_lsm_read_set *reads = &it->txn->reads;
     bool up = heading == HEADING_UP;
     int err = look_ahead(it, walk, heading, up ? from : to);
 
+    if (err == KVI_AGAIN && set_spare(it, up ? from : to) != KV_OK)
+        return KV_ENOMEM;
     if (err)
         return err;
     if (it->ended || (up ? !is_below(it->ahead.key, to) : is_below(it->ahead.key, from))) {
@@ -257,7 +258,7 @@ static gap gap_below(const kv_txn *t, kvi_slice at, kvi_slice end)
 }
 
 /** Finds the first entry at or above `at`, and puts its key into `spare`. */
-static int find_up(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
+static int find_up(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice at, kvi_lsm_entry *out)
 {
     kv_txn *t = it->txn;
     const kvi_slice bound = kvi_buf_slice(&it->to);
@@ -287,7 +288,8 @@ static int find_up(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_l
 }
 
 /** Finds the last entry below `at`, and puts its key into `spare`. */
-static int find_down(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi_lsm_entry *out)
+static int find_down(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice at,
+                     kvi_lsm_entry *out)
 {
     kv_txn *t = it->txn;
     const kvi_slice bound = kvi_buf_slice(&it->from);
@@ -316,9 +318,21 @@ static int find_down(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_slice at, kvi
     return KV_ENOTFOUND;
 }
 
+/** Adds the keys from `at` to `spare` to `passed`. Without that, a move over several pages of a
+ *  client would ask for the first one for ever. */
+static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
+{
+    kvi_slice from = up ? at : key_in(&it->spare), to = up ? key_in(&it->spare) : at;
+    int err = is_below(from, to) ? kvi_key_spans_add(&it->txn->passed, from, to) : KV_OK;
+
+    if (err)
+        kvi_api_txn_forget_passed(it->txn);
+    return err ? err : KVI_AGAIN;
+}
+
 /** Finds the next entry from `at`. Adds the keys before it to `passed` if they were many, or if
  *  that only extends a span. */
-static int find_entry(kvi_api_txn_iter *it, kvi_lsm_iter *walk, bool up, kvi_slice at,
+static int find_entry(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool up, kvi_slice at,
                       kvi_lsm_entry *out)
 {
     kv_txn *t = it->txn;
@@ -328,6 +342,8 @@ static int find_entry(kvi_api_txn_iter *it, kvi_lsm_iter *walk, bool up, kvi_sli
 
     it->met_passed = false;
     err = up ? find_up(it, walk, at, out) : find_down(it, walk, at, out);
+    if (err == KVI_AGAIN)
+        return remember_progress(it, up, at);
     if ((err && err != KV_ENOTFOUND) || (!it->met_passed && t->steps - steps < REMEMBER_AFTER))
         return err;
     if (!err)
@@ -351,7 +367,7 @@ static int end_move(kvi_api_txn_iter *it, enum heading heading, const kvi_buf *b
     return err ? err : KV_ENOTFOUND;
 }
 
-int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+static int move_up(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_lsm_entry *out)
 {
     kvi_slice at = kvi_buf_slice(it->place == PLACE_FRESH ? &it->from : &it->at);
     int err = check_open(it);
@@ -361,7 +377,7 @@ int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entr
     return end_move(it, HEADING_UP, &it->to, err);
 }
 
-int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
+static int move_down(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_lsm_entry *out)
 {
     kvi_slice at = it->place == PLACE_FRESH ? kvi_buf_slice(&it->to) : key_in(&it->at);
     int err = check_open(it);
@@ -369,4 +385,10 @@ int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entr
     if (!err)
         err = find_entry(it, walk, false, at, out);
     return end_move(it, HEADING_DOWN, &it->from, err);
+}
+
+int kvi_api_txn_iter_move(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool reverse,
+                          kvi_lsm_entry *out)
+{
+    return reverse ? move_down(it, walk, out) : move_up(it, walk, out);
 }

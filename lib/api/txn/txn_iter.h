@@ -29,11 +29,18 @@ kv_txn *kvi_api_txn_iter_txn(const kvi_api_txn_iter *it);
 /** Makes the iterator unpositioned again. */
 int kvi_api_txn_iter_rewind(kvi_api_txn_iter *it) KVI_NODISCARD;
 
-/** Work like kvi_lsm_iter_next(), kvi_lsm_iter_prev() and kvi_lsm_iter_seek(). */
-int kvi_api_txn_iter_next(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
-    KVI_NODISCARD;
-int kvi_api_txn_iter_prev(kvi_api_txn_iter *it, kvi_lsm_iter *walk, kvi_lsm_entry *out)
-    KVI_NODISCARD;
+/** An iterator over the snapshot: that of the engine, or the cursor of a client. Its functions work
+ *  like kvi_lsm_iter_next(), kvi_lsm_iter_prev() and kvi_lsm_iter_seek(). */
+typedef struct kvi_api_walk {
+    void *self;
+    int (*move)(void *self, bool reverse, kvi_lsm_entry *out);
+    int (*seek)(void *self, kvi_slice key);
+} kvi_api_walk;
+
+/** These work like those of the walk. If its move returns KVI_AGAIN, so does this one, and the next
+ *  attempt does not read again what this one has passed. */
+int kvi_api_txn_iter_move(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool reverse,
+                          kvi_lsm_entry *out) KVI_NODISCARD;
 int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key) KVI_NODISCARD;
 
 #endif

@@ -59,6 +59,35 @@ static int read_own(const kvi_key_node *own, kvi_buf *copy, kvi_lsm_value *out)
     return err;
 }
 
+bool kvi_api_txn_reads_snapshot(const kvi_api_key_op *ask, kvi_slice key)
+{
+    kv_txn *t = ask->op->txn;
+    const kvi_key_node *own;
+
+    if ((ask->call == KV_REQUEST_PUT || ask->call == KV_REQUEST_DELETE) &&
+        ask->op->condition == KV_ALWAYS)
+        return false;
+    return !t->reads.has_snapshot || !has_written(t, key, &own);
+}
+
+/** Answers a read with the entry that a client has fetched, like kvi_lsm_read_set_get(). */
+static int read_fetched(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
+{
+    const kvi_lsm_entry *e = t->fetched;
+    int err = kvi_lsm_read_set_add_key(&t->reads, key);
+
+    if (!err && e->seq == 0)
+        return KV_ENOTFOUND;
+    if (!err && copy)
+        err = kvi_buf_set(copy, e->value.data, e->value.len);
+    if (err)
+        return err;
+    kvi_lsm_read_set_add_expiry(&t->reads, e->expires_ms);
+    *out =
+        (kvi_lsm_value){.data = copy ? kvi_buf_slice(copy) : e->value, .expires_ms = e->expires_ms};
+    return KV_OK;
+}
+
 /** Reads a physical key. copy NULL: the value is valid until the transaction's next call. */
 static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
 {
@@ -68,6 +97,8 @@ static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     (void)kvi_lsm_read_set_seq(&t->reads); /* any first read takes the snapshot */
     if (has_written(t, key, &own))
         return read_own(own, copy, out);
+    if (t->fetched)
+        return read_fetched(t, key, copy, out);
     err = kvi_lsm_read_set_get(&t->reads, key, copy, out);
     t->unsynced = kvi_api_unsynced_version(t->object.store, err, out);
     if (!err)
@@ -162,7 +193,11 @@ static int64_t new_expiry(const kv *db, const kv_op *op)
 {
     kvi_api_store *s = db->store;
     uint64_t ttl_ms = kvi_api_ttl(db, op);
+    int64_t time_ms = atomic_load_explicit(&s->client_state.time_ms, memory_order_relaxed);
 
+    /* A client that has had no answer yet leaves that to the commit log. */
+    if (time_ms != 0 && ttl_ms != 0)
+        return time_ms + (int64_t)(kvi_os_mono_ns(s->env.clock) / KVI_MS_NS + ttl_ms);
     if (!s->serial || ttl_ms == 0)
         return kvi_api_new_expiry(db, op);
     return kvi_lsm_expiry_at(s->lsm, kvi_node_stats_cluster_ms(&s->figures, s->env.clock) +
@@ -292,13 +327,14 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
 
 int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range)
 {
+    const kv space = kvi_api_prefixed(db);
     kvi_api_bounds b;
     int err = kvi_api_check_writable(db->store);
 
     if (!err)
         err = kvi_api_object_check_idle(&t->object);
     if (!err)
-        err = kvi_api_bounds_init(&b, db, range);
+        err = kvi_api_bounds_init(&b, &space, range);
     if (err)
         return err;
     err = delete_span(t, db, &b.physical);

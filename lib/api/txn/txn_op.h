@@ -12,6 +12,10 @@
 int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64_t *sync_seq)
     KVI_NODISCARD;
 
+/** Returns whether such a call reads its physical key from the snapshot, or takes that. At a
+ *  client, kv_txn.fetched then has to have the answer. */
+bool kvi_api_txn_reads_snapshot(const kvi_api_key_op *ask, kvi_slice key);
+
 /** Deletes a range of db; NULL: all its keys. */
 int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range) KVI_NODISCARD;
 

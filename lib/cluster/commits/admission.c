@@ -143,6 +143,30 @@ static int check_key(evaluation *e, const kvi_commit_op *op)
     return kvi_condition_context_error();
 }
 
+static int check_value(evaluation *e, const kvi_commit_op *op)
+{
+    kvi_lsm_value v;
+    int err = read_key(e, op->key, true, &v);
+    bool is_equal = !err && kvi_slice_eq(v.data, op->value);
+
+    if (err && err != KV_ENOTFOUND)
+        return err;
+    if (!err)
+        kvi_lsm_value_release(&v);
+    return is_equal ? KV_OK : kvi_error_set(KV_ECONFLICT, "a record was written since it was read");
+}
+
+/** Refuses the write of a client that may have moved to another member (channel/channel.h, 5). */
+static int check_fence(evaluation *e, const kvi_commit_op *op)
+{
+    kvi_lsm_value v;
+    int err = op->number > e->a->summary.time_ms ? read_key(e, op->key, false, &v) : KV_OK;
+
+    if (err)
+        return err == KV_ENOTFOUND ? KV_OK : err;
+    return kvi_error_set(KV_EUNAVAILABLE, "the write of the client has come too late");
+}
+
 static int check_range(evaluation *e, const kvi_commit_op *op)
 {
     kvi_admission *a = e->a;
@@ -175,6 +199,8 @@ static int check(evaluation *e)
             puts++;
         else if (op.kind == KVI_OP_NEEDED)
             needed = true;
+        else if (op.kind > KVI_OP_NEEDED)
+            err = op.kind == KVI_OP_IF_VALUE ? check_value(e, &op) : check_fence(e, &op);
         else if (op.kind == KVI_OP_IF_BEFORE)
             err = op.number > e->a->summary.time_ms ? KV_OK : kvi_condition_expired_error();
         else

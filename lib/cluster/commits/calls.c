@@ -10,6 +10,20 @@
 #include "cluster/port/background.h"
 #include "system/base/number.h"
 
+kvi_commit_view *kvi_commit_view_new(kvi_commit_log *log)
+{
+    kvi_commit_view *v = kvi_mem_zalloc(log->mem, 1, sizeof *v);
+
+    if (!v) {
+        kvi_error_note("cannot allocate memory for a view of the copy");
+        return NULL;
+    }
+    v->lsm = log->lsm;
+    v->mem = log->mem;
+    atomic_init(&v->refs, 1);
+    return v;
+}
+
 void kvi_commit_view_unref(kvi_commit_view *view)
 {
     if (!view || atomic_fetch_sub(&view->refs, 1) != 1)
@@ -26,20 +40,16 @@ static int give_view(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view
     kvi_commit_view *v = *shared;
 
     if (!v) {
-        v = *shared = kvi_mem_zalloc(log->mem, 1, sizeof *v);
+        v = *shared = kvi_commit_view_new(log);
         if (!v)
-            return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a view of the copy");
+            return KV_ENOMEM;
         v->position = kvi_commit_position(kvi_commits_head(log)->era, offset);
-        v->lsm = log->lsm;
-        v->mem = log->mem;
-        atomic_init(&v->refs, 1);
         if (seq == KVI_LSM_SEQ_LATEST)
             kvi_lsm_snapshot_take(log->lsm, &v->snapshot);
         else
             kvi_lsm_snapshot_take_at(log->lsm, &v->snapshot, seq);
     }
-    atomic_fetch_add(&v->refs, 1);
-    call->view = v;
+    call->view = kvi_commit_view_ref(v);
     return KV_OK;
 }
 

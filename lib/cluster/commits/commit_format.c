@@ -150,13 +150,14 @@ static bool is_requestable(const kvi_commit_op *op)
 {
     if (op->kind == KVI_OP_IF_BEFORE || op->kind == KVI_OP_NEEDED)
         return true;
-    if (!is_in_copy(op->key) || op->kind < KVI_OP_PUT || op->kind > KVI_OP_NEEDED)
+    if (!is_in_copy(op->key) || op->kind < KVI_OP_PUT || op->kind > KVI_OP_IF_UNFENCED)
         return false;
     if (op->kind == KVI_OP_DELETE_RANGE || op->kind == KVI_OP_IF_UNCHANGED)
         return is_range(op);
     if (op->kind != KVI_OP_IF_VERSION && (op->number < -TIME_MAX || op->number > TIME_MAX))
         return false;
-    return op->kind == KVI_OP_PUT || op->value.len == (op->kind == KVI_OP_ADD ? 8 : 0);
+    return op->kind == KVI_OP_PUT || op->kind == KVI_OP_IF_VALUE ||
+           op->value.len == (op->kind == KVI_OP_ADD ? 8 : 0);
 }
 
 static bool all_are(kvi_slice ops, bool (*is_valid)(const kvi_commit_op *op), uint32_t *count)
@@ -191,6 +192,12 @@ int kvi_commit_check_page(kvi_slice page, uint32_t *count)
 {
     *count = 0;
     return all_are(page, is_put, count) ? KV_OK : corrupt("a page of a copy");
+}
+
+int kvi_commit_check_ops(kvi_slice ops, uint32_t *count)
+{
+    *count = 0;
+    return all_are(ops, is_requestable, count) ? KV_OK : corrupt("a request");
 }
 
 int kvi_commit_check_requests(kvi_slice requests)

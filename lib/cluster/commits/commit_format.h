@@ -57,7 +57,9 @@ enum kvi_op_kind {
     KVI_OP_IF_KEYSPACE,  /* the key, which exists as long as a keyspace does, has a value */
     KVI_OP_IF_UNCHANGED, /* since the base, nothing has changed from the key to below the value */
     KVI_OP_IF_BEFORE,    /* the commit's time is below the number, at which a read value expires */
-    KVI_OP_NEEDED        /* the request is accepted on a full disk, too */
+    KVI_OP_NEEDED,       /* the request is accepted on a full disk, too */
+    KVI_OP_IF_VALUE,     /* the key has this value */
+    KVI_OP_IF_UNFENCED   /* the key has no value, and the commit's time is below the number */
 };
 
 typedef struct kvi_commit_op {
@@ -134,6 +136,8 @@ int kvi_commit_check_entries(kvi_slice entries, uint32_t *count) KVI_NODISCARD;
 int kvi_commit_check_page(kvi_slice page, uint32_t *count) KVI_NODISCARD;
 /** Checks that the sequencer can evaluate these requests. */
 int kvi_commit_check_requests(kvi_slice requests) KVI_NODISCARD;
+/** Does the same for the operations of one request, and counts them. */
+int kvi_commit_check_ops(kvi_slice ops, uint32_t *count) KVI_NODISCARD;
 
 /** These two replace the contents of out. */
 int kvi_state_record_encode(const kvi_state_record *record, kvi_buf *out) KVI_NODISCARD;

@@ -196,6 +196,15 @@ uint64_t kvi_commit_log_deadline(const kvi_commit_log *log)
     return log->stopped ? UINT64_MAX : log->due_ns;
 }
 
+int64_t kvi_commit_log_time_ms(const kvi_commit_log *log, int64_t *offset_ms)
+{
+    const kvi_commit_summary *head = kvi_commits_head(log);
+    int64_t time_ms = log->cluster->wall_ms + head->offset_ms;
+
+    *offset_ms = head->offset_ms;
+    return time_ms > head->time_ms ? time_ms : head->time_ms;
+}
+
 uint64_t kvi_commit_log_generation(const kvi_commit_log *log)
 {
     return atomic_load(&log->copy.generation);

@@ -71,6 +71,15 @@ typedef struct kvi_commit_view {
     const kvi_mem *mem;
 } kvi_commit_view;
 
+static inline kvi_commit_view *kvi_commit_view_ref(kvi_commit_view *view)
+{
+    atomic_fetch_add(&view->refs, 1);
+    return view;
+}
+
+/** Returns a view with one reference and no position, whose snapshot the caller takes at once.
+ *  NULL: KV_ENOMEM, whose detail is set. */
+kvi_commit_view *kvi_commit_view_new(kvi_commit_log *log);
 /** Drops a reference. view may be NULL. */
 void kvi_commit_view_unref(kvi_commit_view *view);
 
@@ -145,6 +154,11 @@ void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_m
 /** Queues a call. `done` may run inside this function. */
 void kvi_commit_log_begin(kvi_commit_log *log, kvi_commit_call *call);
 void kvi_commit_log_cancel_due(kvi_commit_log *log);
+
+/** Returns KV_EUNAVAILABLE, with the reason, if this member knows that it cannot serve calls. */
+int kvi_commit_log_check(const kvi_commit_log *log) KVI_NODISCARD;
+/** Returns the time that a commit would have now, and its offset from the cluster's clock. */
+int64_t kvi_commit_log_time_ms(const kvi_commit_log *log, int64_t *offset_ms);
 
 /** Returns a number that is even while the copy is whole, and changes when that begins or ends. Any
  *  thread. */

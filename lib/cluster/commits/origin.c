@@ -89,6 +89,16 @@ static int broken(const kvi_commit_log *log)
                          kvi_cluster_disk_advice(log->cluster));
 }
 
+int kvi_commit_log_check(const kvi_commit_log *log)
+{
+    if (kvi_lsm_is_broken(log->lsm))
+        return broken(log);
+    if (serves(log) && kvi_members_quorum_is_reachable(log) &&
+        log->cluster->disk_wait_ns < KVI_DISK_HANGS_NS)
+        return KV_OK;
+    return unavailable(log);
+}
+
 void kvi_commit_log_stop(kvi_commit_log *log)
 {
     log->stopped = true;

@@ -112,11 +112,11 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
  *  node cannot be a member, because it stores its data in another way. */
 int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable) KVI_NODISCARD;
 
-/** Returns KV_ENOTSUP, for a client that uses the data of a KV_SERIALIZABLE cluster. */
+/** Returns KV_ENOTSUP, for a request of another mode that meets a KV_SERIALIZABLE cluster. */
 KVI_NODISCARD static inline int kvi_ring_serializable_error(void)
 {
-    return kvi_error_set(KV_ENOTSUP, "a client can only administer a KV_SERIALIZABLE cluster: read "
-                                     "and write its data at a member");
+    return kvi_error_set(KV_ENOTSUP, "the cluster is KV_SERIALIZABLE, but the client has begun "
+                                     "with one of another mode: open it again");
 }
 
 /* --- for this folder -------------------------------------------------------------------------- */

@@ -49,7 +49,7 @@ int kvi_api_plan_step(kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *
     out->space = kvi_slice_of(c->space, strlen(c->space));
     err = kvi_api_check_policy(policy, true);
     if (!err && policy->n == 0)
-        err = kvi_api_placed_space_list(s, KVI_LSM_SEQ_LATEST, take_n, &has);
+        err = kvi_api_placed_space_list(s, NULL, take_n, &has);
     if (err)
         return err;
     out->policy = kvi_ring_policy_with_n(kvi_api_policy_convert(policy), has.n);

@@ -1,0 +1,112 @@
+/*
+ * The side of a watch (watch.h) at a client of a KV_SERIALIZABLE cluster.
+ *
+ *     client_watch.c        its calls and requests, and the timers of all watches
+ *     client_watch_round.c  drives its rounds (watch/rounds.h) by fetches
+ *
+ * 1. The member collects the changed keys (serial/serve_watch.c), and says when it has some. A
+ *    round takes them with a snapshot, and reads that.
+ * 2. The known keys are here. So after a failover the watch lists its range at the new member, and
+ *    reports only the differences.
+ * 3. A watch works only while it has a reader. One whose reader stays away gives up its snapshot.
+ * 4. A member without news looks like one that is cut off. So a client with watches makes one read
+ *    each second. If that fails, so do the watches.
+ * 5. A watch that is opened before the mode is known also has the side of a placed store, and
+ *    uses that until the mode turns out to be KV_SERIALIZABLE.
+ *
+ * The state belongs to the owner thread.
+ */
+#ifndef KVI_API_CLIENT_WATCH_H
+#define KVI_API_CLIENT_WATCH_H
+
+#include "api/client/client.h"
+#include "api/watch.h"
+#include "system/base/map.h"
+
+#define KVI_API_CLIENT_WATCH_RETRY_NS KVI_SECOND_NS /* after a second failure */
+
+/** A reader that waits for an event. */
+typedef struct kvi_api_watch_reader {
+    kv_result *result; /* cleared, and prepared before it gets an event */
+    uint64_t end_ns;   /* UINT64_MAX: it waits without a limit */
+    bool opens;        /* it waits only until the member collects changes */
+    void (*done)(struct kvi_api_watch_reader *self, int err);
+} kvi_api_watch_reader;
+
+typedef struct kvi_api_client_watch {
+    kv_watch *of;
+    kv space;                        /* with its prefix */
+    const kvi_api_watch_ops *placed; /* NULL, or the other side (5) */
+    kvi_post close;
+    kvi_list link, woken;         /* among the watches, once it has had a reader; has work */
+    kvi_api_watch_reader *reader; /* NULL: it has none now */
+    uint64_t left_ns;             /* when the last reader has left */
+    /* Its submitted request: */
+    kvi_api_watch_reader request;
+    kvi_api_submitted *call;
+    kv_result result;
+    /* client_watch_round.c. Keys are physical. */
+    kvi_slice key; /* stored after this struct */
+    kvi_watch_rounds rounds;
+    kvi_channel_release *subscription; /* NULL, or its handle at a member */
+    bool has_missed;                   /* changes before the next subscription are not known */
+    bool news;                         /* the next round has to ask the member */
+    kvi_api_fetch fetch;
+    bool fetching;
+    kvi_api_client_snap *snap;      /* of the round, or NULL */
+    kvi_buf asked, answered;        /* the bodies of the last fetch */
+    kvi_field_reader keys, entries; /* what is left of them */
+    bool is_listing, more;          /* they are a page, and another follows */
+    kvi_buf listed;                 /* the key at which the listing goes on */
+    uint64_t retry_ns; /* no round begins for a failure or an expiry before this time */
+    int err;           /* for the reader; KV_ENOENT and KV_ETOOBIG end the watch */
+    char *detail;      /* NULL, or that of err */
+} kvi_api_client_watch;
+
+typedef struct kvi_api_client_watches {
+    kvi_list all, woken;
+    kvi_map subscribed; /* by their handles */
+    uint64_t due_ns;    /* of the first timer of a watch */
+    kvi_api_fetch probe;
+    bool probing;
+    uint64_t probe_ns;
+} kvi_api_client_watches;
+
+/* client_watch.c */
+
+/** Implements kvi_api_layout.watch_open. */
+int kvi_api_client_watch_open(kv_watch *w) KVI_NODISCARD;
+void kvi_api_client_watches_tick(kvi_api_client *c);
+/** Implements kvi_channel.news. */
+void kvi_api_client_watches_news(kvi_api_client *c, uint64_t handle);
+/** Frees c->watches, which may be NULL, after the last watch. */
+void kvi_api_client_watches_free(kvi_api_client *c);
+
+/* client_watch_round.c */
+
+/** Has the next tick call kvi_api_client_watch_read() if the watch has a reader. */
+static inline void kvi_api_client_watch_wake(kvi_api_client_watch *w)
+{
+    kvi_api_client *c = kvi_api_client_of(w->space.store);
+
+    if (w->reader && kvi_list_empty(&w->woken))
+        kvi_list_push_back(&c->watches->woken, &w->woken);
+    kvi_service_due(&c->service, 0);
+}
+
+/** Works towards an event for the reader. KV_OK: its result has one. KVI_PENDING: the watch waits
+ *  for a fetch. KV_ENOTFOUND: it has no work before kvi_api_client_watch_due_ns(), or news. Any
+ *  other code is an error for the reader. */
+int kvi_api_client_watch_read(kvi_api_client_watch *w) KVI_NODISCARD;
+/** Returns when a watch has work without news; UINT64_MAX: never. */
+uint64_t kvi_api_client_watch_due_ns(const kvi_api_client_watch *w);
+/** Ends the round, if one runs, with err and this thread's detail. No fetch may run. */
+void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err);
+/** Leaves the rest of the round to the next one, and releases its snapshot. No fetch may run. */
+void kvi_api_client_watch_put_back(kvi_api_client_watch *w);
+/** Ends the subscription, if there is one. */
+void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w);
+/** Cancels its fetch, and frees all but the struct. May be called more than once. */
+void kvi_api_client_watch_stop(kvi_api_client_watch *w);
+
+#endif

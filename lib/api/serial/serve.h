@@ -1,0 +1,107 @@
+/*
+ * A member runs the calls of its clients: it is the host of cluster/channel/server.h.
+ *
+ *     serve_check.c  checks a call, which comes from a less trusted process
+ *     serve.c        passes it to the commit log, and keeps its snapshot
+ *     serve_read.c   reads the copy for its answer
+ *     serve_watch.c  collects the changed keys for a client's watch
+ *
+ * 1. A call keeps its snapshot until it is acknowledged, and not the bytes of its answer. A resend
+ *    reads them again. So a slow or vanished client holds little memory.
+ * 2. The owner thread answers from memory, and leaves the disk to jobs. No answer is read while
+ *    earlier ones wait for the link to its client.
+ *
+ * Runs on the owner thread.
+ */
+#ifndef KVI_API_SERVE_H
+#define KVI_API_SERVE_H
+
+#include "api/space_change.h"
+#include "cluster/channel/server.h"
+#include "cluster/storage/job.h"
+
+#define KVI_API_CLIENT_SNAPSHOTS_MAX 4096u /* of one client */
+/* A member keeps one snapshot of a client for these bytes of its budget. */
+#define KVI_API_SNAPSHOT_SHARE       (4u << 10)
+
+typedef struct kvi_api_server {
+    kvi_service service;
+    kvi_server channels;
+    kvi_api_store *store;
+    size_t snapshots;   /* of all clients */
+    bool cancels;       /* a call of the log was canceled since the last tick */
+    kvi_list unread;    /* kvi_api_served.link: answers that wait for a job or for their link */
+    unsigned jobs;      /* that read now */
+    kvi_buf body, copy; /* for reads on the owner thread */
+    /* serve_watch.c: the watches without news, and those whose clients were told of some */
+    kvi_list quiet, told;
+    uint64_t watched_seq, remind_ns;
+} kvi_api_server;
+
+typedef struct kvi_api_served {
+    kvi_served base;
+    kvi_commit_call call;     /* has the outcome, also of a call that does not pass the log */
+    kvi_commit_view *read_at; /* of a transaction's reads, or NULL */
+    size_t value_max;         /* of the client */
+    uint32_t space;           /* of a watch */
+    bool missed;              /* any key of that watch may have changed */
+    bool kept, was_read;      /* its id is a handle; it has been answered */
+    /* While its answer is read: */
+    bool reading;
+    kvi_list link;
+    kvi_storage_job job;
+    kvi_wire_channel_answer answer;
+    int read_err;
+    kvi_buf read; /* the body, or the detail of read_err */
+} kvi_api_served;
+
+static inline kvi_api_server *kvi_api_server_of(const kvi_api_served *c)
+{
+    return KVI_CONTAINER_OF(c->base.server, kvi_api_server, channels);
+}
+
+/** Returns the keyspace of a physical key of the copy. */
+static inline uint32_t kvi_api_space_of_key(kvi_slice key)
+{
+    return kvi_keyspace_id(kvi_slice_of(kvi_slice_bytes(key) + 1, key.len - 1));
+}
+
+/* --- serve.c ---------------------------------------------------------------------------------- */
+
+/** Makes the server of a member whose node is not open yet. seed: a secret. KV_ENOMEM. */
+int kvi_api_server_new(kvi_api_store *s, uint64_t seed, kvi_api_server **out) KVI_NODISCARD;
+/** Frees it after the node. server may be NULL. */
+void kvi_api_server_free(kvi_api_server *server);
+
+/* --- serve_check.c: any thread ---------------------------------------------------------------- */
+
+/** What a call asks for, as far as its check finds that. Slices borrow from its body. */
+typedef struct kvi_api_checked {
+    uint32_t op_count;
+    bool changes;
+    kvi_slice name; /* of a keyspace */
+    kvi_api_space_record record;
+} kvi_api_checked;
+
+/** Checks a call against the role of its client and the member's limit for values. KV_EINVAL,
+ *  KV_EACCES, KV_ETOOBIG. */
+int kvi_api_serve_check(const kvi_wire_channel_call *m, unsigned role, size_t value_max,
+                        kvi_api_checked *out) KVI_NODISCARD;
+
+/* --- serve_read.c ----------------------------------------------------------------------------- */
+
+/** Implements kvi_server_ops.answer. */
+void kvi_api_serve_answer(kvi_served *call);
+/** Continues the answers that wait. */
+void kvi_api_serve_answers_tick(kvi_api_server *server);
+
+/* --- serve_watch.c ---------------------------------------------------------------------------- */
+
+/** Runs a WATCH whose turn in the log has come. KV_ENOMEM. */
+int kvi_api_serve_watch(kvi_api_served *c) KVI_NODISCARD;
+/** Runs such a CHANGES: replaces its view, and puts the keys in its body. KV_ENOMEM, KV_EINVAL. */
+int kvi_api_serve_changes(kvi_api_served *c) KVI_NODISCARD;
+/** Tells clients which of their watches have news. */
+void kvi_api_serve_watches_tick(kvi_api_server *server);
+
+#endif

@@ -1,0 +1,131 @@
+/*
+ * A *channel* carries the calls of a client of a KV_SERIALIZABLE cluster to one member, which runs
+ * them like its own (commits/commit_log.h). This header has the client's end, server.h that of the
+ * member, and wire/channel_format.h the messages.
+ *
+ * 1. Once, in order. Each call names the last earlier one that the client still waits for, and the
+ *    member begins it only after that. It remembers a call until a later one acknowledges it, so a
+ *    resend never runs twice. The member chooses the id of the channel, so that no delayed message
+ *    can revive one that has ended.
+ * 2. Handles. A snapshot or a watch that a call has made is named by the id of that call. It ends
+ *    when a later call releases it, or with its channel.
+ * 3. Failover. A member is *suspect* while it is silent, or says that it cannot serve. Calls that
+ *    need the log are then held, and the client asks the other members for a channel. It moves only
+ *    when one of them has proved to work, because moving ends the handles.
+ * 4. After a move, a write that was sent is uncertain. A read is sent again, unless a later write
+ *    was sent, which it might see.
+ * 5. Fences. The old member may still commit an uncertain write. So each write requires that the
+ *    *fence* of its channel, a key, is absent, and has a deadline in the time of the log. Before
+ *    its next call, the client puts that key, which expires at the last such deadline. A client
+ *    without uncertain writes leaves nothing in the cluster.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_CHANNEL_CHANNEL_H
+#define KVI_CHANNEL_CHANNEL_H
+
+#include "cluster/channel/service.h"
+#include "system/base/retry.h"
+
+/** A handle that is to be released. It is a block of the channel's allocator. */
+typedef struct kvi_channel_release {
+    kvi_list link;
+    uint64_t channel, handle;
+} kvi_channel_release;
+
+/** A call. It belongs to the caller, who zeroes it and sets the first fields. It stays in place,
+ *  like the bytes of its body, until `done` has begun. It may then begin again. */
+typedef struct kvi_channel_call {
+    /* The caller sets `what`, the fields from `handle` to `limit`, and `body`; with a handle, also
+     * `channel`. When the call ends, `id` is not 0 if it may have made a handle in `channel`. */
+    kvi_wire_channel_call m;
+    uint64_t timeout_ns; /* counts from the beginning, or from the end of another call of the log */
+    bool changes;        /* it writes, so its outcome can be uncertain */
+    /* NULL, or a number that must be positive when a read takes an answer with a body. Until then
+     * the member keeps the snapshot, from which it can answer again. */
+    const _Atomic ptrdiff_t *result_space;
+    /* The error detail is set. `answer` is NULL if no member has answered. */
+    void (*done)(struct kvi_channel_call *call, int err, const kvi_wire_channel_answer *answer);
+
+    /* private */
+    kvi_list link;
+    kvi_list releases; /* those that it carries */
+    uint64_t begun_ns;
+    kvi_retry resend;
+    bool sent, received, postponed, canceled;
+} kvi_channel_call;
+
+typedef struct kvi_channel {
+    kvi_service *service; /* borrowed */
+    const kvi_mem *mem;
+    /* Tells the owner of news for a watch. With handle 0: the channel has ended. */
+    void (*news)(struct kvi_channel *self, uint64_t handle);
+    uint64_t id;                /* 0: there is no channel now */
+    int64_t time_ms, offset_ms; /* of the log: its time minus the monotonic one, and its offset */
+
+    /* private */
+    uint64_t member, session_id;
+    size_t value_max; /* of the member */
+    uint64_t last_id, last_write;
+    kvi_list unsent, direct; /* the calls that pass the log, and the reads of snapshots */
+    kvi_list sent;           /* in the order of their ids */
+    size_t window, window_bytes, postponed;
+    kvi_list releases;
+    size_t release_count;
+    uint64_t heard_ns, progress_ns, timeout_ns, resend_ns, release_ns;
+    unsigned unanswered; /* rounds of resends since the member's last message */
+    bool stuck, stopped;
+    char why[KVI_ERROR_DETAIL_MAX]; /* the last reason why a member could not serve, or "" */
+    struct {
+        uint64_t id, deadline_ms; /* of the last uncertain write, and the latest deadline of all */
+    } doubt;
+    struct {
+        uint8_t channel[sizeof(uint64_t)];
+        uint64_t deadline_ms; /* 0: no fence is missing */
+    } fence;
+    struct {
+        uint64_t id;     /* of the OPEN; 0: there is no search */
+        uint64_t due_ns; /* when to ask the next member */
+        uint32_t turn, asked;
+    } search;
+    kvi_channel_call own; /* a fence, a test of a suspect member, or the carrier of releases */
+    bool own_runs;
+    uint64_t own_ns; /* it does not begin before this time */
+} kvi_channel;
+
+/** Does not allocate. The caller then sets `news`. */
+void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem);
+
+/** Queues a call for the next tick. `done` may run inside this function. */
+void kvi_channel_begin(kvi_channel *ch, kvi_channel_call *call);
+/** Ends a call with KV_ECANCELED. A write that was sent ends with its outcome instead, or as soon
+ *  as that is late. */
+void kvi_channel_cancel(kvi_channel *ch, kvi_channel_call *call);
+/** Takes over a release, which the next call carries. */
+void kvi_channel_release_handle(kvi_channel *ch, kvi_channel_release *release);
+
+void kvi_channel_receive(kvi_channel *ch, const kvi_service_peer *from,
+                         const kvi_wire_channel_answer *answer);
+/** Sends what is due, and lowers service->due_ns to the time of the next tick. */
+void kvi_channel_tick(kvi_channel *ch);
+/** Closes the channel, and ends all calls, also those that begin later. */
+void kvi_channel_stop(kvi_channel *ch);
+
+/** Returns the error of a call whose snapshot has ended with its channel. */
+KVI_NODISCARD static inline int kvi_channel_lost_error(uint8_t what)
+{
+    if (what == KVI_WIRE_CHANNEL_WRITE)
+        return kvi_error_set(KV_ECONFLICT, "the session at the member that had the snapshot has "
+                                           "ended: do the transaction again");
+    return kvi_error_set(KV_EUNAVAILABLE,
+                         "the session at the member that had the snapshot has ended: repeat the "
+                         "snapshot, iterator or transaction from its beginning");
+}
+
+/** Returns whether a call takes a place in the member's queue for the log. */
+static inline bool kvi_channel_passes_log(const kvi_wire_channel_call *m)
+{
+    return m->handle == 0 || (m->what != KVI_WIRE_CHANNEL_GET && m->what != KVI_WIRE_CHANNEL_PAGE);
+}
+
+#endif

@@ -1,0 +1,67 @@
+/*
+ * What the files of the client's end share (channel.h):
+ *
+ *     queue.c     the calls: how they begin, are sent and end
+ *     failover.c  the member: whether it is suspect, the search for another, and the move
+ *     channel.c   messages and ticks
+ */
+#ifndef KVI_CHANNEL_IMPL_H
+#define KVI_CHANNEL_IMPL_H
+
+#include "cluster/channel/channel.h"
+
+#define KVI_CHANNEL_OWN_TIMEOUT_MS 5000u
+
+static inline kvi_channel_call *kvi_channel_call_of(kvi_list *link)
+{
+    return KVI_CONTAINER_OF(link, kvi_channel_call, link);
+}
+
+static inline void kvi_channel_send(kvi_channel *ch, uint64_t node, const kvi_wire_channel_call *m)
+{
+    kvi_wire_message message;
+
+    message.kind = KVI_WIRE_CHANNEL_CALL;
+    message.u.channel_call = *m;
+    ch->service->effects->ops->send(ch->service->effects, node, &message);
+}
+
+KVI_NODISCARD static inline int kvi_channel_closed_error(const kvi_channel *ch)
+{
+    (void)ch;
+    return kvi_error_set(KV_ECANCELED, "the store is being closed");
+}
+
+/* queue.c */
+
+/** Ends a call with err and this thread's detail. Without an answer, a write that was sent becomes
+ *  uncertain. */
+void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
+                     const kvi_wire_channel_answer *answer);
+/** Moves a call that was sent, and has had no effect, before a link of the unsent ones. */
+void kvi_channel_take_back(kvi_channel *ch, kvi_channel_call *call, kvi_list *before);
+/** Takes a call that was sent out of the window while it has no space for its result, or back. */
+void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool postponed);
+/** Sends the calls that may go now. holds: except those that pass the log. */
+void kvi_channel_send_calls(kvi_channel *ch, bool holds);
+/** Sends a call at once, as the next one of the channel. */
+void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call);
+void kvi_channel_resend_due(kvi_channel *ch);
+/** Ends the calls whose time is over. If `fail` is not NULL, all end with its error. */
+void kvi_channel_time_out(kvi_channel *ch, int (*fail)(const kvi_channel *ch));
+void kvi_channel_free_releases(kvi_channel *ch, kvi_list *releases);
+
+/* failover.c */
+
+bool kvi_channel_is_suspect(const kvi_channel *ch);
+/** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
+int kvi_channel_unavailable(const kvi_channel *ch) KVI_NODISCARD;
+/** Ends the channel, if there is one (channel.h, 4). */
+void kvi_channel_leave(kvi_channel *ch);
+/** Leaves a member that has restarted, and asks for another channel while calls need one. */
+void kvi_channel_search(kvi_channel *ch);
+/** Moves to the channel that a member has opened. */
+void kvi_channel_move(kvi_channel *ch, const kvi_service_peer *to,
+                      const kvi_wire_channel_answer *opened);
+
+#endif

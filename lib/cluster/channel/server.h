@@ -1,0 +1,111 @@
+/*
+ * The member's end of the channels of its clients (channel.h). It puts the calls of each channel in
+ * order, and keeps them and their handles. Its *host* checks, runs and answers them.
+ *
+ * 1. A client has one channel at a member. That ends when the client closes or replaces it, or when
+ *    its client session (clients/client_session.h) has ended. An idle channel is probed, so that
+ *    the transport notices a client that has vanished.
+ * 2. The calls of all channels take an eighth of the memory budget. Further ones are refused, and
+ *    their clients send them again. An idle channel may exceed the limit by one call, so that no
+ *    client starves the others.
+ * 3. Nothing in a message is trusted. The role of the credential is checked for each call.
+ *
+ * Runs on the node's owner thread.
+ */
+#ifndef KVI_CHANNEL_SERVER_H
+#define KVI_CHANNEL_SERVER_H
+
+#include "cluster/channel/service.h"
+#include "system/base/map.h"
+
+typedef struct kvi_server kvi_server;
+
+/** The first member of what a handle names. */
+typedef struct kvi_server_handle {
+    void (*release)(struct kvi_server_handle *self);
+} kvi_server_handle;
+
+typedef struct kvi_server_channel {
+    uint64_t id;
+    kvi_service_peer client;
+    size_t value_max;   /* of the client */
+    uint32_t snapshots; /* the host counts these handles */
+    /* private */
+    uint64_t opened_by, last; /* the ids of the OPEN, and of the last call that has begun */
+    uint64_t heard_ns, probed_ns;
+    kvi_list calls; /* in the order of their ids */
+    kvi_map handles;
+} kvi_server_channel;
+
+/** A call at the member. It is the first member of the host's struct, which is zeroed. */
+typedef struct kvi_served {
+    kvi_server *server;
+    kvi_server_channel *channel; /* NULL once no client waits for the call */
+    kvi_wire_channel_call m;     /* without its body */
+    kvi_buf body;
+    bool released; /* a later call has released the handle that this one would make */
+    /* private */
+    kvi_list link;
+    size_t charged;
+    uint32_t refs;
+    bool begun, ended;
+} kvi_served;
+
+typedef struct kvi_server_ops {
+    size_t call_bytes; /* of the host's struct */
+    /* Checks a call that has arrived, and fills call->body. KV_ENOMEM refuses the call for now. */
+    int (*take)(kvi_served *call, const kvi_service_peer *from, kvi_slice body);
+    /* Begins a call in its turn. The host later calls kvi_served_end() once. */
+    void (*begin)(kvi_served *call);
+    /* Answers a call that has ended, now or later. It may be asked again. */
+    void (*answer)(kvi_served *call);
+    /* No client waits any more for a call that has begun and not ended. Must not end it yet. */
+    void (*abandon)(kvi_served *call);
+    void (*deinit)(kvi_served *call);
+} kvi_server_ops;
+
+struct kvi_server {
+    kvi_service *service; /* all pointers are borrowed */
+    const kvi_server_ops *ops;
+    const kvi_mem *mem;
+    kvi_budget *budget;
+    /* These may be read. */
+    kvi_map channels; /* by the node id of their client */
+    size_t bytes;     /* of all calls */
+    /* private */
+    uint64_t seed; /* for the maps, whose keys clients choose */
+    size_t large_bytes;
+    uint64_t sweep_ns;
+    bool stopped;
+};
+
+/** Initializes a server whose first fields are set. seed: a secret. Does not allocate. */
+void kvi_server_init(kvi_server *s, uint64_t seed);
+/** Ends all channels, and tells their clients. The calls that still run are freed as they end. */
+void kvi_server_stop(kvi_server *s);
+void kvi_server_receive(kvi_server *s, const kvi_service_peer *from,
+                        const kvi_wire_channel_call *m);
+/** Probes and ends channels, and lowers service->due_ns to the time of the next tick. */
+void kvi_server_tick(kvi_server *s);
+
+/** Completes a message with the id of the channel and the time, and sends it. */
+void kvi_server_send(kvi_server *s, const kvi_server_channel *channel, kvi_wire_channel_answer *a);
+
+/** Returns what a handle of a channel names, or NULL. */
+kvi_server_handle *kvi_server_find_handle(const kvi_server *s, const kvi_server_channel *channel,
+                                          uint64_t id);
+/** Makes the id of a call, which has its channel, a handle. KV_ENOMEM. */
+int kvi_served_add_handle(kvi_served *call, kvi_server_handle *handle) KVI_NODISCARD;
+/** Releases a handle, if the channel has it. */
+void kvi_server_release_handle(kvi_server *s, kvi_server_channel *channel, uint64_t id);
+
+/** Notes that the outcome of a call is known, and has it answered. The call may be freed. failed:
+ *  an OPEN then ends its channel. */
+void kvi_served_end(kvi_served *call, bool failed);
+/** Keep a call while the host uses it after its end. */
+void kvi_served_ref(kvi_served *call);
+void kvi_served_unref(kvi_served *call);
+/** Charges the present memory of call->body. */
+void kvi_served_settle(kvi_served *call);
+
+#endif
