@@ -81,12 +81,15 @@ int kvctl_use_seeds(kvctl *ctl, kv_options *options)
 static int await_cluster(kv *db)
 {
     int err = kv_wait_cluster(db, NULL), code = kvctl_check(err, "reach the cluster");
+    bool is_invalid =
+        err == KV_EUNAVAILABLE && strstr(kv_error_detail(), "\": it is not one address ");
 
     if (err == KV_EUNAVAILABLE && strstr(kv_error_detail(), ": the handshake failed with \""))
         return KVCTL_DENIED;
-    if (err == KV_EUNAVAILABLE && strstr(kv_error_detail(), "\": it is not one address "))
-        return KVCTL_USAGE;
-    return code;
+    if (is_invalid || (err == KV_EUNAVAILABLE && strstr(kv_error_detail(), "connection refused")))
+        kvctl_note("if the cluster has a custom transport, one of its nodes must set "
+                   "kv_options.client_listen, and that address is the seed");
+    return is_invalid ? KVCTL_USAGE : code;
 }
 
 static int use_client_options(kvctl *ctl, kv_options *options)
