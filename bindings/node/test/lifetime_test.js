@@ -36,3 +36,9 @@ for (const program of ["exitsWhileAwaitingCluster", "terminatesWorkerAwaitingClu
             { status: 0, stdout: "", stderr: "" });
     });
 }
+
+test("exitsWithClient, of a serializable cluster", async (t) => {
+    const store = [newLocation(), ...await freeAddresses(1)];
+    const program = [path.join(__dirname, "programs.js"), "exitsWithClient", ...store];
+    t.same(await run(process.execPath, program), { status: 0, stdout: "", stderr: "" });
+});

@@ -21,13 +21,13 @@ function open(options) {
 }
 
 /** Leaves objects open, and requests of each kind pending and waiting. Returns their promises. */
-async function load(db) {
+async function load(db, hasSnapshots = !listen) {
     await db.put("acknowledged", "yes");
     await db.iterator().next();
     db.keys();
     db.batch().put("never", "written");
-    const snapshot = listen ? undefined : db.snapshot();
-    const transaction = listen ? undefined : db.transaction();
+    const snapshot = hasSnapshots ? db.snapshot() : undefined;
+    const transaction = hasSnapshots ? db.transaction() : undefined;
     transaction?.put("never", "committed");
     await transaction?.keys().next();
     await db.watch({ key: "acknowledged" }).next();
@@ -126,6 +126,16 @@ const programs = {
                 await request;
             }
         }
+    },
+    // The client has requests that only its node, in the same process, can answer.
+    async exitsWithClient() {
+        const { KvLevel } = require("..");
+        const policy = { serializable: true };
+        await open({ policy: { ...policy, n: 1 } }).open();
+        const client = new KvLevel(null,
+            { policy, cluster: { seeds: [listen], key, timeout: 30000 } });
+        await (await load(client, true))[0];
+        process.exit(0);
     },
     // The timeout is longer than the test waits, and there are more opens than libuv has threads.
     async exitsWhileAwaitingCluster() {

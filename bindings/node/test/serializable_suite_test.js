@@ -1,12 +1,12 @@
-// The test suite of abstract-level on a serializable cluster of three: through nodes, and through
-// clients.
+// The test suite of abstract-level on serializable clusters: through a node of three, and through
+// the clients of a single node.
 "use strict";
 
 const suite = require("abstract-level/test");
 const { randomBytes } = require("node:crypto");
 const test = require("tape");
 const { KvLevel } = require("..");
-const { MEMORY, freeAddresses, lacking, newLocation, startCluster } = require("./support");
+const { MEMORY, freeAddresses, lacking, newLocation } = require("./support");
 
 const CLUSTERS_MAX = 40; // at one time
 const addresses = [];
@@ -90,8 +90,15 @@ test("a serializable cluster passes the whole suite", async (t) => {
 });
 
 test("a client of a serializable cluster passes the whole suite", async (t) => {
-    const { access, close } = await startCluster({ policy: { serializable: true } });
+    const [listen] = await freeAddresses(1);
+    const access = { seeds: [listen], key: randomBytes(32), timeout: 60000 };
+    const node = new KvLevel(newLocation(), { memory: MEMORY, sync: false,
+        policy: { serializable: true, n: 1 }, cluster: { ...access, listen, create: true } });
+    await node.open();
     t.same(lacking(new Client(access)), [], "nothing is declared unsupported");
     suite({ test: endingDatabases(t), factory: (options) => new Client(access, options) });
-    t.test("all close", () => Promise.all([...databases].map((db) => db.end())).then(close));
+    t.test("all close", async () => {
+        await Promise.all([...databases].map((db) => db.end()));
+        await node.close();
+    });
 });

@@ -75,7 +75,6 @@ async function startCluster(options) {
     let tags = 0;
     return {
         nodes,
-        access,
         kvctl,
         healthy: () => waitForThreeNodes(kvctl),
         client: (more) => new KvLevel(null, {
