@@ -79,8 +79,8 @@ const kvctl_command kvctl_add_command = {
     .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
     .options = OPTIONS,
     .help = "Adds NUMBER, or 1, to the decimal number that KEY holds, and prints the sum. A key\n"
-            "without a value counts as 0. Put -- before a negative number. A cluster needs a\n"
-            "strong keyspace. After exit code 7, the number may have been added or not.\n",
+            "without a value counts as 0. Put -- before a negative number. A sharded cluster\n"
+            "needs a strong keyspace. After exit code 7, the number may have been added or not.\n",
     .examples = "kvctl add -d data visits\n"
                 "kvctl add -d data -- stock -5\n"
                 "[ $(kvctl add -k limits --ttl 1m ann) -le 100 ] || echo 'too many requests'\n",

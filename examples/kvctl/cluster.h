@@ -76,6 +76,10 @@ typedef struct kvctl_policies {
 /** Fills the list, which starts as {0}. db is the store. The caller frees the list, also after a
  *  failure. */
 int kvctl_list_policies(kv *db, kvctl_policies *all);
+
+/** Lists only the keyspaces that a plan can change, which needs no majority. The named keyspaces of
+ *  a serializable cluster are a part of its data, so they are left out. */
+int kvctl_list_ring_policies(kv *db, kvctl_policies *all);
 void kvctl_free_policies(kvctl_policies *all);
 
 /** Returns NULL if no keyspace has this name. */

@@ -3,8 +3,8 @@
  *
  * 1. The keys of a prefix are counted first, and deleted only with consent.
  * 2. An empty prefix is refused, because it is often a variable that a script has not set.
- * 3. A cluster has a range delete only within a hash tag. For another prefix the keys are listed
- *    again, and deleted in groups that share syncs and round trips.
+ * 3. A sharded cluster has a range delete only within a hash tag. For another prefix the keys are
+ *    listed again, and deleted in groups that share syncs and round trips.
  */
 #include "cluster.h"
 #include "request.h"
@@ -211,8 +211,8 @@ const kvctl_command kvctl_delete_command = {
     .options = OPTIONS,
     .help = "Deletes KEY and its value. It is no error if the key has none.\n"
             "\nWith --prefix or --all, prints the number of keys, and asks. Without --yes and a\n"
-            "terminal, nothing is deleted, and the exit code is 1. A cluster deletes key by key,\n"
-            "so keys that are written meanwhile may be deleted or stay.\n",
+            "terminal, nothing is deleted, and the exit code is 1. A sharded cluster deletes key\n"
+            "by key, so keys that are written meanwhile may be deleted or stay.\n",
     .examples = "kvctl delete -d data hello\n"
                 "kvctl delete -d data --prefix session: --dry-run\n"
                 "kvctl delete -d data --prefix session: --yes\n",

@@ -246,7 +246,7 @@ const kvctl_command kvctl_load_command = {
     .help = "Reads a dump from FILE, or from the standard input. --dir must not have a store yet,\n"
             "and has none after a failure. In a cluster, the keys of the dump replace those of\n"
             "the same name, and all others stay. A keyspace that exists keeps its policy. For\n"
-            "counters, create the keyspace with --strong before the load.\n"
+            "counters in a sharded cluster, create the keyspace with --strong before the load.\n"
             "\n"
             "With --if-absent, existing keys keep their values, and --dir may have a store. Each\n"
             "key with another value in the dump is printed with its keyspace. Keys that were\n"

@@ -180,7 +180,6 @@ static void report(const kvctl *ctl, const struct import_run *m)
 static int import(kvctl *ctl, struct import_run *m)
 {
     int code = read_all(m, kvctl_value(ctl, "store-key-file") || tool_key_variable());
-    size_t members = 0;
 
     if (code == KVCTL_OK && m->dry_run)
         return import_count_all(&m->puts, &m->spool);
@@ -188,7 +187,7 @@ static int import(kvctl *ctl, struct import_run *m)
         code = kvctl_open(ctl, KVCTL_CREATE, &m->puts.db);
     if (code != KVCTL_OK)
         return kvctl_fail(code, "nothing was imported");
-    m->puts.is_ordered = kv_members(ctl->store, NULL, &members) == KV_ENOTSUP;
+    m->puts.is_ordered = !kvctl_is_sharded(ctl->store);
     code = import_put_all(&m->puts, &m->spool);
     return code == KVCTL_OK ? kvctl_close(ctl) : code;
 }

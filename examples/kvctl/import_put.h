@@ -13,7 +13,7 @@ struct import_puts {
     /* Set by the caller. */
     kv *db;
     kv_op op;                          /* its ttl_ms is for records without an expiry */
-    bool is_ordered;                   /* db is not placed, so a batch may have any keys */
+    bool is_ordered;                   /* db is not sharded, so a batch may have any keys */
     bool overwrite;                    /* replace siblings */
     uint64_t total;                    /* records in the spool */
     const volatile sig_atomic_t *stop; /* not 0: end after the current group */

@@ -14,8 +14,6 @@ static int list(kvctl *ctl)
     int code = kvctl_open(ctl, KVCTL_READ, &db);
 
     if (code == KVCTL_OK)
-        code = kvctl_check_sees_spaces(ctl);
-    if (code == KVCTL_OK)
         code = kvctl_list_policies(ctl->store, &all);
     for (size_t i = 1; i < all.count; i++)
         kvctl_print_space(ctl, &all.at[i], KVCTL_AS_NUMBERS);
@@ -122,7 +120,7 @@ const kvctl_command kvctl_keyspaces_command = {
     .options = OPTIONS,
     .help = "Lists the named keyspaces with their policies, creates one, or drops one with all\n"
             "its keys. In a cluster, a keyspace that is created without --replicas gets as many\n"
-            "as the default keyspace. kvctl policy changes a policy later.\n",
+            "as the default keyspace. In a sharded one, kvctl policy changes a policy later.\n",
     .examples = "kvctl keyspaces -d data\n"
                 "kvctl keyspaces -d data create sessions --ttl 12h\n"
                 "kvctl keyspaces -d data drop sessions --yes\n",

@@ -198,7 +198,7 @@ typedef enum kvctl_access {
     KVCTL_READ,           /* a directory is opened with KV_READ_ONLY, or KV_FROZEN if in use */
     KVCTL_READ_FILES,     /* like KVCTL_READ, without the note that a node is only one replica */
     KVCTL_WRITE,          /* the store and the keyspace must exist */
-    KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but in a cluster the keyspace must exist */
+    KVCTL_CREATE_ORDERED, /* like KVCTL_CREATE, but a sharded cluster must have the keyspace */
     KVCTL_CREATE /* creates the store in a directory, and the keyspace, if they are missing */
 } kvctl_access;
 
@@ -242,8 +242,8 @@ int kvctl_use_credentials(kvctl *ctl, kv_options *options);
 bool kvctl_is_placed(kv *db);
 bool kvctl_is_serializable(kv *db);
 
-/** Fails for a client of a serializable cluster, whose list of keyspaces would be empty. */
-int kvctl_check_sees_spaces(const kvctl *ctl);
+/** Returns false if the store has all calls of a standalone one, as a serializable cluster does. */
+bool kvctl_is_sharded(kv *db);
 
 /** Refuses a name that no keyspace can have, so that no store is created for it. */
 int kvctl_check_space_name(const kvctl *ctl, const char *name);

@@ -1,5 +1,5 @@
 /*
- * kvctl lock: runs a command while it holds a lock in a strong keyspace.
+ * kvctl lock: runs a command while it holds a lock in a cluster.
  *
  * 1. The lock is a key that expires. Its value names the holder, and no two runs have the same. So
  *    after an uncertain write, the value in the next conflict tells whether this run has the lock.
@@ -334,10 +334,10 @@ const kvctl_command kvctl_lock_command = {
     .shared = KVCTL_CLUSTER | KVCTL_KEYSPACE,
     .options = OPTIONS,
     .help =
-        "Waits for the lock NAME, a key in a strong keyspace, and runs COMMAND. Renews the lock\n"
-        "until the command's process group has ended, and releases it. A process that leaves\n"
-        "the group, such as a daemon, is not covered. Signals are passed on. The exit code is\n"
-        "that of the command.\n"
+        "Waits for the lock NAME, and runs COMMAND. The lock is a key, which in a sharded cluster\n"
+        "needs a strong keyspace. Renews the lock until the command's process group has ended,\n"
+        "and releases it. A process that leaves the group, such as a daemon, is not covered.\n"
+        "Signals are passed on. The exit code is that of the command.\n"
         "\nIf the lock is lost, or is about to expire, the command gets SIGTERM and then\n"
         "SIGKILL, and the exit code is 9. A paused machine can still act too late. So each\n"
         "holder gets a greater fencing token in KVCTL_LOCK_TOKEN, for the resource. The key\n"

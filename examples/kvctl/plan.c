@@ -196,7 +196,7 @@ static int await_end(kvctl_draft *d)
     if (code == KVCTL_OK)
         code = kvctl_list_members(d->db, &d->members);
     if (code == KVCTL_OK)
-        code = kvctl_list_policies(d->db, &now);
+        code = kvctl_list_ring_policies(d->db, &now);
     if (code == KVCTL_OK && !is_in_effect(d, &now))
         code = kvctl_fail(KVCTL_FAILED, "the plan was aborted; see kvctl status");
     if (code == KVCTL_OK)
@@ -241,7 +241,7 @@ int kvctl_change_ring(kvctl *ctl, int (*fill)(kvctl *ctl, kvctl_draft *d))
     if (code == KVCTL_OK)
         code = kvctl_list_members(d.db, &d.members);
     if (code == KVCTL_OK)
-        code = kvctl_list_policies(d.db, &d.policies);
+        code = kvctl_list_ring_policies(d.db, &d.policies);
     if (code == KVCTL_OK)
         code = fill(ctl, &d);
     if (code == KVCTL_OK)

@@ -6,11 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-int kvctl_list_policies(kv *db, kvctl_policies *all)
+static int list(kv *db, bool with_named, kvctl_policies *all)
 {
     kv_policy first = KV_POLICY_INIT;
     size_t count = 0;
-    int code = kvctl_list_spaces(db, &all->named, &count);
+    int code = with_named ? kvctl_list_spaces(db, &all->named, &count) : KVCTL_OK;
 
     if (code == KVCTL_OK)
         code = kvctl_check(kv_space_policy(db, &first), "read the policy");
@@ -31,6 +31,16 @@ int kvctl_list_policies(kv *db, kvctl_policies *all)
         all->at[all->count++] = (kvctl_space){s->name, p};
     }
     return KVCTL_OK;
+}
+
+int kvctl_list_policies(kv *db, kvctl_policies *all)
+{
+    return list(db, true, all);
+}
+
+int kvctl_list_ring_policies(kv *db, kvctl_policies *all)
+{
+    return list(db, !kvctl_is_serializable(db), all);
 }
 
 void kvctl_free_policies(kvctl_policies *all)
@@ -148,7 +158,10 @@ void kvctl_print_space(const kvctl *ctl, const kvctl_space *s, kvctl_quorums for
 
 static void warn_of_policy(const char *title, const kv_policy *old, const kv_policy *p)
 {
-    if (p->n < old->n)
+    if (p->n < old->n && p->mode == KV_SERIALIZABLE)
+        kvctl_note("warning: %d instead of %d members will vote on each write%s", p->n, old->n,
+                   p->n == 1 ? "; one lost disk can then lose writes" : "");
+    else if (p->n < old->n)
         kvctl_note("warning: keyspace %s keeps %d of its %d replicas, and the others are deleted%s",
                    title, p->n, old->n, p->n == 1 ? "; one lost disk then loses keys" : "");
     if (replicas(p, p->r) + replicas(p, p->w) <= p->n)

@@ -42,7 +42,9 @@ static int show(kvctl *ctl)
     kvctl_policies all = {0};
     int code = kvctl_open_store(ctl, KVCTL_READ_FILES);
 
-    if (code == KVCTL_OK)
+    if (code == KVCTL_OK && ctl->argument_count == 0 && !kvctl_value(ctl, "all"))
+        code = kvctl_list_ring_policies(ctl->store, &all);
+    else if (code == KVCTL_OK)
         code = kvctl_list_policies(ctl->store, &all);
     if (code == KVCTL_OK)
         code = check_names(ctl, &all);
@@ -113,6 +115,18 @@ static int check_same_replicas(const kvctl_draft *d)
         "policy once for each number, and name its keyspaces ('' is the default one)");
 }
 
+static int check_serializable(const kvctl *ctl, const kv_policy *given)
+{
+    if (given->ttl_ms)
+        return kvctl_fail(KVCTL_FAILED, "cannot change a policy: in a serializable cluster, a "
+                                        "keyspace keeps the --ttl with which it was created");
+    for (int i = 0; i < ctl->argument_count; i++)
+        if (*ctl->arguments[i])
+            return kvctl_fail(KVCTL_FAILED, "cannot change a policy: the keyspaces of a "
+                                            "serializable cluster share their replicas; use --all");
+    return KVCTL_OK;
+}
+
 static int fill(kvctl *ctl, kvctl_draft *d)
 {
     kv_policy given = KV_POLICY_INIT;
@@ -123,6 +137,8 @@ static int fill(kvctl *ctl, kvctl_draft *d)
             KVCTL_FAILED,
             "cannot change a policy: %s is one of %zu nodes; start them, and use --seeds",
             kvctl_value(ctl, "dir"), d->members.count);
+    if (code == KVCTL_OK && kvctl_is_serializable(d->db))
+        code = check_serializable(ctl, &given);
     if (code == KVCTL_OK)
         code = check_names(ctl, &d->policies);
     for (size_t i = 0; code == KVCTL_OK && i < d->policies.count; i++)
@@ -175,7 +191,8 @@ const kvctl_command kvctl_policy_command = {
     .help = "Shows the policy of each KEYSPACE, or changes the parts of it that the options name.\n"
             "No name, or an empty one, stands for the default keyspace. Change keyspaces that\n"
             "share batches in one command. With --dir, a change needs the only node of a cluster,\n"
-            "which must not run. The policies of a standalone store are fixed.\n"
+            "which must not run. The policies of a standalone store are fixed. In a\n"
+            "serializable cluster only --replicas can change, for all keyspaces together.\n"
             "\nThe command shows its plan, asks, and waits until the data has moved. The cluster\n"
             "serves meanwhile. The plan goes on if kvctl is interrupted; see kvctl abort.\n"
             "Nodes and programs still start with their old options.\n",

@@ -51,7 +51,7 @@ static int put(kv *db, kv_slice key, kv_slice value, kv_op *op)
 }
 
 /** Creates nothing for a put that would then be refused. A new keyspace has no value, and in a
- *  cluster it is not strong, so it takes no conditions. */
+ *  sharded cluster it is not strong, so it takes no conditions. */
 static kvctl_access access_for(const kv_op *op)
 {
     return op->condition == KV_IF_PRESENT || op->context.len > 0 ? KVCTL_WRITE
@@ -110,8 +110,8 @@ const kvctl_command kvctl_put_command = {
     .options = OPTIONS,
     .help = "Sets the value of KEY to VALUE, or to the bytes of the standard input. Creates the\n"
             "store in a directory, and the keyspace, if they are missing. The exit code is 6 if a\n"
-            "condition does not hold. In a cluster, conditions need a strong keyspace that\n"
-            "exists. --if-present creates nothing.\n",
+            "condition does not hold. In a sharded cluster, conditions need a strong keyspace\n"
+            "that exists. --if-present creates nothing.\n",
     .examples = "kvctl put -d data hello world\n"
                 "kvctl put -d data -k photos cat <cat.jpg\n"
                 "kvctl put -d data --if-absent --ttl 30s lock mine\n"

@@ -103,8 +103,8 @@ const kvctl_command kvctl_scan_command = {
     .shared = KVCTL_TARGET | KVCTL_KEYSPACE,
     .options = OPTIONS,
     .help = "Prints a line for each key: the key, a tab, and the value. Bytes that are not\n"
-            "printable are escaped. A cluster orders keys only within a hash tag, so it takes\n"
-            "--from, --to and --reverse only with a prefix that has a whole hash tag.\n",
+            "printable are escaped. A sharded cluster orders keys only within a hash tag, so it\n"
+            "takes --from, --to and --reverse only with a prefix that has a whole hash tag.\n",
     .examples = "kvctl scan -d data --prefix user: --limit 10\n"
                 "kvctl scan -d data --count\n"
                 "kvctl scan -d data --json | jq -r .value\n",

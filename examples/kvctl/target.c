@@ -164,12 +164,9 @@ bool kvctl_is_serializable(kv *db)
     return kv_space_policy(db, &policy) == KV_OK && policy.mode == KV_SERIALIZABLE;
 }
 
-int kvctl_check_sees_spaces(const kvctl *ctl)
+bool kvctl_is_sharded(kv *db)
 {
-    if (kvctl_value(ctl->shell ? ctl->shell : ctl, "dir") || !kvctl_is_serializable(ctl->store))
-        return KVCTL_OK;
-    return kvctl_fail(KVCTL_FAILED, "only the nodes of a serializable cluster have its named "
-                                    "keyspaces; --dir reads those of one node");
+    return kvctl_is_placed(db) && !kvctl_is_serializable(db);
 }
 
 int kvctl_check_space_name(const kvctl *ctl, const char *name)
@@ -289,12 +286,9 @@ int kvctl_open_store(kvctl *ctl, kvctl_access access)
     ctl->read_only = dir && reads;
     if (code != KVCTL_OK || !dir || access != KVCTL_READ || !kvctl_is_placed(ctl->store))
         return code;
-    if (kvctl_is_serializable(ctl->store))
-        kvctl_note("%s is one node of a cluster: it may lack the latest writes", dir);
-    else
-        kvctl_note("%s is one node of a cluster: keys may be missing or out of date here; --seeds "
-                   "reads the cluster",
-                   dir);
+    kvctl_note("%s is one node of a cluster: %s; --seeds reads the cluster", dir,
+               kvctl_is_serializable(ctl->store) ? "it may lack the latest writes"
+                                                 : "keys may be missing or out of date here");
     return code;
 }
 
@@ -311,10 +305,8 @@ int kvctl_open(kvctl *ctl, kvctl_access access, kv **db)
     if (code == KVCTL_OK)
         code = kvctl_open_store(owner, access);
     ctl->store = owner->store;
-    if (code == KVCTL_OK && name)
-        code = kvctl_check_sees_spaces(ctl);
     if (code == KVCTL_OK && name && access != KVCTL_CREATE &&
-        (access != KVCTL_CREATE_ORDERED || kvctl_is_placed(ctl->store)))
+        (access != KVCTL_CREATE_ORDERED || kvctl_is_sharded(ctl->store)))
         code = require_space(ctl->store, name);
     if (code == KVCTL_OK && name)
         code = kvctl_check(kv_space(ctl->store, name, NULL, &ctl->space), "open the keyspace");

@@ -61,7 +61,7 @@ const kvctl_command kvctl_touch_command = {
     .help =
         "Gives the value of KEY a new time to live, or none. It creates nothing: the exit code\n"
         "is 1 if the key has no value. It is 6 if the key was written since get --context. A\n"
-        "cluster needs a strong keyspace.\n",
+        "sharded cluster needs a strong keyspace.\n",
     .examples = "kvctl touch -d data --ttl 30m session:ann || echo 'log in again'\n"
                 "kvctl touch -d data --no-ttl session:ann\n",
     .run = run,
