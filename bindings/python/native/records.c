@@ -74,7 +74,7 @@ RECORD(member, U(node), U(partitions), U(weight), U(state), FIELD(TEXT, zone),
 #undef STRUCT
 #define STRUCT kv_replica
 RECORD(replica, U(node), FIELD(TEXT, address), U(role), U(state), FIELD(SIGNED, answer),
-       U(values), U(version), U(bytes), FIELD(SIGNED, written_ms), U(hints));
+       U(values), U(version), U(bytes), FIELD(SIGNED, written_ms), U(hints), U(expired));
 #undef STRUCT
 #define STRUCT kv_repair_report
 RECORD(repair, U(nodes), U(nodes_compared), U(keys_compared), U(keys_different), U(keys_received),

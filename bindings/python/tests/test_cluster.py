@@ -65,8 +65,15 @@ class ClusterTest(Case):
             async def add(transaction):
                 return await transaction.add(b"count", 1)
 
+            async def watched():
+                async with store.watch(b"key") as watch:
+                    return (await anext(watch)).value
+
+            store.watch(b"key").close()
             return await asyncio.gather(
-                store.get(b"key"), store.get_many([b"key"]), listed(), store.transact(add))
+                store.get(b"key"), store.get_many([b"key"]), listed(), store.transact(add),
+                watched(),
+            )
 
         async def main():
             first = replace(shared, listen=one, create_cluster=True)
@@ -80,7 +87,7 @@ class ClusterTest(Case):
                     return await reads
 
         found = asyncio.run(main())
-        self.assertEqual(found, [b"value", [b"value"], [(b"key", b"value")], 1])
+        self.assertEqual(found, [b"value", [b"value"], [(b"key", b"value")], 1, b"value"])
 
     def test_a_policy_has_one_mode(self):
         both = Options(policy=Policy(strong=True, serializable=True))
@@ -104,6 +111,10 @@ class ClusterTest(Case):
             two[b"{t}b"] = b"3"
         self.assertEqual(caught.exception.result, two.read(b"{t}b"))
         self.assertEqual([(r.values, r.fallback) for r in one.explain(b"{t}b")], [(2, False)] * 2)
+        one.put(b"brief", b"v", ttl=0.001, w=libkv.ALL)
+        while b"brief" in one:
+            pass
+        self.assertEqual([one.explain(k)[0].expired for k in (b"{t}b", b"brief")], [False, True])
         self.assertRaises(libkv.NotSupportedError, one.transaction)
         self.assertRaises(libkv.NotSupportedError, self.open().cluster.members)
 

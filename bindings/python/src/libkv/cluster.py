@@ -112,11 +112,14 @@ class Replica:
     bytes: int
     written_ms: int
     hints: int
+    expired: bool = False  # `values` is 0 because the key has expired
 
 
-def replica_of(*, role: int, state: int, **rest: Any) -> Replica:
+def replica_of(*, role: int, state: int, expired: int, **rest: Any) -> Replica:
     """Returns the replica of a kv_replica."""
-    return Replica(fallback=role == _FALLBACK, state=MemberState(state), **rest)
+    return Replica(
+        fallback=role == _FALLBACK, state=MemberState(state), expired=bool(expired), **rest
+    )
 
 
 @dataclass(frozen=True, kw_only=True)
