@@ -35,6 +35,12 @@ def free_addresses(count):
         return [f"127.0.0.1:{one.getsockname()[1]}" for one in sockets]
 
 
+def child_environment(**more):
+    """Lets a child import what this process can, in any directory."""
+    paths = os.pathsep.join(os.path.abspath(path) for path in sys.path)
+    return {**os.environ, "PYTHONPATH": paths, **more}
+
+
 class Case(unittest.TestCase):
     """A test with a directory, `top`. A hang ends the process, and prints where it is."""
 
@@ -68,14 +74,18 @@ class Case(unittest.TestCase):
             for i, own in enumerate(each)
         ]
 
+    def serializable_node(self):
+        """Opens the only node of a serializable cluster. Returns the options of its clients."""
+        self.cluster({}, policy=Policy(n=1, serializable=True))
+        return Options(client=True, seeds=self.addresses, cluster_key=b"k" * 32, timeout=60)
+
     def program(self, text, status=0, head=HEAD):
         """Runs a program in `top`, and returns its output. It must print no error."""
         (self.top / "program.py").write_text(head + textwrap.dedent(text))
-        paths = os.pathsep.join(os.path.abspath(path) for path in sys.path)
         ran = subprocess.run(
             [sys.executable, "-X", "dev", "-W", "ignore::DeprecationWarning", "program.py"],
             cwd=self.top,
-            env={**os.environ, "PYTHONPATH": paths},
+            env=child_environment(),
             capture_output=True,
             text=True,
             timeout=LIMIT_S / 2,

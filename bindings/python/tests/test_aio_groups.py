@@ -28,10 +28,13 @@ async def increment(key: bytes, transaction: libkv.aio.Transaction) -> int:
 
 
 class AioGroupsTest(Case, unittest.IsolatedAsyncioTestCase):
+    async def open_store(self) -> libkv.aio.Store:
+        options = libkv.Options(memory=4 << 20, durability=libkv.Durability.OS)
+        return await libkv.aio.open(self.top / "store", options)
+
     async def asyncSetUp(self) -> None:
         asyncio.get_running_loop().set_debug(False)
-        options = libkv.Options(memory=4 << 20, durability=libkv.Durability.OS)
-        self.store = await libkv.aio.open(self.top / "store", options)
+        self.store = await self.open_store()
         self.node = await libkv.aio.open(None, libkv.Options(placed=True))
         self.other = await self.store.space("other")
         self.addAsyncCleanup(self.store.close)
@@ -176,6 +179,7 @@ class AioGroupsTest(Case, unittest.IsolatedAsyncioTestCase):
         for outcome in await asyncio.gather(*tasks, return_exceptions=True):
             if isinstance(outcome, Exception):
                 self.assertRegex(str(outcome), "clos")
-        with libkv.Store(self.top / "store") as store:
-            a, b = ([key[1:] for key in store.keys(prefix=p)] for p in (b"a", b"b"))
+        async with await self.open_store() as store:
+            keys = [key for key, _ in await listed(store)]
+            a, b = ([key[1:] for key in keys if key.startswith(p)] for p in (b"a", b"b"))
             self.assertEqual(a, b)

@@ -428,7 +428,7 @@ class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
             with self.subTest(directory=name):
                 await self.compare_with_maps(await self.open_aio(name), False, None, 6)
 
-    async def test_a_serializable_node_answers_a_single_writer_as_a_map(self) -> None:
+    async def test_a_serializable_cluster_answers_a_single_writer_as_a_map(self) -> None:
         addresses = free_addresses(3)
         policy = Policy(serializable=True)
         shared = {"seeds": addresses[:1], "cluster_key": b"k" * 32, "policy": policy, "timeout": 60}
@@ -436,7 +436,10 @@ class AioModelTest(Case, unittest.IsolatedAsyncioTestCase):
             await self.open_aio(str(i), listen=address, create_cluster=i == 0, **shared)
             for i, address in enumerate(addresses)
         ]
-        await self.compare_with_maps(nodes[1], False, None, 4)
+        client = await self.open_aio(None, client=True, **shared)
+        for role, store in ("node", nodes[1]), ("client", client):
+            with self.subTest(role=role):
+                await self.compare_with_maps(store, False, None, 4)
 
     async def test_a_cluster_answers_a_single_writer_as_a_map(self) -> None:
         addresses = free_addresses(3)

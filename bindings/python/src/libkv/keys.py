@@ -209,7 +209,7 @@ class Reader:
         timeout: float | None = None,
         primaries_only: bool = False,
     ) -> list[Result]:
-        """Reads up to 65,536 keys at once. Without a cluster, all come from one state."""
+        """Reads up to 65,536 keys at once. All come from one state, unless they are sharded."""
         wanted = tuple(map(to_bytes, keys))
         results = self._handle.read_many(wanted, self._view, timeout, primaries_only, r)
         return [merged(self._merge, key, result) for key, result in zip(wanted, results)]
@@ -237,10 +237,10 @@ class Reader:
     ) -> Generator[tuple[bytes, bytes], None, None]:
         """Yields the keys of a range, and their values.
 
-        Without a cluster, writes after the first step are not seen. But a transaction sees its own:
-        make a list first if the loop adds keys. In a cluster, keys are in order only within a hash
-        tag, and start, stop and reverse are limited: see "Clusters" in kv.h. A key with siblings
-        comes once for each of them, unless Options.merge makes them one.
+        Writes after the first step are not seen. But a transaction sees its own: make a list first
+        if the loop adds keys. A sharded cluster may show later writes. Its keys are in order only
+        within a hash tag, and start, stop and reverse are limited: see "Clusters" in kv.h. A key
+        with siblings comes once for each of them, unless Options.merge makes them one.
         """
         pairs = self._iterate(bounds_of(prefix, start, stop), reverse)
         try:
@@ -412,7 +412,7 @@ class Writer(Reader):
     ) -> Result:
         """Deletes the keys of a range, as kv_delete_range(). No bounds: all keys.
 
-        In a cluster, prefix needs a whole hash tag, and the keys are deleted one by one.
+        In a sharded cluster, prefix needs a whole hash tag, and the keys are deleted one by one.
         """
         bounds = bounds_of(prefix, start, stop)
         return self._handle.delete_range(bounds, self._view, timeout, primaries_only, w, durability)

@@ -233,7 +233,8 @@ class Store(Keyspace):
         """Makes all acknowledged writes survive a power loss. A store without a log is flushed.
 
         It does nothing in a store that is read-only or in memory. A client of a cluster raises
-        NotSupportedError, as for flush(), compact(), checkpoint(), verify() and size().
+        NotSupportedError, as for flush(), compact(), checkpoint() and verify(), and for size() if
+        the cluster is sharded.
         """
         self._handle.sync()
 
