@@ -34,6 +34,7 @@ package_options  = $(if $(PACKAGE.$2),$(shell pkg-config $1 $(PACKAGE.$2)))
 $(RECIPE_DIR)/%.o: private FLAGS.examples += $(patsubst -I%,-isystem %,$(call package_options,--cflags,$(basename $(@F))))
 $(RECIPE_DIR)/enet: $(RECIPE_DIR)/enet_transport.o
 $(RECIPE_DIR)/frames $(RECIPE_DIR)/frames-on-cluster: $(RECIPE_DIR)/game.o $(RECIPE_DIR)/game_store.o
+$(RECIPE_DIR)/prefork: $(RECIPE_DIR)/transact.o
 $(RECIPE_DIR)/trading: $(RECIPE_DIR)/trade.o
 $(foreach name,leases market matchmaking,$(RECIPE_DIR)/$(name) $(RECIPE_DIR)/$(name)-on-cluster): $(RECIPE_DIR)/transact.o
 $(RECIPE_DIR)/two_machines $(RECIPE_DIR)/two_sites: $(RECIPE_DIR)/rehearsal.o
