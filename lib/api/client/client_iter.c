@@ -134,6 +134,21 @@ static void client_iter_close(kvi_api_placed_iter *w)
     kvi_mem_free(it->space.store->env.mem, it);
 }
 
+/** Takes the result of the placed layout for a range. Only the mode can tell whether a range that
+ *  it refuses is valid, so this then waits for that, and updates *mode. */
+static int judge_range(kvi_api_store *s, int placed_err, enum kvi_api_client_mode *mode)
+{
+    char detail[KVI_ERROR_DETAIL_MAX];
+    int err;
+
+    if (placed_err != KV_EINVAL || *mode != KVI_API_MODE_UNKNOWN)
+        return placed_err;
+    (void)snprintf(detail, sizeof detail, "%s", kvi_error_detail());
+    err = kvi_api_learn_mode(s, NULL);
+    *mode = s->client_state.mode;
+    return err || *mode == KVI_API_MODE_SERIAL ? err : kvi_error_set(placed_err, "%s", detail);
+}
+
 static int client_iter_open(const kv *db, const kv_range *range, kvi_api_placed_iter **out)
 {
     enum kvi_api_client_mode mode = db->store->client_state.mode;
@@ -145,6 +160,7 @@ static int client_iter_open(const kv *db, const kv_range *range, kvi_api_placed_
     it->space = *db;
     if (mode != KVI_API_MODE_SERIAL)
         err = kvi_api_placed_iterators.open(db, range, &it->placed);
+    err = judge_range(db->store, err, &mode);
     if (!err && mode != KVI_API_MODE_PLAIN)
         err = walk_range(it, range);
     if (err)
@@ -174,6 +190,7 @@ static int client_iter_renew(kvi_api_placed_iter *w, const kv_range *range)
         mode == KVI_API_MODE_SERIAL ? KV_OK : kvi_api_placed_iterators.renew(it->placed, range);
 
     it->refused = KV_OK;
+    err = judge_range(it->space.store, err, &mode);
     if (err || mode == KVI_API_MODE_PLAIN)
         return err;
     return range ? walk_range(it, range) : renew_member_walk(it);
