@@ -71,7 +71,7 @@ public:
         return found;
     }
 
-    /** Returns what get() would for each key. An ordered store reads all from one state. */
+    /** Returns what get() would for each key. All are from one state, unless sharded. */
     [[nodiscard]] std::vector<std::optional<std::string>> get_many(
         const key_list &keys, const kv_op &op = default_op) const
     {

@@ -5,6 +5,7 @@
 
 #include <fstream>
 #include <future>
+#include <sstream>
 
 /** Returns a node without a network whose key "k" has two siblings. */
 static libkv::store with_siblings(libkv::merge_function merge)
@@ -22,9 +23,9 @@ static libkv::store with_siblings(libkv::merge_function merge)
 }
 
 /** Opens nodes with the addresses "0", "1" and so on. The network outlives its C++ object. */
-static std::vector<libkv::store> open_cluster(size_t count, uint8_t mode = KV_AP)
+static std::vector<libkv::store> open_cluster(size_t count, uint8_t mode = KV_AP,
+                                              libkv::local_network network = {})
 {
-    libkv::local_network network;
     std::vector<libkv::store> nodes;
 
     for (size_t i = 0; i < count; i++) {
@@ -154,6 +155,46 @@ TEST(a_serializable_cluster_has_the_calls_of_a_standalone_store)
     assert(nodes[2].scan().reversed().owned().next().value().key == "bob");
     nodes[1].erase_range({});
     assert(!nodes[2].contains("ada"));
+}
+
+TEST(a_client_of_a_serializable_cluster_has_them_too)
+{
+    libkv::local_network network;
+    const std::vector<libkv::store> nodes = open_cluster(3, KV_SERIALIZABLE, network);
+    libkv::store_options options;
+
+    options.flags = KV_CLIENT;
+    options.listen = "client";
+    options.transport = network.new_transport();
+    options.seeds = {"0"};
+    options.timeout_ms = 60000;
+    libkv::store db(nullptr, options);
+    libkv::watch changes = db.watch_key("bob");
+    std::promise<std::string> submitted;
+    std::stringstream dump;
+
+    assert(changes.next(60s).value().event == KV_EVENT_CURRENT);
+    db.new_batch().put("ada", "100").use(db.space("s")).put("k", "v").commit();
+    const libkv::snapshot before = db.take_snapshot();
+
+    assert(db.get("ada", request_options().at(before)) == "100");
+    db.transact([](libkv::transaction &txn) {
+        assert(txn.add("ada", -70) == 30 && txn.add("bob", 70) == 70);
+        assert(keys_of(txn.scan()) == "adabob");
+    });
+    assert(changes.next(60s).value().event == KV_EVENT_VALUE);
+    assert(db.get("ada", request_options().at(before)) == "100" && nodes[2].get("ada") == "30");
+    assert(keys_of(db.scan().reversed()) == "bobada" && db.get_many({"x", "bob"}).at(1) == "70");
+    assert(db.try_put("ada", "", request_options().if_absent()).code == KV_ECONFLICT);
+    db.put("ada", "31", request_options().context(db.read("ada").context));
+    assert(db.touch("ada") && !db.touch("x") && db.add("ada", 1) == 32);
+    db.submit_get("ada", [&](int, const libkv::result &r) { submitted.set_value(r.values.at(0)); });
+    assert(submitted.get_future().get() == "32");
+    assert(db.dump(dump).entries == 3);
+    db.erase_range({});
+    db.drop_space("s");
+    assert(keys_of(db.scan()).empty() && db.spaces().empty());
+    assert(db.load(dump).entries == 3 && db.space("s").get("k") == "v");
 }
 
 TEST(calls_run_on_another_node)
