@@ -54,7 +54,7 @@ static bool was_swept(const kvi_cluster *c, const kvi_object *o, const kvi_sibli
 
 /* Returns true if an object without a live value has expired, and false if it was deleted. A delete
  * leaves a tombstone. An expired value stays, vanishes, or leaves a tombstone with a mark. */
-static bool has_expired(const kvi_cluster *c, const kvi_object *o, bool is_register)
+static bool has_ended_by_expiry(const kvi_cluster *c, const kvi_object *o, bool is_register)
 {
     for (uint32_t i = 0; i < o->count; i++) {
         const kvi_sibling *s = &o->siblings[i];
@@ -99,7 +99,7 @@ static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi
         err = digest_register(jobs, &o, &digest);
     if (!err) {
         out->values = kvi_object_values(&o, jobs->cluster->wall_ms);
-        out->expired = out->values == 0 && has_expired(jobs->cluster, &o, is_register);
+        out->expired = out->values == 0 && has_ended_by_expiry(jobs->cluster, &o, is_register);
         out->digest = digest;
         out->bytes = encoded.len;
         out->written_ms = youngest_ms(&o);
