@@ -6,7 +6,7 @@
 
 #include "integration/kvctl/shell.h"
 
-/** Opens the page whose address is in the file `url`, and takes these steps of support/browser.py. */
+/** Opens the page that the file `url` names, and takes these steps of support/browser.py. */
 static inline void browse(const char *steps)
 {
     PRINTS("", "python3 \"$KVT_BROWSER\" $(cat url) <<'END'\n%sEND\n", steps);

@@ -191,8 +191,8 @@ TEST(copy_that_is_behind_shows_its_lag, TAGS(clock))
     PRINTS("", K "k put key value");
     cr_assert_eq(kvt_node_stop(3, SIGTERM), 0);
     PRINTS("",
-           K "head -c 2000000 /dev/zero | k put large && for i in 1 2 3; do k put key $i; done");
-    kvt_node_start(3, "--seeds $A1 --memory 8M");
+           K "head -c 8000000 /dev/zero | k put large && for i in 1 2 3; do k put key $i; done");
+    kvt_node_start(3, "--seeds $A1 --memory 4M");
     kvt_dashboard_start("-s $NODE_SEEDS --timeout 1s");
     browse(HELPERS
            "keep kvctl status --timeout 1s" CLUSTER " | awk '$2 == \"$A3\" { print $(NF - 1) }'\n"
