@@ -1,8 +1,8 @@
 /*
  * What the code of a standalone store calls when it runs on the copy of a KV_SERIALIZABLE member.
  * serial/serial.h has the design. The calls pass through this table, kvi_api_store.serial, so that
- * a build without the cluster needs no replacement for them. A client of such a cluster has a table,
- * too (client/client.h), which lacks `sleep` and `generation`.
+ * a build without the cluster needs no replacement for them. A client of such a cluster has a
+ * table, too (client/client.h), which lacks `sleep` and `generation`.
  *
  * 1. Every read has a snapshot, which the commit log takes in the read's *turn*: after the earlier
  *    calls of this node and all acknowledged writes of the others, and before this node's next

@@ -129,6 +129,10 @@ static int client_await_mode(kvi_api_store *s, const kv_op *op)
 {
     mode_wait w = {.held.go = mode_wait_ended, .timeout_ns = kvi_api_timeout_ns(s, op)};
 
+    if (kvi_api_check_not_in_callback(s) != KV_OK)
+        return kvi_error_set(KV_EUNAVAILABLE,
+                             "the client does not know the mode of its cluster yet: try again "
+                             "later, or pass that mode in kv_options.policy");
     kvi_api_owner_call_run(s, &w.owner, mode_wait_arrived);
     return w.err ? kvi_error_set(w.err, "%s", w.detail) : KV_OK;
 }

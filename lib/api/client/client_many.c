@@ -102,8 +102,8 @@ static int fetch_next_gets(many_gets *g, const kv_op *op)
     g->fetch.take = take_entries_of_many;
     g->answered = false;
     err = kvi_api_fetch_run(&g->fetch);
-    if (err && g->answered && err != KV_ENOENT &&
-        err != KV_ENOMEM) /* it is that of the first key */
+    /* Any other error of a read is that of the first key. */
+    if (err && g->answered && err != KV_ENOENT && err != KV_ENOMEM)
         return end_next_get(g, kvi_slice_of(NULL, 0), NULL, err);
     entries = kvi_field_reader_of(kvi_buf_slice(&g->entries));
     for (bool more = true; !err && more;) {

@@ -123,8 +123,8 @@ static int load_space(load *l, kvi_slice payload)
         return err;
     KVI_ASSERT(l->space);
     l->policy = l->own;
-    if (!kvi_api_hashes_keys(
-            l->db->store)) /* kv_space_policy() would read the records of all keyspaces */
+    /* Without hashing, kv_space_policy() would read the records of all keyspaces. */
+    if (!kvi_api_hashes_keys(l->db->store))
         l->policy.ttl_ms = kvi_api_prefixed(l->space).ttl_ms;
     else if (*l->name)
         err = kv_space_policy(l->space, &l->policy);

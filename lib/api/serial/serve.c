@@ -181,6 +181,7 @@ static int serve_take(kvi_served *call, const kvi_service_peer *from, kvi_slice 
     c->value_max = call->channel->value_max;
     m.body = body;
     set_outcome(c, kvi_api_serve_check(&m, from->role, value_max, &checked));
+    *call->server->service->denied += c->call.err == KV_EACCES;
     if (c->call.err)
         return KV_OK;
     c->call.changes = checked.changes;

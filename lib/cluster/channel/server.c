@@ -6,7 +6,7 @@
 #include "system/base/bytes.h"
 
 #define CALLS_DIVISOR    8u                /* the part of the memory budget for the calls */
-#define CHANNEL_SHARE    ((size_t)8 << 10) /* a member has one channel for these bytes of its budget */
+#define CHANNEL_SHARE    ((size_t)8 << 10) /* of the budget, for each channel */
 #define SMALL_BODY       ((size_t)4 << 10) /* a call with a longer body is large */
 #define CHANNEL_SWEEP_NS KVI_SECOND_NS
 

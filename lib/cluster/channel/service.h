@@ -37,6 +37,7 @@ struct kvi_service {
     kvi_effects *effects;
     kvi_storage *storage;
     kvi_commit_log *log; /* NULL at a client */
+    uint64_t *denied;    /* counts the messages that the role of their sender does not allow */
 };
 
 static inline void kvi_service_due(kvi_service *s, uint64_t at_ns)
