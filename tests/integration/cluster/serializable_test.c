@@ -247,24 +247,55 @@ Test(serializable, a_directory_shows_its_copy_to_a_reader_without_options, FIXTU
     kv_txn_free(op.txn);
 }
 
-Test(serializable, a_client_administers_but_has_no_calls_on_data, FIXTURE)
+static kv *open_client(size_t memory)
 {
     const char *seed = addresses[0];
     kv_options o = KV_OPTIONS_INIT;
-    size_t count = 0;
-    kv *client, *space;
+    kv *client;
 
+    o.memory = memory;
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.seeds = &seed;
     o.seed_count = 1;
     o.timeout_ms = PATIENT_MS;
     OK(kv_open(NULL, &o, &client));
+    return client;
+}
+
+Test(serializable, a_value_must_fit_the_member_and_the_client, FIXTURE)
+{
+    const size_t len = (size_t)8 << 20; /* an eighth of the members' budget */
+    kv *large = open_client((size_t)256 << 20), *small = open_client((size_t)8 << 20);
+    uint8_t *bytes = calloc(4, len);
+    kv_result r = KV_RESULT_INIT;
+
+    cr_assert(bytes);
+    FAILS(kv_put(large, "k", 1, bytes, len + 1, NULL, NULL), KV_ETOOBIG, "kv_options.memory there");
+    FAILS(kv_put(large, "k", 1, bytes, 4 * len, NULL, NULL), KV_ETOOBIG, "kv_options.memory there");
+    OK(kv_put(large, "k", 1, bytes, len, NULL, NULL));
+    OK(kv_get(large, "k", 1, NULL, &r));
+    cr_assert_eq(r.values[0].len, len);
+    FAILS(kv_get(small, "k", 1, NULL, NULL), KV_ETOOBIG, "too large for the client");
+    OK(put(small, "k", "v", NULL));
+    kv_result_free(&r);
+    free(bytes);
+    OK(kv_close(large));
+    OK(kv_close(small));
+}
+
+Test(serializable, a_client_administers_and_has_the_calls_on_data, FIXTURE)
+{
+    kv *client = open_client(0), *space;
+    size_t count = 0;
+
     OK(kv_wait_cluster(client, NULL));
     OK(kv_members(client, NULL, &count));
     cr_assert_eq(count, NODES);
-    cr_assert_eq(put(client, "k", "v", NULL), KV_ENOTSUP);
-    cr_assert_eq(kv_get(client, "k", 1, NULL, NULL), KV_ENOTSUP);
-    cr_assert_eq(kv_space(client, "s", NULL, &space), KV_ENOTSUP);
+    OK(put(client, "k", "v", NULL));
+    expect(nodes[1], "k", "v", NULL);
+    expect(client, "k", "v", NULL);
+    OK(kv_space(client, "s", NULL, &space));
+    OK(kv_close(space));
     OK(kv_close(client));
 }
 

@@ -237,61 +237,21 @@ SEEDED_TEST(a_node_with_another_time_to_live_joins_once_that_is_corrected)
     kvt_operated_end(w);
 }
 
-static int call_on_data(kv *db, unsigned call)
-{
-    const kv_range tagged = {.size = sizeof tagged, .prefix = {"{a}", 3}};
-    kv_batch *batch = NULL;
-    kv_iter *it = NULL;
-    size_t count = 0;
-    kv *space;
-    int err;
-
-    switch (call) {
-    case 0:
-        return kv_get(db, "a", 1, NULL, NULL);
-    case 1:
-        return kv_put(db, "a", 1, "b", 1, NULL, NULL);
-    case 2:
-        return kv_delete_range(db, &tagged, NULL, NULL);
-    case 3:
-        return kv_space(db, "editions", NULL, &space);
-    case 4:
-        return kv_explain(db, "a", 1, NULL, NULL, &count);
-    case 5:
-        err = kv_iter_open(db, NULL, &it);
-        err = err ? err : kv_iter_next(it, NULL);
-        kv_iter_close(it);
-        return err;
-    default:
-        MUST(w, kv_batch_new(db, &batch));
-        MUST(w, kv_batch_put(batch, "a", 1, "b", 1, NULL));
-        err = kv_batch_commit(batch, NULL, NULL);
-        kv_batch_free(batch);
-        return err;
-    }
-}
-
-/* The first call of each client begins before the client knows the mode. */
-SEEDED_TEST(a_client_administers_the_cluster_but_has_no_data)
+SEEDED_TEST(a_client_administers_the_cluster)
 {
     kv_member member = KV_MEMBER_INIT;
+    size_t count = 0;
 
     form(seed, 3);
     w->options.policy = NULL;
-    for (unsigned call = 0; call < 7; call++) {
-        MUST(w, kv_sim_wipe(w->sim, 3));
-        MUST(w, kvt_operated_open(w, 3, KV_CLIENT));
-        FAILS(call_on_data(w->db[3], call), KV_ENOTSUP, "KV_SERIALIZABLE");
-        FAILS(call_on_data(w->db[3], call), KV_ENOTSUP, "KV_SERIALIZABLE");
-        REQUIRE(w, health_at(3, 0, &member).answered == 3, "%s", health_at(3, 0, &member).why);
-        if (call == 6)
-            kvt_operated_change(w, 3,
-                                (kv_ring_change){.what = KV_RING_WEIGHT,
-                                                 .node = kvt_operated_id(w, 0),
-                                                 .weight = 50});
-        kvt_operated_close(w, 3);
-    }
-    FAILS(call_on_data(w->db[0], 4), KV_ENOTSUP, "has all keys");
+    MUST(w, kvt_operated_open(w, 3, KV_CLIENT));
+    REQUIRE(w, health_at(3, 0, &member).answered == 3, "%s", health_at(3, 0, &member).why);
+    kvt_operated_change(
+        w, 3,
+        (kv_ring_change){.what = KV_RING_WEIGHT, .node = kvt_operated_id(w, 0), .weight = 50});
+    kvt_operated_check(w);
+    kvt_operated_close(w, 3);
+    FAILS(kv_explain(w->db[0], "a", 1, NULL, NULL, &count), KV_ENOTSUP, "has all keys");
     kvt_operated_settle(w, 3, 0);
     kvt_operated_check(w);
     kvt_operated_end(w);
