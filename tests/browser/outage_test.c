@@ -8,7 +8,14 @@
 
 #include <signal.h>
 
-#define TEST(...) Test(kvctl_outage, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
+/* In an outage the client has a long backlog of commands, so it would outlive the test. */
+static void end_test(void)
+{
+    kvt_shell("[ ! -e client ] || kill -KILL $(cat client)");
+    kvt_nodes_end();
+}
+
+#define TEST(...) Test(kvctl_outage, __VA_ARGS__, .init = kvt_nodes_begin, .fini = end_test)
 
 #define CLUSTER " -s $NODE_SEEDS --key-file cluster.key"
 
@@ -31,13 +38,12 @@
     "keep kvctl status --timeout 1s" CLUSTER " | tail -n 1\n" \
     "until [text('#verdict'), text('#why')].filter(Boolean).join(': ') === kept\n"
 
-/** Starts a client that runs these commands of kvctl shell 20 times a second. It ends with the
- *  directory of the test. */
+/** Starts a client that runs these commands of kvctl shell 20 times a second. */
 static void start_client(const char *commands)
 {
     PRINTS("",
-           "(while [ -e cluster.key ]; do printf '%s'; sleep 0.05; done |"
-           " kvctl shell --keep-going --timeout 500ms" CLUSTER ") >/dev/null 2>&1 &",
+           "while [ -e cluster.key ] && printf '%s'; do sleep 0.05; done 2>/dev/null |"
+           " kvctl shell --keep-going --timeout 500ms" CLUSTER " >/dev/null 2>&1 & echo $! >client",
            commands);
 }
 
