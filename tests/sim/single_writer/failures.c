@@ -56,7 +56,7 @@ static kvt_candidates *candidates_of(kvt_program *p, size_t slot)
     return &p->candidates[slot];
 }
 
-/** Returns the candidate that has this value, or that has none if it is NULL. NULL: there is none. */
+/** Returns the candidate with this value, which is NULL for none. NULL: there is no such one. */
 static const kvt_version *find_candidate(kvt_program *p, size_t slot, const kv_value *value)
 {
     const kvt_candidates *all = candidates_of(p, slot);

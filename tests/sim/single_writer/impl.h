@@ -271,7 +271,7 @@ void kvt_program_end_watch(kvt_program *p);
 
 /* --- keys.c ---------------------------------------------------------------------------- */
 
-/** Returns the code of a write that finds `old`, whatever its context, and completes its version. */
+/** Returns the code of a write that finds `old`, ignoring its context. Completes its version. */
 int kvt_write_decide(kvt_write *w, size_t slot, const kvt_version *old);
 
 /** Makes a call on one key, in the transaction or outside of it. */

@@ -56,8 +56,8 @@ typedef struct kvt_stage {
     /** Opens a standalone store from a checkpoint, or an empty one if that is NULL. The program
      *  closes it before the next call. */
     int (*open_copy)(void *user, const char *checkpoint, kv **out);
-    /** Causes and ends faults between the operations; with `ends`, it ends them all. Returns whether
-     *  the store is calm: no call may fail until the next call of this. NULL: there are no faults. */
+    /** Causes and ends faults between the operations; with `ends`, it ends them all. Returns
+     *  whether the store is calm: no call may fail before the next such step. NULL: no faults. */
     bool (*disturb)(void *user, bool ends);
     kvt_failures *failures; /* with `disturb`: the program adds to these */
 } kvt_stage;

@@ -165,6 +165,11 @@ Test(single_writer, a_serializable_node_answers_like_a_standalone_store)
     run_seeds(KVT_SERIALIZABLE, false);
 }
 
+Test(single_writer, a_serializable_client_answers_like_a_standalone_store)
+{
+    run_seeds(KVT_SERIALIZABLE, true);
+}
+
 Test(single_writer, a_client_with_siblings_answers_like_a_map)
 {
     run_seeds(KVT_SIBLINGS, true);

@@ -153,7 +153,7 @@ static bool is_explained(const c12_client *c, int err)
     case KV_EUNAVAILABLE:
         return !all->calm && (writes || !c->has_read || c12_is_guest(all, c->event.machine));
     case KV_EUNCERTAIN:
-        return !all->calm && writes;
+        return writes && (!all->calm || !c12_host(all, c->event.machine)->db);
     case KV_ENOSPC:
         return all->cluster->plan->fills && writes;
     case KV_ENOENT:

@@ -3,11 +3,14 @@
 
 #include <string.h>
 
+#include "api/serial/serve.h"
+#include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
 #define STEP_MAX_NS  (4 * C1_S)
-#define FORGET_NS    (120 * C1_S)
+#define NOTICE_NS    (30 * C1_S) /* for the end of a connection */
+#define SILENCE_NS   (KVI_CLIENT_SESSION_TIMEOUT_NS + NOTICE_NS)
 #define GUEST_MEMORY ((size_t)32 << 20) /* enough for the largest value of any plan */
 
 static kv_sim *sim_of(const c12_guests *g)
@@ -31,8 +34,11 @@ static void come(c12_guests *g, unsigned host)
     const c1_cluster *cluster = g->clients->cluster;
     c1_machine *m = c12_host(g->clients, host);
     const char *seeds[C1_MACHINES_MAX];
+    const kv_policy policy = {.size = sizeof policy, .mode = KV_SERIALIZABLE};
     const kv_options o = {.size = sizeof o,
                           .flags = KV_CLIENT,
+                          .listen = g->listen ? "guest" : NULL,
+                          .policy = c1_chance(&g->rng, 50) ? &policy : NULL,
                           .seeds = seeds,
                           .seed_count = nodes_of(g),
                           .memory = cluster->plan->large ? GUEST_MEMORY : 0,
@@ -43,7 +49,8 @@ static void come(c12_guests *g, unsigned host)
         seeds[i] = cluster->machines[i].address;
     if (!err)
         err = kvi_sim_open_sized(sim_of(g), host, &o, c1_cluster_sizes(cluster), &m->db);
-    KVI_ASSERT(err == KV_OK);
+    if (err)
+        kvi_check_failed(kv_error_detail(), __FILE__, __LINE__);
     m->node = ++g->lives;
     trace(g, host, "is a new guest");
 }
@@ -86,6 +93,8 @@ static void go(c12_guests *g, unsigned host, bool vanishes)
     if (!err)
         err = vanishes ? kv_sim_crash(sim_of(g), host, KV_SIM_PROCESS_END) : kv_close(db);
     KVI_ASSERT(err == KV_OK);
+    if (c1_chance(&g->rng, 50)) /* otherwise the next guest finds the ring document of this one */
+        (void)kv_sim_wipe(sim_of(g), host);
     cut_links(g, host, 0, 0);
     all->orphans += all->unproven[host];
     all->unproven[host] = 0;
@@ -96,6 +105,7 @@ void c12_guests_init(c12_guests *g, c12_clients *clients)
 {
     *g = (c12_guests){.clients = clients};
     kvt_rng_init(&g->rng, clients->cluster->plan->seed ^ UINT64_C(0x477565737473));
+    g->listen = c1_chance(&g->rng, 10);
 }
 
 bool c12_guests_is_due(const c12_guests *g)
@@ -172,24 +182,34 @@ void c12_guests_vanish(c12_guests *g)
             vanish_while_reading(g, host);
 }
 
-/** Returns what a node still holds, or NULL. */
-static const char *find_remains(kv *db)
+/** Returns what a node still holds, or NULL. A client session without a channel is not probed, so it
+ *  ends only after the silence. */
+static const char *find_remains(kv *db, bool awaits_silence)
 {
+    const kvi_api_server *server = db->store->serial_state.server;
     kv_statistics stats = KV_STATISTICS_INIT;
     int err = kv_stats(db, &stats);
 
     KVI_ASSERT(err == KV_OK);
-    return stats.snapshots > 0 ? "a snapshot" : stats.iterators > 0 ? "an iterator" : NULL;
+    if (stats.snapshots > 0 || stats.iterators > 0 || server->snapshots > 0)
+        return "a snapshot";
+    if (server->channels.bytes > 0)
+        return "the memory of a call";
+    if (!kvi_list_empty(&server->quiet) || !kvi_list_empty(&server->told))
+        return "a watch";
+    if (kvi_map_count(&server->channels.channels) > 0)
+        return "a channel";
+    return awaits_silence && db->store->node->peers.client_count > 0 ? "a client session" : NULL;
 }
 
 bool c12_guests_leave_nothing(c12_guests *g)
 {
-    uint64_t end = kv_sim_now(sim_of(g)) + FORGET_NS;
+    uint64_t end = kv_sim_now(sim_of(g)) + (g->listen ? SILENCE_NS : NOTICE_NS);
 
     for (unsigned i = 0; i < nodes_of(g); i++) {
         const char *remains;
 
-        while ((remains = find_remains(c12_host(g->clients, i)->db)) != NULL) {
+        while ((remains = find_remains(c12_host(g->clients, i)->db, g->listen)) != NULL) {
             if (kv_sim_now(sim_of(g)) > end) {
                 c12_clients_report(g->clients, "m%u still holds %s", i, remains);
                 return false;

@@ -5,6 +5,8 @@
  * 1. A guest is closed, or vanishes with its snapshots, transactions and requests. A new one takes
  *    its place. That is no fault, so it also happens in a calm run.
  * 2. Where the plan has such faults, a guest is paused, or loses its links to some of the nodes.
+ * 3. Half of the guests know the mode from their options. In a few seeds they also listen. A node
+ *    then notices only by their silence that they have vanished, which takes minutes.
  */
 #ifndef KVT_SIM_C12_GUESTS_H
 #define KVT_SIM_C12_GUESTS_H
@@ -15,6 +17,7 @@ typedef struct c12_guests {
     c12_clients *clients; /* borrowed; it has their stores */
     kvt_rng rng;
     uint64_t due_ns; /* of the next step */
+    bool listen;
     uint64_t lives, vanished;
 } c12_guests;
 

@@ -9,8 +9,8 @@
  *    begun since then. Unless it is known to have taken effect, it may also be left out.
  * 3. Values are positive numbers, and 0 stands for none. A key never has the same value twice,
  *    which keeps the search short.
- * 4. The upper bits of a value are its *expiry*. A touch replaces them, and an addition neither sees
- *    nor changes them. A value with C12_SOON may vanish at any moment, and never returns.
+ * 4. The upper bits of a value are its *expiry*. A touch replaces them, and an addition neither
+ *    sees nor changes them. A value with C12_SOON may vanish at any moment, and never returns.
  */
 #ifndef KVT_SIM_C12_HISTORY_H
 #define KVT_SIM_C12_HISTORY_H

@@ -13,9 +13,9 @@
 #include "sim/scale.h"
 #include "sim/single_writer/program.h"
 
-#define WORTH          4u
-#define SEEDS          8u
-#define COVERED_SEEDS  40u /* this many seeds have every kind of failure */
+#define WORTH          8u
+#define SEEDS          4u
+#define COVERED_SEEDS  60u /* this many seeds have every kind of failure */
 #define CALLS          1000u
 #define SPARE          (OPERATED_MACHINES - 1) /* opens copies */
 #define DEFAULT_MEMORY ((size_t)64 << 20)
@@ -133,4 +133,9 @@ static void run_seeds(bool client)
 Test(serializable_program, a_node_answers_like_a_standalone_store_under_faults)
 {
     run_seeds(false);
+}
+
+Test(serializable_program, a_client_answers_like_a_standalone_store_under_faults)
+{
+    run_seeds(true);
 }

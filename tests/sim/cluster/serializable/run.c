@@ -87,7 +87,7 @@ static void draw_plan(run *r, uint64_t seed)
     p->rot = p->rot && redundant && !r->restores;
     p->unreadable = p->unreadable && redundant && !r->restores && c1_chance(&r->rng, 50);
     p->timeout_ms = r->calm ? 0 : TIMEOUT_MS;
-    r->guest_count = (unsigned)kvt_env_u64("GUESTS", 0);
+    r->guest_count = (unsigned)kvt_env_u64("GUESTS", c1_between(&r->rng, 0, C1_GUESTS));
     KVI_ASSERT(r->guest_count <= C1_GUESTS);
     if (r->calm)
         remove_faults(p);

@@ -69,7 +69,8 @@ static void run_seeds(uint64_t half)
     if (t.seeds >= COVERED_SEEDS)
         cr_assert(t.acknowledged > t.uncertain + t.unavailable && t.conflicts > 0 &&
                       t.unavailable > 0 && t.late > 0 && t.crashes > 0 && t.plans > 0 &&
-                      t.restores > 0 && t.transfers > 0 && t.rounds > 0 && t.drops > 0,
+                      t.restores > 0 && t.transfers > 0 && t.rounds > 0 && t.drops > 0 &&
+                      (t.vanished > 0 || getenv("GUESTS")),
                   "the swarm has judged too little");
 }
 
