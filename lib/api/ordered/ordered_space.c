@@ -266,8 +266,8 @@ int kvi_api_space_check_policy(const kvi_api_space_record *r, kvi_slice name,
     return kvi_error_set(
         KV_ECONFLICT,
         "the %s%s has another policy: kv_policy.ttl_ms (stored %llu, requested %llu); pass the "
-        "stored policy or NULL; it is fixed in a standalone store, so set kv_op.ttl_ms in each "
-        "put, or use a new keyspace",
+        "stored policy or NULL; it cannot change, so set kv_op.ttl_ms in each put, or use a new "
+        "keyspace",
         name.len ? "keyspace " : "default keyspace",
         name.len ? kvi_name_text(name, text, sizeof text) : "", (unsigned long long)r->ttl_ms,
         (unsigned long long)kvi_api_space_ttl(policy));

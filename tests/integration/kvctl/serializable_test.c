@@ -67,6 +67,15 @@ TEST(commands_on_keys_work_as_in_a_directory, TAGS(clock))
     PRINTS("2", K "k load db.dump >report && k get b");
 }
 
+TEST(refusals_name_the_options_of_kvctl, TAGS(clock))
+{
+    serve_alone();
+    EXITS(3, "--write-quorum is only for sharded clusters", K "k put --write-quorum 1 a b");
+    EXITS(3, "--primaries-only is only for sharded clusters", K "k put --primaries-only a b");
+    EXITS(3, "give only --ttl\n", K "k keyspaces create s --strong");
+    EXITS(3, "kvctl status says", K "k explain a");
+}
+
 TEST(the_default_keyspace_has_locks_and_watches, TAGS(clock))
 {
     serve_alone();
