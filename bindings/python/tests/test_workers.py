@@ -129,12 +129,16 @@ class WorkersTest(Case):
         return count, balances
 
     def await_workers(self, gunicorn, began, ended):
-        """Waits for this many reports, and for an answer. Returns the master of the new workers."""
+        """Waits for this many reports. Returns the master of the new workers."""
         lines = [gunicorn.stdout.readline().split() for _ in range(began + ended)]
         self.assertEqual(sorted(line[0] for line in lines), [b"began"] * began + [b"ended"] * ended)
-        status, statement = self.request("GET")
-        self.assertEqual((status, sum(statement["balances"].values())), (200, 0))
         return next((int(line[1]) for line in lines if line[0] == b"began"), None)
+
+    def await_node(self, node):
+        """Returns the first answer to a GET. Each refused one has waited for the node."""
+        while (found := self.request("GET"))[0] == 503:
+            self.assertIsNone(node.poll())
+        return found
 
     @unittest.skipUnless(find_spec("gunicorn") and shutil.which("gunicorn"), "needs gunicorn")
     def test_no_request_fails_while_gunicorn_reloads_and_upgrades(self):
@@ -149,12 +153,14 @@ class WorkersTest(Case):
             "--config=hooks.py", "--log-level=error", "bank:app", BANK_NODE=node_address,
         )
         self.await_workers(gunicorn, began=2, ended=0)
+        self.assertEqual(self.await_node(node), (200, {"balances": {}, "payments": 0}))
         stop = Event()
         with ThreadPoolExecutor() as pool:
             payers = [pool.submit(self.pay_until, stop, name) for name in "xyz"]
             try:
                 gunicorn.send_signal(signal.SIGHUP)
                 self.assertEqual(self.await_workers(gunicorn, began=2, ended=2), gunicorn.pid)
+                self.assertEqual(sum(self.request("GET")[1]["balances"].values()), 0)
                 gunicorn.send_signal(signal.SIGUSR2)
                 self.assertNotEqual(self.await_workers(gunicorn, began=2, ended=0), gunicorn.pid)
                 gunicorn.terminate()
@@ -172,7 +178,5 @@ class WorkersTest(Case):
 
         node.terminate()  # the workers also outlast a restart of the node
         self.assertEqual(node.wait(), 0)
-        self.start("bank.py", BANK_NODE=node_address)
-        while (found := self.request("GET"))[0] == 503:
-            pass  # each request waits for the node
-        self.assertEqual(found, expected)
+        node = self.start("bank.py", BANK_NODE=node_address)
+        self.assertEqual(self.await_node(node), expected)
