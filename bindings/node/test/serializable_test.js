@@ -15,6 +15,8 @@ test("all nodes have one database, which survives the loss of one", async (t) =>
     t.teardown(cluster.close);
     await first.batch().put("", "0").put("{a}", "1").put("{b}", "2").write();
     const before = second.snapshot();
+    // snapshot() cannot wait for the majority, so only its first read excludes other nodes' writes.
+    t.is(await second.get("{a}", { snapshot: before }), "1");
     await third.clear({ gt: "{a}" });
     t.is(await second.get("{b}", { snapshot: before }), "2");
     t.same(await Promise.all(["{a}", "{b}"].map((key) => second.touch(key, 3600000))),
