@@ -85,4 +85,7 @@ void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *
 int kvi_api_ordered_watch_open(kv_watch *w) KVI_NODISCARD;
 int kvi_api_placed_watch_open(kv_watch *w) KVI_NODISCARD;
 
+/** The functions of the placed side, which a client calls until it knows its mode. */
+extern const kvi_api_watch_ops kvi_api_placed_watches;
+
 #endif

@@ -367,15 +367,12 @@ void kvi_api_client_snap_free(kv_snap *snap)
 
 void kvi_api_client_take_releases(kvi_api_client *c)
 {
-    kvi_list releases;
-
     if (!c->any_releases)
         return;
-    kvi_list_init(&releases);
     kvi_os_mutex_lock(&c->store->calls.lock);
-    kvi_list_move(&releases, &c->releases);
+    KVI_LIST_EACH_SAFE(l, &c->releases)
+        kvi_channel_release_handle(&c->channel, KVI_CONTAINER_OF(l, kvi_channel_release, link));
+    kvi_list_init(&c->releases);
     c->any_releases = false;
     kvi_os_mutex_unlock(&c->store->calls.lock);
-    KVI_LIST_EACH_SAFE(l, &releases)
-        kvi_channel_release_handle(&c->channel, KVI_CONTAINER_OF(l, kvi_channel_release, link));
 }

@@ -217,14 +217,30 @@ static int run_in_mode(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
+/** Runs a call while the mode is unknown. The placed layout waits for the cluster, and logs that
+ *  with KV_LOG_REQUESTS. But it would overtake the submitted requests that are held. KVI_AGAIN: the
+ *  call has had no effect, and needs the mode. */
+static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
+{
+    int err;
+
+    if (db->store->client_state.mode != KVI_API_MODE_UNKNOWN || !kvi_api_submitted_none(db->store))
+        return KVI_AGAIN;
+    err = kvi_api_placed_run(db, ask, result);
+    return err == KV_ENOTSUP || err == KV_EINVAL ? KVI_AGAIN : err;
+}
+
 /** Waits for the mode, and leaves the rest of the timeout to the call. */
 KVI_COLD static int run_first(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     kvi_api_store *s = db->store;
     uint64_t end_ns = kvi_os_mono_ns(s->env.clock) + kvi_api_timeout_ns(s, ask->op), now_ns;
     kv_op op = ask->op ? *ask->op : (kv_op)KV_OP_INIT;
-    int err = kvi_api_client_learn(db, ask->op);
+    int err = try_placed(db, ask, result);
 
+    if (err != KVI_AGAIN)
+        return err;
+    err = kvi_api_client_learn(db, ask->op);
     if (err) {
         kvi_api_result_clear(result);
         return err;

@@ -26,6 +26,47 @@ static bool uses_placed(const kv_watch *w)
     return !kvi_api_is_serial_client(w->space.store);
 }
 
+static void init_side(kvi_api_client_watch *w, kv_watch *watch)
+{
+    kvi_api_store *s = watch->space.store;
+    uint8_t *key = (uint8_t *)(w + 1);
+
+    w->of = watch;
+    w->space = watch->space;
+    kvi_api_set_prefix(&w->space);
+    memcpy(key, w->space.prefix, w->space.prefix_len);
+    memcpy(key + w->space.prefix_len, watch->key.data, watch->key.len);
+    w->key = kvi_slice_of(key, w->space.prefix_len + watch->key.len);
+    w->result = (kv_result)KV_RESULT_INIT;
+    w->has_missed = watch->side && (watch->flags & KV_WATCH_CHANGES);
+    kvi_list_init(&w->link);
+    kvi_list_init(&w->woken);
+    kvi_buf_init(&w->asked, s->env.mem);
+    kvi_buf_init(&w->answered, s->env.mem);
+    kvi_buf_init(&w->listed, s->env.mem);
+    kvi_watch_rounds_init(&w->rounds, &s->watches.memory, w->key, watch->flags, watch->memory);
+}
+
+/** Makes the side of a watch, unless it has one. KV_ENOMEM; KV_ECANCELED: the watch is closed. */
+static int need_side(kv_watch *watch)
+{
+    kvi_api_store *s = watch->space.store;
+    void *side = NULL;
+    int err = side_of(watch) ? KV_OK : kvi_api_watch_alloc(s, side_bytes(watch), &side);
+
+    if (!side)
+        return err;
+    init_side(side, watch);
+    kvi_os_mutex_lock(&s->calls.lock);
+    if (!watch->closed)
+        watch->client_side = side;
+    kvi_os_mutex_unlock(&s->calls.lock);
+    if (side_of(watch))
+        return KV_OK;
+    kvi_api_watch_free(s, side, side_bytes(watch));
+    return kvi_error_set(KV_ECANCELED, "the watch was closed");
+}
+
 /* --- readers ---------------------------------------------------------------------------------- */
 
 static void end_reader(kvi_api_client_watch *w, int err)
@@ -158,7 +199,8 @@ void kvi_api_client_watches_tick(kvi_api_client *c)
         kvi_api_client_watch *w = KVI_LIST_FIRST(&ws->woken, kvi_api_client_watch, woken);
 
         kvi_list_remove(&w->woken);
-        serve_reader(c, w);
+        if (w->reader)
+            serve_reader(c, w);
     }
     probe_for_watches(c);
     kvi_service_due(&c->service, ws->due_ns);
@@ -217,9 +259,12 @@ static int wait_as_reader(kv_watch *w, uint64_t wait_ns, bool opens, kv_result *
 
 static int client_watch_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
 {
-    int err = uses_placed(w) ? side_of(w)->placed->next(w, wait_ns, result) : KV_ENOTSUP;
+    int err = uses_placed(w) ? kvi_api_placed_watches.next(w, wait_ns, result) : KV_ENOTSUP;
 
-    return err != KV_ENOTSUP || uses_placed(w) ? err : wait_as_reader(w, wait_ns, false, result);
+    if (err != KV_ENOTSUP || uses_placed(w))
+        return err;
+    err = need_side(w);
+    return err ? err : wait_as_reader(w, wait_ns, false, result);
 }
 
 /* --- submitted requests ----------------------------------------------------------------------- */
@@ -240,11 +285,18 @@ static void cancel_watch_request(kvi_api_submitted *call)
 
 static bool client_watch_redirect(kvi_api_submitted *call)
 {
-    kvi_api_client_watch *w = side_of(call->watch);
+    kvi_api_client_watch *w;
+    int err;
 
     if (uses_placed(call->watch))
         return false;
     call->placed.cancel_elsewhere = cancel_watch_request;
+    err = need_side(call->watch);
+    if (err) {
+        kvi_api_placed_end(call, err);
+        return true;
+    }
+    w = side_of(call->watch);
     w->call = call;
     w->request = (kvi_api_watch_reader){&w->result, UINT64_MAX, false, watch_request_done};
     begin_reader(w, &w->request);
@@ -260,7 +312,7 @@ static void watch_request_arrived(kvi_post *post, kvi_node *n)
 static bool client_watch_begin(kvi_api_submitted *call)
 {
     if (uses_placed(call->watch))
-        return side_of(call->watch)->placed->begin(call);
+        return kvi_api_placed_watches.begin(call);
     call->placed.begin = (kvi_post){.run = watch_request_arrived, .for_client = true};
     return kvi_node_post_locked(call->space.store->node, &call->placed.begin);
 }
@@ -269,14 +321,16 @@ static bool client_watch_begin(kvi_api_submitted *call)
 static void client_watch_deliver(kvi_api_submitted *call)
 {
     kvi_api_client_watch *w = side_of(call->watch);
-    kv_result result;
+    kv_result result = KV_RESULT_INIT;
 
     if (!call->placed.cancel_elsewhere) {
-        w->placed->deliver(call);
+        kvi_api_placed_watches.deliver(call);
         return;
     }
-    result = w->result;
-    w->result = (kv_result)KV_RESULT_INIT;
+    if (w) {
+        result = w->result;
+        w->result = (kv_result)KV_RESULT_INIT;
+    }
     kvi_api_watch_call_back(call, kvi_api_request_code(&call->placed.request), &result);
     kv_result_free(&result);
 }
@@ -297,8 +351,10 @@ static void client_watch_close(kv_watch *watch)
 {
     kvi_api_client_watch *w = side_of(watch);
 
-    if (w->placed)
-        w->placed->close(watch);
+    if (watch->side)
+        kvi_api_placed_watches.close(watch);
+    if (!w)
+        return;
     kvi_api_watch_ref(watch);
     w->close = (kvi_post){.run = watch_close_arrived, .for_client = true};
     kvi_node_post(watch->space.store->node, &w->close);
@@ -306,39 +362,9 @@ static void client_watch_close(kv_watch *watch)
 
 static void client_watch_free(kv_watch *watch)
 {
-    if (side_of(watch)->placed)
-        side_of(watch)->placed->free(watch);
+    if (watch->side)
+        kvi_api_placed_watches.free(watch);
     kvi_api_watch_free(watch->space.store, side_of(watch), side_bytes(watch));
-}
-
-static void init_side(kvi_api_client_watch *w, kv_watch *watch)
-{
-    kvi_api_store *s = watch->space.store;
-    uint8_t *key = (uint8_t *)(w + 1);
-
-    w->of = watch;
-    w->space = watch->space;
-    kvi_api_set_prefix(&w->space);
-    memcpy(key, w->space.prefix, w->space.prefix_len);
-    memcpy(key + w->space.prefix_len, watch->key.data, watch->key.len);
-    w->key = kvi_slice_of(key, w->space.prefix_len + watch->key.len);
-    w->result = (kv_result)KV_RESULT_INIT;
-    kvi_list_init(&w->link);
-    kvi_list_init(&w->woken);
-    kvi_buf_init(&w->asked, s->env.mem);
-    kvi_buf_init(&w->answered, s->env.mem);
-    kvi_buf_init(&w->listed, s->env.mem);
-    kvi_watch_rounds_init(&w->rounds, &s->watches.memory, w->key, watch->flags, watch->memory);
-}
-
-/** Waits until the member collects the changes of a watch that has no first listing. After a
- *  failure its first round reports that it has missed some. */
-static void await_subscription(kv_watch *watch)
-{
-    kv_result unused = KV_RESULT_INIT;
-
-    if (uses_placed(watch) || wait_as_reader(watch, 0, true, &unused) != KV_ENOTFOUND)
-        side_of(watch)->has_missed = true;
 }
 
 int kvi_api_client_watch_open(kv_watch *w)
@@ -346,27 +372,23 @@ int kvi_api_client_watch_open(kv_watch *w)
     static const kvi_api_watch_ops ops = {client_watch_next,    client_watch_begin,
                                           client_watch_deliver, client_watch_close,
                                           client_watch_free,    client_watch_redirect};
-    kvi_api_store *s = w->space.store;
-    enum kvi_api_client_mode mode = s->client_state.mode;
-    int err;
+    enum kvi_api_client_mode mode = w->space.store->client_state.mode;
+    kv_result unused = KV_RESULT_INIT;
+    int err = mode == KVI_API_MODE_SERIAL ? KV_ENOTSUP : kvi_api_placed_watch_open(w);
 
-    if (mode == KVI_API_MODE_PLAIN)
-        return kvi_api_placed_watch_open(w);
-    err = kvi_api_watch_alloc(s, side_bytes(w), &w->client_side);
-    if (!err && mode == KVI_API_MODE_UNKNOWN) {
-        err = kvi_api_placed_watch_open(w);
-        if (err)
-            kvi_api_watch_free(s, w->client_side, side_bytes(w));
-        else
-            side_of(w)->placed = w->ops;
+    if (err == KV_ENOTSUP && !uses_placed(w)) {
+        w->side = NULL;
+        err = need_side(w);
     }
-    if (err == KV_ENOTSUP && !uses_placed(w)) /* the ring has come meanwhile */
-        err = kvi_api_watch_alloc(s, side_bytes(w), &w->client_side);
-    if (err)
+    if (err || mode == KVI_API_MODE_PLAIN)
         return err;
-    init_side(side_of(w), w);
     w->ops = &ops;
-    if (w->flags & KV_WATCH_CHANGES)
-        await_subscription(w);
+    /* A watch without a first listing waits until the member collects its changes. After a failure
+     * its first round reports that it has missed some. */
+    if ((w->flags & KV_WATCH_CHANGES) && !uses_placed(w) && need_side(w) == KV_OK) {
+        side_of(w)->has_missed = false;
+        if (wait_as_reader(w, 0, true, &unused) != KV_ENOTFOUND)
+            side_of(w)->has_missed = true;
+    }
     return KV_OK;
 }

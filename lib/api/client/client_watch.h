@@ -11,8 +11,8 @@
  * 3. A watch works only while it has a reader. One whose reader stays away gives up its snapshot.
  * 4. A member without news looks like one that is cut off. So a client with watches makes one read
  *    each second. If that fails, so do the watches.
- * 5. A watch that is opened before the mode is known also has the side of a placed store, and
- *    uses that until the mode turns out to be KV_SERIALIZABLE.
+ * 5. A watch that is opened before the mode is known has the side of a placed store. It gets this
+ *    one in addition when it finds that the mode is KV_SERIALIZABLE.
  *
  * The state belongs to the owner thread.
  */
@@ -35,8 +35,7 @@ typedef struct kvi_api_watch_reader {
 
 typedef struct kvi_api_client_watch {
     kv_watch *of;
-    kv space;                        /* with its prefix */
-    const kvi_api_watch_ops *placed; /* NULL, or the other side (5) */
+    kv space; /* with its prefix */
     kvi_post close;
     kvi_list link, woken;         /* among the watches, once it has had a reader; has work */
     kvi_api_watch_reader *reader; /* NULL: it has none now */

@@ -361,7 +361,12 @@ static int put_missing(window *w, kvi_key_pool *pool)
 static int load_through_member(window *w)
 {
     kvi_api_store *s = w->store;
-    requests r = {{KV_REQUEST_GET, w->count, w->count, NULL, 0, begin_get, end_member_get}, w};
+    requests r = {.many = {.call = KV_REQUEST_GET,
+                           .count = w->count,
+                           .window = w->count,
+                           .begin = begin_get,
+                           .end = end_member_get},
+                  .w = w};
     int err = KV_ECONFLICT;
     kvi_key_pool pool;
 

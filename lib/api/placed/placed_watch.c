@@ -233,17 +233,21 @@ static void open_arrived(kvi_post *post, kvi_node *n)
         kvi_cluster_watch_wait(watch, &b->wait);
 }
 
+const kvi_api_watch_ops kvi_api_placed_watches = {.next = next_event,
+                                                  .begin = begin_request,
+                                                  .deliver = deliver_event,
+                                                  .close = close_side,
+                                                  .free = free_side};
+
 int kvi_api_placed_watch_open(kv_watch *w)
 {
-    static const kvi_api_watch_ops ops = {next_event, begin_request, deliver_event, close_side,
-                                          free_side};
     kvi_api_store *s = w->space.store;
     blocking b = {.wait = {.wait_ns = KVI_NEVER, .opens = true, .done = opened}};
     int err = kvi_api_watch_alloc(s, sizeof *b.side, &w->side);
 
     if (err)
         return err;
-    w->ops = &ops;
+    w->ops = &kvi_api_placed_watches;
     b.side = w->side;
     b.side->of = w;
     b.side->watch = (kvi_cluster_watch){

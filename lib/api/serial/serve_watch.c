@@ -46,7 +46,10 @@ int kvi_api_serve_watch(kvi_api_served *c)
     if (err)
         return err;
     w = block;
-    *w = (served_watch){{release_watch}, server, c->base.channel, c->base.m.id};
+    *w = (served_watch){.handle = {release_watch},
+                        .server = server,
+                        .channel = c->base.channel,
+                        .id = c->base.m.id};
     kvi_list_push_back(&server->quiet, &w->link);
     err = kvi_api_feed_follow(server->store, &w->follower, kvi_buf_slice(&c->base.body),
                               c->base.m.prefix);

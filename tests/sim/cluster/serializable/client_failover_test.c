@@ -188,8 +188,8 @@ SEEDED_TEST(without_a_majority_calls_fail_and_recover)
 
     kvt_operated_crash(w, (member + 1) % NODES);
     kvt_operated_crash(w, (member + 2) % NODES);
-    FAILS(kv_get(db, "a", 1, NULL, NULL), KV_EUNAVAILABLE, "majority");
-    FAILS(put_text(db, "a", "refused", NULL), KV_EUNAVAILABLE, "majority");
+    FAILS(kv_get(db, "a", 1, NULL, NULL), KV_EUNAVAILABLE, "reports");
+    FAILS(put_text(db, "a", "refused", NULL), KV_EUNAVAILABLE, "reports");
     restart((member + 1) % NODES);
     kv_sim_run(w->sim, 10 * SECOND);
     expect_text(db, "a", "old", NULL);

@@ -88,6 +88,25 @@ static void first_keyspace(kv *db)
     REQUIRE(w, edition == w->edition, "the client has edition %u", edition);
 }
 
+static void first_update(kv *db)
+{
+    kv_result r = KV_RESULT_INIT;
+
+    MUST(w, kv_get(w->db[0], "b", 1, NULL, &r));
+    MUST(w, put_text(db, "b", "3", &(kv_op){.size = sizeof(kv_op), .context = r.context}));
+    kv_result_free(&r);
+}
+
+static void first_addition(kv *db)
+{
+    MUST(w, kv_add(db, "n", 1, 1, NULL, NULL));
+}
+
+static void first_get(kv *db)
+{
+    expect_text(db, "a", "1", NULL);
+}
+
 static void first_explanation(kv *db)
 {
     size_t count = 0;
@@ -104,7 +123,8 @@ SEEDED_TEST(any_call_may_come_before_the_client_knows_the_mode)
 {
     static void (*const calls[])(kv *) = {first_batch,       first_iterator, first_transaction,
                                           first_requests,    first_watch,    first_keyspace,
-                                          first_explanation, first_quorum};
+                                          first_explanation, first_quorum,   first_update,
+                                          first_addition,    first_get};
 
     form(seed, 0);
     MUST(w, put_text(w->db[0], "a", "1", NULL));
