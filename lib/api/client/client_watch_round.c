@@ -244,6 +244,8 @@ static int ask_entries(kvi_api_client_watch *w, uint8_t what)
     kvi_api_fetch_init(&w->fetch, w->space.store, what, NULL);
     w->fetch.call.m.body = kvi_buf_slice(&w->asked);
     w->fetch.call.m.limit = WATCH_PAGE_ENTRIES;
+    if (w->reader == &w->request)
+        w->fetch.call.result_space = &w->space.store->calls.result_space;
     w->fetch.snap = w->snap;
     return begin_watch_fetch(w, take_watched_entries);
 }
@@ -315,6 +317,8 @@ static int note_entry(kvi_api_client_watch *w, kv_result *result)
         w->listed.data[e.key.len] = 0;
         w->listed.len = e.key.len + 1;
     }
+    if (kvi_field_left(&w->entries) == 0) /* the reader may not ask again for long */
+        kvi_buf_deinit(&w->answered);
     return err || result->event ? err : KVI_AGAIN;
 }
 

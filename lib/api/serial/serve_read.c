@@ -5,7 +5,8 @@
 #include "cluster/commits/commit_format.h"
 
 #define ANSWER_BYTES  ((size_t)128 << 10) /* only the first entry may exceed this */
-#define BACKLOG_BYTES ((size_t)1 << 20)   /* of the answers that wait for the link to a client */
+#define ANSWER_SHARE  16u /* an answer takes at most this part of the client's limit for values */
+#define BACKLOG_BYTES ((size_t)1 << 20) /* of the answers that wait for the link to a client */
 #define BODY_KEPT     ((size_t)16 << 10)
 #define READ_JOBS_MAX 4u
 #define LINK_POLL_NS  (20 * KVI_MS_NS)
@@ -33,8 +34,9 @@ static int check_space_exists(const answer_read *r, uint32_t space)
 static int append_entry(const answer_read *r, const kvi_commit_op *entry)
 {
     size_t bytes = entry->key.len + entry->value.len;
+    size_t most = kvi_min_size(ANSWER_BYTES, r->call->value_max / ANSWER_SHARE);
 
-    r->answer->more = r->body->len > 0 && r->body->len + bytes > ANSWER_BYTES;
+    r->answer->more = r->body->len > 0 && r->body->len + bytes > most;
     if (r->answer->more)
         return KV_OK;
     if (bytes > kvi_commit_bytes_max(r->call->value_max))

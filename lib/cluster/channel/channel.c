@@ -78,7 +78,9 @@ static void take_outcome(kvi_channel *ch, kvi_channel_call *call, const kvi_wire
             return;
         }
     }
-    if (a->body.len > 0 && call->result_space && *call->result_space <= 0 && !call->changes) {
+    if (a->body.len > 0 && call->result_space && *call->result_space <= 0 &&
+        (!call->changes || a->err == KV_ECONFLICT)) {
+        call->changes = false; /* a write that was refused has only the current value to read */
         kvi_channel_set_postponed(ch, call, true);
         return;
     }
