@@ -36,6 +36,7 @@ static const mode MODES[] = {{"threaded", KV_THREADED, 0, 0},
 
 typedef struct world {
     char dir[PATH_BYTES];
+    enum kvt_column kind;
     kv_loop *loop;
     kv *stores[NODES + 1]; /* the last one that is open is the writer's */
     unsigned count;
@@ -53,8 +54,11 @@ static void step(void *user)
 
 static int open_copy(void *user, const char *checkpoint, kv **out)
 {
-    (void)user;
-    return kv_open(checkpoint, NULL, out);
+    const world *w = user;
+    const kv_options o = {.size = sizeof o,
+                          .flags = checkpoint && w->kind == KVT_SERIALIZABLE ? KV_READ_ONLY : 0};
+
+    return kv_open(checkpoint, &o, out);
 }
 
 static void open_store(world *w, const kvt_stage *stage, const mode *m)
@@ -73,19 +77,19 @@ static void open_store(world *w, const kvt_stage *stage, const mode *m)
         o.listen = i < NODES ? ADDRESSES[i] : "client";
         o.flags |= i < NODES ? 0 : KV_CLIENT;
         o.start = i ? KV_JOIN : KV_CREATE;
-        o.policy = i ? NULL : &policy;
+        o.policy = i == 0 || (i < NODES && w->kind == KVT_SERIALIZABLE) ? &policy : NULL;
         o.seeds = ADDRESSES;
         o.seed_count = i ? 1 : 0;
         o.timeout_ms = TIMEOUT_MS;
     }
     OK(kv_open(i < NODES ? path : NULL, &o, &w->stores[i]));
-    if (w->loop)
+    if (w->loop && w->kind != KVT_SERIALIZABLE) /* which serves only when all nodes have joined */
         OK(kv_wait_cluster(w->stores[i], NULL));
 }
 
 static void run_seed(uint64_t seed, enum kvt_column kind, bool client, const mode *m)
 {
-    world w = {.loop = NULL};
+    world w = {.kind = kind};
     kvt_stage stage = {.kind = kind,
                        .client = client,
                        .mode = m->name,
@@ -157,4 +161,14 @@ Test(single_writer_threads, a_client_with_last_write_wins_answers_like_a_map, TA
 Test(single_writer_threads, a_client_with_strong_keys_answers_like_a_map, TAGS(clock))
 {
     run_modes(KVT_STRONG, true);
+}
+
+Test(single_writer_threads, a_serializable_node_answers_like_a_standalone_store, TAGS(clock))
+{
+    run_modes(KVT_SERIALIZABLE, false);
+}
+
+Test(single_writer_threads, a_serializable_client_answers_like_a_standalone_store, TAGS(clock))
+{
+    run_modes(KVT_SERIALIZABLE, true);
 }

@@ -41,6 +41,10 @@
 #define GUEST_PATH_MAX    400u
 #define GUEST_SKIPPED     77 /* exit status: this machine cannot run the variation */
 
+/* The role of a client of a KV_SERIALIZABLE cluster on the command line. It has the limits of any
+ * client. */
+#define GUEST_SERIALIZABLE "serializable-client"
+
 enum guest_role { GUEST_STANDALONE, GUEST_NODE, GUEST_CLIENT, GUEST_ROLES };
 enum guest_mode { GUEST_THREADED, GUEST_STEPPED, GUEST_WITH_WORKERS, GUEST_MODES };
 
@@ -111,6 +115,7 @@ typedef struct guest_actor {
 
 typedef struct guest_run {
     enum guest_role role;
+    bool serializable; /* the client's cluster is KV_SERIALIZABLE */
     enum guest_mode mode;
     /* Callbacks run only in kv_step(), also if threaded, and the loop is late for them. */
     bool late;
@@ -162,9 +167,10 @@ extern const guest_row guest_key_rows[], guest_request_rows[], guest_store_rows[
 /* The call must succeed if the condition holds, and must otherwise return `code`. */
 #define ONLY_IF(condition, code, call) \
     EXPECT((condition) ? KV_OK : (code), (condition) ? KV_OK : (code), call)
-#define STANDALONE_ONLY(call) ONLY_IF(guest.role == GUEST_STANDALONE, KV_ENOTSUP, call)
-#define WITH_DATA_ONLY(call)  ONLY_IF(guest.role != GUEST_CLIENT, KV_ENOTSUP, call)
-#define CLUSTER_ONLY(call)    ONLY_IF(guest.role != GUEST_STANDALONE, KV_ENOTSUP, call)
+#define IS_ORDERED           (guest.role == GUEST_STANDALONE || guest.serializable)
+#define ORDERED_ONLY(call)   ONLY_IF(IS_ORDERED, KV_ENOTSUP, call)
+#define WITH_DATA_ONLY(call) ONLY_IF(guest.role != GUEST_CLIENT, KV_ENOTSUP, call)
+#define CLUSTER_ONLY(call)   ONLY_IF(guest.role != GUEST_STANDALONE, KV_ENOTSUP, call)
 
 /* --- calls.c --- */
 

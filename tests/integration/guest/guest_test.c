@@ -13,7 +13,9 @@
 #include "support/skip.h"
 #include "support/tags.h"
 
-static const char *const roles[GUEST_ROLES] = {"standalone", "node", "client"};
+#define ROLES (GUEST_ROLES + 1)
+
+static const char *const roles[ROLES] = {"standalone", "node", "client", GUEST_SERIALIZABLE};
 static const char *const modes[GUEST_MODES] = {"threaded", "stepped", "workers"};
 
 static void require_plain_build(void)
@@ -25,10 +27,10 @@ static void require_plain_build(void)
 #endif
 }
 
-static pid_t start(enum guest_role role, enum guest_mode mode, const char *variation)
+static pid_t start(const char *role, enum guest_mode mode, const char *variation)
 {
     char worker[GUEST_PATH_MAX];
-    const char *argv[] = {worker, roles[role], modes[mode], variation, NULL};
+    const char *argv[] = {worker, role, modes[mode], variation, NULL};
 
     cr_assert(getenv("KVT_BIN_DIR"), "run this test by make");
     (void)snprintf(worker, sizeof worker, "%s/guest_worker", getenv("KVT_BIN_DIR"));
@@ -47,7 +49,7 @@ static bool finish(pid_t worker)
     return true;
 }
 
-static void check(enum guest_role role, const char *variation)
+static void check(const char *role, const char *variation)
 {
     require_plain_build();
     for (enum guest_mode mode = 0; mode < GUEST_MODES; mode++)
@@ -56,18 +58,22 @@ static void check(enum guest_role role, const char *variation)
 }
 
 /* Defines the test of a variation for each role. */
-#define IN_EACH_ROLE(variation, name)                 \
-    Test(guest, standalone_##name, TAGS(slow, clock)) \
-    {                                                 \
-        check(GUEST_STANDALONE, variation);           \
-    }                                                 \
-    Test(guest, node_##name, TAGS(slow, clock))       \
-    {                                                 \
-        check(GUEST_NODE, variation);                 \
-    }                                                 \
-    Test(guest, client_##name, TAGS(slow, clock))     \
-    {                                                 \
-        check(GUEST_CLIENT, variation);               \
+#define IN_EACH_ROLE(variation, name)                          \
+    Test(guest, standalone_##name, TAGS(slow, clock))          \
+    {                                                          \
+        check("standalone", variation);                        \
+    }                                                          \
+    Test(guest, node_##name, TAGS(slow, clock))                \
+    {                                                          \
+        check("node", variation);                              \
+    }                                                          \
+    Test(guest, client_##name, TAGS(slow, clock))              \
+    {                                                          \
+        check("client", variation);                            \
+    }                                                          \
+    Test(guest, serializable_client_##name, TAGS(slow, clock)) \
+    {                                                          \
+        check(GUEST_SERIALIZABLE, variation);                  \
     }
 
 IN_EACH_ROLE("scale", keeps_its_limits_at_any_scale)
@@ -79,13 +85,13 @@ IN_EACH_ROLE("sandbox", needs_no_optional_system_call)
 /* All runs wait at the same time. */
 Test(guest, idle_stores_come_to_rest, TAGS(slow, clock))
 {
-    pid_t workers[GUEST_ROLES * GUEST_MODES];
+    pid_t workers[ROLES * GUEST_MODES];
     bool could_run = true;
 
     require_plain_build();
-    for (unsigned i = 0; i < GUEST_ROLES * GUEST_MODES; i++)
-        workers[i] = start(i / GUEST_MODES, i % GUEST_MODES, "rest");
-    for (unsigned i = 0; i < GUEST_ROLES * GUEST_MODES; i++)
+    for (unsigned i = 0; i < ROLES * GUEST_MODES; i++)
+        workers[i] = start(roles[i / GUEST_MODES], i % GUEST_MODES, "rest");
+    for (unsigned i = 0; i < ROLES * GUEST_MODES; i++)
         could_run &= finish(workers[i]);
     if (!could_run)
         SKIP("the variation needs ptrace(2) of Linux 5.3");

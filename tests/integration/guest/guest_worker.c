@@ -1,7 +1,8 @@
 /*
  * Runs one variation of the check of guest.h, from the top of the source tree.
  *
- *   guest_worker standalone|node|client threaded|stepped|workers VARIATION [ROW]
+ *   guest_worker standalone|node|client|serializable-client threaded|stepped|workers
+ *                VARIATION [ROW]
  *
  * SEED= sets the seed, and LOG=1 prints each row and the highest measurements. The exit status is 0
  * if there was no violation, or GUEST_SKIPPED.
@@ -126,16 +127,17 @@ int main(int argc, char **argv)
     static const char *const modes[] = {"threaded", "stepped", "workers"};
     const guest_variation *variation = guest_variations;
     pthread_t thread;
-    int status;
+    int status, role;
 
     while (argc > 3 && variation->name && strcmp(variation->name, argv[3]) != 0)
         variation++;
-    if (argc < 4 || !variation->name || index_of(argv[1], roles) < 0 ||
-        index_of(argv[2], modes) < 0)
+    guest.serializable = argc > 1 && strcmp(argv[1], GUEST_SERIALIZABLE) == 0;
+    role = argc < 4 ? -1 : guest.serializable ? GUEST_CLIENT : index_of(argv[1], roles);
+    if (role < 0 || !variation->name || index_of(argv[2], modes) < 0)
         return fputs("usage: guest_worker ROLE MODE VARIATION [ROW]\n", stderr), 2;
     for (int fd = 3; fd < INHERITED_MAX; fd++)
         (void)close(fd);
-    guest.role = (enum guest_role)index_of(argv[1], roles);
+    guest.role = (enum guest_role)role;
     guest.mode = (enum guest_mode)index_of(argv[2], modes);
     guest_only_row = argv[4];
     guest.seed = kvt_env_u64("SEED", 1);

@@ -31,7 +31,8 @@ static void members(guest_actor *a)
     CLUSTER_ONLY(kv_wait_cluster(guest.db, NULL));
     CLUSTER_ONLY(kv_members(guest.db, &member, &count));
     count = 1;
-    CLUSTER_ONLY(kv_explain(guest.db, key.data, key.len, NULL, &replica, &count));
+    ONLY_IF(!IS_ORDERED, KV_ENOTSUP,
+            kv_explain(guest.db, key.data, key.len, NULL, &replica, &count));
 }
 
 static void health(guest_actor *a)

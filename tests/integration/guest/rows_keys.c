@@ -95,7 +95,7 @@ static void batch(guest_actor *a)
     MUST(kv_batch_new(guest.db, &b));
     MUST(kv_batch_use(b, guest.db));
     MUST(kv_batch_delete(b, key.data, key.len));
-    STANDALONE_ONLY(kv_batch_delete_range(b, &range));
+    ORDERED_ONLY(kv_batch_delete_range(b, &range));
     for (unsigned i = 0; i < GUEST_INPUT(KEYS) / 8; i++) {
         key = guest_written_key(a, i);
         if (MAY(KV_ETOOBIG, kv_batch_put(b, key.data, key.len, value.data, value.len, NULL)))
@@ -119,7 +119,8 @@ static void delete_range(guest_actor *a)
     }
     MUST(kv_delete_range(guest.db, &range, NULL, NULL));
     MUST(kv_delete_range(guest.strong, &range, NULL, NULL));
-    WITH_DATA_ONLY(kv_range_size(guest.db, NULL, &estimate));
+    ONLY_IF(IS_ORDERED || guest.role == GUEST_NODE, KV_ENOTSUP,
+            kv_range_size(guest.db, NULL, &estimate));
     add(a);
 }
 
@@ -157,7 +158,7 @@ static void snapshot(guest_actor *a)
     kv_slice key = guest_cold_key(a);
     kv_op op = KV_OP_INIT;
 
-    STANDALONE_ONLY(kv_snapshot(guest.db, &op.snapshot));
+    ORDERED_ONLY(kv_snapshot(guest.db, &op.snapshot));
     MUST(kv_get(guest.db, key.data, key.len, &op, NULL));
     DO(kv_snapshot_free(op.snapshot));
 }
@@ -166,7 +167,7 @@ static void transact(guest_actor *a)
 {
     kv_op op = KV_OP_INIT;
 
-    STANDALONE_ONLY(kv_txn_new(guest.db, &op.txn));
+    ORDERED_ONLY(kv_txn_new(guest.db, &op.txn));
     for (unsigned i = 0; op.txn && i < GUEST_INPUT(KEYS) / 16; i++) {
         kv_slice key = guest_cold_key(a);
 

@@ -144,7 +144,7 @@ static void submit_transaction(guest_actor *a)
     kv_request request = REQUEST(KV_REQUEST_GET, KV_OK);
     kv_op op = KV_OP_INIT;
 
-    STANDALONE_ONLY(kv_txn_new(guest.db, &op.txn));
+    ORDERED_ONLY(kv_txn_new(guest.db, &op.txn));
     request.op = &op;
     for (unsigned i = 0; op.txn && i < GUEST_INPUT(KEYS) / 16; i++) {
         request.key = guest_cold_key(a);

@@ -144,6 +144,7 @@ void guest_write_budgets(guest_actor *a)
 kv_options guest_options(enum guest_role role, const char *listen)
 {
     static const kv_policy policy = {sizeof policy, .n = 2, .conflict = KV_LAST_WRITE_WINS};
+    static const kv_policy serializable = {sizeof serializable, .n = 2, .mode = KV_SERIALIZABLE};
     kv_options o = KV_OPTIONS_INIT;
 
     o.memory = GUEST_BUDGET;
@@ -153,7 +154,7 @@ kv_options guest_options(enum guest_role role, const char *listen)
         return o;
     o.flags = role == GUEST_CLIENT ? KV_CLIENT : 0;
     o.listen = role == GUEST_NODE ? listen : NULL;
-    o.policy = role == GUEST_NODE ? &policy : NULL;
+    o.policy = role != GUEST_NODE ? NULL : guest.serializable ? &serializable : &policy;
     o.checkpoint_dir = role == GUEST_NODE ? guest.dir : NULL;
     o.seeds = seeds;
     o.seed_count = 1;
@@ -204,8 +205,7 @@ void guest_open(guest_actor *a)
         _exit(EXIT_FAILURE);
     if (guest.role != GUEST_STANDALONE)
         guest_await_ring(a);
-    if (MUST(kv_space(guest.db, "strong", guest.role == GUEST_STANDALONE ? NULL : &strong,
-                      &guest.strong)))
+    if (MUST(kv_space(guest.db, "strong", IS_ORDERED ? NULL : &strong, &guest.strong)))
         _exit(EXIT_FAILURE);
     guest_fill(a);
 }
