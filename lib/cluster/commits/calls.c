@@ -127,6 +127,7 @@ void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err)
     if (call->chained || call->returned)
         kvi_calls_unchain(log);
     if (call->sent && call->changes) {
+        log->origin.uncertain_id = kvi_max_u64(log->origin.uncertain_id, call->id);
         snprintf(why, sizeof why, "%s", kvi_error_detail());
         err = kvi_error_set(KV_EUNCERTAIN, "the write may or may not take effect: %s", why);
     }
@@ -281,6 +282,7 @@ void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_
         /* During a transfer, no call is before a request that was sent. */
         if (is_up_to(o, e.id, o->sent_id)) {
             note_progress(log);
+            o->uncertain_id = e.id < o->uncertain_id ? o->uncertain_id : 0;
             end_up_to(log, &e, offset, seq);
         }
         while (e.result == 0 && kvi_commit_op_next(&ops, &op))

@@ -225,8 +225,9 @@ kvi_commit_log_stats kvi_commit_log_stats_of(const kvi_commit_log *log)
 
     return (kvi_commit_log_stats){.applied = applied,
                                   .behind = log->copy.known - kvi_min_u64(log->copy.known, applied),
-                                  .serves =
-                                      kvi_commits_is_whole(log) && !log->acceptor.vote.restored,
+                                  .serves = kvi_commits_is_whole(log) &&
+                                            !log->acceptor.vote.restored &&
+                                            !kvi_commits_is_stuck(log),
                                   .sequencer = log->acceptor.vote.promised.node,
                                   .copied_bytes = log->follower.copied_bytes,
                                   .timeouts = log->origin.timeouts};

@@ -6,14 +6,15 @@
  */
 #include "cluster/commits/impl.h"
 
-#define AHEAD_MAX     64u
-#define AHEAD_DIVISOR 16u /* the part of the memory budget for proposed commits */
-#define LOG_COMMITS   4u  /* the log has space for this many commits of the largest size */
-#define ENTRIES_KEPT  ((size_t)16 << 10) /* the head is copied to free more entries than this */
-#define PUTS_KEPT     ((size_t)64 << 10)
-#define RETRY_NS      (100 * KVI_MS_NS)
+#define AHEAD_MAX           64u
+#define AHEAD_DIVISOR       16u /* the part of the memory budget for proposed commits */
+#define LOG_COMMITS         4u  /* the log keeps this many of the largest commits */
+#define LOG_COMMITS_RUNNING 32u /* the same while all members are reachable */
+#define ENTRIES_KEPT        ((size_t)16 << 10) /* larger entries of the head are freed */
+#define PUTS_KEPT           ((size_t)64 << 10)
+#define RETRY_NS            (100 * KVI_MS_NS)
 /* More than the commits that a salvage can have lost, so that no later put repeats a version. */
-#define SALVAGE_GAP   (UINT64_C(1) << 40)
+#define SALVAGE_GAP         (UINT64_C(1) << 40)
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
@@ -322,23 +323,30 @@ static void submit_write(kvi_commit_log *log, bool needed)
     log->effects->ops->write(log->effects, &y->write);
 }
 
-/** Returns the offset below which the log is deleted with a commit. The log keeps what some member
- *  lacks, as long as that is cheaper than a transfer. It is deleted in steps, because each step
- *  leaves a range tombstone. */
+/** Returns how much of the log is kept for members that lack it: as much as is cheaper than a
+ *  transfer. A member that runs gets more, because a transfer would end its calls. */
+static uint64_t log_limit(kvi_commit_log *log)
+{
+    uint64_t commits = LOG_COMMITS_RUNNING;
+
+    for (uint32_t i = 0; i < log->member_count; i++)
+        if (!kvi_members_is_reachable(log, log->members[i].node))
+            commits = LOG_COMMITS;
+    return kvi_max_u64(commits * kvi_commit_bytes_max(log->cluster->value_max),
+                       kvi_lsm_size(log->lsm) / 4);
+}
+
+/** Returns the offset below which the log is deleted with a commit. It is deleted in steps, because
+ *  each step leaves a range tombstone. */
 static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
 {
-    uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64,
-             limit = LOG_COMMITS * (uint64_t)kvi_commit_bytes_max(log->cluster->value_max);
+    uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64;
     uint64_t below = kvi_min_u64(s->keep, s->start);
 
-    if (s->start < trimmed + step)
-        return trimmed;
-    if (below < trimmed + step && s->start > trimmed + 2 * step) {
-        limit = kvi_storage_disk_is_low(log->storage)
-                    ? step
-                    : kvi_max_u64(limit, kvi_lsm_size(log->lsm) / 4);
-        below = s->start - kvi_min_u64(s->start, limit);
-    }
+    if (below < trimmed + step && s->start > trimmed + 2 * step)
+        below =
+            s->start -
+            kvi_min_u64(s->start, kvi_storage_disk_is_low(log->storage) ? step : log_limit(log));
     return below < trimmed + step ? trimmed : below;
 }
 

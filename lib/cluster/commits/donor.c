@@ -78,7 +78,7 @@ static int read_page(donation *d, int64_t time_ms, size_t limit)
 
 static int read_answer(donation *d)
 {
-    size_t limit = kvi_min_size(d->asked.bytes, KVI_COMMIT_FETCH_MAX / 2);
+    size_t limit = kvi_min_size(d->asked.bytes, kvi_commits_fetch_bytes(d->log));
     kvi_wire_fetched *a = &d->answer;
     kvi_state_record record;
     kvi_commit_summary head;
@@ -154,7 +154,9 @@ void kvi_donor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fetch 
     if (m->to.len > 0 && !is_in_copy(m))
         return;
     *a = (kvi_wire_fetched){.id = m->id, .state = kvi_members_own_state(log)};
-    if (!has_nothing && log->follower.donations < DONATIONS_MAX && !log->copy.dirty)
+    /* The previous answer may count as queued, although it has arrived. */
+    if (!has_nothing && log->follower.donations < DONATIONS_MAX && !log->copy.dirty &&
+        !kvi_members_has_backlog(log, from, log->cluster->value_max))
         d = kvi_mem_zalloc(log->mem, 1, sizeof *d + m->from.len + m->to.len);
     if (!d) {
         a->err = has_nothing ? KV_OK : KV_EBUSY;

@@ -8,7 +8,6 @@
 #include "cluster/commits/impl.h"
 #include "cluster/port/background.h"
 
-#define BYTES_DIVISOR 32u /* the part of the memory budget for a page, and for commits */
 #define BYTES_MIN     ((size_t)4 << 10)
 #define GRACE_NS      (5 * KVI_MS_NS) /* a decided commit is usually on its way */
 #define POLL_NS       KVI_SECOND_NS
@@ -148,7 +147,7 @@ static void ask(kvi_commit_log *log)
     kvi_cluster *c = log->cluster;
     kvi_wire_message m = {.kind = KVI_WIRE_FETCH};
     kvi_wire_fetch *q = &m.u.fetch;
-    size_t bytes = kvi_min_size(log->budget->limit / BYTES_DIVISOR, KVI_COMMIT_FETCH_MAX / 2);
+    size_t bytes = kvi_commits_fetch_bytes(log);
 
     f->poll_ns = c->now_ns + POLL_NS;
     f->donor = choose_donor(log);

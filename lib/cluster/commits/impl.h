@@ -102,6 +102,7 @@ typedef struct kvi_sequencer {
     bool recovers;   /* all members have promised it, because there is no trusted quorum */
     bool leaderless; /* the last attempt has found that a recovery is needed */
     uint64_t round, round_ns;
+    uint64_t announce_ns; /* when to check next whether the round's commit is in transit */
     kvi_retry resend;
     unsigned failures;
     uint64_t pause_ns; /* how long a new ballot of another node is left alone */
@@ -140,6 +141,8 @@ typedef struct kvi_origin {
     kvi_list calls;
     kvi_list *unsent; /* the first call that sending has not passed yet, or &calls */
     uint64_t first_id, next_id, sent_id;
+    uint64_t
+        uncertain_id;     /* the last write that was given up, and may still take effect; 0: none */
     uint32_t viewers;     /* calls that may need a view */
     uint32_t unbarred;    /* reads without a target */
     uint32_t chained;     /* requests that the present sequencer was sent */
@@ -270,6 +273,25 @@ static inline bool kvi_commits_is_behind(const kvi_commit_log *log)
     return kvi_commits_precedes(head->era, head->number, log->copy.known_era, log->copy.known);
 }
 
+#define KVI_COMMITS_FETCH_DIVISOR  32u
+#define KVI_COMMITS_STUCK_FAILURES 3u
+
+/** Returns the bytes of a page, and of fetched commits, that this node's budget allows. */
+static inline size_t kvi_commits_fetch_bytes(const kvi_commit_log *log)
+{
+    return kvi_min_size(log->budget->limit / KVI_COMMITS_FETCH_DIVISOR, KVI_COMMIT_FETCH_MAX / 2);
+}
+
+/** Returns whether this node fails to fetch commits. They may be lost for good, or be too large for
+ *  its budget. In that case it does not even learn that it is behind, because no answer arrives. */
+static inline bool kvi_commits_is_stuck(const kvi_commit_log *log)
+{
+    const kvi_commit_follower *f = &log->follower;
+
+    return kvi_commits_is_behind(log) ? f->failures >= KVI_COMMITS_STUCK_FAILURES
+                                      : f->donor && f->failures >= 2 * KVI_COMMITS_STUCK_FAILURES;
+}
+
 /* members.c */
 
 /** Follows a new ring. Returns true if the epoch has changed. */
@@ -284,6 +306,10 @@ bool kvi_members_are_majority(const kvi_commit_log *log, uint32_t voters);
 /** Returns whether the voters that are not lost are a majority. */
 bool kvi_members_have_majority(const kvi_commit_log *log);
 bool kvi_members_is_reachable(const kvi_commit_log *log, uint64_t node);
+/** Returns whether so much is queued for a member, besides some bytes, that it gets no more now.
+ *  The queue of
+ *  a broken link must leave the memory that this node's own writes need. */
+bool kvi_members_has_backlog(const kvi_commit_log *log, uint64_t node, size_t besides);
 bool kvi_members_quorum_is_reachable(const kvi_commit_log *log);
 /** Returns the longest round trip to a reachable voter. */
 uint64_t kvi_members_round_trip_ns(const kvi_commit_log *log);

@@ -3,6 +3,9 @@
  */
 #include "cluster/commits/impl.h"
 
+#define BACKLOG_MAX     ((size_t)2 << 20)
+#define BACKLOG_DIVISOR 16u /* the part of the memory budget, if that is less */
+
 bool kvi_members_update(kvi_commit_log *log)
 {
     const kvi_ring *ring = log->cluster->ring;
@@ -82,6 +85,15 @@ bool kvi_members_have_majority(const kvi_commit_log *log)
 bool kvi_members_is_reachable(const kvi_commit_log *log, uint64_t node)
 {
     return kvi_members_find(log, node) && log->cluster->reachable(log->cluster->user, node);
+}
+
+bool kvi_members_has_backlog(const kvi_commit_log *log, uint64_t node, size_t besides)
+{
+    const kvi_cluster *c = log->cluster;
+
+    return c->backlog_bytes &&
+           c->backlog_bytes(c->user, node) >=
+               besides + kvi_min_size(BACKLOG_MAX, log->budget->limit / BACKLOG_DIVISOR);
 }
 
 bool kvi_members_quorum_is_reachable(const kvi_commit_log *log)

@@ -145,7 +145,9 @@ static bool serve_reads(kvi_commit_log *log)
                                                             2 * kvi_members_round_trip_ns(log));
                 break;
             }
+            /* A later request settles an uncertain write, so that the read shows its outcome. */
             needs_commit =
+                o->uncertain_id != 0 ||
                 call->begun_ms + head->offset_ms >= kvi_commit_outdated_ms(head, EXPIRY_SLACK_MS);
             if (needs_commit)
                 break;
@@ -366,7 +368,9 @@ static void watch_sequencer(kvi_commit_log *log)
         kvi_retry_tried(&o->resend, resend_backoff, c->now_ns);
         o->resend.due_ns += usual_ns;
         log->follower.poll_ns = 0; /* the news of a commit may have been lost instead */
-        kvi_calls_unchain(log);
+        if (is_own || !kvi_members_has_backlog(log, o->sent_to.node, 0))
+            kvi_calls_unchain(log);
+        kvi_commits_due(log, o->resend.due_ns);
     }
 }
 

@@ -8,9 +8,7 @@
 
 /* The ballot of a recovery is so far above all known ones that it is also above those that a
  * restored member has forgotten. The wall clock puts it above the eras of abandoned histories. */
-#define RECOVERY_STEP  (UINT64_C(1) << 24)
-#define FETCH_FAILURES 3u                /* after these, the missing commits may be lost for good */
-#define BACKLOG_MAX    ((size_t)2 << 20) /* a member with more than this queued fetches commits */
+#define RECOVERY_STEP (UINT64_C(1) << 24)
 
 static const kvi_backoff resend_backoff = {50 * KVI_MS_NS, KVI_SECOND_NS, false};
 static const kvi_backoff pause_backoff = {60 * KVI_MS_NS, 2 * KVI_SECOND_NS, false};
@@ -47,6 +45,13 @@ static kvi_wire_message request(const kvi_commit_log *log, uint8_t what)
     return m;
 }
 
+static bool is_in_transit(const kvi_commit_log *log, uint64_t node)
+{
+    const kvi_cluster *c = log->cluster;
+
+    return node != c->self && c->in_transit(c->user, node, log->sequencer.round);
+}
+
 /** Returns whether a member gets the request of the round. At first, that excludes members which
  *  would not vote in time. */
 static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
@@ -55,19 +60,13 @@ static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
 
     if (member->granted || member->node == c->self)
         return !member->granted;
+    if (log->sequencer.proposal && kvi_members_has_backlog(log, member->node, 0))
+        return false;
     if (log->sequencer.resend.tries > 0)
-        return true;
+        return !is_in_transit(log, member->node);
     if (!log->sequencer.proposal)
         return true;
-    return c->reachable(c->user, member->node) && (!member->partial || log->sequencer.recovers) &&
-           (!c->backlog_bytes || c->backlog_bytes(c->user, member->node) < BACKLOG_MAX);
-}
-
-static bool is_in_transit(const kvi_commit_log *log, uint64_t node)
-{
-    const kvi_cluster *c = log->cluster;
-
-    return node != c->self && c->in_transit(c->user, node, log->sequencer.round);
+    return c->reachable(c->user, member->node) && (!member->partial || log->sequencer.recovers);
 }
 
 /** Returns whether a large commit is on its way to or from a voter, and then tells all members, so
@@ -89,14 +88,14 @@ static void send_round(kvi_commit_log *log)
     kvi_sequencer *s = &log->sequencer;
     kvi_wire_message m = request(log, s->proposal ? KVI_WIRE_HEAD_ACCEPT : KVI_WIRE_HEAD_PREPARE);
 
+    if (s->resend.tries > 0 && kvi_commits_reached(log, s->announce_ns)) {
+        if (announce_transit(log))
+            s->round_ns = log->cluster->now_ns;
+        s->announce_ns = log->cluster->now_ns + resend_backoff.first_ns;
+        kvi_commits_due(log, s->announce_ns);
+    }
     if (!kvi_commits_reached(log, s->resend.due_ns))
         return;
-    if (s->resend.tries > 0 && announce_transit(log)) {
-        s->round_ns = log->cluster->now_ns;
-        s->resend.due_ns = s->round_ns + resend_backoff.first_ns;
-        kvi_commits_due(log, s->resend.due_ns);
-        return;
-    }
     for (uint32_t i = 0; i < log->member_count; i++)
         if (is_asked(log, &log->members[i]))
             kvi_commits_send(log, log->members[i].node, &m);
@@ -112,6 +111,7 @@ static void begin_round(kvi_commit_log *log, enum kvi_sequencer_state state)
     s->state = state;
     s->round = kvi_commits_new_id(log);
     s->round_ns = log->cluster->now_ns;
+    s->announce_ns = s->round_ns + resend_backoff.first_ns;
     kvi_retry_reset(&s->resend);
     for (uint32_t i = 0; i < log->member_count; i++) {
         log->members[i].granted = log->members[i].trusted = false;
@@ -356,7 +356,7 @@ static bool is_catching_up(const kvi_commit_log *log)
     const kvi_commit_summary *head = kvi_commits_head(log);
 
     return log->copy.known_era == head->era && log->copy.known > head->number + 1 &&
-           log->follower.failures < FETCH_FAILURES;
+           !kvi_commits_is_stuck(log);
 }
 
 static void consider_takeover(kvi_commit_log *log)
