@@ -4,6 +4,7 @@
  *
  * SEED: the first seed. SEEDS / WORTH seeds run (sim/scale.h).
  */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "sim/cluster/serializable/operated.h"
@@ -22,6 +23,7 @@ static void form(uint64_t seed)
 {
     kvt_operated_begin(w, seed);
     w->options.memory = MEMORY;
+    w->real_sizes = true;
     kvt_operated_form(w, NODES);
     kvt_operated_check(w);
 }
@@ -73,8 +75,6 @@ static void put_largest(uint64_t seed)
     REQUIRE(w, bytes, "no memory");
     for (size_t i = 0; i < len; i++)
         bytes[i] = (uint8_t)kvt_rng_next(&w->rng);
-    while (kv_put(w->db[0], "large", 5, bytes, len, NULL, NULL) == KV_ETOOBIG)
-        len -= len / 16;
     kvt_cut_link(w->sim, seed % NODES, (seed + 1) % NODES, seed % 2);
     for (unsigned i = 0; i < NODES; i++) {
         repeaters[i] = (repeater){.db = w->db[i], .value = {bytes, len}};
@@ -92,6 +92,36 @@ static void put_largest(uint64_t seed)
 Test(serializable_limits, all_nodes_put_the_largest_values_at_once)
 {
     kvt_each_seed(WORTH, 4, put_largest);
+}
+
+/* The others take a value while m2 is away that is too large for its budget. */
+static void outgrow_member(uint64_t seed)
+{
+    kv_health health = KV_HEALTH_INIT;
+    uint8_t *bytes = calloc(2, MEMORY);
+
+    form(seed);
+    REQUIRE(w, bytes, "no memory");
+    for (unsigned i = 0; i < NODES; i++)
+        kvt_operated_close(w, i);
+    w->options.memory = 32 * MEMORY;
+    for (unsigned i = 0; i < NODES - 1; i++)
+        MUST(w, kvt_operated_open(w, i, 0));
+    kv_sim_run(w->sim, 30 * SECOND);
+    MUST(w, kv_put(w->db[0], "large", 5, bytes, 2 * MEMORY, NULL, NULL));
+    w->options.memory = MEMORY;
+    MUST(w, kvt_operated_open(w, NODES - 1, 0));
+    kv_sim_run(w->sim, 60 * SECOND);
+    MUST(w, kv_cluster_health(w->db[0], NULL, &health, NULL, &(size_t){0}));
+    REQUIRE(w, health.tolerated_failures == 0, "%d failures: %s", health.tolerated_failures,
+            health.why);
+    free(bytes);
+    kvt_operated_end(w);
+}
+
+Test(serializable_limits, the_health_counts_no_member_that_cannot_catch_up)
+{
+    kvt_each_seed(WORTH, 1, outgrow_member);
 }
 
 static void note_outcome(void *user, uint64_t, int err, const kv_result *)
@@ -120,6 +150,45 @@ static void cancel_sent(uint64_t seed)
 Test(serializable_limits, a_canceled_write_does_not_wait_for_a_majority)
 {
     kvt_each_seed(WORTH, 3, cancel_sent);
+}
+
+#define ADDITIONS 150u
+
+static int64_t count_at(unsigned machine)
+{
+    kv_result r = KV_RESULT_INIT;
+    char text[32] = "0";
+
+    if (kv_get(w->db[machine], "count", 5, NULL, &r) == KV_OK)
+        (void)snprintf(text, sizeof text, "%.*s", (int)r.values[0].len,
+                       (const char *)r.values[0].data);
+    kv_result_free(&r);
+    return strtoll(text, NULL, 10);
+}
+
+static void read_after_uncertain(uint64_t seed)
+{
+    const kv_op hasty = {.size = sizeof hasty, .timeout_ms = 2};
+    const kv_sim_network delays = {.size = sizeof delays, .delay_max_ns = 30 * SECOND / 1000};
+    unsigned uncertain = 0;
+
+    form(seed);
+    MUST(w, kv_sim_set_network(w->sim, &delays));
+    for (unsigned i = 0; i < ADDITIONS; i++) {
+        int64_t seen;
+
+        uncertain += kv_add(w->db[i % NODES], "count", 5, 1, &hasty, NULL) == KV_EUNCERTAIN;
+        seen = count_at(i % NODES);
+        kv_sim_run(w->sim, SECOND / 2);
+        REQUIRE(w, count_at(i % NODES) == seen, "addition %u took effect after a read", i);
+    }
+    REQUIRE(w, uncertain > 0, "no write was uncertain");
+    kvt_operated_end(w);
+}
+
+Test(serializable_limits, a_read_shows_whether_an_uncertain_write_takes_effect)
+{
+    kvt_each_seed(WORTH, 1, read_after_uncertain);
 }
 
 /* m2 forgets a commit that only m0 knows, and then decides another one with m1. Either may be lost,

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "sim/cluster/simulation.h"
+#include "sim/sim_cluster.h"
 
 #define PATIENCE_S 120u
 #define VALUE_LEN  300u
@@ -22,12 +23,20 @@ void kvt_operated_begin(kvt_operated *w, uint64_t seed)
     w->options.seed_count = OPERATED_MACHINES;
 }
 
+static int open_with(kvt_operated *w, unsigned machine, const kv_options *o)
+{
+    static const kvi_lsm_sizes by_budget;
+
+    return kvi_sim_open_sized(w->sim, machine, o, w->real_sizes ? &by_budget : NULL,
+                              &w->db[machine]);
+}
+
 int kvt_operated_open(kvt_operated *w, unsigned machine, uint32_t flags)
 {
     kv_options o = w->options;
 
     o.flags = flags;
-    return kv_sim_open(w->sim, machine, &o, &w->db[machine]);
+    return open_with(w, machine, &o);
 }
 
 void kvt_operated_form(kvt_operated *w, unsigned count)
@@ -36,7 +45,7 @@ void kvt_operated_form(kvt_operated *w, unsigned count)
 
     first.start = KV_CREATE;
     first.seed_count = 0;
-    MUST(w, kv_sim_open(w->sim, 0, &first, &w->db[0]));
+    MUST(w, open_with(w, 0, &first));
     for (unsigned i = 1; i < count; i++)
         MUST(w, kvt_operated_open(w, i, 0));
     kvt_operated_settle(w, count, OPERATED_MACHINES);

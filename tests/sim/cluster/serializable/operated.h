@@ -23,6 +23,7 @@ typedef struct kvt_operated {
     kv *db[OPERATED_MACHINES]; /* NULL: closed */
     kv_policy policy;
     kv_options options; /* of each store that is opened next; `flags` and `start` are ignored */
+    bool real_sizes;    /* the engine's sizes and the limit for values follow the budget */
     unsigned edition;   /* the last one that was written */
 } kvt_operated;
 
