@@ -34,7 +34,9 @@ test("reads from memory need no turn of the event loop, but let it turn", async 
     const db = open();
     await db.put("small", "v");
     await db.put("large", "v".repeat(400_000));
-    await db.getMany(["small", "large"]); // the large value may have caused a flush
+    await db.close(); // ends the flush that the large value may have caused
+    await db.open();
+    await db.getMany(["small", "large", "missing"]);
     const reads = [
         [1001, () => db.get("small"), "v"],
         [1001, () => db.get("missing"), undefined],
