@@ -44,6 +44,7 @@ typedef struct kvi_api_client {
     uint64_t held_ns;
     int64_t offset_ms; /* of the log's time, as the engine has it */
     kvi_list ready;    /* the tasks whose turn in their transaction has come */
+    kvi_list paused;   /* the pages that wait until results have space */
     bool starts_tasks;
     struct kvi_api_client_watches *watches;
 } kvi_api_client;
@@ -202,7 +203,7 @@ typedef struct kvi_api_client_task {
     kv_result result;                 /* of a call on a key */
     struct kvi_api_client_iter *iter; /* of a page */
     /* private */
-    kvi_api_held held; /* its link is also on kvi_api_client.ready */
+    kvi_api_held held; /* its link is also on kvi_api_client.ready or .paused */
     kvi_list link;     /* in the queue of its transaction */
     bool fetches;
 } kvi_api_client_task;
@@ -230,6 +231,8 @@ int kvi_api_client_delete_range(const kv *db, const kv_range *range, const kv_op
 extern const kvi_api_placed_iter_ops kvi_api_client_iterators;
 /** Fills the page of a task, and ends it. On the owner thread. */
 void kvi_api_client_page_run(kvi_api_client_task *t);
+/** Runs the paused pages while results have space, or all if the client has stopped. */
+void kvi_api_client_pages_resume(kvi_api_client *c);
 
 int kvi_api_client_space_open(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out)
     KVI_NODISCARD;

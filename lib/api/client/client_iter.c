@@ -317,11 +317,36 @@ static void page_fetched(kvi_api_fetch *f, int err)
         kvi_api_client_page_run(t);
 }
 
+static bool pauses_pages(const kvi_api_client *c)
+{
+    return !c->stopped && kvi_api_results_are_full(c->store);
+}
+
+void kvi_api_client_pages_resume(kvi_api_client *c)
+{
+    while (!kvi_list_empty(&c->paused) && !pauses_pages(c)) {
+        kvi_api_client_task *t = KVI_LIST_FIRST(&c->paused, kvi_api_client_task, held.link);
+
+        kvi_list_remove(&t->held.link);
+        kvi_service_due(&c->service, 0); /* its callback may be due */
+        kvi_api_client_page_run(t);
+    }
+}
+
 void kvi_api_client_page_run(kvi_api_client_task *t)
 {
+    kvi_api_client *c = kvi_api_client_of(t->call->space.store);
     page_move m = {t->iter, t->call->ask.call == KV_REQUEST_PREV, KV_OK};
-    int err = kvi_api_page_fill(t->call, move_for_page, &m);
+    int err;
 
+    /* Once it has its snapshot, a page may wait without seeing later writes. */
+    if (pauses_pages(c) && t->iter->walk.cursor.snap->state == KVI_API_SNAP_TAKEN &&
+        kvi_api_object_call_of(t->call)->result.count == 0) {
+        t->fetches = false;
+        kvi_list_push_back(&c->paused, &t->held.link);
+        return;
+    }
+    err = kvi_api_page_fill(t->call, move_for_page, &m);
     if (m.err != KVI_AGAIN) {
         kvi_api_client_task_end(t, err);
         return;

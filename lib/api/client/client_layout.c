@@ -168,6 +168,7 @@ static void client_tick(kvi_service *self)
         return;
     if (c->watches)
         kvi_api_client_watches_tick(c);
+    kvi_api_client_pages_resume(c);
     kvi_api_client_take_releases(c);
     kvi_channel_tick(&c->channel);
 }
@@ -179,6 +180,7 @@ static void client_stop(kvi_service *self)
     c->stopped = true;
     release_held(c);
     kvi_channel_stop(&c->channel);
+    kvi_api_client_pages_resume(c);
 }
 
 static void client_news(kvi_channel *channel, uint64_t handle)
@@ -257,6 +259,7 @@ static int client_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     kvi_list_init(&c->releases);
     kvi_list_init(&c->held);
     kvi_list_init(&c->ready);
+    kvi_list_init(&c->paused);
     kvi_channel_init(&c->channel, &c->service, s->env.mem);
     c->channel.news = client_news;
     s->context_seed = KVI_API_SERIAL_CONTEXT_SEED;

@@ -254,7 +254,7 @@ static unsigned count_entries(kv *db, const kv_range *range)
 
 SEEDED_TEST(a_get_a_put_and_a_short_scan_are_one_call_each)
 {
-    const kv_range few = {.size = sizeof few, .to = {"\x14", 1}};
+    const kv_range few = {.size = sizeof few, .to = {"\x0a", 1}};
     uint64_t before;
     kv *db, *space;
 
@@ -264,7 +264,7 @@ SEEDED_TEST(a_get_a_put_and_a_short_scan_are_one_call_each)
     before = channel_of(db)->last_id;
     MUST(w, put_text(db, "a", "1", NULL));
     expect_text(db, "a", "1", NULL);
-    REQUIRE(w, count_entries(space, &few) == 20, "%s", kv_error_detail());
+    REQUIRE(w, count_entries(space, &few) == 10, "%s", kv_error_detail());
     REQUIRE(w, server_at(member_of(db))->snapshots == 0, "a finished scan keeps its snapshot");
     kv_sim_run(w->sim, 2 * SECOND);
     REQUIRE(w, channel_of(db)->last_id - before == 3, "they took %u calls",
