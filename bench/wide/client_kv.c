@@ -42,7 +42,7 @@ static void await_members(unsigned count)
     }
 }
 
-static bool start(const char *dir, unsigned count, bool synced)
+static bool start(const char *dir, unsigned count, bool synced, uint8_t mode)
 {
     char program[PLACE_PATH_MAX];
     const char *seed = nodes[0].setup.listen;
@@ -52,7 +52,7 @@ static bool start(const char *dir, unsigned count, bool synced)
     REQUIRE(node_find_program(program, sizeof program));
     for (unsigned i = 0; i < count; i++) {
         node_setup *setup = &nodes[i].setup;
-        *setup = (node_setup){.durability = writes.durability, .n = (uint8_t)count};
+        *setup = (node_setup){.durability = writes.durability, .mode = mode, .n = (uint8_t)count};
         snprintf(setup->dir, sizeof setup->dir, "%s/node-%u", dir, i);
         if (i > 0)
             memcpy(setup->seed, seed, sizeof setup->seed);
@@ -184,4 +184,37 @@ static void scan_tag(uint64_t tag)
     kv_iter_close(iter);
 }
 
-const client_ops client_kv = {start, stop, run, write_tag, scan_tag};
+static void write_list(uint64_t count)
+{
+    char key[RECORD_KEY_LEN];
+    kv_batch *batch;
+    for (uint64_t n = 0; n < count;) {
+        MUST(kv_batch_new(db, &batch));
+        for (uint64_t end = n + 1000; n < end && n < count; n++) {
+            kv_slice value = client_listed(n);
+            record_key(key, n);
+            MUST(kv_batch_put(batch, key, sizeof key, value.data, value.len, NULL));
+        }
+        MUST(kv_batch_commit(batch, &writes, NULL));
+        kv_batch_free(batch);
+    }
+}
+
+static void scan_list(uint64_t first)
+{
+    char from[RECORD_KEY_LEN], key[RECORD_KEY_LEN];
+    const kv_range range = {.size = sizeof range, .from = {from, sizeof from}};
+    kv_entry e = KV_ENTRY_INIT;
+    kv_iter *iter;
+    record_key(from, first);
+    MUST(kv_iter_open(db, &range, &iter));
+    for (uint64_t n = first; n < first + CLIENT_SCAN_KEYS; n++) {
+        record_key(key, n);
+        MUST(kv_iter_next(iter, &e));
+        REQUIRE(worker_same(e.key, engine_key(key)) &&
+                worker_same((kv_slice){e.value.data, e.value.len}, client_listed(n)));
+    }
+    kv_iter_close(iter);
+}
+
+const client_ops client_kv = {start, stop, run, write_tag, scan_tag, write_list, scan_list};

@@ -1,6 +1,7 @@
 /*
  * Redis through hiredis, with the servers of cluster/redis.c. Requests in flight are pipelined on
  * one connection, and their writes share one WAIT for a replica. A hash stands for a hash tag.
+ * For scans in order, each member of a sorted set is a key and its value, so a scan is one command.
  */
 #include "wide/client.h"
 
@@ -14,7 +15,7 @@ static cluster_system *servers;
 static redisContext *connection;
 static bool has_replicas;
 
-static bool start(const char *dir, unsigned nodes, bool synced)
+static bool start(const char *dir, unsigned nodes, bool synced, uint8_t)
 {
     if ((servers = cluster_redis_new()) == NULL)
         return false;
@@ -107,7 +108,35 @@ static void scan_tag(uint64_t tag)
     freeReplyObject(all);
 }
 
-const client_ops client_redis = {start, stop, run, write_tag, scan_tag};
+static void write_list(uint64_t count)
+{
+    char key[RECORD_KEY_LEN];
+    for (uint64_t n = 0; n < count; n++) {
+        kv_slice value = client_listed(n);
+        record_key(key, n);
+        APPEND("ZADD list 0 %b%b", key, sizeof key, value.data, value.len);
+    }
+    finish_writes(count, REDIS_REPLY_INTEGER);
+}
+
+static void scan_list(uint64_t first)
+{
+    char key[RECORD_KEY_LEN];
+    record_key(key, first);
+    APPEND("ZRANGEBYLEX list [%b + LIMIT 0 %u", key, sizeof key, CLIENT_SCAN_KEYS);
+    redisReply *all = receive(REDIS_REPLY_ARRAY);
+    REQUIRE(all->elements == CLIENT_SCAN_KEYS);
+    for (size_t i = 0; i < all->elements; i++) {
+        const redisReply *member = all->element[i];
+        record_key(key, first + i);
+        REQUIRE(member->len > sizeof key && memcmp(member->str, key, sizeof key) == 0 &&
+                worker_same((kv_slice){member->str + sizeof key, member->len - sizeof key},
+                            client_listed(first + i)));
+    }
+    freeReplyObject(all);
+}
+
+const client_ops client_redis = {start, stop, run, write_tag, scan_tag, write_list, scan_list};
 
 #else
 

@@ -38,7 +38,7 @@ INTERFACES = {
     "c": (STORES, "small large batches 4KB 1MB memory synced counters transactions ranges queue "
           "tiny loaded"),
     "cpp": (STORES, "basic"),
-    "cluster": ("libkv redis", "one three three-synced"),
+    "cluster": ("libkv redis", "one three three-synced serializable serializable-synced"),
     "python": (BINDINGS, "small 4KB 1MB start"),
     "asyncio": (BINDINGS, "small"),
     "node": (BINDINGS, "small 4KB 1MB start"),
