@@ -182,8 +182,8 @@ void c12_guests_vanish(c12_guests *g)
             vanish_while_reading(g, host);
 }
 
-/** Returns what a node still holds, or NULL. A client session without a channel is not probed, so it
- *  ends only after the silence. */
+/** Returns what a node still holds, or NULL. A client session without a channel is not probed, so
+ *  it ends only after the silence. */
 static const char *find_remains(kv *db, bool awaits_silence)
 {
     const kvi_api_server *server = db->store->serial_state.server;
