@@ -141,8 +141,8 @@ typedef struct kvi_origin {
     kvi_list calls;
     kvi_list *unsent; /* the first call that sending has not passed yet, or &calls */
     uint64_t first_id, next_id, sent_id;
-    uint64_t
-        uncertain_id;     /* the last write that was given up, and may still take effect; 0: none */
+    /* The last write that was given up, and may still take effect; 0: there is none. */
+    uint64_t uncertain_id;
     uint32_t viewers;     /* calls that may need a view */
     uint32_t unbarred;    /* reads without a target */
     uint32_t chained;     /* requests that the present sequencer was sent */

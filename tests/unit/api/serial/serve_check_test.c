@@ -1,6 +1,6 @@
 /*
- * What a member accepts from a client (api/serial/serve.h). The physical keys here begin with 6, for
- * the copy, and then with their keyspace: 0 has the store's own records, and 1 is the default one.
+ * What a member accepts from a client (api/serial/serve.h). The physical keys here begin with 6,
+ * for the copy, and then with their keyspace: 0 has the store's own records, and 1 is the default.
  */
 #include "api/serial/serve.h"
 #include "cluster/commits/commit_format.h"
