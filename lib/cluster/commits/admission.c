@@ -329,6 +329,7 @@ static int admit(evaluation *e)
     if (a->recent.full || (a->entries > 0 && at + e->request.ops.len > KVI_COMMIT_USUAL_BYTES))
         return NEXT_COMMIT;
     outcome = check(e);
+    kvi_priority_shorten(&a->priority, e->from->hold_ns);
     until_ns =
         outcome ? 0 : kvi_priority_delay(&a->priority, e->from->from, e->request.ops, a->now_ns);
     if (until_ns > 0) {

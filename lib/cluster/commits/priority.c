@@ -57,6 +57,12 @@ void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t h
     p->count++;
 }
 
+void kvi_priority_shorten(kvi_priority *p, uint64_t hold_ns)
+{
+    for (claim *c = p->claims; p->count > 0 && c < p->claims + KVI_CLAIMS_MAX; c++)
+        c->hold_ns = kvi_min_u64(c->hold_ns, kvi_max_u64(hold_ns, KVI_CLAIM_MAX_NS));
+}
+
 static bool covers(const kvi_commit_op *op, kvi_slice key)
 {
     if (op->kind != KVI_OP_DELETE_RANGE && op->kind != KVI_OP_IF_UNCHANGED)

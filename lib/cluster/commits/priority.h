@@ -37,6 +37,9 @@ void kvi_priority_deinit(kvi_priority *p);
 
 /** Notes that a node has lost a conflict on a key. hold_ns: the time of a first claim. */
 void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t hold_ns);
+/** Shortens the claims that were made while round trips were longer. hold_ns: the time that a first
+ *  claim gets now. */
+void kvi_priority_shorten(kvi_priority *p, uint64_t hold_ns);
 /** Notes that a request of a node, with these operations, was admitted. */
 void kvi_priority_won(kvi_priority *p, uint64_t node, kvi_slice ops);
 /** Returns until when a request of a node has to wait for the claim of another; 0: it need not. */
