@@ -322,7 +322,7 @@ static void reservation_arrived(kvi_post *post, kvi_node *n)
     kvi_api_client_snap *snap = KVI_CONTAINER_OF(post, kvi_api_client_snap, post);
 
     (void)n;
-    if (snap->state == KVI_API_SNAP_NEW)
+    if (snap->state == KVI_API_SNAP_NEW && snap->snap.refs > 1) /* its owner may have freed it */
         begin_reservation(snap);
     kvi_api_snap_unref(&snap->snap);
 }

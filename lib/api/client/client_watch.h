@@ -58,7 +58,8 @@ typedef struct kvi_api_client_watch {
     bool is_listing, more;          /* they are a page, and another follows */
     kvi_buf listed;                 /* the key at which the listing goes on */
     uint64_t retry_ns; /* no round begins for a failure or an expiry before this time */
-    int err;           /* for the reader; KV_ENOENT and KV_ETOOBIG end the watch */
+    int err;           /* for the reader */
+    bool ended;        /* every reader gets that error */
     char *detail;      /* NULL, or that of err */
 } kvi_api_client_watch;
 

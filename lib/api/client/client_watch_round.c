@@ -81,11 +81,6 @@ static void forget_keys(kvi_api_client_watch *w)
     kvi_buf_deinit(&w->listed);
 }
 
-static bool has_ended(const kvi_api_client_watch *w)
-{
-    return w->err == KV_ENOENT || w->err == KV_ETOOBIG;
-}
-
 void kvi_api_client_watch_stop(kvi_api_client_watch *w)
 {
     if (w->fetching)
@@ -103,6 +98,7 @@ static void round_failed(kvi_api_client_watch *w, int err)
         return;
     }
     keep_error(w, err);
+    w->ended = true;
     forget_keys(w);
 }
 
@@ -138,8 +134,10 @@ static void watch_fetched(kvi_api_fetch *f, int err)
         kvi_api_client_watch_unsubscribe(w);
     if (err && f->call.m.handle != 0 && f->call.m.channel != client_of_watch(w)->channel.id)
         kvi_api_client_watch_put_back(w);
-    else if (err == KV_ECORRUPT && what == KVI_WIRE_CHANNEL_GET)
+    else if ((err == KV_ECORRUPT || err == KV_ETOOBIG) && what == KVI_WIRE_CHANNEL_GET)
         skip_first_key(w, err);
+    else if (err == KV_ETOOBIG) /* the listing goes on once that value is gone */
+        kvi_api_client_watch_fail(w, err);
     else if (err)
         round_failed(w, err);
     kvi_api_client_watch_wake(w);
@@ -401,7 +399,7 @@ int kvi_api_client_watch_read(kvi_api_client_watch *w)
     if (err != KVI_AGAIN)
         return err;
     err = kvi_error_set(w->err, "%s", w->detail ? w->detail : "the watch has failed");
-    if (!has_ended(w))
+    if (!w->ended)
         w->err = KV_OK;
     return err;
 }

@@ -5,7 +5,8 @@
 
 #include "cluster/channel/impl.h"
 
-#define OWN_PAUSE_NS (50 * KVI_MS_NS) /* after a member has refused the channel's own call */
+#define OWN_PAUSE_NS (50 * KVI_MS_NS)   /* after a member has refused the channel's own call */
+#define LARGE_BODY   ((size_t)16 << 10) /* a longer one is sent again only when invited */
 
 void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem)
 {
@@ -99,6 +100,17 @@ static void answer_probe(kvi_channel *ch)
     kvi_channel_send(ch, ch->member, &ack);
 }
 
+/** Has a large call wait for an invitation, or sends it again if that has come (server.h, 2). */
+static void take_refusal(kvi_channel *ch, kvi_channel_call *call, bool invited)
+{
+    if (invited && call->refused) {
+        kvi_retry_reset(&call->resend);
+        ch->resend_ns = 0;
+        kvi_service_due(ch->service, 0);
+    }
+    call->refused = !invited && call->m.body.len > LARGE_BODY;
+}
+
 static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
 {
     kvi_channel_call *call = a->state <= KVI_WIRE_CHANNEL_REFUSED ? find_sent(ch, a->id) : NULL;
@@ -115,6 +127,8 @@ static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
         ch->news(ch, a->id);
     } else if (call) {
         call->received |= a->state != KVI_WIRE_CHANNEL_REFUSED;
+        if (a->state == KVI_WIRE_CHANNEL_REFUSED && !call->received)
+            take_refusal(ch, call, a->more);
         if (a->state == KVI_WIRE_CHANNEL_DONE) {
             take_outcome(ch, call, a);
         } else if (a->err) {

@@ -53,6 +53,7 @@ typedef struct kvi_channel_call {
     uint64_t begun_ns;
     kvi_retry resend;
     bool sent, received, postponed, canceled;
+    bool refused; /* the member had no space for it, and has not invited it since */
 } kvi_channel_call;
 
 typedef struct kvi_channel {

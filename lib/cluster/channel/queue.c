@@ -182,8 +182,9 @@ static void transmit(kvi_channel *ch, kvi_channel_call *call)
     uint64_t expiry_ns = kvi_max_u64(expiry_of(ch, call), c->now_ns + 1);
     kvi_wire_channel_call m = call->m;
 
-    if (call->received)
-        m = (kvi_wire_channel_call){.id = m.id, .channel = m.channel};
+    if (call->received || call->refused)
+        m = (kvi_wire_channel_call){
+            .id = m.id, .channel = m.channel, .limit = call->received ? 0 : (uint32_t)m.body.len};
     m.after = call->link.prev == &ch->sent ? 0 : kvi_channel_call_of(call->link.prev)->m.id;
     m.least = kvi_channel_call_of(ch->sent.next)->m.id;
     m.timeout_ms = (uint32_t)((expiry_ns - c->now_ns + KVI_MS_NS - 1) / KVI_MS_NS);
@@ -205,7 +206,7 @@ void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call)
     kvi_list_remove(&call->link);
     kvi_list_push_back(&ch->sent, &call->link);
     call->sent = true;
-    call->received = false;
+    call->received = call->refused = false;
     kvi_retry_reset(&call->resend);
     ch->window++;
     ch->window_bytes += call->m.body.len;
@@ -281,7 +282,7 @@ static bool is_overdue(kvi_channel *ch, kvi_channel_call *call)
         kvi_retry_reset(&call->resend);
         return true;
     }
-    if (kvi_retry_is_due(&call->resend, c->now_ns) &&
+    if (!call->refused && kvi_retry_is_due(&call->resend, c->now_ns) &&
         c->in_transit(c->user, ch->member, call->m.id))
         ch->progress_ns = c->now_ns; /* a large value may take long on its link */
     if (kvi_retry_is_overdue(&call->resend, c, ch->member, call->m.id))

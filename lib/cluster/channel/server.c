@@ -9,6 +9,7 @@
 #define CHANNEL_SHARE    ((size_t)8 << 10) /* of the budget, for each channel */
 #define SMALL_BODY       ((size_t)4 << 10) /* a call with a longer body is large */
 #define CHANNEL_SWEEP_NS KVI_SECOND_NS
+#define INVITATION_NS    (300 * KVI_MS_NS) /* an invited call has this long to arrive */
 
 static uint64_t map_key(const kvi_server *s, uint64_t number)
 {
@@ -195,14 +196,14 @@ static kvi_list *acknowledge(kvi_server_channel *channel, const kvi_wire_channel
 }
 
 static bool has_space(const kvi_server *s, const kvi_server_channel *channel,
-                      const kvi_wire_channel_call *m)
+                      const kvi_wire_channel_call *m, size_t len)
 {
     size_t limit = s->budget->limit / CALLS_DIVISOR;
-    size_t bytes = s->bytes + s->ops->call_bytes + m->body.len;
+    size_t bytes = s->bytes + s->ops->call_bytes + len;
 
     if (m->after > channel->last) /* early calls must leave space for the one that they wait for */
         return bytes <= limit / 2;
-    return bytes <= limit || (m->after == 0 && (m->body.len <= SMALL_BODY || s->large_bytes == 0));
+    return bytes <= limit || (m->after == 0 && (len <= SMALL_BODY || s->large_bytes == 0));
 }
 
 static int admit_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire_channel_call *m,
@@ -211,7 +212,7 @@ static int admit_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire
     kvi_served *call = NULL;
     int err;
 
-    if (has_space(s, channel, m))
+    if (has_space(s, channel, m, m->body.len))
         call = kvi_mem_zalloc(s->mem, 1, s->ops->call_bytes + m->releases.len);
     if (!call)
         return KV_ENOMEM;
@@ -228,7 +229,25 @@ static int admit_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire
     }
     kvi_served_settle(call);
     kvi_list_push_back(place, &call->link);
+    if (m->body.len > SMALL_BODY)
+        s->invite_ns = 0;
     return KV_OK;
+}
+
+/** Answers the POLL of a call that was refused. */
+static void consider_inviting(kvi_server *s, const kvi_server_channel *channel,
+                              const kvi_wire_channel_call *m)
+{
+    uint64_t now_ns = s->service->cluster->now_ns;
+
+    if (now_ns < s->invite_ns || m->after > channel->last || !has_space(s, channel, m, m->limit)) {
+        send_state(s, channel, m->id, KVI_WIRE_CHANNEL_REFUSED);
+        return;
+    }
+    s->invite_ns = now_ns + INVITATION_NS;
+    kvi_server_send(
+        s, channel,
+        &(kvi_wire_channel_answer){.id = m->id, .state = KVI_WIRE_CHANNEL_REFUSED, .more = true});
 }
 
 static void receive_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire_channel_call *m)
@@ -242,6 +261,8 @@ static void receive_call(kvi_server *s, kvi_server_channel *channel, const kvi_w
             s->ops->answer(known);
         else
             send_state(s, channel, m->id, KVI_WIRE_CHANNEL_RUNNING);
+    } else if (m->id > channel->last && m->what == KVI_WIRE_CHANNEL_POLL && m->limit > 0) {
+        consider_inviting(s, channel, m);
     } else if (m->id > channel->last && m->what >= KVI_WIRE_CHANNEL_OPEN &&
                admit_call(s, channel, m, place) != KV_OK) {
         send_state(s, channel, m->id, KVI_WIRE_CHANNEL_REFUSED);

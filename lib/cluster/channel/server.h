@@ -7,7 +7,8 @@
  *    the transport notices a client that has vanished.
  * 2. The calls of all channels take an eighth of the memory budget. Further ones are refused, and
  *    their clients send them again. An idle channel may exceed the limit by one call, so that no
- *    client starves the others.
+ *    client starves the others. For a large call that was refused, the client only sends a POLL
+ *    with the length in `limit`. A refusal with `more` *invites* it, one call at a time.
  * 3. Nothing in a message is trusted. The role of the credential is checked for each call.
  *
  * Runs on the node's owner thread.
@@ -75,7 +76,7 @@ struct kvi_server {
     /* private */
     uint64_t seed; /* for the maps, whose keys clients choose */
     size_t large_bytes;
-    uint64_t sweep_ns;
+    uint64_t sweep_ns, invite_ns; /* of the next sweep, and the earliest next invitation */
     bool stopped;
 };
 

@@ -266,8 +266,10 @@ Test(serializable, a_value_must_fit_the_member_and_the_client, FIXTURE)
 {
     const size_t len = (size_t)8 << 20; /* an eighth of the members' budget */
     kv *large = open_client((size_t)256 << 20), *small = open_client((size_t)8 << 20);
+    const kv_watch_options all = {.size = sizeof all, .flags = KV_WATCH_PREFIX};
     uint8_t *bytes = calloc(4, len);
     kv_result r = KV_RESULT_INIT;
+    kv_watch *watch;
 
     cr_assert(bytes);
     FAILS(kv_put(large, "k", 1, bytes, len + 1, NULL, NULL), KV_ETOOBIG, "kv_options.memory there");
@@ -276,7 +278,12 @@ Test(serializable, a_value_must_fit_the_member_and_the_client, FIXTURE)
     OK(kv_get(large, "k", 1, NULL, &r));
     cr_assert_eq(r.values[0].len, len);
     FAILS(kv_get(small, "k", 1, NULL, NULL), KV_ETOOBIG, "too large for the client");
+    OK(kv_watch_open(small, &all, &watch));
+    FAILS(kv_watch_next(watch, PATIENT_MS, &r), KV_ETOOBIG, "too large for the client");
     OK(put(small, "k", "v", NULL));
+    while (r.event != KV_EVENT_VALUE)
+        OK(kv_watch_next(watch, PATIENT_MS, &r));
+    kv_watch_close(watch);
     kv_result_free(&r);
     free(bytes);
     OK(kv_close(large));

@@ -48,6 +48,7 @@ SEEDED_TEST(snapshots_end_with_their_member_and_say_so)
 {
     kv *db = form_with_client(seed);
     kv_op in_snapshot = KV_OP_INIT, in_txn = KV_OP_INIT;
+    const kv_request commit = {.size = sizeof commit, .call = KV_REQUEST_COMMIT, .op = &in_txn};
     unsigned member = member_of(db);
     kv_snap *snap;
     kv_iter *it;
@@ -67,6 +68,7 @@ SEEDED_TEST(snapshots_end_with_their_member_and_say_so)
     FAILS(kv_get(db, "a", 1, &in_snapshot, NULL), KV_EUNAVAILABLE, "repeat");
     FAILS(kv_get(db, "b", 1, &in_txn, NULL), KV_EUNAVAILABLE, "repeat");
     FAILS(kv_txn_commit(in_txn.txn, NULL, NULL), KV_ECONFLICT, "again");
+    FAILS(kv_submit(db, &commit, note_outcome, &(outcome){0}, NULL), KV_EINVAL, "has failed");
     while ((err = kv_iter_next(it, NULL)) == KV_OK)
         continue;
     FAILS(err, KV_EUNAVAILABLE, "repeat");

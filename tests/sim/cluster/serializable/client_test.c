@@ -273,6 +273,25 @@ SEEDED_TEST(a_get_a_put_and_a_short_scan_are_one_call_each)
     kvt_operated_end(w);
 }
 
+SEEDED_TEST(an_iterator_that_is_closed_before_the_next_step_costs_no_call)
+{
+    uint64_t before;
+    kv_iter *it;
+    kv *db;
+
+    form(seed, 0);
+    db = open_client(CLIENT);
+    MUST(w, put_text(db, "a", "1", NULL));
+    before = channel_of(db)->last_id;
+    for (unsigned i = 0; i < 100; i++) {
+        MUST(w, kv_iter_open(db, NULL, &it));
+        kv_iter_close(it);
+    }
+    expect_text(db, "a", "1", NULL);
+    REQUIRE(w, channel_of(db)->last_id == before + 1, "closed iterators have asked the member");
+    kvt_operated_end(w);
+}
+
 /* --- limits ----------------------------------------------------------------------------------- */
 
 /** Takes snapshots until the member refuses one. Returns their number. */
