@@ -2,7 +2,7 @@
  * What the code of a standalone store calls when it runs on the copy of a KV_SERIALIZABLE member.
  * serial/serial.h has the design. The calls pass through this table, kvi_api_store.serial, so that
  * a build without the cluster needs no replacement for them. A client of such a cluster has a
- * table, too (client/client.h), which lacks `sleep` and `generation`.
+ * table, too (client/client.h), which lacks the functions from `sleep` on.
  *
  * 1. Every read has a snapshot, which the commit log takes in the read's *turn*: after the earlier
  *    calls of this node and all acknowledged writes of the others, and before this node's next
@@ -51,6 +51,8 @@ typedef struct kvi_api_serial_ops {
     void (*sleep)(kvi_api_store *s, uint64_t wait_ns);
     /* Returns kvi_commit_log_generation(). */
     uint64_t (*generation)(const kvi_api_store *s);
+    /* Returns the position in the log of a snapshot that was taken. */
+    uint64_t (*position)(const kv_snap *snap);
 } kvi_api_serial_ops;
 
 /** Returns the table of a member or a client of a KV_SERIALIZABLE cluster; otherwise NULL. */

@@ -4,6 +4,10 @@
 #include "api/space_change.h"
 
 #include "system/base/bytes.h"
+#include "system/base/hash.h"
+
+/* The positions of one era of the log are closer than this, and those of two hardly ever. */
+#define ERA_SPAN (UINT64_C(1) << 48)
 
 kvi_slice kvi_api_own_key(uint8_t key[KVI_API_OWN_KEY_MAX], char what, kvi_slice name)
 {
@@ -49,18 +53,29 @@ static kvi_slice first_key_of(uint8_t key[KVI_API_PREFIX_MAX], uint32_t space)
     return kvi_slice_of(key, 1 + kvi_keyspace_put_prefix(key + 1, space));
 }
 
-void kvi_api_space_creation(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r)
+/* The skip varies, because a backup may be restored twice. */
+uint32_t kvi_api_space_next_id(uint32_t counter, uint64_t version, uint64_t position)
+{
+    const uint32_t least = KVI_API_SPACE_SKIP_MAX / 2;
+
+    if (position - version < ERA_SPAN || counter >= KVI_KEYSPACE_COPIES - KVI_API_SPACE_SKIP_MAX)
+        return counter;
+    return counter + least + (uint32_t)(kvi_mix64(position) % least);
+}
+
+void kvi_api_space_creation(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r,
+                            uint32_t counter)
 {
     kvi_slice record = kvi_api_own_key(c->record_key, KVI_KEYSPACE_RECORD_KEY, name);
-    kvi_slice counter = kvi_api_own_key(c->counter_key, KVI_KEYSPACE_COUNTER_KEY, (kvi_slice){});
+    kvi_slice next = kvi_api_own_key(c->counter_key, KVI_KEYSPACE_COUNTER_KEY, (kvi_slice){});
 
     c->ops[0] = (kvi_lsm_op){KVI_KIND_PUT, record, kvi_api_space_record_encode(c->record, r), 0};
     c->ops[1] = (kvi_lsm_op){.kind = KVI_KIND_PUT, .key = kvi_api_marker_key(c->marker, r->id)};
-    c->ops[2] = (kvi_lsm_op){KVI_KIND_PUT, counter, encode_counter(c->counters[1], r->id + 1), 0};
+    c->ops[2] = (kvi_lsm_op){KVI_KIND_PUT, next, encode_counter(c->counters[1], r->id + 1), 0};
     c->writes = (kvi_api_writes){
-        .ops = c->ops, .count = 3, .guards = {{.key = record}, {.key = counter}}, .needed = true};
-    if (r->id > KVI_KEYSPACE_NAMED)
-        c->writes.guards[1].value = encode_counter(c->counters[0], r->id);
+        .ops = c->ops, .count = 3, .guards = {{.key = record}, {.key = next}}, .needed = true};
+    if (counter > KVI_KEYSPACE_NAMED)
+        c->writes.guards[1].value = encode_counter(c->counters[0], counter);
 }
 
 void kvi_api_space_removal(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r)

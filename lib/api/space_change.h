@@ -35,9 +35,16 @@ typedef struct kvi_api_space_change {
     uint8_t record[KVI_KEYSPACE_RECORD_LEN], counters[2][KVI_KEYSPACE_COUNTER_LEN];
 } kvi_api_space_change;
 
-/** Makes the writes of a creation. They fail with KV_ECONFLICT unless the name is free and the id
- *  is the next one. */
-void kvi_api_space_creation(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r);
+#define KVI_API_SPACE_SKIP_MAX (1u << 21) /* the most ids that a creation leaves out */
+
+/** Returns the id for a new keyspace, given the counter, its version (0: it was never written), and
+ *  the position in the log at which they were read. A restore may have lost keyspaces of which
+ *  clients still have handles. So the first creation after one skips many ids. */
+uint32_t kvi_api_space_next_id(uint32_t counter, uint64_t version, uint64_t position);
+/** Makes the writes of a creation. They fail with KV_ECONFLICT unless the name is free and the
+ *  counter, which must not be above the id, has this value. */
+void kvi_api_space_creation(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r,
+                            uint32_t counter);
 /** Makes the writes of a drop. They fail with KV_ENOENT if the keyspace was dropped already. */
 void kvi_api_space_removal(kvi_api_space_change *c, kvi_slice name, const kvi_api_space_record *r);
 

@@ -66,6 +66,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                       .prefix = data[1] & 2,
                                       .wants_current = data[1] & 4,
                                       .deadline_ms = data[1] >> 3,
+                                      .limit = data[1] >> 2,
                                       .body = kvi_slice_of(data + 2, size - 2)});
     try_answer(kvi_slice_of(data + 2, size - 2));
     return 0;

@@ -19,6 +19,7 @@ static int corrupt_record(void)
 typedef struct found_space {
     bool exists;
     kvi_api_space_record record; /* if it does not exist, the next free id */
+    uint32_t counter;            /* of the ids, then */
 } found_space;
 
 static int take_space(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
@@ -37,9 +38,10 @@ static int take_space(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *
     err = kvi_api_entry_next(&r, &counter);
     if (err || (counter.seq != 0 && counter.value.len != KVI_KEYSPACE_COUNTER_LEN))
         return err ? err : corrupt_record();
-    found->record.id = counter.seq == 0
-                           ? KVI_KEYSPACE_NAMED
-                           : kvi_get_u32(kvi_slice_bytes(counter.value) + KVI_KEYSPACE_ID_AT);
+    found->counter = counter.seq == 0
+                         ? KVI_KEYSPACE_NAMED
+                         : kvi_get_u32(kvi_slice_bytes(counter.value) + KVI_KEYSPACE_ID_AT);
+    found->record.id = kvi_api_space_next_id(found->counter, counter.seq, a->numbers[0]);
     return KV_OK;
 }
 
@@ -70,15 +72,15 @@ static int find_space(kvi_api_store *s, kvi_slice name, found_space *found)
                             kvi_api_own_key(counter, KVI_KEYSPACE_COUNTER_KEY, (kvi_slice){}));
 }
 
-static int change_space(kvi_api_store *s, uint8_t what, kvi_slice name,
-                        const kvi_api_space_record *r)
+static int change_space(kvi_api_store *s, uint8_t what, kvi_slice name, const found_space *found)
 {
     uint8_t record[KVI_KEYSPACE_RECORD_LEN];
     kvi_api_fetch f;
 
     kvi_api_fetch_init(&f, s, what, NULL);
     f.call.changes = true;
-    return run_with_strings(&f, name, kvi_api_space_record_encode(record, r));
+    f.call.m.limit = found->counter;
+    return run_with_strings(&f, name, kvi_api_space_record_encode(record, &found->record));
 }
 
 /* --- opening and dropping --------------------------------------------------------------------- */
@@ -94,7 +96,7 @@ static int find_or_create(kvi_api_store *s, kvi_slice name, const kv_policy *pol
     found->record.ttl_ms = kvi_api_space_ttl(policy);
     err = kvi_api_space_check_limit(s, found->record.id);
     if (!err)
-        err = change_space(s, KVI_WIRE_CHANNEL_CREATE, name, &found->record);
+        err = change_space(s, KVI_WIRE_CHANNEL_CREATE, name, found);
     return err == KV_ECONFLICT ? KVI_STALE : err;
 }
 
@@ -136,9 +138,8 @@ int kvi_api_client_space_drop(kvi_api_store *s, const char *name)
         return err;
     err = find_space(s, kvi_slice_of_text(name), &found);
     if (!err)
-        err = found.exists
-                  ? change_space(s, KVI_WIRE_CHANNEL_DROP, kvi_slice_of_text(name), &found.record)
-                  : kvi_api_space_missing_error(kvi_slice_of_text(name));
+        err = found.exists ? change_space(s, KVI_WIRE_CHANNEL_DROP, kvi_slice_of_text(name), &found)
+                           : kvi_api_space_missing_error(kvi_slice_of_text(name));
     kvi_api_space_use_unref(drop);
     return err;
 }

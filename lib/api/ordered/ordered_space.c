@@ -193,14 +193,22 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     return kvi_sst_is_damage(err) ? KV_OK : err;
 }
 
-/** Writes the record of a new keyspace through the commit log. KVI_STALE: another keyspace was
- *  created concurrently. */
-static int record_commit(kvi_api_store *s, kvi_slice name, const record *r)
+/** Writes the record of a new keyspace through the commit log. r->id is the counter in the
+ *  snapshot, and may rise. KVI_STALE: another keyspace was created concurrently. */
+static int record_commit(kvi_api_store *s, kvi_slice name, const own_key *counter_key,
+                         const kv_snap *snap, record *r)
 {
+    uint8_t unused[KVI_KEYSPACE_COUNTER_LEN];
+    const uint32_t counter = r->id;
     kvi_api_space_change change;
-    int err;
+    uint64_t version;
+    bool lost;
+    int err = read_one(s, counter_key, false, unused, sizeof unused, &lost, &version);
 
-    kvi_api_space_creation(&change, name, r);
+    if (err && err != KV_ENOTFOUND)
+        return err;
+    r->id = kvi_api_space_next_id(counter, version, s->serial->position(snap));
+    kvi_api_space_creation(&change, name, r, counter);
     err = s->serial->write(s, &change.writes, NULL, NULL);
     return err == KV_ECONFLICT ? KVI_STALE : err;
 }
@@ -284,7 +292,7 @@ static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
 /** Makes one attempt to find or create the record. KVI_STALE: another keyspace was created
  *  concurrently. */
 static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
-                               uint64_t seq, record *out)
+                               const kv_snap *snap, uint64_t seq, record *out)
 {
     own_key record_key, counter_key;
     kvi_lsm_precondition precondition = {};
@@ -318,7 +326,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     if (s->read_only || (lost && !policy))
         return KV_OK;
     if (s->serial)
-        return record_commit(s, name, out);
+        return record_commit(s, name, &counter_key, snap, out);
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
@@ -351,7 +359,7 @@ static int handle_init(kv *db, kvi_api_store *s, kvi_slice name, const kv_policy
 
         err = begin_reading(s, &snap, &seq);
         if (!err)
-            err = record_find_or_make(s, name, policy, seq, &r);
+            err = record_find_or_make(s, name, policy, snap, seq, &r);
         end_reading(snap);
     }
     if (err == KVI_STALE)

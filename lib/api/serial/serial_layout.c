@@ -206,6 +206,7 @@ int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
         .prepare = kvi_api_serial_prepare,
         .sleep = serial_sleep,
         .generation = serial_generation,
+        .position = kvi_api_turn_position,
     };
     kvi_ring_policy policy = kvi_api_policy_convert(set->policy);
     kvi_ring *ring;

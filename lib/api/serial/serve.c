@@ -135,7 +135,7 @@ static int make_request(kvi_api_served *c, kvi_slice body, const kvi_api_checked
     if (err || m->what == KVI_WIRE_CHANNEL_WRITE)
         return err ? err : kvi_buf_append(&c->base.body, body.data, body.len);
     if (m->what == KVI_WIRE_CHANNEL_CREATE)
-        kvi_api_space_creation(&change, checked->name, &checked->record);
+        kvi_api_space_creation(&change, checked->name, &checked->record, m->limit);
     else
         kvi_api_space_removal(&change, checked->name, &checked->record);
     return append_api_writes(c, &change.writes);

@@ -10,6 +10,8 @@
  *    reads them again. So a slow or vanished client holds little memory.
  * 2. The owner thread answers from memory, and leaves the disk to jobs. No answer is read while
  *    earlier ones wait for the link to its client.
+ * 3. A GET also returns the position of its snapshot in the log, as its first number. A CREATE has
+ *    the counter of ids that its client has read in `limit` (space_change.h).
  *
  * Runs on the owner thread.
  */

@@ -148,6 +148,16 @@ static int check_asked_space(kvi_slice body, kvi_api_checked *out)
     return KV_OK;
 }
 
+static int check_creation(const kvi_wire_channel_call *m, kvi_api_checked *out)
+{
+    int err = check_asked_space(m->body, out);
+
+    if (!err && (m->limit < KVI_KEYSPACE_NAMED || m->limit > out->record.id ||
+                 out->record.id - m->limit > KVI_API_SPACE_SKIP_MAX))
+        return malformed_call();
+    return err;
+}
+
 static int check_body(const kvi_wire_channel_call *m, size_t value_max, kvi_api_checked *out)
 {
     switch (m->what) {
@@ -164,6 +174,7 @@ static int check_body(const kvi_wire_channel_call *m, size_t value_max, kvi_api_
     case KVI_WIRE_CHANNEL_WRITE:
         return check_asked_ops(m, value_max, out);
     case KVI_WIRE_CHANNEL_CREATE:
+        return check_creation(m, out);
     case KVI_WIRE_CHANNEL_DROP:
         return check_asked_space(m->body, out);
     default:

@@ -169,6 +169,8 @@ static kvi_wire_channel_answer outcome_of(const kvi_api_served *c)
     a.durability = call->synced || !call->changes ? s->durability : KV_MEMORY;
     a.numbers[0] = c->base.m.what == KVI_WIRE_CHANNEL_OPEN ? s->value_max : call->version;
     a.numbers[1] = (uint64_t)call->sum;
+    if (c->base.m.what == KVI_WIRE_CHANNEL_GET && call->view)
+        a.numbers[0] = call->view->position;
     return a;
 }
 

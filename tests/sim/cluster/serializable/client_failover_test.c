@@ -183,6 +183,41 @@ SEEDED_TEST(a_watch_reports_only_the_differences_after_a_failover)
     kvt_operated_end(w);
 }
 
+static void restore_all(const char *backup)
+{
+    for (unsigned i = 0; i < NODES; i++) {
+        kvt_operated_crash(w, i);
+        MUST(w, kv_sim_restore(w->sim, i, backup, i));
+    }
+    w->options.policy = &w->policy;
+    for (unsigned i = 0; i < NODES; i++)
+        MUST(w, kvt_operated_open(w, i, KV_RESTORED));
+    kv_sim_run(w->sim, 30 * SECOND);
+}
+
+/* A member creates the next keyspace in the first round, and the client in the second. */
+SEEDED_TEST(the_handle_of_a_keyspace_that_a_restore_has_lost_reaches_no_other)
+{
+    kv *db = form_with_client(seed), *lost, *other;
+
+    for (unsigned round = 0; round < 2; round++) {
+        const char *backup = round ? "second" : "first";
+
+        for (unsigned i = 0; i < NODES; i++)
+            MUST(w, kv_checkpoint(w->db[i], backup));
+        MUST(w, kv_space(db, round ? "lost again" : "lost", NULL, &lost));
+        restore_all(backup);
+        MUST(w, kv_space(round ? db : w->db[0], round ? "new again" : "new", NULL, &other));
+        MUST(w, put_text(other, "k", "kept", NULL));
+        FAILS(kv_get(lost, "k", 1, NULL, NULL), KV_ENOENT, "");
+        FAILS(kv_delete_range(lost, NULL, NULL, NULL), KV_ENOENT, "");
+        expect_text(other, "k", "kept", NULL);
+        MUST(w, kv_close(other));
+        MUST(w, kv_close(lost));
+    }
+    kvt_operated_end(w);
+}
+
 SEEDED_TEST(without_a_majority_calls_fail_and_recover)
 {
     kv *db = form_with_client(seed);
