@@ -5,6 +5,7 @@
  * watches runs here, above those calls.
  *
  *     client_layout.c  the table of the layout, and the mode
+ *     client_held.c    the work that waits for the mode
  *     client_fetch.c   one call to the member, and snapshots
  *     client_op.c      calls on keys, and the writes of batches and transactions
  *     client_many.c    many gets at once
@@ -54,7 +55,7 @@ static inline kvi_api_client *kvi_api_client_of(const kvi_api_store *s)
     return s->client_state.impl;
 }
 
-/* --- client_layout.c -------------------------------------------------------------------------- */
+/* --- client_held.c ---------------------------------------------------------------------------- */
 
 /** Work that waits for the first ring document. */
 typedef struct kvi_api_held {
@@ -68,6 +69,10 @@ typedef struct kvi_api_held {
 void kvi_api_client_hold(kvi_api_client *c, kvi_api_held *held, uint64_t timeout_ns);
 /** Returns what is left of the timeout of work that was held, at least a millisecond. */
 uint64_t kvi_api_held_time_left(const kvi_api_client *c, const kvi_api_held *held);
+/** Lets the work go whose time is over, or all if it need not wait. On the owner thread. */
+void kvi_api_client_release_held(kvi_api_client *c);
+/** Implements kvi_api_layout.await_mode. */
+int kvi_api_client_await_mode(kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
 /** Waits for the mode, and checks op, which may be NULL, again if that has changed its rules. */
 int kvi_api_client_learn(const kv *db, const kv_op *op) KVI_NODISCARD;
 
@@ -200,8 +205,9 @@ int kvi_api_client_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op 
 typedef struct kvi_api_client_task {
     kvi_api_submitted *call;
     kvi_api_client_call work;
-    kv_result result;                 /* of a call on a key */
-    struct kvi_api_client_iter *iter; /* of a page */
+    kv_result result;                                /* of a call on a key */
+    struct kvi_api_client_iter *iter;                /* of a page */
+    void (*run_page)(struct kvi_api_client_task *t); /* fills that page, and ends the task */
     /* private */
     kvi_api_held held; /* its link is also on kvi_api_client.ready or .paused */
     kvi_list link;     /* in the queue of its transaction */
@@ -229,8 +235,6 @@ int kvi_api_client_delete_range(const kv *db, const kv_range *range, const kv_op
                                 kv_result *receipt) KVI_NODISCARD;
 
 extern const kvi_api_placed_iter_ops kvi_api_client_iterators;
-/** Fills the page of a task, and ends it. On the owner thread. */
-void kvi_api_client_page_run(kvi_api_client_task *t);
 /** Runs the paused pages while results have space, or all if the client has stopped. */
 void kvi_api_client_pages_resume(kvi_api_client *c);
 

@@ -307,6 +307,8 @@ static int move_for_page(void *user, kv_entry *entry)
     return m->err;
 }
 
+static void run_client_page(kvi_api_client_task *t);
+
 static void page_fetched(kvi_api_fetch *f, int err)
 {
     kvi_api_client_task *t = f->user;
@@ -314,7 +316,7 @@ static void page_fetched(kvi_api_fetch *f, int err)
     if (err) /* the iterator has passed the entries that the page has, so they are delivered */
         kvi_api_client_task_end(t, kvi_api_object_call_of(t->call)->result.count > 0 ? KV_OK : err);
     else
-        kvi_api_client_page_run(t);
+        run_client_page(t);
 }
 
 static bool pauses_pages(const kvi_api_client *c)
@@ -329,11 +331,11 @@ void kvi_api_client_pages_resume(kvi_api_client *c)
 
         kvi_list_remove(&t->held.link);
         kvi_service_due(&c->service, 0); /* its callback may be due */
-        kvi_api_client_page_run(t);
+        run_client_page(t);
     }
 }
 
-void kvi_api_client_page_run(kvi_api_client_task *t)
+static void run_client_page(kvi_api_client_task *t)
 {
     kvi_api_client *c = kvi_api_client_of(t->call->space.store);
     page_move m = {t->iter, t->call->ask.call == KV_REQUEST_PREV, KV_OK};
@@ -366,9 +368,11 @@ static int client_iter_prepare(kvi_api_submitted *call, kvi_api_placed_iter *w)
         return err ? err : kvi_api_placed_iterators.prepare(call, it->placed);
     }
     err = kvi_api_client_task_add(call, mode);
-    if (!err)
-        call->placed.task->iter = it;
-    return err;
+    if (err)
+        return err;
+    call->placed.task->iter = it;
+    call->placed.task->run_page = run_client_page;
+    return KV_OK;
 }
 
 const kvi_api_placed_iter_ops kvi_api_client_iterators = {

@@ -47,7 +47,7 @@ static void start_task(kvi_api_client_task *t)
     if (err != KVI_AGAIN)
         kvi_api_client_task_end(t, err);
     else if (t->iter)
-        kvi_api_client_page_run(t);
+        t->run_page(t);
     else
         kvi_api_client_task_fetch(t, task_fetched);
 }

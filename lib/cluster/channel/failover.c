@@ -3,7 +3,6 @@
  * and the move; see channel.h for the contract.
  */
 #include "cluster/channel/impl.h"
-#include "cluster/port/silence.h"
 #include "system/base/bytes.h"
 
 /* These resends take about a second. Unlike a time, they do not count a pause of the client. */
@@ -19,18 +18,6 @@ bool kvi_channel_is_suspect(const kvi_channel *ch)
 
     return ch->stuck || ch->unanswered >= SILENT_RESENDS || !c->reachable(c->user, ch->member) ||
            (kvi_list_empty(&ch->sent) && c->now_ns > ch->heard_ns + IDLE_NS);
-}
-
-int kvi_channel_unavailable(const kvi_channel *ch)
-{
-    const kvi_cluster *c = ch->service->cluster;
-
-    if (!c->ring || kvi_status_is_out(c->status))
-        return kvi_error_set(KV_EUNAVAILABLE, "the client knows no cluster: %s%s", c->why,
-                             kvi_silence_cause(c));
-    if (*ch->why)
-        return kvi_error_set(KV_EUNAVAILABLE, "%s", ch->why);
-    return kvi_error_set(KV_EUNAVAILABLE, "no member has answered in time%s", kvi_silence_cause(c));
 }
 
 /* --- leaving ---------------------------------------------------------------------------------- */

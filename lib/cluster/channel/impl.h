@@ -47,6 +47,8 @@ void kvi_channel_send_calls(kvi_channel *ch, bool holds);
 /** Sends a call at once, as the next one of the channel. */
 void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call);
 void kvi_channel_resend_due(kvi_channel *ch);
+/** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
+int kvi_channel_unavailable(const kvi_channel *ch) KVI_NODISCARD;
 /** Ends the calls whose time is over. If `fail` is not NULL, all end with its error. */
 void kvi_channel_time_out(kvi_channel *ch, int (*fail)(const kvi_channel *ch));
 void kvi_channel_free_releases(kvi_channel *ch, kvi_list *releases);
@@ -54,8 +56,6 @@ void kvi_channel_free_releases(kvi_channel *ch, kvi_list *releases);
 /* failover.c */
 
 bool kvi_channel_is_suspect(const kvi_channel *ch);
-/** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
-int kvi_channel_unavailable(const kvi_channel *ch) KVI_NODISCARD;
 /** Ends the channel, if there is one (channel.h, 4). */
 void kvi_channel_leave(kvi_channel *ch);
 /** Leaves a member that has restarted, and asks for another channel while calls need one. */

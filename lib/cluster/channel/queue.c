@@ -8,6 +8,7 @@
 #include "cluster/channel/impl.h"
 #include "cluster/port/resend.h"
 #include "cluster/port/role.h"
+#include "cluster/port/silence.h"
 #include "system/base/bytes.h"
 
 #define WINDOW_CALLS       256u /* that await their answer */
@@ -125,6 +126,18 @@ void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
     }
     dequeue(ch, call, answer != NULL);
     call->done(call, err, answer);
+}
+
+int kvi_channel_unavailable(const kvi_channel *ch)
+{
+    const kvi_cluster *c = ch->service->cluster;
+
+    if (!c->ring || kvi_status_is_out(c->status))
+        return kvi_error_set(KV_EUNAVAILABLE, "the client knows no cluster: %s%s", c->why,
+                             kvi_silence_cause(c));
+    if (*ch->why)
+        return kvi_error_set(KV_EUNAVAILABLE, "%s", ch->why);
+    return kvi_error_set(KV_EUNAVAILABLE, "no member has answered in time%s", kvi_silence_cause(c));
 }
 
 static int canceled_error(void)
