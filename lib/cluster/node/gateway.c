@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/node/handlers.h"
 #include "cluster/node/impl.h"
 
 /* The part of a relayed client's address before its name. */
@@ -264,13 +263,6 @@ bool kvi_gateway_receive(kvi_node *n, const kvi_mail *mail)
     return true;
 }
 
-/* A RELAY that has reached the handlers was nested, or was not the first message. */
-void kvi_node_on_relay(kvi_node *n, const kvi_sender *from, const kvi_wire_message *m)
-{
-    (void)m;
-    kvi_sender_refuse(n, from, &n->local.counters.malformed);
-}
-
 /* --- the gateway's listener ------------------------------------------------------------------- */
 
 /** Returns false for a member of 0.5.0, which does not know a RELAY. */
@@ -387,19 +379,14 @@ bool kvi_gateway_serve_clients(kvi_node *n)
     return true;
 }
 
-static void wake_for_clients(void *user)
-{
-    kvi_node_wake(user);
-}
-
-int kvi_gateway_open(kvi_node *n, const kvi_node_config *config)
+int kvi_gateway_open(kvi_node *n, const kvi_node_config *config, void (*wake)(void *node))
 {
     const kvi_listener_config listener = {.transport = config->client_transport,
                                           .address = config->client_listen,
                                           .host = n->host,
                                           .mem = &n->meter.mem,
                                           .inbox_bytes = n->mailbox.bytes_max / 2,
-                                          .wake = wake_for_clients,
+                                          .wake = wake,
                                           .user = n};
 
     n->peers.relay = send_relayed;

@@ -42,7 +42,8 @@ typedef struct kvi_gateway {
 } kvi_gateway;
 
 /** Enables relaying, and starts the listener of a gateway. The node's transport has started. */
-int kvi_gateway_open(kvi_node *n, const kvi_node_config *config) KVI_NODISCARD;
+int kvi_gateway_open(kvi_node *n, const kvi_node_config *config, void (*wake)(void *node))
+    KVI_NODISCARD;
 /** Stops the listener, if there is one. Its thread wakes the transport, so that must still run. */
 void kvi_gateway_close(kvi_gateway *g);
 
