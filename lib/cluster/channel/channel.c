@@ -121,6 +121,7 @@ static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
     if (a->state == KVI_WIRE_CHANNEL_GONE) {
         kvi_channel_leave(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_PROBE) {
+        ch->stuck |= a->err != KV_OK; /* a write to a cut-off member would be uncertain */
         note_time(ch, a);
         answer_probe(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_NEWS && a->id != 0) {

@@ -47,7 +47,7 @@ void kvi_server_send(kvi_server *s, const kvi_server_channel *channel, kvi_wire_
     send_to(s, channel->client.node, a);
 }
 
-/** Tells a client that its call has no outcome yet, and whether it should wait for one. */
+/** Probes a client, or says that its call has no outcome yet. Adds why the log cannot serve. */
 static void send_state(kvi_server *s, const kvi_server_channel *channel, uint64_t id, uint8_t state)
 {
     kvi_wire_channel_answer a = {.id = id, .state = state};
@@ -347,7 +347,6 @@ static void sweep_channels(kvi_server *s)
 
     KVI_MAP_EACH_BACK(i, &s->channels) {
         kvi_server_channel *channel = kvi_map_at(&s->channels, i)->value;
-        kvi_wire_channel_answer probe = {.state = KVI_WIRE_CHANNEL_PROBE};
 
         if (c->now_ns >= channel->heard_ns + 2 * KVI_CHANNEL_PROBE_NS &&
             c->session_id_of(c->user, channel->client.node) != channel->client.session_id) {
@@ -355,7 +354,7 @@ static void sweep_channels(kvi_server *s)
         } else if (c->now_ns >=
                    kvi_max_u64(channel->heard_ns, channel->probed_ns) + KVI_CHANNEL_PROBE_NS) {
             channel->probed_ns = c->now_ns;
-            kvi_server_send(s, channel, &probe);
+            send_state(s, channel, 0, KVI_WIRE_CHANNEL_PROBE);
         }
     }
 }
