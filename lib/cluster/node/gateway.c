@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cluster/node/impl.h"
+#include "cluster/node/senders.h"
 
 /* The part of a relayed client's address before its name. */
 #define VIA_FORMAT KVI_PEERS_VIA "%016" PRIx64 ")"
