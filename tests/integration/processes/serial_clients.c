@@ -134,7 +134,7 @@ static void draw_read(serial_client *c)
     serial_step *s = &c->step;
 
     s->call = draw(c, 2) ? SERIAL_GET : SERIAL_SCAN;
-    s->low = draw(c, C12_SLOTS);
+    s->low = draw(c, SERIAL_SLOTS);
     s->high = s->low + 1 + (s->call == SERIAL_SCAN ? draw(c, C12_KEYS - s->low % C12_KEYS) : 0);
     s->reverse = draw(c, 2);
 }
@@ -151,7 +151,7 @@ static void draw_write(serial_client *c, enum serial_call call)
     serial_step *s = &c->step;
 
     s->call = call;
-    s->low = draw(c, C12_SLOTS);
+    s->low = draw(c, SERIAL_SLOTS);
     draw_value(c, s->low);
     if (call == SERIAL_ADD)
         s->written[s->low] = 1 + (int64_t)kvt_rng_below(&c->all->rng, UINT64_C(1) << DELTA_BITS);
@@ -174,7 +174,7 @@ static void draw_commit(serial_client *c)
     s->reverse = false;
     s->padding = 1 + draw(c, is_one_away(c->all->m) ? SERIAL_PADDING_MAX : 100);
     for (unsigned left = 1 + draw(c, WRITES_MAX); left > 0; left--)
-        draw_value(c, draw(c, C12_SLOTS));
+        draw_value(c, draw(c, SERIAL_SLOTS));
 }
 
 static void new_step(serial_client *c)
@@ -298,7 +298,7 @@ static void read_last(serial_client *c)
     new_step(c);
     c->step.call = SERIAL_AUDIT;
     c->step.view = SERIAL_SNAPSHOT;
-    c->step.high = C12_SLOTS;
+    c->step.high = SERIAL_SLOTS;
     o = serial_call(c->all->m, c->node, &c->step);
     settle_receipts(c->all, o->receipts);
     note_read(c, o);

@@ -20,6 +20,9 @@
 #include "system/base/base.h"
 #include "system/base/hash.h"
 
+/* These clients drop no keyspace, so they use all slots except the last. */
+#define SERIAL_SLOTS C12_SCRATCH
+
 #define SERIAL_CLIENTS     4u /* of each member */
 #define SERIAL_IDS         (1u << 16)
 #define SERIAL_PADDING_MAX (512u << 10)

@@ -203,7 +203,7 @@ static int commit(client *c)
     if (!err)
         err = write_key(c, batch, c->spaces[0], key_of(key, RECEIPT, c->step.id),
                         (kv_slice){padding, c->step.padding});
-    for (unsigned slot = 0; !err && slot < C12_SLOTS; slot++)
+    for (unsigned slot = 0; !err && slot < SERIAL_SLOTS; slot++)
         if (c->step.sets >> slot & 1)
             err = write_slot(c, batch, slot);
     if (!err)
