@@ -222,7 +222,7 @@ static bool may_be_threshold(const macro *m)
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
         if (strstr(m->text, others[i]))
             return false;
-    return m->wanted && m->text[0] != '\0' && !strpbrk(m->text, "\"'|{") &&
+    return m->wanted && m->text[0] != '\0' && !strpbrk(m->text, "\"'|{=") &&
            !ends_with(m->number.name, "_MAGIC") && !ends_with(m->number.name, "_SEED");
 }
 
