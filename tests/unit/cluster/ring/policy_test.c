@@ -173,7 +173,8 @@ Test(ring_policy, a_serializable_ring_has_format_7_and_one_keyspace, .init = beg
     kvi_ring_step step = step_to("", 5);
 
     cr_assert_eq(adopt(kvi_ring_serve(ring, &made)), 7);
-    expect_refused(kvi_ring_add_space(ring, "named", &step.policy, &made), KV_ENOTSUP, "a member");
+    expect_refused(kvi_ring_add_space(ring, "named", &step.policy, &made), KV_ENOTSUP,
+                   "another mode");
     expect_refused(plan(step), KV_EINVAL, "mode (stored KV_SERIALIZABLE, requested KV_AP)");
     step.policy.mode = KV_SERIALIZABLE;
     cr_assert_eq(adopt(plan(step)), 7);
