@@ -6,12 +6,15 @@
 
 #include <criterion/criterion.h>
 
-#define DELTA_BITS   36u
-#define ID_SHIFT     44u
+#define DELTA_BITS   32u
+#define ID_SHIFT     35u
 #define READS_MAX    3u
 #define WRITES_MAX   3u
 #define UNPROVEN_MAX 3u
 #define PAUSE_MAX_MS 8u
+
+static_assert((uint64_t)SERIAL_IDS << ID_SHIFT <= UINT64_C(1) << C12_EXPIRY_SHIFT,
+              "the history takes the upper bits of a value for its expiry");
 
 static const char *const CALLS[] = {"get", "scan", "put", "add", "commit", "audit"};
 static const char *const VIEWS[] = {"batch", "transaction", "snapshot"};
