@@ -36,6 +36,8 @@ static const char *const out_of_reach[] = {
     "KV_TTL_NONE",
     /* A date; s6/clocks sets the clock to both sides of it. */
     "SET_FROM",
+    /* A distance in the commit log of a serializable cluster, which no standalone store has. */
+    "ERA_SPAN",
     /* Bits and initial values. */
     "KVI_JOURNAL_MARK_BIT",
     "GHOST_CLOCK_START",
