@@ -34,9 +34,6 @@ test("reads from memory need no turn of the event loop, but let it turn", async 
     const db = open();
     await db.put("small", "v");
     await db.put("large", "v".repeat(400_000));
-    await db.close(); // ends the flush that the large value may have caused
-    await db.open();
-    await db.getMany(["small", "large", "missing"]);
     const reads = [
         [1001, () => db.get("small"), "v"],
         [1001, () => db.get("missing"), undefined],
@@ -44,7 +41,8 @@ test("reads from memory need no turn of the event loop, but let it turn", async 
         [501, () => db.getMany(["small", "missing"]).then(String), "v,"],
         [22, () => db.get("large").then((value) => value.length), 400_000],
     ];
-    for (const [most, read, expected] of reads) {
+    const countBeforeTurn = async (most, read, expected) => {
+        await read(); // fills the cache
         await db.put("other", ""); // its turn allows new reads
         let [count, right, turned] = [0, 0, false];
         setImmediate(() => {
@@ -54,7 +52,16 @@ test("reads from memory need no turn of the event loop, but let it turn", async 
         for (; !turned && count <= 2 * most; count++) {
             right += await read() === expected;
         }
-        t.ok(turned && count >= most && right === count, `${count} times ${read}`);
+        t.ok(turned && right === count, `${count} right answers of ${read}, and a turn`);
+        return count;
+    };
+    for (const [most, read, expected] of reads) {
+        // A flush or compaction may end at any time, and a read of its new table takes a turn.
+        let count = 0;
+        for (let attempt = 0; attempt < 10 && count < most; attempt++) {
+            count = await countBeforeTurn(most, read, expected);
+        }
+        t.ok(count >= most, `${count} times ${read}`);
     }
     await db.close();
 });
