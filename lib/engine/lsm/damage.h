@@ -17,7 +17,8 @@
  * 4. A cluster node asks which ranges are missing, fetches their data from other replicas, writes
  *    it again, and reports that (repair/table_repair.h). Then the table with missing ranges is
  *    removed. Data under it is older than the lost data. So if the table may have had a version of
- *    a key, and no newer one exists, a delete replaces the lost version.
+ *    a key, and no newer one exists, a delete replaces the lost version. The table stays as long
+ *    as a snapshot is older than the report, because that does not see what was written again.
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
  *    then, reads of that part fail, and the table is checked again from time to time. Only a
  *    cluster node treats a block that the disk cannot read as lost, because replicas can have all
@@ -53,8 +54,9 @@ enum kvi_lsm_damage_state {
 typedef struct kvi_lsm_damaged {
     uint64_t table;
     enum kvi_lsm_damage_state state;
-    bool logged;       /* a failure to handle the table has been logged */
-    uint64_t retry_ns; /* when a file that could not be read is checked again; 0: it could */
+    bool logged;           /* a failure to handle the table has been logged */
+    uint64_t retry_ns;     /* when a file that could not be read is checked again; 0: it could */
+    uint64_t repaired_seq; /* the table stays for snapshots below this sequence; 0: for none */
 } kvi_lsm_damaged;
 
 typedef struct kvi_lsm_damage {

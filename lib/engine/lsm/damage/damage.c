@@ -11,6 +11,8 @@
 /* Time until a table that the disk failed to read is checked again, and one that is incomplete. */
 #define RETRY_NS            KVI_MINUTE_NS
 #define RETRY_INCOMPLETE_NS (100 * KVI_MS_NS)
+/* Time until a repaired table checks again whether older snapshots still need it. */
+#define RETRY_SNAPSHOTS_NS  (250 * KVI_MS_NS)
 
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
 {
@@ -80,7 +82,7 @@ static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
     *x = d->list[--d->count];
     x = other ? find(d, other) : NULL; /* a reader may have added it already */
     if (other)
-        *(x ? x : &d->list[d->count++]) = (kvi_lsm_damaged){other, state, false, 0};
+        *(x ? x : &d->list[d->count++]) = (kvi_lsm_damaged){.table = other, .state = state};
     recount(d);
     kvi_os_mutex_unlock(&d->lock);
 }
@@ -107,7 +109,7 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
     kvi_os_mutex_lock(&d->lock);
     fresh = d->count < KVI_LSM_DAMAGED_MAX && !find(d, table);
     if (fresh)
-        d->list[d->count++] = (kvi_lsm_damaged){table, KVI_LSM_DAMAGE_FOUND, false, 0};
+        d->list[d->count++] = (kvi_lsm_damaged){.table = table, .state = KVI_LSM_DAMAGE_FOUND};
     kvi_os_mutex_unlock(&d->lock);
     if (l->read_only) /* only its checkpoints use the list */
         return;
@@ -224,6 +226,27 @@ static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
     return kvi_os_mono_ns(l->env.clock) < x->retry_ns;
 }
 
+/** Returns whether a repaired table must stay for a snapshot, which would otherwise find its lost
+ *  keys absent. Updates the time of the next attempt, also in *x. */
+static bool stays_for_snapshot(kvi_lsm *l, kvi_lsm_damaged *x)
+{
+    kvi_lsm_damaged *listed;
+
+    if (x->repaired_seq == 0)
+        return false;
+    if (!kvi_lsm_has_snapshots(l, x->repaired_seq))
+        x->repaired_seq = 0;
+    x->retry_ns = x->repaired_seq ? kvi_os_mono_ns(l->env.clock) + RETRY_SNAPSHOTS_NS : 0;
+    kvi_os_mutex_lock(&l->damage.lock);
+    listed = find(&l->damage, x->table);
+    KVI_ASSERT(listed); /* only this task removes tables from the list */
+    listed->repaired_seq = x->repaired_seq;
+    listed->retry_ns = x->retry_ns;
+    recount(&l->damage);
+    kvi_os_mutex_unlock(&l->damage.lock);
+    return x->repaired_seq != 0;
+}
+
 /** Handles each table once. Returns whether some were handled and others were not. */
 static bool handle_all(kvi_lsm *l)
 {
@@ -232,7 +255,7 @@ static bool handle_all(kvi_lsm *l)
 
     while (!kvi_lsm_task_group_is_stopping(&l->task_group) &&
            next(&l->damage, x.table, false, &x)) {
-        if (has_to_wait(l, &x))
+        if (stays_for_snapshot(l, &x) || has_to_wait(l, &x))
             continue;
         if (work_on(l, &x))
             done = true;
@@ -297,8 +320,10 @@ void kvi_lsm_lost_repaired(kvi_lsm *l, uint64_t table)
 
     kvi_os_mutex_lock(&l->damage.lock);
     x = find(&l->damage, table);
-    if (x && x->state == KVI_LSM_DAMAGE_LOST)
+    if (x && x->state == KVI_LSM_DAMAGE_LOST) {
         x->state = KVI_LSM_DAMAGE_REPAIRED;
+        x->repaired_seq = kvi_lsm_last_seq(l);
+    }
     recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
     kvi_lsm_task_request(&l->compact_task);

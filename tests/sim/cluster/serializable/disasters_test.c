@@ -238,3 +238,37 @@ SEEDED_TEST(damaged_tables_are_repaired_from_the_other_members)
     kvt_operated_check(w);
     kvt_operated_end(w);
 }
+
+/* A repair writes the lost keys with new sequence numbers, which an older snapshot does not see. */
+SEEDED_TEST(a_snapshot_that_is_older_than_a_repair_misses_no_key)
+{
+    kv_op at = KV_OP_INIT;
+    uint64_t copied;
+    kv *space;
+
+    form(seed, 3);
+    MUST(w, kv_compact(w->db[0], NULL, NULL, NULL, NULL));
+    MUST(w, kv_space(w->db[0], "editions", NULL, &space));
+    MUST(w, kv_snapshot(w->db[0], &at.snapshot));
+    copied = kvt_operated_stats(w, 0).copied_bytes;
+    for (unsigned tries = 0; kvt_operated_stats(w, 0).copied_bytes == copied; tries++) {
+        kv_verify_report report = KV_VERIFY_REPORT_INIT;
+
+        REQUIRE(w, tries < 200, "m0 fetches nothing");
+        REQUIRE(w, kvt_rot_any(w->sim->machines[0].env.fs, "store", &w->rng), "no table");
+        (void)kv_verify(w->db[0], &report);
+        kv_sim_run(w->sim, 10 * SECOND);
+    }
+    for (uint8_t key = 0; key < OPERATED_KEYS; key++) {
+        int err = kv_get(space, &key, 1, &at, NULL);
+
+        REQUIRE(w, err == KV_OK || err == KV_ECORRUPT, "key %u: %s", key, kv_strerror(err));
+        MUST(w, kv_get(space, &key, 1, NULL, NULL));
+    }
+    kv_snapshot_free(at.snapshot);
+    MUST(w, kv_close(space));
+    kv_sim_run(w->sim, 10 * SECOND);
+    REQUIRE(w, kvt_operated_stats(w, 0).damaged_places == 0, "m0 is not repaired");
+    kvt_operated_check(w);
+    kvt_operated_end(w);
+}
