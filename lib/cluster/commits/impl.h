@@ -105,7 +105,8 @@ typedef struct kvi_sequencer {
     uint64_t announce_ns; /* when to check next whether the round's commit is in transit */
     kvi_retry resend;
     unsigned failures;
-    uint64_t pause_ns; /* how long a new ballot of another node is left alone */
+    uint64_t pause_ns;     /* how long a new ballot of another node is left alone */
+    uint64_t paused_at_ns; /* when this node heard of the ballot for which that was drawn */
     /* The furthest copy that the promises of trusted members have shown, and the furthest whole one
      * of any member. Each has the highest vote for the commit that follows it. */
     struct kvi_furthest {

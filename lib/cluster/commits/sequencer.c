@@ -377,9 +377,11 @@ static void consider_takeover(kvi_commit_log *log)
         kvi_maker_clear(log);
         return;
     }
-    if (s->pause_ns == 0)
+    /* The pause is drawn again for each ballot, or others could outrun one long pause forever. */
+    if (s->pause_ns == 0 || s->paused_at_ns != a->promised_ns)
         s->pause_ns = kvi_backoff_jittered_ns(pause_backoff, s->failures, &log->cluster->rng) +
                       4 * kvi_members_round_trip_ns(log);
+    s->paused_at_ns = a->promised_ns;
     if (!is_own && a->promised_ns && !kvi_commits_reached(log, a->promised_ns + s->pause_ns))
         return;
     s->pause_ns = 0;
