@@ -215,8 +215,11 @@ static void add_ops(kvi_commit_copy *y, kvi_slice ops)
     kvi_field_reader r = kvi_field_reader_of(ops);
     kvi_commit_op op;
 
-    while (kvi_commit_op_next(&r, &op))
+    while (kvi_commit_op_next(&r, &op)) {
         add(y, op.key, op.value, op.kind != KVI_OP_PUT, op.kind == KVI_OP_PUT ? op.number : 0);
+        if (op.kind == KVI_OP_DELETE_RANGE)
+            y->ranged = y->next->summary.number;
+    }
 }
 
 static void free_entries(kvi_commit_log *log)
@@ -244,6 +247,7 @@ static void advance(kvi_commit_log *log)
     y->verified |= y->writing != KVI_COPY_PAGE;
     if (y->writing == KVI_COPY_RESET) {
         drop_all(y);
+        y->ranged = 0;
         y->known_era = y->head->summary.era;
         y->known = y->head->summary.number;
         kvi_calls_skipped(log);

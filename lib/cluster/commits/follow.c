@@ -313,7 +313,10 @@ static void write_page(kvi_commit_log *log)
     uint64_t number = kvi_commits_head(log)->number;
 
     f->has_page = false;
-    if (f->page_mends && wants_mend_page(f) && number >= f->page_number) {
+    /* A lost key stays unreadable under a later range delete, so a page from before that would bring
+     * it back. Such a page is fetched again. */
+    if (f->page_mends && wants_mend_page(f) && number >= f->page_number &&
+        log->copy.ranged <= f->page_number) {
         log->copy.writing = KVI_COPY_MEND; /* no commit may come between the check and the write */
         kvi_storage_job_begin(log->storage, &f->mend.job, keep_damaged, write_damaged);
     } else if (!f->page_mends && number == f->page_number) {

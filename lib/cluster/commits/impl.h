@@ -40,6 +40,7 @@ typedef struct kvi_commit_copy {
     bool dirty;       /* the state record has to be written again */
     bool verified;    /* in this session, the head was found to be in the cluster's history */
     uint64_t applied_ns;
+    uint64_t ranged; /* the number of the last commit of this session that has deleted a range */
     uint64_t known_era, known; /* the furthest commit that is known to be decided */
     uint64_t known_at;         /* a member that has it */
     kvi_list fetched;          /* decided commits, in their order */
