@@ -125,6 +125,15 @@ void c12_submit(c12_client *c, kv *db, const kv_request *request, kv_done_fn *do
         done(c, 0, err, NULL);
 }
 
+/* A guest reads from the disk of a member. */
+static bool is_any_ailing(c12_clients *all)
+{
+    for (unsigned i = 0; i < all->cluster->plan->machines; i++)
+        if (c12_host(all, i)->ailing)
+            return true;
+    return false;
+}
+
 bool c12_is_explained_at(c12_clients *all, unsigned host, int err)
 {
     const c1_plan *plan = all->cluster->plan;
@@ -136,7 +145,8 @@ bool c12_is_explained_at(c12_clients *all, unsigned host, int err)
     case KV_ECANCELED:
         return !m->db;
     case KV_EIO: /* a crash removes the disk before the last callbacks run */
-        return m->ailing || plan->unreadable || !m->db;
+        return m->ailing || plan->unreadable || !m->db ||
+               (c12_is_guest(all, host) && is_any_ailing(all));
     case KV_ECORRUPT:
         return plan->rot || plan->unreadable;
     default:
