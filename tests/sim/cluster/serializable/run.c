@@ -6,6 +6,7 @@
 
 #include <string.h>
 
+#include "api/serial/serve.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/serializable/clients.h"
@@ -31,6 +32,7 @@
 #define RESTORE_NS     (8 * C1_S)   /* the longest pause between backups and restores */
 #define SETTLE_NS      (240 * C1_S) /* as in the safety swarm */
 #define REQUESTS_NS    (30 * C1_S)
+#define VANISHED_NS    (360 * C1_S) /* more than a member keeps the session of a silent client */
 #define SERVES_NS      (30 * C1_S)
 #define IN_FLIGHT_NS   (3 * C1_S) /* longer than the network delays a message */
 
@@ -245,10 +247,18 @@ static uint64_t throttled_ns(const run *r)
     return ns;
 }
 
+/* A call also keeps its snapshot, until its guest acknowledges the answer. */
+static bool has_snapshots_of_guests(const kv *db)
+{
+    const kvi_api_server *server = db->store->serial_state.server;
+
+    return server && (server->snapshots > 0 || server->channels.bytes > 0);
+}
+
 /* The put is not part of the history. It also ends the uncertain writes of its node. */
 static bool all_serve(run *r)
 {
-    uint64_t end = now_of(r) + SERVES_NS;
+    uint64_t end = now_of(r) + SERVES_NS, latest = end + VANISHED_NS;
 
     for (unsigned i = 0; i < r->clients.hosts;) {
         const c1_machine *m = c12_host(&r->clients, i);
@@ -265,6 +275,9 @@ static bool all_serve(run *r)
             i++;
         else
             kv_sim_run(r->cluster.sim, CALM_STEP_NS);
+        /* A repaired table stays until older snapshots end, also those of a vanished guest. */
+        if (!err && has_snapshots_of_guests(m->db))
+            end = kvi_min_u64(kvi_max_u64(end, now_of(r) + C1_S), latest);
     }
     return true;
 }
