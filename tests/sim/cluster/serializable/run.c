@@ -373,6 +373,9 @@ static bool compare_copies(run *r)
             kv_sim_run(r->cluster.sim, CALM_STEP_NS);
         if (i == 0)
             first = digest;
+        /* A sequencer with another clock shifts all dates of expiry. Copies that differ stay so. */
+        if (!err && digest != first && r->plan.clocks)
+            err = c12_clients_audit(&r->clients, 0, false, &first);
         if (err)
             c12_clients_report(&r->clients, "m%u cannot read its data: %s", i, kv_error_detail());
         else if (digest != first)
