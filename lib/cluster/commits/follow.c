@@ -313,8 +313,8 @@ static void write_page(kvi_commit_log *log)
     uint64_t number = kvi_commits_head(log)->number;
 
     f->has_page = false;
-    /* A lost key stays unreadable under a later range delete, so a page from before that would bring
-     * it back. Such a page is fetched again. */
+    /* A lost key stays unreadable under a later range delete, so a page from before that would
+     * bring it back. Such a page is fetched again. */
     if (f->page_mends && wants_mend_page(f) && number >= f->page_number &&
         log->copy.ranged <= f->page_number) {
         log->copy.writing = KVI_COPY_MEND; /* no commit may come between the check and the write */

@@ -322,7 +322,7 @@ void kvi_lsm_lost_repaired(kvi_lsm *l, uint64_t table)
     x = find(&l->damage, table);
     if (x && x->state == KVI_LSM_DAMAGE_LOST) {
         x->state = KVI_LSM_DAMAGE_REPAIRED;
-        x->repaired_seq = kvi_lsm_last_seq(l);
+        x->repaired_seq = atomic_load(&l->published);
     }
     recount(&l->damage);
     kvi_os_mutex_unlock(&l->damage.lock);
