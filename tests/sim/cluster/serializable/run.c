@@ -32,7 +32,6 @@
 #define RESTORE_NS     (8 * C1_S)   /* the longest pause between backups and restores */
 #define SETTLE_NS      (240 * C1_S) /* as in the safety swarm */
 #define REQUESTS_NS    (30 * C1_S)
-#define VANISHED_NS    (360 * C1_S) /* more than a member keeps the session of a silent client */
 #define SERVES_NS      (30 * C1_S)
 #define IN_FLIGHT_NS   (3 * C1_S) /* longer than the network delays a message */
 
@@ -258,7 +257,7 @@ static bool has_snapshots_of_guests(const kv *db)
 /* The put is not part of the history. It also ends the uncertain writes of its node. */
 static bool all_serve(run *r)
 {
-    uint64_t end = now_of(r) + SERVES_NS, latest = end + VANISHED_NS;
+    uint64_t end = now_of(r) + SERVES_NS, latest = end + KVI_CLIENT_SESSION_TIMEOUT_NS;
 
     for (unsigned i = 0; i < r->clients.hosts;) {
         const c1_machine *m = c12_host(&r->clients, i);
@@ -276,7 +275,7 @@ static bool all_serve(run *r)
         else
             kv_sim_run(r->cluster.sim, CALM_STEP_NS);
         /* A repaired table stays until older snapshots end, also those of a vanished guest. */
-        if (!err && has_snapshots_of_guests(m->db))
+        if (!err && (r->plan.rot || r->plan.unreadable) && has_snapshots_of_guests(m->db))
             end = kvi_min_u64(kvi_max_u64(end, now_of(r) + C1_S), latest);
     }
     return true;
