@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 
 #define WALL_START_MS (1000 * 1000 * KVI_SECOND_MS)
 

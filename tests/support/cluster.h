@@ -103,7 +103,7 @@ void cl_declare_dead(kvt_cluster *cl, unsigned node, bool dead);
 /** Cuts a node off from the others and tells them, or connects it again. */
 void cl_isolate(kvt_cluster *cl, unsigned node, bool away);
 
-/** Tells the node this generation of the key's partition (replica/generations.h). */
+/** Tells the node this generation of the key's partition (replica/stored/generations.h). */
 void cl_set_generation(kvt_cluster *cl, unsigned node, const char *key, uint64_t generation);
 
 /* --- time and the network --------------------------------------------------------------------- */

@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "cluster/node/replication.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/check.h"
 #include "support/failmem.h"
 #include "support/fake_effects.h"

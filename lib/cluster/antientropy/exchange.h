@@ -43,7 +43,7 @@
 #include "cluster/antientropy/trees.h"
 #include "cluster/port/resend.h"
 #include "cluster/port/timer.h"
-#include "cluster/replica/digests.h"
+#include "cluster/replica/answers/digests.h"
 #include "cluster/replica/replica.h"
 #include "system/base/error.h"
 

@@ -9,9 +9,9 @@
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
-#include "cluster/replica/digests.h"
-#include "cluster/replica/key.h"
-#include "cluster/replica/page_request.h"
+#include "cluster/replica/answers/digests.h"
+#include "cluster/replica/answers/page_request.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/error.h"
 
 #define READS_MAX    4u /* most pages of digests that are being read for other nodes */

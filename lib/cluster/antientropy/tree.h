@@ -1,8 +1,8 @@
 /*
- * The Merkle tree of one partition of one keyspace: the sums of its objects (replica/sum.h), by
- * ranges of tokens. The leaves are 2^depth equal buckets. The sum of a larger range is the sum of
- * its buckets, and is computed when it is needed. So trees of different depths can be compared down
- * to the buckets of the coarser one.
+ * The Merkle tree of one partition of one keyspace: the sums of its objects (replica/stored/sum.h),
+ * by ranges of tokens. The leaves are 2^depth equal buckets. The sum of a larger range is the sum
+ * of its buckets, and is computed when it is needed. So trees of different depths can be compared
+ * down to the buckets of the coarser one.
  *
  * A range is given by level and index: it is the index-th of the 2^level equal parts of all tokens.
  * The level of a partition is the number of bits of the ring, that of a bucket is bits + depth.
@@ -16,7 +16,7 @@
 #define KVI_ANTIENTROPY_TREE_H
 
 #include "cluster/port/scan_budget.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/stored/sum.h"
 #include "system/base/mem.h"
 
 /* A tree gets enough buckets that their mean weight (keys, or KiB if more) is at most this. */

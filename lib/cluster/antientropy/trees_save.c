@@ -4,7 +4,7 @@
  */
 #include "cluster/antientropy/tree_format.h"
 #include "cluster/antientropy/trees.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -4,7 +4,7 @@
  */
 #include "cluster/antientropy/trees.h"
 
-#include "cluster/replica/digests.h"
+#include "cluster/replica/answers/digests.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/base/sort.h"

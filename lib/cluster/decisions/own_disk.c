@@ -6,8 +6,8 @@
  *    running for KVI_OWN_DISK_HUNG_NS (KV_EUNCERTAIN).
  * 2. The voters may abandon the plan of a newcomer that reports an error of its store (abandon.c).
  *    That newcomer could not store the document with the abort, and would act on the old one. So it
- *    stops trusting its document (replica/cut_off.h) before it first reports the error. It resumes
- *    when the error is over and no newer document waits to be written.
+ *    stops trusting its document (replica/answers/cut_off.h) before it first reports the error. It
+ *    resumes when the error is over and no newer document waits to be written.
  * 3. The failed write of a document is reported for KVI_OWN_DISK_REFUSED_NS. A member that has the
  *    document sends it again sooner, which renews the error. If no member has it, only the next
  *    proposal finds it, and a lasting error would keep the driver from making one. A newcomer keeps

@@ -8,7 +8,7 @@
 #include "cluster/handoff/delivery.h"
 
 #include "cluster/port/resend.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/ring/preference.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -26,7 +26,7 @@ typedef struct replay {
     int64_t made_ms; /* with `drop`: a hint that was renewed after this time is kept */
     kvi_buf key, physical;
     kvi_buf sent;        /* the object that was read */
-    uint64_t generation; /* the tombstone generation of `sent` (replica/generations.h) */
+    uint64_t generation; /* the tombstone generation of `sent` (replica/stored/generations.h) */
     kvi_store_read read;
     uint64_t id; /* key in all->replays; 0: no answer is expected */
     kvi_retry resend;

@@ -21,7 +21,7 @@
  */
 #include "cluster/identity/copied_audit.h"
 #include "cluster/identity/identity.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

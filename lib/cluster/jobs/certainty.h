@@ -4,7 +4,7 @@
  *
  * Fallback replicas acknowledge a write only if every primary that lacks it is away
  * (coordinator/write/write.h). Such a primary says afterwards that it is *behind*
- * (replica/behind.h). A primary that is not behind is *current*.
+ * (replica/answers/behind.h). A primary that is not behind is *current*.
  *
  * 1. The answers of r primaries suffice if one of them is current.
  * 2. They also suffice if fewer than w nodes of the list have not answered.

@@ -3,7 +3,7 @@
  */
 #include "cluster/jobs/context.h"
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
 
 static int physical_of(const kvi_jobs *jobs, uint32_t space, kvi_slice key, kvi_buf *out)

@@ -20,7 +20,7 @@ int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *
     KVI_NODISCARD;
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,
                     kvi_buf *out) KVI_NODISCARD;
-/** Works like kvi_seal(), for a caller that has the physical key (replica/key.h). */
+/** Works like kvi_seal(), for a caller that has the physical key (replica/stored/key.h). */
 int kvi_seal_at(const kvi_jobs *jobs, kvi_slice physical, const kvi_vv *seen, kvi_buf *out)
     KVI_NODISCARD;
 /** Sets seen from a client's context for this key. KV_EINVAL: it is not a context of this key.

@@ -1,12 +1,12 @@
 /*
  * Notices that this node may have been out of contact with the other members. That has two
- * consequences. Its replica may lack writes (replica/behind.h). And the node must not take the
- * others for silent only because it has not heard them meanwhile (jobs/peer.h).
+ * consequences. Its replica may lack writes (replica/answers/behind.h). And the node must not take
+ * the others for silent only because it has not heard them meanwhile (jobs/peer.h).
  *
  * Runs on the owner thread.
  */
 #include "cluster/node/impl.h"
-#include "cluster/replica/behind.h"
+#include "cluster/replica/answers/behind.h"
 
 /* Gossip makes a member hear from another one in each period. A node that has heard none for this
  * time was suspended, or is cut off. */

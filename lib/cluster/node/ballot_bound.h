@@ -1,7 +1,7 @@
 /*
- * Stores the ballot bound (replica/ballot_floor.h) as one of the node's own records. This replica
- * promises Paxos ballots below the bound without a sync, and refuses them all after a restart. A
- * node that has never voted on a register has no such record.
+ * Stores the ballot bound (replica/acceptor/ballot_floor.h) as one of the node's own records. This
+ * replica promises Paxos ballots below the bound without a sync, and refuses them all after a
+ * restart. A node that has never voted on a register has no such record.
  *
  * Runs on the node's owner thread.
  */

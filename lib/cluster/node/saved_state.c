@@ -1,11 +1,11 @@
 /*
  * Saves the state of the node's replica from one session to the next, and reads it before the node
  * runs: the Merkle trees (antientropy/trees.h), which are the last writes of a node that closes,
- * and the generations of partitions (replica/generations.h).
+ * and the generations of partitions (replica/stored/generations.h).
  */
 #include "cluster/antientropy/trees.h"
 #include "cluster/node/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "engine/sstable/table.h"
 #include "system/base/check.h"
 

@@ -45,7 +45,7 @@ enum kvi_node_stat {
 
 typedef struct kvi_node_stats {
     _Atomic uint64_t value[KVI_NODE_STATS];
-    kvi_histogram forward_latency; /* written by replica/apply.c */
+    kvi_histogram forward_latency; /* written by replica/answers/apply.c */
     kvi_outcome_sums clients;      /* written when a client reports */
     _Atomic int64_t time_ms;       /* cluster time minus kvi_os_mono_ns() */
 } kvi_node_stats;

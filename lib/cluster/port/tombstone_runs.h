@@ -1,7 +1,7 @@
 /*
- * Tombstone runs: ranges of physical keys in which a survey (replica/survey.h) has found no value,
- * so that later surveys skip them with one seek. Otherwise the reader of a queue would visit all
- * tombstones before its head, each time, until they are collected. The engine's own runs
+ * Tombstone runs: ranges of physical keys in which a survey (replica/answers/survey.h) has found no
+ * value, so that later surveys skip them with one seek. Otherwise the reader of a queue would visit
+ * all tombstones before its head, each time, until they are collected. The engine's own runs
  * (lsm/iter/deleted_runs.h) cannot serve here, because to the engine a tombstone is a value.
  *
  * 1. A run describes only this node's store, and changes no answer. So a replica that has missed a

@@ -3,7 +3,7 @@
  */
 #include "cluster/rebalance/donor_floors.h"
 
-#include "cluster/replica/ballot_floor.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
 #include "system/base/bytes.h"
 
 /* A request needs a key of which the donor is a primary. At most this many keys are tried. */

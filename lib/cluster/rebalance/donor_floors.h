@@ -4,7 +4,7 @@
  * A new owner copies the stored registers of its donors (replica/register_copy.h), but not the
  * promises that the donors have only in memory. So it asks each old owner for its floor, the least
  * ballot that it accepts, and raises its own floor above all promises that the owner may have given
- * (replica/ballot_floor.h).
+ * (replica/acceptor/ballot_floor.h).
  *
  * 1. The node asks when all members have adopted the plan. So each later promise is given by a
  *    majority of the new owners, too.

@@ -4,7 +4,7 @@
 #include "cluster/rebalance/orphan_batch.h"
 
 #include "cluster/antientropy/exchange.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 
 void kvi_orphan_batch_init(kvi_orphan_batch *b, kvi_replica *r, kvi_trees *trees)
 {

@@ -6,7 +6,7 @@
 #include "cluster/rebalance/orphans.h"
 
 #include "cluster/handoff/delivery.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 #include "system/base/retry.h"

@@ -3,7 +3,7 @@
  */
 #include "cluster/rebalance/purge.h"
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 
 void kvi_purge_init(kvi_purge *p, kvi_replica *r)

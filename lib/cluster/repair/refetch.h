@@ -6,8 +6,9 @@
  *
  *   a page from all other replicas -> its objects, several at once -> the next page …
  *
- * 1. A page has keys of one partition, so it has one generation (replica/generations.h). If that is
- *    below this node's, the node sends its generation to the replicas, and requests the page again.
+ * 1. A page has keys of one partition, so it has one generation (replica/stored/generations.h). If
+ *    that is below this node's, the node sends its generation to the replicas, and requests the
+ *    page again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So few pages are requested at first, and the largest one so far limits their number.
  * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate

@@ -1,7 +1,7 @@
 /*
  * A node that continues from a backup (KV_RESTORED) has forgotten its later votes on the registers
- * of strong keyspaces (replica/vote.h). A node without a log likewise forgets its votes in a crash
- * (identity/lineage.h).
+ * of strong keyspaces (replica/answers/vote.h). A node without a log likewise forgets its votes in
+ * a crash (identity/lineage.h).
  *
  * 1. Until the node has compared its data with all other replicas, its votes are marked as
  *    restored. They count only where all replicas of a key vote, because then one of them knows the

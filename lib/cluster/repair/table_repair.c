@@ -4,7 +4,7 @@
 #include "cluster/repair/table_repair.h"
 
 #include "cluster/antientropy/trees.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -281,7 +281,7 @@ static void generations_written(kvi_generations_write *w)
 }
 
 /* Writes the partitions' tombstone generations again if the damaged table may have held some.
- * Without them, deleted keys could return (replica/generations.h). */
+ * Without them, deleted keys could return (replica/stored/generations.h). */
 static void keep_generations(kvi_table_repair *r)
 {
     int err = KV_ENOTFOUND;

@@ -1,8 +1,8 @@
 /*
- * Repairs the registers of strong keyspaces (replica/register.h) that a damaged table has lost; see
- * table_repair.h. This node has no vote on such a register until it is repaired (replica/vote.h).
- * It has forgotten its promises, and the versions that it had accepted. Proposers may still count
- * these votes.
+ * Repairs the registers of strong keyspaces (replica/stored/register.h) that a damaged table has
+ * lost; see table_repair.h. This node has no vote on such a register until it is repaired
+ * (replica/answers/vote.h). It has forgotten its promises, and the versions that it had accepted.
+ * Proposers may still count these votes.
  *
  * 1. This node first begins a new generation in the lost range, the fence. It then refuses every
  *    ballot of earlier generations, and so cannot break a forgotten promise.

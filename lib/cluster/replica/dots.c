@@ -3,7 +3,7 @@
  */
 #include "cluster/replica/dots.h"
 
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 
 #define ACTORS_MANY 8u /* from this number of actors on, rule 3 applies to a key */
 

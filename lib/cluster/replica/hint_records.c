@@ -9,7 +9,7 @@
  * its expired values, its hints keep their age, and record its new size.
  */
 #include "cluster/replica/hints.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

@@ -17,7 +17,7 @@
 
 #include "cluster/port/pager.h"
 #include "cluster/port/timer.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/replica/update.h"
 #include "system/base/map.h"
 #include "system/base/retry.h"

@@ -3,8 +3,8 @@
  * counts; see hints.h for the contract.
  */
 #include "cluster/replica/hints.h"
-#include "cluster/replica/key.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

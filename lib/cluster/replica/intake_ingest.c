@@ -5,10 +5,10 @@
  * for the same reason.
  */
 #include "cluster/replica/intake.h"
-#include "cluster/replica/key.h"
 #include "cluster/replica/placement.h"
 #include "cluster/replica/register_copy.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 
 /* The most bytes that a physical key adds to the user's key. */

@@ -50,8 +50,8 @@
 #ifndef KVI_REPLICA_REGISTER_COPY_H
 #define KVI_REPLICA_REGISTER_COPY_H
 
-#include "cluster/replica/register.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/register.h"
 
 /** Returns true if a ring change moves this token to this node, and reads have not cut over yet. */
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);

@@ -4,7 +4,7 @@
  */
 #include "cluster/replica/streams.h"
 
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "system/base/check.h"
 #include "watch/keys.h"
 

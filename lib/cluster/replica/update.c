@@ -12,8 +12,8 @@
 #include "cluster/replica/update.h"
 
 #include "cluster/replica/hints.h"
-#include "cluster/replica/key.h"
 #include "cluster/replica/placement.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

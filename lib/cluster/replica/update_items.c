@@ -2,7 +2,7 @@
  * The items of an update: their memory, and how decide changes their objects; see update.h.
  */
 #include "cluster/replica/hints.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/replica/update.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

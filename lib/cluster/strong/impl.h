@@ -19,7 +19,7 @@
 #include "cluster/jobs/context.h"
 #include "cluster/jobs/peer.h"
 #include "cluster/jobs/preflist.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/strong/electorate.h"
 #include "cluster/strong/strong.h"
 #include "system/base/arena.h"
@@ -80,11 +80,11 @@ typedef struct kvi_strong {
     bool reads_first;   /* this retry reads before its PREPARE: a read disturbs no proposer */
     uint64_t quorum_ns; /* the latency of the last quorum that answered without a resend */
     uint64_t crowd_ns;  /* round-trip time if distant proposers contend (crowd.c); otherwise 0 */
-    uint64_t rank;      /* priority for a guard (replica/guards.h): the lowest wins; 0: unset */
-    uint32_t guard_ms;  /* how long PREPARE asks the voters to refuse other proposers; 0: not */
-    bool recalled;      /* the attempt skips PREPARE: this node's last write left a promise */
-    bool hurried;       /* this retry skipped its backoff, because it may still hold the guard */
-    bool queued;        /* a network link has had a long queue since the request began */
+    uint64_t rank; /* priority for a guard (replica/acceptor/guards.h): the lowest wins; 0: unset */
+    uint32_t guard_ms; /* how long PREPARE asks the voters to refuse other proposers; 0: not */
+    bool recalled;     /* the attempt skips PREPARE: this node's last write left a promise */
+    bool hurried;      /* this retry skipped its backoff, because it may still hold the guard */
+    bool queued;       /* a network link has had a long queue since the request began */
 
     /** The key in whose queue the job is. NULL if it has not entered one, or proposes nothing. */
     kvi_strong_key *turn;
@@ -97,7 +97,7 @@ typedef struct kvi_strong {
     uint32_t answered;   /* the voters that have answered in the current round */
     uint64_t ask_all_ns; /* when the round is extended to the voters that were not asked */
     /** The highest bound on the ballot counters of removed registers that a voter has reported in
-     *  this round (replica/removals.h). */
+     *  this round (replica/acceptor/removals.h). */
     uint64_t removed;
     uint32_t unreadable; /* bit mask of the voters whose stored register is corrupt */
     uint32_t no_space;   /* voters of the current round whose disk is full */

@@ -13,13 +13,13 @@
  *   step 7  After a quorum has accepted, the proposer answers.  kvi_strong_take_answer()
  *
  * Each deviation from these steps is marked "Unlike in CASPaxos" below, with the reason why it is
- * safe. The deviations of the voters are in replica/vote.h. Requests that share a proposal
+ * safe. The deviations of the voters are in replica/answers/vote.h. Requests that share a proposal
  * (strong.h, 3 and 19) form one change function. No other file of this folder gives a ballot its
  * version, or declares it decided. The other files may delay or omit messages, abandon an attempt,
  * or raise the next ballot.
  */
-#include "cluster/replica/ballot_floor.h"
-#include "cluster/replica/removals.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
+#include "cluster/replica/acceptor/removals.h"
 #include "cluster/strong/bundle.h"
 #include "system/base/error.h"
 
@@ -91,9 +91,9 @@ static bool is_complete(const kvi_strong *s, const kvi_object *o)
 /* Applies the request to the version in s->object. Returns enum kvi_strong_next, or an error.
  *
  * Unlike in CASPaxos, the proposer retries after a refused ACCEPT, although another proposer may
- * have built on that version. Each version carries its history (replica/register.h, 3), and the
- * request is applied again only if the history proves the write absent. So a write takes effect at
- * most once.
+ * have built on that version. Each version carries its history (replica/stored/register.h, 3), and
+ * the request is applied again only if the history proves the write absent. So a write takes effect
+ * at most once.
  *
  * Unlike in CASPaxos, a request that changes nothing sends no ACCEPT if a quorum has accepted the
  * version with one ballot, because that version is decided. The exception is a refused write whose

@@ -1,7 +1,8 @@
 /*
- * Requests to strong keyspaces (KV_STRONG). Each key is a register (replica/register.h), and the
- * node that a client sends a request to is its proposer. The replicas vote (replica/vote.h).
- * This header says how requests behave. propose.c has the steps of CASPaxos, and why they are safe.
+ * Requests to strong keyspaces (KV_STRONG). Each key is a register (replica/stored/register.h), and
+ * the node that a client sends a request to is its proposer. The replicas vote
+ * (replica/answers/vote.h). This header says how requests behave. propose.c has the steps of
+ * CASPaxos, and why they are safe.
  *
  *   WAITING -> READING                   a get of a key without a write in progress
  *   WAITING -> ACCEPTING                 a write of the last writer of the key
@@ -78,9 +79,9 @@
  *     request also ends with KV_EBUSY if a queue or a crowd delays it until its timeout, and it has
  *     sent no write.
  * 17. A write that was proposed to far voters and interrupted asks for a guard with its next
- *     promises (replica/guards.h). The write with the earliest deadline gets the guard, and the
- *     voters then promise nothing to other proposers until its ACCEPT arrives. If its ballot is
- *     refused, the write tries a higher one at once, while it has the guard.
+ *     promises (replica/acceptor/guards.h). The write with the earliest deadline gets the guard,
+ *     and the voters then promise nothing to other proposers until its ACCEPT arrives. If its
+ *     ballot is refused, the write tries a higher one at once, while it has the guard.
  * 18. A client that may only read proposes nothing. If its get needs a proposal (1, 5), a replica
  *     executes the get (coordinator/read/proxy.h).
  * 19. An update is an addition or a touch. The proposer derives its version from the one that it
@@ -112,7 +113,7 @@
 #define KVI_STRONG_STRONG_H
 
 #include "cluster/jobs/job.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 
 /* These are flags of a get in kvi_request.flags, in addition to those of kv_op.
  * KVI_STRONG_MAY_HAVE_EXPIRED lets the voters omit an expired value. With KVI_STRONG_PATIENT, a get

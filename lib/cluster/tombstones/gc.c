@@ -8,7 +8,7 @@
 #include "cluster/tombstones/gc.h"
 
 #include "cluster/port/resend.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "cluster/ring/preference.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

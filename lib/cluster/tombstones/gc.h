@@ -10,7 +10,7 @@
  *   gc_scan.h finds a batch of keys, and a digest of this node's object for each
  *   -> COLLECT to every member that may hold them (holders.h): a new generation begins; what do
  *      you have of these keys?
- *   -> each member raises its floor (replica/generations.h), checks each key under its
+ *   -> each member raises its floor (replica/stored/generations.h), checks each key under its
  *      lock, makes the generation durable, and with it everything that it has checked, and answers
  *   -> for each key of which every member has nothing, or exactly this object, old enough by the
  *      member's own clock: COLLECT with `remove`, to the members that have it

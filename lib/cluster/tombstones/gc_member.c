@@ -4,17 +4,17 @@
  * has, and begins a new generation. The second one tells it to remove the keys on which all members
  * have agreed.
  *
- *   raise the floors (replica/generations.h) -> compare each key, under its lock ->
+ *   raise the floors (replica/stored/generations.h) -> compare each key, under its lock ->
  *   make the generation durable -> answer
  *
  * The last answer to each leader is kept until that node sends another request. A repeated request
  * gets the same answer: a second check would fail, because the generation has already begun.
  */
-#include "cluster/replica/digests.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/answers/digests.h"
 #include "cluster/replica/placement.h"
-#include "cluster/replica/register.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/stored/key.h"
+#include "cluster/replica/stored/register.h"
+#include "cluster/replica/stored/sum.h"
 #include "cluster/tombstones/gc.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -185,14 +185,14 @@ static void check_done(key_check *l)
 
 /* Returns true if a key of a strong keyspace may be removed: it has no value, and all its ballots
  * are of earlier generations. Voters refuse such ballots even after the removal
- * (replica/vote.h). */
+ * (replica/answers/vote.h). */
 static bool is_removable_register(const key_check *l, const kvi_object *o)
 {
     return !kvi_gc_has_value(o) && kvi_register_is_before(o, l->generation);
 }
 
 /* Records that this member agrees to remove a register, so that later votes can tell a removed key
- * from one never written (replica/removals.h). Returns false if recording fails. */
+ * from one never written (replica/acceptor/removals.h). Returns false if recording fails. */
 static bool note_removal(const key_check *l, const kvi_update *u)
 {
     kvi_replica *r = l->collect->replica;

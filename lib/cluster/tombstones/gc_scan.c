@@ -4,9 +4,9 @@
 #include "cluster/tombstones/gc_scan.h"
 
 #include "cluster/port/timer.h"
-#include "cluster/replica/digests.h"
-#include "cluster/replica/key.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/answers/digests.h"
+#include "cluster/replica/stored/key.h"
+#include "cluster/replica/stored/sum.h"
 #include "cluster/ring/preference.h"
 #include "cluster/vclock/hlc.h"
 #include "system/base/check.h"

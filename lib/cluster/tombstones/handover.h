@@ -1,6 +1,6 @@
 /*
- * Hands the tombstone generations (replica/generations.h) over to a node that a plan adds to the
- * bounded preference lists of some partitions (ring/preference.h). The node has missed their
+ * Hands the tombstone generations (replica/stored/generations.h) over to a node that a plan adds to
+ * the bounded preference lists of some partitions (ring/preference.h). The node has missed their
  * collections, so it asks nodes of the old lists for the generations. Without them it would accept
  * a late message with a deleted value whose tombstone is gone.
  *

@@ -3,7 +3,7 @@
  */
 #include "cluster/tombstones/reports.h"
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/ring/preference.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"

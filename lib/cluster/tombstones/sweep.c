@@ -3,7 +3,7 @@
  */
 #include "cluster/tombstones/sweep.h"
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

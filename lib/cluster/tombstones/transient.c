@@ -3,7 +3,7 @@
  */
 #include "cluster/tombstones/transient.h"
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/object_format.h"
 #include "system/base/field.h"
 

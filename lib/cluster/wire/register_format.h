@@ -1,5 +1,5 @@
 /*
- * The messages of strong keyspaces: votes on registers (replica/vote.h).
+ * The messages of strong keyspaces: votes on registers (replica/answers/vote.h).
  * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
  * apply.
  */
@@ -25,7 +25,7 @@ enum {
     /* In a READ: the answer has the version without its value. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
     /* In a PREPARE: the message includes rank and hold_ms. They ask for a guard: a short time in
-     * which the replica refuses other proposers (replica/guards.h). */
+     * which the replica refuses other proposers (replica/acceptor/guards.h). */
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
@@ -35,7 +35,7 @@ typedef struct kvi_wire_register {
     uint64_t token;
     uint8_t what, flags;
     /* The highest ballot floor that the sender has heard of. A replica refuses all ballots below
-     * its own floor (replica/ballot_floor.h). */
+     * its own floor (replica/acceptor/ballot_floor.h). */
     uint32_t floor;
     /** The ballot, which is 0 for a READ. In a PREPARE, a counter of 0 means that the replica
      *  chooses the counter. */
@@ -99,7 +99,7 @@ typedef struct kvi_wire_register_answer {
     uint64_t id;
     int32_t err; /* not 0: there is no vote, and the fields after floor are 0 */
     /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
-     *  bound of the ballot counters of the key's removed versions (replica/removals.h). */
+     *  bound of the ballot counters of the key's removed versions (replica/acceptor/removals.h). */
     uint64_t epoch;
     uint32_t floor;   /* the highest ballot floor known to the sender; see kvi_wire_register */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */

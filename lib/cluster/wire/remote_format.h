@@ -93,7 +93,7 @@ enum {
     KVI_WIRE_STATUS_LAST_COMMIT = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX,
     KVI_WIRE_STATUS_COMMITS_BEHIND,
     KVI_WIRE_STATUS_AWAITS_COPY,
-    KVI_WIRE_STATUS_WAS_AWAY, /* lately, so it may lack writes (replica/behind.h) */
+    KVI_WIRE_STATUS_WAS_AWAY, /* lately, so it may lack writes (replica/answers/behind.h) */
     KVI_WIRE_STATUS_NUMBERS
 };
 

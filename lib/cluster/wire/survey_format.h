@@ -1,7 +1,7 @@
 /*
- * The messages of iterators: a survey of many partitions (replica/survey.h), and its answer.
- * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
- * apply.
+ * The messages of iterators: a survey of many partitions (replica/answers/survey.h), and its
+ * answer. Each struct is followed by its codec, which defines its bytes (codec.h). The rules of
+ * message.h apply.
  */
 #ifndef KVI_WIRE_SURVEY_FORMAT_H
 #define KVI_WIRE_SURVEY_FORMAT_H

@@ -13,10 +13,10 @@
  *    data and 7 its log (commits/commit_format.h), 8 to 15 are reserved for replication, and named
  *    keyspaces follow from 16. An id is never reused.
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
- *    open the store or a keyspace, and of each generation (replica/generations.h). No block, and no
- *    page of an encrypted table, has both, so one damaged place leaves the other. Below level 0 the
- *    copies have tables of their own, because a table that also had them would overlap almost all
- *    keys.
+ *    open the store or a keyspace, and of each generation (replica/stored/generations.h). No block,
+ *    and no page of an encrypted table, has both, so one damaged place leaves the other. Below
+ *    level 0 the copies have tables of their own, because a table that also had them would overlap
+ *    almost all keys.
  */
 #ifndef KVI_LSM_KEYSPACE_H
 #define KVI_LSM_KEYSPACE_H

@@ -18,8 +18,8 @@
     X(ASCENDING_KEYS)    /* memtable/memtable_list.c */ \
     X(STEP_IN_BLOCK)     /* lsm/iter/iter_span.h */     \
     X(STORE_AS_RECEIVED) /* replica/update_items.c */   \
-    X(SHOW_AS_STORED)    /* replica/vote.c */           \
-    X(STORE_AS_PROPOSED) /* replica/vote.c */           \
+    X(SHOW_AS_STORED)    /* replica/answers/vote.c */   \
+    X(STORE_AS_PROPOSED) /* replica/answers/vote.c */   \
     X(NO_TURN)           /* jobs/order.c */             \
     X(RESUME_SEARCH)     /* memtable/memtable_list.c */
 

@@ -5,7 +5,7 @@
 #include "api/placed/placed.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "integration/processes/node_program.h"
 #include "system/os/env.h"
 

@@ -9,7 +9,7 @@
 #include "api/store.h"
 #include "cluster/antientropy/trees.h"
 #include "cluster/node/node.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/object.h"
 #include "system/base/check.h"
 

@@ -4,8 +4,8 @@
 #include "cluster/coordinator/dispatch/explain.h"
 
 #include "cluster/coordinator/impl.h"
-#include "cluster/replica/key.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/key.h"
+#include "cluster/replica/stored/register.h"
 #include "cluster/vclock/object.h"
 #include "system/base/error.h"
 

@@ -1,7 +1,7 @@
 /*
  * Renews a version that replicas refuse because a tombstone collection has begun since its first
- * phase (replica/generations.h). The version cannot simply get the new generation: a replica may
- * have stored it, a client deleted it, and the collection removed that tombstone. So the origin
+ * phase (replica/stored/generations.h). The version cannot simply get the new generation: a replica
+ * may have stored it, a client deleted it, and the collection removed that tombstone. So the origin
  * asks the nodes that were sent the version for their objects, until one of two rules applies.
  *
  * 1. If a node of a newer generation has the version, or a later one that has replaced it, the
@@ -10,7 +10,8 @@
  * 2. If every copy was refused, and each of these nodes has left the version's generation without
  *    it, no node can ever store it. The write then begins again, with a new dot. The count of
  *    refusals alone proves nothing, because the network may duplicate one. A node that cannot read
- *    its objects, or is still writing a copy, has not left without it (replica/prepare.c, 4).
+ *    its objects, or is still writing a copy, has not left without it (replica/answers/prepare.c,
+ *    4).
  *
  * Neither rule depends on a clock. If neither applies in time, the write is uncertain. The second
  * one could be wrong only if the network duplicated a copy, lost its acknowledgement, and delivered

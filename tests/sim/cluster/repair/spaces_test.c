@@ -16,7 +16,7 @@
 #include "api/store.h"
 #include "cluster/antientropy/exchange.h"
 #include "cluster/node/node.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/tombstones/gc.h"
 #include "sim/cluster/swarm/plan.h"
 #include "sim/scale.h"

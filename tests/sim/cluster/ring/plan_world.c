@@ -9,7 +9,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "sim/sim_cluster.h"
 
 const char *pw_format(const char *format, ...)

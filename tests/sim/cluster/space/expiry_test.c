@@ -8,7 +8,7 @@
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "api/store.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/tombstones/gc.h"
 #include "sim/cluster/space/world.h"
 #include "sim/scale.h"

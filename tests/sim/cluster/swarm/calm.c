@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "cluster/tombstones/gc_scan.h"
 #include "cluster/wire/envelope.h"
 #include "sim/scale.h"

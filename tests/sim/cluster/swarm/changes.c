@@ -8,7 +8,7 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"

@@ -11,7 +11,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/node.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "sim/cluster/swarm/keys.h"
 #include "sim/sim_cluster.h"
 #include "support/rot.h"

@@ -10,7 +10,7 @@
 #include "api/context.h"
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
 #include "system/base/check.h"
 

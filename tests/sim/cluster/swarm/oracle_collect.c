@@ -4,8 +4,8 @@
  */
 #include "api/store.h"
 #include "cluster/node/node.h"
-#include "cluster/replica/digests.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/answers/digests.h"
+#include "cluster/replica/stored/sum.h"
 #include "sim/cluster/swarm/oracle.h"
 #include "system/base/check.h"
 

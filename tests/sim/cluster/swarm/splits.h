@@ -1,6 +1,7 @@
 /*
  * Splits the partitions of the swarm's cluster while it serves, on every third seed, and checks on
- * all seeds that no generation (replica/generations.h) falls: neither by a split nor by a restart.
+ * all seeds that no generation (replica/stored/generations.h) falls: neither by a split nor by a
+ * restart.
  *
  * So few machines fill only a tiny ring. So a voter is told to split, at random times, up to
  * C1_SPLIT_BITS_MAX. Few collections succeed during the faults, so that voter also learns a new

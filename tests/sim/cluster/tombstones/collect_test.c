@@ -14,7 +14,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/tombstones/gc.h"
 #include "cluster/vclock/hlc.h"
 #include "sim/cluster/equal_replicas.h"

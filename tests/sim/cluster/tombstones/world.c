@@ -10,7 +10,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/replication.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/ring/preference.h"
 #include "cluster/vclock/hlc.h"
 #include "cluster/wire/envelope.h"

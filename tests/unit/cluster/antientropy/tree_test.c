@@ -1,5 +1,6 @@
 /*
- * lib/cluster/antientropy/tree.c and replica/sum.h: sums, and the Merkle tree of one partition.
+ * lib/cluster/antientropy/tree.c and replica/stored/sum.h: sums, and the Merkle tree of one
+ * partition.
  */
 #include "cluster/antientropy/tree.h"
 

@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
 #include "support/cluster.h"
 #include "support/driver.h"

@@ -2,7 +2,7 @@
  * cluster. */
 #include "cluster/decisions/impl.h"
 #include "cluster/membership/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/nodes.h"
 
 static const uint8_t FIRST[KVI_WIRE_UUID_LEN] = {0};

@@ -2,7 +2,7 @@
  * lib/cluster/node/ballot_bound.c: a session refuses the ballots that the one before may have
  * promised without a sync, and the other nodes go on above them.
  */
-#include "cluster/replica/ballot_floor.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
 #include "support/nodes.h"
 
 static void ended(kvi_request *r)

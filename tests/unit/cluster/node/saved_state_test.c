@@ -1,7 +1,7 @@
 /*
  * lib/cluster/node/saved_state.c: a node that opens has the generations of its last session.
  */
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/nodes.h"
 #include "support/receive.h"
 

@@ -3,7 +3,7 @@
  * (repair/table_repair_registers.h). Each test breaks one condition for a copy.
  */
 #include "cluster/repair/table_repair_registers.h"
-#include "cluster/replica/vote.h"
+#include "cluster/replica/answers/vote.h"
 #include "support/replica.h"
 
 #define LOST_TEST(name) Test(repair_lost_registers, name, .init = begin, .fini = end)

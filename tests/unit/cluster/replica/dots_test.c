@@ -3,7 +3,7 @@
  */
 #include "cluster/replica/dots.h"
 
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "unit/cluster/vclock/objects.h"
 
 #define DOTS_TEST(name) Test(replica_dots, name, .init = begin, .fini = end)

@@ -4,7 +4,7 @@
  */
 #include <stdlib.h>
 
-#include "cluster/replica/sum.h"
+#include "cluster/replica/stored/sum.h"
 #include "support/replica.h"
 
 #define KEYS     48u

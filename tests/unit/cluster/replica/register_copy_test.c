@@ -2,9 +2,9 @@
  * Which registers of other replicas a newcomer takes (replica/register_copy.h), and the promises
  * that it inherits (rebalance/donor_floors.h). Node 1 gains partitions by a plan.
  */
-#include "cluster/replica/ballot_floor.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
+#include "cluster/replica/answers/vote.h"
 #include "cluster/replica/register_copy.h"
-#include "cluster/replica/vote.h"
 #include "unit/cluster/replica/one_replica.h"
 
 #define COPY_TEST(name) Test(replica_register_copy, name, .init = begin, .fini = end)

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "cluster/coordinator/impl.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "cluster/strong/strong.h"
 #include "support/cluster.h"
 #include "support/failmem.h"

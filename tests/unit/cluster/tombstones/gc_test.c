@@ -5,8 +5,8 @@
 #include "cluster/tombstones/gc.h"
 
 #include "cluster/antientropy/trees.h"
-#include "cluster/replica/register.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/stored/register.h"
+#include "cluster/replica/stored/sum.h"
 #include "unit/cluster/replica/one_replica.h"
 
 #define COLLECT_TEST(name) Test(tombstones_gc, name, .init = begin, .fini = end)

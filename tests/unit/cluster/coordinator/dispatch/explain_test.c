@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/cluster.h"
 #include "support/failmem.h"
 #include "system/base/error.h"

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/cluster.h"
 
 static void put(kvt_cluster *cl, unsigned node, const char *key, const char *value)

@@ -4,7 +4,7 @@
 #include <criterion/criterion.h>
 
 #include "cluster/coordinator/impl.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "support/check.h"
 #include "support/cluster.h"
 

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
 #include "cluster/vclock/hlc.h"
 #include "support/cluster.h"

@@ -1,7 +1,7 @@
 /* Registers as they are stored: versions, their history, and the ballots of the voter. */
 #include <criterion/criterion.h>
 
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "support/check.h"
 #include "support/rng.h"
 

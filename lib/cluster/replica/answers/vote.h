@@ -30,8 +30,8 @@
 #ifndef KVI_REPLICA_VOTE_H
 #define KVI_REPLICA_VOTE_H
 
-#include "cluster/replica/register.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/register.h"
 
 void kvi_vote_receive(kvi_replica *r, uint64_t from, const kvi_wire_register *m);
 /** Handles a REGISTER request of this node's own proposer, which gets the answer later. On failure

@@ -1,10 +1,10 @@
 /*
  * Pages of digests; see the header for the contract.
  */
-#include "cluster/replica/digests.h"
+#include "cluster/replica/answers/digests.h"
 
-#include "cluster/replica/key.h"
-#include "cluster/replica/sum.h"
+#include "cluster/replica/stored/key.h"
+#include "cluster/replica/stored/sum.h"
 
 #define SEED_SALT UINT64_C(0x74726565)
 

@@ -1,8 +1,8 @@
 /*
- * The answers of a replica to PREPARE (replica/prepare.c).
+ * The answers of a replica to PREPARE (replica/answers/prepare.c).
  */
 #include "cluster/identity/record.h"
-#include "cluster/replica/behind.h"
+#include "cluster/replica/answers/behind.h"
 #include "cluster/vclock/context.h"
 #include "unit/cluster/replica/one_replica.h"
 #include "unit/cluster/vclock/objects.h"

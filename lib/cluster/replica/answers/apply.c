@@ -19,9 +19,9 @@
  *    has adopted another ring document meanwhile: a new owner may have fetched the key earlier.
  */
 #include "cluster/port/story.h"
-#include "cluster/replica/behind.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/answers/behind.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/hlc.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -1,7 +1,7 @@
 /*
  * Physical keys; see the header for the contract.
  */
-#include "cluster/replica/key.h"
+#include "cluster/replica/stored/key.h"
 
 #include "cluster/ring/ring.h"
 #include "system/base/bytes.h"

@@ -1,9 +1,9 @@
 /*
- * The votes of a replica on the registers of a strong keyspace (replica/vote.h), requested by the
- * messages of two proposers, nodes 3 and 4.
+ * The votes of a replica on the registers of a strong keyspace (replica/answers/vote.h), requested
+ * by the messages of two proposers, nodes 3 and 4.
  */
-#include "cluster/replica/ballot_floor.h"
-#include "cluster/replica/vote.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
+#include "cluster/replica/answers/vote.h"
 #include "unit/cluster/replica/one_replica.h"
 
 #define VOTE_TEST(name) Test(replica_vote, name, .init = begin, .fini = end)

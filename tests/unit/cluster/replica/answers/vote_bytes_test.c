@@ -1,8 +1,9 @@
 /*
- * The bytes that a voter stores and shows (replica/vote.h). It passes them on without encoding them
- * again if they have no ballots (replica/register.h, 4). The proposers are nodes 3 and 4.
+ * The bytes that a voter stores and shows (replica/answers/vote.h). It passes them on without
+ * encoding them again if they have no ballots (replica/stored/register.h, 4). The proposers are
+ * nodes 3 and 4.
  */
-#include "cluster/replica/vote.h"
+#include "cluster/replica/answers/vote.h"
 #include "unit/cluster/replica/one_replica.h"
 
 static kvi_wire_register like; /* what all requests share */

@@ -1,7 +1,7 @@
 /*
  * Refuses the reads of a new owner that is cut off; see the header for the contract.
  */
-#include "cluster/replica/cut_off.h"
+#include "cluster/replica/answers/cut_off.h"
 
 #include "system/base/error.h"
 

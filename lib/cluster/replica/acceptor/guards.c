@@ -1,7 +1,7 @@
 /*
  * The guards of registers; see the header for the contract.
  */
-#include "cluster/replica/guards.h"
+#include "cluster/replica/acceptor/guards.h"
 
 static kvi_guard *guard_of(kvi_guards *g, uint64_t hash, uint64_t now_ns)
 {

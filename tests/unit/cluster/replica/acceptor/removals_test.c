@@ -1,7 +1,7 @@
-/* The notes on registers that a collection may have removed (replica/removals.h). */
+/* The notes on registers that a collection may have removed (replica/acceptor/removals.h). */
 #include <criterion/criterion.h>
 
-#include "cluster/replica/removals.h"
+#include "cluster/replica/acceptor/removals.h"
 #include "support/check.h"
 #include "support/replica.h"
 

@@ -4,12 +4,12 @@
  * A vote is an update of the stored object, so it has the lock of the key. Only a READ of a key
  * without votes in progress needs no update, because the stored register is durable then.
  */
-#include "cluster/replica/vote.h"
+#include "cluster/replica/answers/vote.h"
 
 #include "cluster/port/story.h"
-#include "cluster/replica/ballot_floor.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
 #include "cluster/replica/register_copy.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/arena.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -1,6 +1,6 @@
 /*
- * APPLY (replica/apply.c): objects are merged, repetitions do no harm, each message is answered
- * once. A refused message has written nothing.
+ * APPLY (replica/answers/apply.c): objects are merged, repetitions do no harm, each message is
+ * answered once. A refused message has written nothing.
  */
 #include "cluster/vclock/hlc.h"
 #include "unit/cluster/replica/one_replica.h"

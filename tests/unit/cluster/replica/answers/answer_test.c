@@ -1,6 +1,6 @@
 /*
- * READ and SCAN (replica/answer.c): objects are returned in order and within the limits; errors are
- * returned as errors.
+ * READ and SCAN (replica/answers/answer.c): objects are returned in order and within the limits;
+ * errors are returned as errors.
  */
 #include "unit/cluster/replica/one_replica.h"
 

@@ -3,10 +3,10 @@
  * unreadable object is never left out silently.
  */
 #include "cluster/port/story.h"
-#include "cluster/replica/behind.h"
-#include "cluster/replica/cut_off.h"
-#include "cluster/replica/key.h"
-#include "cluster/replica/page_request.h"
+#include "cluster/replica/answers/behind.h"
+#include "cluster/replica/answers/cut_off.h"
+#include "cluster/replica/answers/page_request.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/wire/parts.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -1,10 +1,10 @@
 /*
  * The generations of partitions; see the header for the contract.
  */
-#include "cluster/replica/generations.h"
+#include "cluster/replica/stored/generations.h"
 
-#include "cluster/replica/key.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/key.h"
+#include "cluster/replica/stored/register.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -1,11 +1,11 @@
 /*
  * Surveys; see the header for the contract, to which the numbers in parentheses refer.
  */
-#include "cluster/replica/survey.h"
+#include "cluster/replica/answers/survey.h"
 
-#include "cluster/replica/behind.h"
-#include "cluster/replica/cut_off.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/answers/behind.h"
+#include "cluster/replica/answers/cut_off.h"
+#include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 

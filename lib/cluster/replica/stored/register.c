@@ -1,7 +1,7 @@
 /*
  * Registers as objects; see the header for the contract.
  */
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 
 #include "system/base/check.h"
 #include "system/base/error.h"

@@ -1,9 +1,9 @@
 /*
  * Promises in memory; see the header for the contract.
  */
-#include "cluster/replica/promises.h"
+#include "cluster/replica/acceptor/promises.h"
 
-#include "cluster/replica/ballot_floor.h"
+#include "cluster/replica/acceptor/ballot_floor.h"
 
 void kvi_promises_init(kvi_promises *p, const kvi_mem *mem, kvi_cluster *cluster)
 {

@@ -20,8 +20,8 @@
 #ifndef KVI_REPLICA_REMOVALS_H
 #define KVI_REPLICA_REMOVALS_H
 
-#include "cluster/replica/generations.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/generations.h"
+#include "cluster/replica/stored/register.h"
 
 #define KVI_REMOVALS_KEYS_MAX 4096u
 

@@ -1,7 +1,7 @@
 /*
  * Notes on removed registers; see the header for the contract.
  */
-#include "cluster/replica/removals.h"
+#include "cluster/replica/acceptor/removals.h"
 
 #include "system/base/error.h"
 

@@ -26,7 +26,7 @@
 #define KVI_REPLICA_BALLOT_FLOOR_H
 
 #include "cluster/port/cluster.h"
-#include "cluster/replica/register.h"
+#include "cluster/replica/stored/register.h"
 #include "cluster/wire/wire_format.h"
 
 #define KVI_BALLOT_FLOOR_STEP 256u

@@ -11,10 +11,10 @@
  * 4. A FINAL request waits for the locks too, and gets the floor of its arrival. An update that was
  *    admitted below that floor has then ended, and a later one is refused.
  */
-#include "cluster/replica/behind.h"
-#include "cluster/replica/cut_off.h"
-#include "cluster/replica/key.h"
+#include "cluster/replica/answers/behind.h"
+#include "cluster/replica/answers/cut_off.h"
 #include "cluster/replica/replica.h"
+#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
 #include "system/base/error.h"
 

@@ -1,6 +1,6 @@
 /*
- * Physical keys (replica/key.c): they can be encoded and decoded, and sort like their tokens.
- * Nothing else decodes.
+ * Physical keys (replica/stored/key.c): they can be encoded and decoded, and sort like their
+ * tokens. Nothing else decodes.
  */
 #include "support/replica.h"
 
