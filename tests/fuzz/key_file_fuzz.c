@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "../../transport/tcp_tls_key_file.h"
-#include "../../transport/tcp_tls_role.h"
 #include "system/base/check.h"
+#include "tls/key_file.h"
+#include "tls/role.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -17,9 +17,9 @@
 #include <kv.h>
 #include <stdint.h>
 
-#include "../transport/tcp.h"
 #include "cluster/node/inbox.h"
 #include "support/ports.h"
+#include "tcp/tcp.h"
 
 #define KVT_ENDS_MAX    4
 #define KVT_PATIENCE_MS 60000

@@ -1,7 +1,7 @@
 /*
  * The event that an idle store waits for; see the header for the contract.
  */
-#include "loop_event.h"
+#include "loop/event.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,8 +1,8 @@
 /*
- * The event loop and the threads of the TCP transport in a POSIX process; see tcp_system.h for the
+ * The event loop and the threads of the TCP transport in a POSIX process; see tcp/system.h for the
  * contract.
  */
-#include "tcp.h"
+#include "tcp/tcp.h"
 
 #ifndef KV_WITHOUT_TCP
 

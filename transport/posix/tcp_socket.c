@@ -1,7 +1,7 @@
 /*
- * Sockets on POSIX; see tcp_system.h for the contract. An error of libuv is a negated errno here.
+ * Sockets on POSIX; see tcp/system.h for the contract. An error of libuv is a negated errno here.
  */
-#include "tcp.h"
+#include "tcp/tcp.h"
 
 #ifndef KV_WITHOUT_TCP
 

@@ -1,7 +1,7 @@
 /*
- * The files of certificates and keys on POSIX; see tcp_tls_impl.h for the contract.
+ * The files of certificates and keys on POSIX; see tls/impl.h for the contract.
  */
-#include "tcp_tls_impl.h"
+#include "tls/impl.h"
 
 #ifdef KVI_TLS_BUILT
 

@@ -1,8 +1,8 @@
 /*
- * The event of an idle store on Windows; see loop_event.h for the contract. Windows polls only
+ * The event of an idle store on Windows; see loop/event.h for the contract. Windows polls only
  * sockets, so a UDP socket that is connected to itself serves as both ends of the pipe.
  */
-#include "loop_event.h"
+#include "loop/event.h"
 
 #define NS_PER_MS  1000000u
 #define ARRIVAL_MS 10 /* longest wait for a datagram that was sent */

@@ -1,8 +1,8 @@
 /*
- * The event loop and the threads of the TCP transport on Windows; see tcp_system.h for the
+ * The event loop and the threads of the TCP transport on Windows; see tcp/system.h for the
  * contract. libuv waits at a completion port, which no other loop can poll.
  */
-#include "tcp.h"
+#include "tcp/tcp.h"
 
 #ifndef KV_WITHOUT_TCP
 

@@ -1,8 +1,8 @@
 /*
- * Sockets on Windows; see tcp_system.h for the contract. Only the lower 32 bits of a handle are
+ * Sockets on Windows; see tcp/system.h for the contract. Only the lower 32 bits of a handle are
  * significant, so a socket fits into an int.
  */
-#include "tcp.h"
+#include "tcp/tcp.h"
 
 #ifndef KV_WITHOUT_TCP
 

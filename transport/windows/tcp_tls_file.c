@@ -1,8 +1,8 @@
 /*
- * The files of certificates and keys on Windows; see tcp_tls_impl.h for the contract. Paths are
+ * The files of certificates and keys on Windows; see tls/impl.h for the contract. Paths are
  * UTF-8, and have less than KVI_TCP_PATH_MAX characters.
  */
-#include "tcp_tls_impl.h"
+#include "tls/impl.h"
 
 #ifdef KVI_TLS_BUILT
 

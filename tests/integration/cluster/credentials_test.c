@@ -13,10 +13,10 @@
 #include <string.h>
 #include <time.h>
 
-#include "../../../transport/tcp.h"
 #include "support/ports.h"
 #include "support/rotation.h"
 #include "support/tags.h"
+#include "tcp/tcp.h"
 
 #define NODES    3u
 #define PARTIES  (NODES + 1)   /* the nodes, and a client */

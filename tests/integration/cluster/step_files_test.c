@@ -27,12 +27,12 @@
 
 #include <kv.h>
 
-#include "../transport/tcp.h"
 #include "support/certificates.h"
 #include "support/check.h"
 #include "support/ports.h"
 #include "support/tags.h"
 #include "support/tmpdir.h"
+#include "tcp/tcp.h"
 
 #define KEY_1 "a-key-that-all-of-the-cluster-know\n"
 #define KEY_2 "another-key-that-is-added-later-on\n"

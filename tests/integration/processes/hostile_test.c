@@ -22,7 +22,7 @@
 #define KEYS       40u
 #define FLOOD      150u
 
-/* The format of transport/tcp_format.h: a hello, then frames. */
+/* The format of transport/tcp/format.h: a hello, then frames. */
 #define HELLO_MAGIC   "kvtc"
 #define HELLO_VERSION 1
 

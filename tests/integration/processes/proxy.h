@@ -1,7 +1,7 @@
 /*
  * A network with faults. Each node advertises an address of the proxy, which forwards the bytes to
  * the port at which the node listens. A connecting node sends a hello with its own address (the
- * plain text of transport/tcp_format.h), so the proxy knows which link and direction it is.
+ * plain text of transport/tcp/format.h), so the proxy knows which link and direction it is.
  *
  *     proxy_stall   holds all bytes back and delivers them when the link is healed, as after lost
  *                   and repeated packets. New connections seem to succeed.
