@@ -144,7 +144,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
                          .former = former,
                          .birth_mark = o->birth_mark,
                          .salvaged = former == was && is_salvaged(o, here)};
-    kvi_os_log(env, KV_LOG_WARN, "directory-is-a-copy", kvi_log_id("of", was),
+    kvi_os_log(env, KV_LOG_WARN, "joins-as-copy", kvi_log_id("of", was),
                kvi_log_id("node", id->node_id));
     return KV_OK;
 }

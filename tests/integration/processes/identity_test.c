@@ -66,7 +66,7 @@ Test(identity, a_directory_that_was_copied, TAGS(clock), .fini = metal_fini, .ti
     metal_write_keys(m, 2, &like);
     m->count = 4;
     metal_open(m, 3);
-    metal_await_log(m, 3, "directory-is-a-copy");
+    metal_await_log(m, 3, "joins-as-copy");
     metal_meet(m, 4);
     for (unsigned version = 3; version < 6; version++)
         metal_write_keys(m, version, &like);
@@ -88,7 +88,7 @@ Test(identity, a_copy_of_a_directory_that_is_gone, TAGS(clock), .fini = metal_fi
     metal_write_keys(m, 2, &like);
     m->count = 4;
     metal_open(m, 3);
-    metal_await_log(m, 3, "directory-is-a-copy");
+    metal_await_log(m, 3, "joins-as-copy");
     metal_meet_again(m, 3);
     metal_read_keys(m, 3, 2, KV_ALL, KV_PRIMARIES_ONLY);
     metal_write_keys(m, 3, &like);
@@ -163,7 +163,7 @@ static void salvage_node(const char *lost, unsigned node, bool knows)
     m->nodes[node].setup.salvage = true;
     metal_open(m, node);
     metal_await_log(m, node, "store-salvaged");
-    metal_await_log(m, node, "directory-is-a-copy");
+    metal_await_log(m, node, "joins-as-copy");
     if (knows)
         metal_meet(m, 3);
     else
