@@ -1,7 +1,7 @@
 /*
  * The cluster of consistency_test.c and consistency_strong_test.c, which show what a client gets
- * during network partitions. Each row of man/kv_consistency.md names the ROW of these files that
- * demonstrates it.
+ * during network partitions. Each ROW of these files verifies a statement of
+ * man/kv_consistency.md.
  *
  * A key has three replicas. A place is the position of a node in the key's order: 0 to 2 are its
  * primaries, from 3 on come the fallback replicas. When a row begins, all primaries have the value
