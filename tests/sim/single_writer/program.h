@@ -24,14 +24,12 @@
 
 #include <kv.h>
 
-/** The columns of the manual's table. All but KVT_CLIENT are kinds of keyspace. KVT_SERIALIZABLE
- *  shares the column of KVT_STANDALONE. */
+/** The kinds of keyspace. Each has a column in the table of the manual (table.h). */
 enum kvt_column {
     KVT_STANDALONE,
     KVT_SIBLINGS,
     KVT_LAST_WRITE_WINS,
     KVT_STRONG,
-    KVT_CLIENT,
     KVT_SERIALIZABLE
 };
 

@@ -10,8 +10,13 @@
 
 #define MANUAL "man/kv.md"
 
-static const char HEAD[] =
-    "| call | standalone, serializable | siblings | last write wins | strong | client |\n";
+static const char HEAD[] = "| call | standalone, `KV_SERIALIZABLE` | `KV_STRONG` | `KV_AP` |\n";
+
+/* The column of each kind of keyspace, after that of the calls. */
+static const unsigned COLUMNS[] = {
+    [KVT_STANDALONE] = 0, [KVT_SERIALIZABLE] = 0,    [KVT_STRONG] = 1,
+    [KVT_SIBLINGS] = 2,   [KVT_LAST_WRITE_WINS] = 2,
+};
 
 /* The first cell of each row. */
 static const char *const CALLS[KVT_ROWS] = {
@@ -47,10 +52,13 @@ static bool take_cell(const char **at, const char *text)
     return true;
 }
 
-static int take_code(const char **at)
+/** `node_code` is the code of a call that works on the files of the store that is called. */
+static int take_code(const char **at, int node_code)
 {
-    if (take_cell(at, "yes") || take_cell(at, "node") || take_cell(at, "unordered"))
+    if (take_cell(at, "yes") || take_cell(at, "unordered"))
         return KV_OK;
+    if (take_cell(at, "node"))
+        return node_code;
     if (take_cell(at, "no"))
         return KV_ENOTSUP;
     if (!take_cell(at, "invalid"))
@@ -60,15 +68,15 @@ static int take_code(const char **at)
 
 static int read_row(const kvt_stage *stage, const char *line, enum kvt_row row)
 {
-    int cells[KVT_CLIENT + 1];
+    /* The client of a serializable cluster asks its member for the size of a range. */
+    bool has_files = !stage->client || (stage->kind == KVT_SERIALIZABLE && row != KVT_ROW_FILES);
+    int code = KV_OK;
 
     if (!take_cell(&line, CALLS[row]))
         kvi_check_failed("the table of " MANUAL " has an unknown row", __FILE__, __LINE__);
-    for (unsigned i = 0; i <= KVT_CLIENT; i++)
-        cells[i] = take_code(&line);
-    if (stage->kind == KVT_SERIALIZABLE)
-        return cells[stage->client && row == KVT_ROW_FILES ? KVT_CLIENT : KVT_STANDALONE];
-    return stage->client && cells[KVT_CLIENT] ? cells[KVT_CLIENT] : cells[stage->kind];
+    for (unsigned i = 0; i <= COLUMNS[stage->kind]; i++)
+        code = take_code(&line, has_files ? KV_OK : KV_ENOTSUP);
+    return code;
 }
 
 void kvt_table_read(const kvt_stage *stage, int codes[KVT_ROWS])
