@@ -40,6 +40,7 @@ GUIDES = {
     "kv_migration": "Coming from another store",
 }
 OTHERS = {
+    "Installing": "INSTALL.md",
     "C++": "bindings/cpp/README.md",
     "Python": "bindings/python/README.md",
     "Node.js": "bindings/node/README.md",

@@ -6,8 +6,8 @@
 # The examples are the literal blocks below EXAMPLES in man/*.3, the ```c blocks below "Examples" in
 # the guides of section 7, and the ```c blocks of README.md. A block with main, or with functions of
 # its own, is compiled unchanged. Any other block is compiled as the body of a function with an open
-# store, `db`. The README's first block must equal examples/hello.c. Every page must have an
-# example. Uses CC.
+# store, `db`, and the check() of examples/hello.c. The README's first block must equal
+# examples/hello.c. Every page must have an example. Uses CC.
 
 # shellcheck disable=SC2016,SC2094 # programs of awk; take_blocks only names its first argument
 
@@ -55,7 +55,7 @@ wrap() {
         return
     fi
     printf '#include <inttypes.h>\n#include <stdio.h>\n#include <stdlib.h>\n#include <string.h>\n'
-    printf '#include <kv.h>\nint example(kv *db);\nint example(kv *db)\n{\n(void)db;\n{\n'
+    printf '#include <kv.h>\nvoid check(int err);\nint example(kv *db);\nint example(kv *db)\n{\n(void)db;\n{\n'
     printf '#line 1 "%s"\n' "$(basename "$1")"
     cat "$1"
     printf '}\nreturn 0;\n}\n'
