@@ -60,27 +60,39 @@ static unsigned limit_of(const char *cell)
     return sscanf(cell, " %u", &number) == 1 ? number : 0;
 }
 
-/* The limits are the cells of all rows for this role and mode, in the order of the tables. */
+/* Returns the length of the first cell of a table's row if it names this role and mode, or begins
+ * their name, as "node" begins "node, stepped". Otherwise returns 0. */
+static size_t matching_cell(const char *row, const char *name)
+{
+    size_t len = row[0] == '|' && row[1] == ' ' ? strcspn(row + 2, "|") - 1 : 0;
+
+    if (len == 0 || len > strlen(name) || strncmp(row + 2, name, len) != 0)
+        return 0;
+    return name[len] == '\0' || name[len] == ',' ? len : 0;
+}
+
+/* The limits are the cells of the row with the longest match in each table, in their order. */
 void guest_read_limits(void)
 {
     static const char *const roles[] = {"standalone", "node", "client"};
     static const char *const modes[] = {"threaded", "stepped", "stepped, workers"};
     FILE *manual = fopen(MANUAL, "r");
-    char start[64], line[512];
-    size_t len =
-        (size_t)snprintf(start, sizeof start, "| %s, %s |", roles[guest.role], modes[guest.mode]);
+    char name[64], line[512], best[512] = "";
     unsigned count = 0;
 
+    (void)snprintf(name, sizeof name, "%s, %s", roles[guest.role], modes[guest.mode]);
     while (manual && fgets(line, sizeof line, manual)) {
-        const char *cell = line + len;
-
-        if (strncmp(line, start, len) != 0)
+        if (matching_cell(line, name) > matching_cell(best, name))
+            memcpy(best, line, sizeof best);
+        if (line[0] == '|' || best[0] == '\0')
             continue;
-        for (; count < GUEST_METERS && strchr(cell, '|'); cell = strchr(cell, '|') + 1)
+        for (const char *cell = strchr(best + 1, '|') + 1;
+             count < GUEST_METERS && strchr(cell, '|'); cell = strchr(cell, '|') + 1)
             guest.limits[count++] = limit_of(cell);
+        best[0] = '\0';
     }
     if (count != GUEST_METERS)
-        guest_violation("%s has no lines \"%s\" with %d limits", MANUAL, start, GUEST_METERS);
+        guest_violation("%s has no rows for \"%s\" with %d limits", MANUAL, name, GUEST_METERS);
     if (manual)
         (void)fclose(manual);
 }
