@@ -99,10 +99,10 @@ CLUSTER    ?= 1
 SMALL      := $(filter 0,$(CLUSTER))
 KV_SRC     := $(shell sh build-aux/sources $(if $(SMALL),small,kv) $(SYSTEM))
 SIM_SRC    := $(shell sh build-aux/sources sim)
-KVCTL_ALL  := $(wildcard examples/kvctl/*.c)
+KVCTL_ALL  := $(call files_below,tools/kvctl,*.c)
 KVCTL_SRC  := $(filter-out %/dashboard.c %/dashboard_http.c,$(KVCTL_ALL))
 DASHBOARD_SRC := $(filter-out %/dashboard_exec.c,$(KVCTL_ALL))
-SOURCES    := $(call files_below,lib transport examples bench tests bindings/python/native bindings/node/native,*.c)
+SOURCES    := $(call files_below,lib transport tools examples bench tests bindings/python/native bindings/node/native,*.c)
 
 TCP ?= 1
 TLS ?= $(TCP)
@@ -139,6 +139,7 @@ TRANSPORT_PATH  = -Itransport -Itransport/$(SYSTEM)
 COMMON          = -std=c23 -D_FILE_OFFSET_BITS=64 -Iinclude
 FLAGS.lib       = $(COMMON) -D_POSIX_C_SOURCE=200809L $(LIB_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(CRYPT_FLAGS)
 FLAGS.transport = $(COMMON) -D_GNU_SOURCE $(TRANSPORT_PATH) -fPIC -fvisibility=hidden $(WARN_STRICT) $(NET_FLAGS)
+FLAGS.tools     = $(COMMON) -D_GNU_SOURCE $(WARN_STRICT)
 FLAGS.examples  = $(COMMON) -D_GNU_SOURCE $(WARN_STRICT)
 folder_flags    = $(FLAGS.$(firstword $(subst /, ,$1)))
 
@@ -165,7 +166,7 @@ $(BUILD)/$1/%.o: %.c $(BUILD)/$1/flags
 
 $(BUILD)/$1/flags: FORCE
 	$$(call record,$$(call quote,$$(CC.$1) $$(CPPFLAGS) $$(CFLAGS) $$(LDFLAGS) \
-	  $$(FLAGS.lib) $$(FLAGS.transport) $$(FLAGS.examples) $$(FLAGS.bench)))
+	  $$(FLAGS.lib) $$(FLAGS.transport) $$(FLAGS.tools) $$(FLAGS.examples) $$(FLAGS.bench)))
 
 $(BUILD)/$1/libkv.a: $(call objects,$1,$(KV_SRC))
 $(BUILD)/$1/libkvsim.a: $(call objects,$1,$(KV_SRC) $(SIM_SRC))
@@ -196,15 +197,15 @@ $(RELEASE)/libkv.so.$(VERSION): $(call objects,release,$(KV_SRC)) lib/kv.map $(B
 $(RELEASE)/libkv.so: $(RELEASE)/libkv.so.$(VERSION)
 	$(Q)ln -sf $(<F) $(RELEASE)/$(SONAME) && ln -sf $(SONAME) $@
 
-$(RELEASE)/kv-dump $(RELEASE)/kv-salvage: $(RELEASE)/kv-%: $(RELEASE)/examples/%.o $(RELEASE)/examples/tools.o \
+$(RELEASE)/kv-dump $(RELEASE)/kv-salvage: $(RELEASE)/kv-%: $(RELEASE)/tools/%.o $(RELEASE)/tools/tools.o \
   $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv)
 
-$(RELEASE)/kvctl: $(call objects,release,$(KVCTL_SRC) examples/tools.c) $(RELEASE)/libkv.so
+$(RELEASE)/kvctl: $(call objects,release,$(KVCTL_SRC) tools/tools.c) $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv $(KVCTL_LIBS))
 	@$(if $(HAS_HTTP),:,echo 'kvctl has no dashboard: that needs libmicrohttpd, which `make deps` installs' >&2)
 
-$(RELEASE)/kvctl-dashboard: $(call objects,release,$(DASHBOARD_SRC) examples/tools.c) $(RELEASE)/libkv.so
+$(RELEASE)/kvctl-dashboard: $(call objects,release,$(DASHBOARD_SRC) tools/tools.c) $(RELEASE)/libkv.so
 	$(call link,release,-L$(RELEASE) -lkv -lmicrohttpd $(KVCTL_LIBS))
 
 # The options of this build as assignments, for `make install`.
@@ -260,9 +261,9 @@ install:  ## install headers, libraries, tools, files for pkg-config and CMake, 
 	  VERSION=$(VERSION) PREFIX='$(PREFIX)' LIBDIR='$(LIBDIR)' INCLUDEDIR='$(INCLUDEDIR)' CC='$(CC)' LIBS='$(LDLIBS)' \
 	    sh build-aux/describe $${name##*/} >"$$file" && chmod 644 "$$file" || exit 1; done
 ifneq ($(HAS_KVCTL),)
-	$(Q)$(INSTALL) -D -m 644 examples/kvctl/kvctl.bash '$(DESTDIR)$(COMPLETIONDIR)/kvctl'
+	$(Q)$(INSTALL) -D -m 644 tools/kvctl/kvctl.bash '$(DESTDIR)$(COMPLETIONDIR)/kvctl'
 	$(Q)unit='$(DESTDIR)$(UNITDIR)/kvctl.service'; $(INSTALL) -d "$${unit%/*}" && \
-	  sed 's|@BINDIR@|$(BINDIR)|' examples/kvctl/kvctl.service.in >"$$unit" && chmod 644 "$$unit"
+	  sed 's|@BINDIR@|$(BINDIR)|' tools/kvctl/kvctl.service.in >"$$unit" && chmod 644 "$$unit"
 endif
 
 uninstall:  ## remove the installed files

@@ -1,8 +1,8 @@
-# The examples, the demos and the recipes. The Makefile includes this file, and builds the installed tools itself.
+# The examples, the demos and the recipes. The Makefile includes this file.
 
 # NAME.c and NAME_*.c are one program. The files that several programs share are in an archive.
 EXAMPLE_SRC  := $(wildcard examples/*.c examples/demo/*.c)
-EXAMPLE_PART := examples/tools.c examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
+EXAMPLE_PART := examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
 EXAMPLE_MAIN := $(filter-out $(EXAMPLE_PART) $(wildcard $(EXAMPLE_SRC:.c=_*.c)),$(EXAMPLE_SRC))
 EXAMPLES      = $(EXAMPLE_MAIN:%.c=$(RELEASE)/%)
 

@@ -1,7 +1,7 @@
 # Lint, and the targets that rewrite sources. The Makefile includes this file. All of it needs `make deps-ci`.
 
 LINT     = $(BUILD)/lint
-HEADERS := $(call files_below,include lib transport examples bench tests bindings/python/native bindings/node/native,*.h)
+HEADERS := $(call files_below,include lib transport tools examples bench tests bindings/python/native bindings/node/native,*.h)
 CPP_SRC := $(wildcard bindings/cpp/*.[ch]pp bindings/cpp/*/*.[ch]pp bench/*/*.cpp)
 # The linters read these sources, but only .ci/windows compiles them.
 WINDOWS := $(sort $(shell find lib transport tests -path '*/windows/*.[ch]'))
@@ -60,7 +60,7 @@ lint-man: man
 	@CC='$(CC)' sh tests/support/man_examples.sh
 
 lint-shell:
-	@shellcheck -x $$(grep -rIlE '^(#!.*sh|# shellcheck shell=.*)$$' .ci bench build-aux examples tests/support)
+	@shellcheck -x $$(grep -rIlE '^(#!.*sh|# shellcheck shell=.*)$$' .ci bench build-aux tools examples tests/support)
 	@echo 'lint: shell ok'
 
 PYTHON_SRC = $(wildcard tests/models/*.py build-aux/*.py tests/support/*.py bench/*/*.py bindings/python/*.py \
@@ -71,13 +71,13 @@ lint-python:
 	@mypy --strict --no-error-summary --cache-dir $(LINT)/mypy $(PYTHON_SRC)
 	@echo 'lint: Python ok'
 
-PAGE_SCRIPTS = examples/kvctl/*.js build-aux/site/theme/*.js
+PAGE_SCRIPTS = tools/kvctl/dashboard/*.js build-aux/site/theme/*.js
 # Debian's ESLint needs this path if Node.js is not Debian's own.
 lint-javascript: export NODE_PATH := $(NODE_PATH):/usr/share/nodejs
 lint-javascript:
 	@eslint --format unix --no-eslintrc --config .ci/eslintrc.json $(PAGE_SCRIPTS)
 	@tsc --noEmit --allowJs --checkJs --strict --noUncheckedIndexedAccess --skipLibCheck --target es2020 \
-	  --lib es2020,dom,dom.iterable --typeRoots examples/kvctl $(PAGE_SCRIPTS)
+	  --lib es2020,dom,dom.iterable --typeRoots tools/kvctl/dashboard $(PAGE_SCRIPTS)
 	@echo 'lint: JavaScript ok'
 
 # Compiles every source with fatal warnings, and checks the symbols of the library. The gate builds everything in that
@@ -108,7 +108,7 @@ TIDY         = $(patsubst %.c,$(LINT)/tidy-$(TIDY_STATES)/%.ok,$(sort $(LIB_SRC)
 lint-tidy: lint-tidy-cpp $(TIDY)
 	@echo 'lint: clang-tidy ok'
 
-$(TIDY): $(LINT)/tidy-$(TIDY_STATES)/%.ok: %.c .clang-tidy $(filter-out tests/% bench/% examples/%,$(HEADERS))
+$(TIDY): $(LINT)/tidy-$(TIDY_STATES)/%.ok: %.c .clang-tidy $(filter-out tests/% bench/% tools/% examples/%,$(HEADERS))
 	@mkdir -p $(@D)
 	$(call say,TIDY,$<)clang-tidy-22 --quiet --config-file=.clang-tidy --checks='-clang-analyzer-*cplusplus*' $< -- \
 	  $(call folder_flags,$<) -w $(TIDY_LIMIT) >$@ 2>&1 || { cat $@; exit 1; }

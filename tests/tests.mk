@@ -72,11 +72,11 @@ OWN_WORKERS = $(filter $(if $(SMALL),tests/integration/engine/)%,$(WORKER_SRC))
 WORKERS     = $(addprefix $(WORKER_DIR)/,$(basename $(notdir $(OWN_WORKERS))) kv-dump kv-salvage $(KVCTL_PROGRAMS) \
                 $(if $(SMALL),,custom_transport))
 $(foreach source,$(WORKER_SRC),$(eval $(WORKER_DIR)/$(basename $(notdir $(source))): $(OUT)/$(source:.c=.o)))
-$(WORKER_DIR)/kv-dump $(WORKER_DIR)/kv-salvage: $(WORKER_DIR)/kv-%: $(OUT)/examples/%.o $(OUT)/examples/tools.o
+$(WORKER_DIR)/kv-dump $(WORKER_DIR)/kv-salvage: $(WORKER_DIR)/kv-%: $(OUT)/tools/%.o $(OUT)/tools/tools.o
 $(WORKER_DIR)/custom_transport: $(call objects,$(PROFILE),$(wildcard examples/custom_transport*.c))
-$(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) examples/tools.c)
+$(WORKER_DIR)/kvctl: $(call objects,$(PROFILE),$(KVCTL_SRC) tools/tools.c)
 $(WORKER_DIR)/kvctl: private LDLIBS += $(KVCTL_LIBS)
-$(WORKER_DIR)/kvctl-dashboard: $(call objects,$(PROFILE),$(DASHBOARD_SRC) examples/tools.c)
+$(WORKER_DIR)/kvctl-dashboard: $(call objects,$(PROFILE),$(DASHBOARD_SRC) tools/tools.c)
 $(WORKER_DIR)/kvctl-dashboard: private LDLIBS += -lmicrohttpd $(KVCTL_LIBS)
 $(WORKERS): $(LINKED)
 	@mkdir -p $(@D)
@@ -160,9 +160,9 @@ corpus: $(WORKER_DIR)/corpus_worker  ## add the stores that this commit writes t
 FUZZERS = $(FUZZ_SRC:%.c=$(BUILD)/asan/%)
 $(FUZZERS): %: %.o $(BUILD)/asan/libkvtest.a $(BUILD)/asan/libkvsim.a
 	$(call link,asan,-fsanitize=fuzzer $(LDLIBS) $(KVCTL_LIBS))
-$(BUILD)/asan/tests/fuzz/words_fuzz: $(BUILD)/asan/examples/kvctl/shell_words.o
-$(BUILD)/asan/tests/fuzz/loopback_fuzz: $(BUILD)/asan/examples/kvctl/dashboard_address.o
-$(BUILD)/asan/tests/fuzz/records_fuzz: $(call objects,asan,$(filter-out %_options.c,$(wildcard examples/kvctl/record*.c)))
+$(BUILD)/asan/tests/fuzz/words_fuzz: $(BUILD)/asan/tools/kvctl/shell_words.o
+$(BUILD)/asan/tests/fuzz/loopback_fuzz: $(BUILD)/asan/tools/kvctl/dashboard/dashboard_address.o
+$(BUILD)/asan/tests/fuzz/records_fuzz: $(call objects,asan,$(filter-out %_options.c,$(wildcard tools/kvctl/import/record*.c)))
 
 .PHONY: run-fuzzers fuzz fuzz-corpus valgrind coverage models
 run-fuzzers: $(FUZZERS)
@@ -196,7 +196,7 @@ test-newest:  ## the quick tests, the examples and the C++ sources with the newe
 	@grep -H '^Version' $(NEWEST)/lib/pkgconfig/libuv.pc $(NEWEST)/lib/pkgconfig/openssl.pc
 	@$(CXX) -std=c++17 -fsyntax-only -Iinclude -Ibindings/cpp -isystem $(NEWEST)/include \
 	  $$(grep -rl '<openssl/' bindings/cpp)
-	@$(MAKE) test examples demo BUILD='$(BUILD)/newest' CPPFLAGS='-isystem $(NEWEST)/include' \
+	@$(MAKE) test all examples demo BUILD='$(BUILD)/newest' CPPFLAGS='-isystem $(NEWEST)/include' \
 	  LDFLAGS='-L$(NEWEST)/lib -Wl,-rpath,$(NEWEST)/lib'
 	@BUILD='$(BUILD)/newest' bash .ci/examples
 

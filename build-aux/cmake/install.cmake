@@ -28,7 +28,7 @@ install(FILES include/kv.h include/kv_sim.h bindings/cpp/kv.hpp TYPE INCLUDE)
 install(DIRECTORY bindings/cpp/libkv TYPE INCLUDE FILES_MATCHING PATTERN *.hpp)
 install(TARGETS ${kv_tools})
 if(TARGET kvctl)
-  install(FILES examples/kvctl/kvctl.bash RENAME kvctl
+  install(FILES tools/kvctl/kvctl.bash RENAME kvctl
           DESTINATION "${CMAKE_INSTALL_DATADIR}/bash-completion/completions")
 endif()
 

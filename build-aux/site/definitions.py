@@ -65,7 +65,7 @@ class Definitions:
     def __init__(self) -> None:
         self.blocks: list[Block] = []
         self.places: dict[str, list[tuple[int, Block]]] = {}
-        self.commands = {name for path in Path("examples/kvctl").glob("*.c")
+        self.commands = {name for path in Path("tools/kvctl").rglob("*.c")
                          for name in COMMAND.findall(path.read_text())}
 
     def names_in(self, page: str, kind: str | None, text: str) -> list[str]:

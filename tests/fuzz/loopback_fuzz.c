@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "../../examples/kvctl/dashboard.h"
+#include "../../tools/kvctl/dashboard/dashboard.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,9 +12,9 @@
  *
  * jansson judges the syntax of JSON, except for the valid texts that it cannot convert.
  */
-#include "../../examples/kvctl/record_reader.h"
-#include "../../examples/kvctl/record_syntax.h"
-#include "../../examples/kvctl/record_writer.h"
+#include "../../tools/kvctl/import/record_reader.h"
+#include "../../tools/kvctl/import/record_syntax.h"
+#include "../../tools/kvctl/import/record_writer.h"
 
 #include "system/base/check.h"
 

@@ -1,5 +1,5 @@
 /*
- * kv-dump and kv-salvage, and the loads that they share with kvctl (examples/tools.h).
+ * kv-dump and kv-salvage, and the loads that they share with kvctl (tools/tools.h).
  */
 #include "integration/kvctl/shell.h"
 #include "support/tags.h"

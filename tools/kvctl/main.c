@@ -2,7 +2,7 @@
  * The start and the end of kvctl: finds the command, runs it, and checks that its results were
  * written.
  */
-#include "dashboard.h"
+#include "dashboard/dashboard.h"
 
 #include <errno.h>
 #include <stdlib.h>

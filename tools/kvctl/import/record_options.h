@@ -2,7 +2,7 @@
 #ifndef KVCTL_RECORD_OPTIONS_H
 #define KVCTL_RECORD_OPTIONS_H
 
-#include "kvctl.h"
+#include "../kvctl.h"
 #include "record.h"
 
 /* Sets *format from --format, else from the extension of path, else to RECORD_ANY. path may be

@@ -1,7 +1,7 @@
 /*
  * kvctl get: prints the values of keys.
  */
-#include "record.h"
+#include "import/record.h"
 #include "request.h"
 
 #include <stdlib.h>

@@ -5,7 +5,7 @@
  *    text that a node has chosen.
  * 2. A step that gives up data states its condition, and names a command that shows the loss.
  */
-#include "dashboard.h"
+#include "dashboard/dashboard.h"
 
 #include <stdlib.h>
 #include <time.h>

@@ -6,10 +6,10 @@
  * 2. Every record is stored, or counted in a message as a duplicate or as expired.
  * 3. A signal that ends the program does so only after the spool has been removed.
  */
+#include "../request.h"
 #include "import_put.h"
 #include "record_options.h"
 #include "record_reader.h"
-#include "request.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -1,8 +1,8 @@
 /*
  * Keys and values in the arguments and in the results of commands.
  */
+#include "import/record_syntax.h"
 #include "kvctl.h"
-#include "record_syntax.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -12,7 +12,7 @@
 #ifndef KVCTL_IMPORT_SPOOL_H
 #define KVCTL_IMPORT_SPOOL_H
 
-#include "kvctl.h"
+#include "../kvctl.h"
 #include "record.h"
 
 struct spool {

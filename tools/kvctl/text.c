@@ -5,8 +5,8 @@
  *    direction of the text around it.
  * 2. Neither form loses a byte.
  */
+#include "import/record.h"
 #include "kvctl.h"
-#include "record.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -13,7 +13,7 @@
 #ifndef KVCTL_DASHBOARD_H
 #define KVCTL_DASHBOARD_H
 
-#include "cluster.h"
+#include "../cluster.h"
 
 #include <netinet/in.h>
 #include <sys/socket.h>

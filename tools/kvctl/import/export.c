@@ -5,7 +5,7 @@
  * 2. A regular file gets its name only when it is complete and synced. So a failed export leaves
  *    the old file of that name as it was.
  */
-#include "../tools.h"
+#include "../../tools.h"
 #include "record_options.h"
 #include "record_writer.h"
 

@@ -9,8 +9,8 @@
  *    while no member answers, a second client asks the seeds, and takes over if it finds a cluster.
  */
 #include "dashboard.h"
-#include "serve.h"
-#include "system.h"
+#include "../serve.h"
+#include "../system.h"
 
 #include <errno.h>
 #include <fcntl.h>
