@@ -1,8 +1,8 @@
-# The examples, the demos and the recipes. The Makefile includes this file.
+# The examples, the demo and the recipes. The Makefile includes this file.
 
-# NAME.c and NAME_*.c are one program. The files that several programs share are in an archive.
-EXAMPLE_SRC  := $(wildcard examples/*.c examples/demo/*.c)
-EXAMPLE_PART := examples/three_nodes.c examples/demo/dataset.c examples/demo/measure.c
+# NAME.c and NAME_*.c are one program. The file that several programs share is in an archive.
+EXAMPLE_SRC  := $(wildcard examples/*.c)
+EXAMPLE_PART := examples/three_nodes.c
 EXAMPLE_MAIN := $(filter-out $(EXAMPLE_PART) $(wildcard $(EXAMPLE_SRC:.c=_*.c)),$(EXAMPLE_SRC))
 EXAMPLES      = $(EXAMPLE_MAIN:%.c=$(RELEASE)/%)
 
@@ -13,14 +13,13 @@ EXAMPLE_LIBS = $(RELEASE)/libkv.a $(RELEASE)/libkvsim.a
 $(EXAMPLES): $(RELEASE)/%: $$(call objects,release,$$(wildcard $$*.c $$*_*.c)) $(RELEASE)/libkvexample.a $(EXAMPLE_LIBS)
 	$(call link,release,$(LDLIBS))
 
-.PHONY: examples demo demo-alone
+.PHONY: examples demo
 examples: $(EXAMPLES)  ## the example programs
 
-demo: $(RELEASE)/examples/demo/cluster_demo  ## a cluster of processes: one is killed, others join and leave, disks fail; FILE= names another dataset
-	@$< $(if $(FILE),'$(FILE)')
-
-demo-alone: $(RELEASE)/examples/demo/single_store  ## one store: the same dataset, measured
-	@$< $(if $(FILE),'$(FILE)')
+demo: $(if $(HAS_KVCTL),$(RELEASE)/kvctl)  ## run a cluster with kvctl, kill a node, change the ring, check every key; FILE= names the records
+	@$(if $(HAS_KVCTL),:,echo 'demo: kvctl needs jansson and libcsv, which `make deps` installs' >&2; false)
+	@PATH='$(abspath $(RELEASE))':$$PATH LD_LIBRARY_PATH='$(abspath $(RELEASE))'$${LD_LIBRARY_PATH:+:$$LD_LIBRARY_PATH} \
+	  sh examples/demo.sh $(if $(FILE),$(call quote,$(FILE)))
 
 # The programs of kv_recipes(7). PACKAGE.x: the library that recipe x needs, by its name for pkg-config.
 RECIPE_PARTS    := recipe enet_transport trade transact rehearsal game game_store on_cluster
