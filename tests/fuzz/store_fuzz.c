@@ -14,7 +14,7 @@
 
 #include "engine/manifest/file_names.h"
 #include "engine/manifest/manifest_format.h"
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 #include "support/reseal.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
@@ -38,7 +38,7 @@ typedef struct store_file {
 } store_file;
 
 typedef struct store {
-    kvt_scene scene;
+    kvt_sample fixture;
     store_file files[FILES_MAX];
     size_t count;
     uint8_t id[16];
@@ -67,14 +67,14 @@ static store *the_store(void)
 
     if (s.count > 0)
         return &s;
-    kvt_scene_init(&s.scene, 1, false);
-    s.scene.plan.options.layout = KV_ORDERED;
-    must(kvi_sim_fs_each_file(s.scene.disk, KVT_STORE_PATH, note_file, &s));
+    kvt_sample_init(&s.fixture, 1, false);
+    s.fixture.plan.options.layout = KV_ORDERED;
+    must(kvi_sim_fs_each_file(s.fixture.disk, KVT_STORE_PATH, note_file, &s));
     for (size_t i = 0; i < s.count; i++) {
         store_file *f = &s.files[i];
 
         kvi_buf_init(&f->bytes, kvt_machine_mem());
-        must(kvi_sim_fs_file_bytes(s.scene.disk, KVT_STORE_PATH, f->name, &f->bytes));
+        must(kvi_sim_fs_file_bytes(s.fixture.disk, KVT_STORE_PATH, f->name, &f->bytes));
         if (f->kind == KVI_FILE_NAME_IS_CURRENT)
             memcpy(s.id, f->bytes.data + KVI_CURRENT_AT_STORE, sizeof s.id);
     }
@@ -185,7 +185,7 @@ static void write_keys(const kvt_history *h, kv *db)
 static void use(const store *s, kvt_machine *m)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
-    const kvt_history *h = &s->scene.h;
+    const kvt_history *h = &s->fixture.h;
     kv *other;
 
     (void)kv_verify(m->db, &report);
@@ -194,7 +194,7 @@ static void use(const store *s, kvt_machine *m)
         walk(m->db);
         read_keys(h, m->db);
         check_memory(m);
-        if (kv_space(m->db, KVT_SCENE_OTHER, NULL, &other) == KV_OK) {
+        if (kv_space(m->db, KVT_SAMPLE_OTHER, NULL, &other) == KV_OK) {
             walk(other);
             read_keys(h, other);
             (void)kv_close(other);
@@ -208,14 +208,14 @@ static void use(const store *s, kvt_machine *m)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const store *s = the_store();
-    kvt_plan salvage = s->scene.plan;
+    kvt_plan salvage = s->fixture.plan;
     kvi_sim_fs *disk;
     kvt_machine m;
 
     salvage.options.flags |= KV_SALVAGE;
-    must(kvi_sim_fs_crash_copy(s->scene.disk, KVI_SIM_KEEP, 1, &disk));
+    must(kvi_sim_fs_crash_copy(s->fixture.disk, KVI_SIM_KEEP, 1, &disk));
     edit(s, disk, data, size);
-    kvt_machine_init_on(&m, &s->scene.plan, 1, disk, s->scene.now_ns);
+    kvt_machine_init_on(&m, &s->fixture.plan, 1, disk, s->fixture.now_ns);
     for (int life = 0; life < 2; life++) {
         int err = kvt_machine_open(&m);
 

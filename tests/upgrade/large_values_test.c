@@ -14,9 +14,9 @@
 
 static char value[4 << 20];
 
-static void check_limit(const metal *m, kv *db)
+static void check_limit(const procs *m, kv *db)
 {
-    const kv_op op = {.size = sizeof op, .timeout_ms = METAL_PATIENCE_MS};
+    const kv_op op = {.size = sizeof op, .timeout_ms = PROCS_PATIENCE_MS};
     size_t limit = m->nodes[0].setup.memory / 8;
     kv_result r = KV_RESULT_INIT;
 
@@ -30,26 +30,26 @@ static void check_limit(const metal *m, kv *db)
 TEST(a_large_value_beside_the_last_release)
 {
     const kv_policy strong = KV_POLICY_STRONG_INIT;
-    metal *m = metal_new(CLIENT + 1);
+    procs *m = procs_new(CLIENT + 1);
     const char *seed = m->nodes[0].setup.listen;
     kv_options o = KV_OPTIONS_INIT;
     kv *db, *registers;
 
     for (unsigned i = 0; i < MEMBERS; i++) {
         m->nodes[i].release = LAST;
-        metal_open(m, i);
+        procs_open(m, i);
     }
-    metal_meet(m, MEMBERS);
+    procs_meet(m, MEMBERS);
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.listen = m->nodes[CLIENT].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
-    o.timeout_ms = METAL_PATIENCE_MS;
+    o.timeout_ms = PROCS_PATIENCE_MS;
     OK(kv_open(NULL, &o, &db));
     OK(kv_space(db, "strong", &strong, &registers));
     check_limit(m, registers);
     check_limit(m, db);
     OK(kv_close(registers));
     OK(kv_close(db));
-    metal_free(m);
+    procs_free(m);
 }

@@ -23,50 +23,50 @@
  * release. No call shows when that ends. */
 #define RETURN_MS (KVT_SLOW * 2500u)
 
-static metal *form(void)
+static procs *form(void)
 {
-    metal *m = metal_new(NEW_CLIENT + 1);
+    procs *m = procs_new(NEW_CLIENT + 1);
 
     for (unsigned i = 0; i < NODES; i++) {
         m->nodes[i].release = LAST;
-        metal_open(m, i);
+        procs_open(m, i);
     }
-    metal_meet(m, NODES);
+    procs_meet(m, NODES);
     m->nodes[OLD_CLIENT].release = LAST;
     for (unsigned i = OLD_CLIENT; i <= NEW_CLIENT; i++) {
-        metal_setup *s = &m->nodes[i].setup;
+        procs_setup *s = &m->nodes[i].setup;
 
         *s->dir = '\0';
         s->durability = KV_DEFAULT;
         s->client = true;
-        memcpy(s->seeds[s->seed_count++], m->nodes[1].setup.listen, METAL_ADDRESS_MAX);
-        metal_open(m, i);
+        memcpy(s->seeds[s->seed_count++], m->nodes[1].setup.listen, PROCS_ADDRESS_MAX);
+        procs_open(m, i);
     }
     for (unsigned i = 0; i < m->count; i++) {
-        const metal_request all = {.w = KV_ALL, .flags = KV_OVERWRITE};
+        const procs_request all = {.w = KV_ALL, .flags = KV_OVERWRITE};
 
-        metal_await_put(m, i, "first", "text", &all);
+        procs_await_put(m, i, "first", "text", &all);
     }
     return m;
 }
 
 /* The node closes with requests in progress. */
-static void restart(metal *m, plain_load *load, unsigned node, const char *release)
+static void restart(procs *m, plain_load *load, unsigned node, const char *release)
 {
     uint64_t until_ms;
 
     plain_load_set_lenient(load, true);
     plain_load_avoid(load, node);
-    metal_close(m, node);
+    procs_close(m, node);
     plain_load_run(load, FEW_PUTS);
     m->nodes[node].release = release;
-    metal_open(m, node);
-    plain_load_avoid(load, METAL_NODES_MAX);
+    procs_open(m, node);
+    plain_load_avoid(load, PROCS_NODES_MAX);
     for (unsigned i = 0; i < m->count; i++)
         for (unsigned k = 0; k < NODES; k++)
-            metal_sees(m, i, k, KV_MEMBER_ALIVE);
-    until_ms = metal_now_ms() + RETURN_MS;
-    while (metal_now_ms() < until_ms)
+            procs_sees(m, i, k, KV_MEMBER_ALIVE);
+    until_ms = procs_now_ms() + RETURN_MS;
+    while (procs_now_ms() < until_ms)
         plain_load_run(load, FEW_PUTS);
     plain_load_set_lenient(load, false);
     plain_load_run(load, PUTS);
@@ -75,8 +75,8 @@ static void restart(metal *m, plain_load *load, unsigned node, const char *relea
 /* Node 1 goes back to the release in between. */
 TEST(concurrent_plain_puts_beside_the_last_release)
 {
-    metal *m = form();
-    plain_load *load = plain_load_start(m, WRITERS, METAL_NODES_MAX);
+    procs *m = form();
+    plain_load *load = plain_load_start(m, WRITERS, PROCS_NODES_MAX);
 
     plain_load_run(load, PUTS);
     restart(m, load, 1, NULL);
@@ -85,5 +85,5 @@ TEST(concurrent_plain_puts_beside_the_last_release)
     restart(m, load, 2, NULL);
     restart(m, load, 1, NULL);
     plain_load_stop(load);
-    metal_free(m);
+    procs_free(m);
 }

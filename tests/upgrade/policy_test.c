@@ -12,11 +12,11 @@
 #define ADMIN   3u /* only has the address of the test's client */
 
 /* Returns true if no plan is in progress, and the first nodes are the only members with data. */
-static bool is_settled(metal *m, void *admin)
+static bool is_settled(procs *m, void *admin)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
-    kv_member seen[METAL_MEMBERS_MAX];
-    size_t count = metal_members(m, 0, seen), owners = 0;
+    kv_member seen[PROCS_MEMBERS_MAX];
+    size_t count = procs_members(m, 0, seen), owners = 0;
 
     for (size_t i = 0; i < count; i++)
         owners += seen[i].partitions > 0;
@@ -25,23 +25,23 @@ static bool is_settled(metal *m, void *admin)
 }
 
 /* Starts the members, and returns the test's client. */
-static kv *start(metal *m)
+static kv *start(procs *m)
 {
     const char *seed = m->nodes[0].setup.listen;
     kv_options o = KV_OPTIONS_INIT;
     kv *admin;
 
     for (unsigned i = 0; i < MEMBERS; i++)
-        metal_open(m, i);
-    metal_meet(m, MEMBERS);
+        procs_open(m, i);
+    procs_meet(m, MEMBERS);
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.listen = m->nodes[ADMIN].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
-    o.timeout_ms = METAL_PATIENCE_MS;
+    o.timeout_ms = PROCS_PATIENCE_MS;
     OK(kv_open(NULL, &o, &admin));
     OK(kv_put(admin, "first", 5, "", 0, NULL, NULL));
-    metal_until(m, is_settled, admin, "the members have their partitions");
+    procs_until(m, is_settled, admin, "the members have their partitions");
     return admin;
 }
 
@@ -58,7 +58,7 @@ static int propose(kv *admin, uint8_t n)
     const kv_policy policy = {.size = sizeof policy, .n = n};
     const kv_ring_change change = {
         .size = sizeof change, .what = KV_RING_POLICY, .space = "", .policy = &policy};
-    const kv_op op = {.size = sizeof op, .timeout_ms = METAL_TIMEOUT_MS};
+    const kv_op op = {.size = sizeof op, .timeout_ms = PROCS_TIMEOUT_MS};
     kv_plan plan = {.size = sizeof plan, .changes = &change, .change_count = 1};
     int err = kv_ring_plan(admin, &plan, &op);
 
@@ -66,22 +66,22 @@ static int propose(kv *admin, uint8_t n)
 }
 
 /* Repeats the plan if its short timeout has passed on a busy machine. */
-static void change_to(metal *m, kv *admin, uint8_t n)
+static void change_to(procs *m, kv *admin, uint8_t n)
 {
-    uint64_t until = metal_now_ms() + METAL_PATIENCE_MS;
+    uint64_t until = procs_now_ms() + PROCS_PATIENCE_MS;
 
     while (propose(admin, n) != KV_OK || replicas_at(admin) != n) {
-        cr_assert_lt(metal_now_ms(), until, "%s", kv_error_detail());
-        metal_turn(m, 20);
+        cr_assert_lt(procs_now_ms(), until, "%s", kv_error_detail());
+        procs_turn(m, 20);
     }
-    metal_until(m, is_settled, admin, "the policy is changed");
+    procs_until(m, is_settled, admin, "the policy is changed");
 }
 
 /* The members pass the first policy at each start. */
 TEST(a_policy_changes_beside_the_last_release)
 {
-    metal_request like = metal_in_time();
-    metal *m = metal_new(ADMIN + 1);
+    procs_request like = procs_in_time();
+    procs *m = procs_new(ADMIN + 1);
     kv *admin;
 
     for (unsigned i = 0; i < MEMBERS; i++) {
@@ -90,17 +90,17 @@ TEST(a_policy_changes_beside_the_last_release)
     }
     m->nodes[1].release = LAST;
     admin = start(m);
-    metal_write_keys(m, 1, &like);
+    procs_write_keys(m, 1, &like);
     change_to(m, admin, 3);
     for (unsigned i = 0; i < MEMBERS; i++)
-        metal_read_keys(m, i, 1, 1, KV_PRIMARIES_ONLY);
+        procs_read_keys(m, i, 1, 1, KV_PRIMARIES_ONLY);
 
-    metal_close(m, 1);
+    procs_close(m, 1);
     m->nodes[1].todays_library = true; /* without recompilation */
-    metal_open(m, 1);
-    metal_await_log(m, 1, "policy-differs");
-    metal_await_value(m, 1, metal_key_of(0), metal_text_of(0, 1), &like);
-    metal_read_keys(m, 1, 1, 1, KV_PRIMARIES_ONLY);
+    procs_open(m, 1);
+    procs_await_log(m, 1, "policy-differs");
+    procs_await_value(m, 1, procs_key_of(0), procs_text_of(0, 1), &like);
+    procs_read_keys(m, 1, 1, 1, KV_PRIMARIES_ONLY);
     OK(kv_close(admin));
-    metal_free(m);
+    procs_free(m);
 }

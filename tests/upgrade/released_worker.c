@@ -1,10 +1,10 @@
 /*
  * A node process that uses only the public header. `make upgrade` builds it with the kv.h and the
- * shared library of each release: see metal_start().
+ * shared library of each release: see procs_start().
  */
 #include "integration/processes/node_program.h"
 
-static int open_store(const metal_setup *setup, const char *path, kv_options *o, kv **out)
+static int open_store(const procs_setup *setup, const char *path, kv_options *o, kv **out)
 {
     (void)setup;
     return kv_open(path, o, out);
@@ -12,7 +12,7 @@ static int open_store(const metal_setup *setup, const char *path, kv_options *o,
 
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, NULL, NULL};
+    static const procs_node_kind kind = {open_store, NULL, NULL};
 
-    return metal_node_main(&kind);
+    return procs_node_main(&kind);
 }

@@ -5,7 +5,7 @@
 #ifndef KVT_UPGRADE_RELEASES_H
 #define KVT_UPGRADE_RELEASES_H
 
-#define TEST(name) Test(upgrade, name, TAGS(clock), .fini = metal_fini, .timeout = 300)
+#define TEST(name) Test(upgrade, name, TAGS(clock), .fini = procs_fini, .timeout = 300)
 
 #define LAST    "8ae4e9cb" /* 0.5.0 */
 #define TOO_OLD "a0b52172" /* 0.4.0, which this version refuses as a peer */

@@ -14,7 +14,7 @@
 
 static const kv_range TAG = {.size = sizeof TAG, .prefix = {"{t}", 3}};
 
-static bool has_all_replicas(metal *m, void *client)
+static bool has_all_replicas(procs *m, void *client)
 {
     const kv_op op = {.size = sizeof op, .w = KV_ALL, .flags = KV_PRIMARIES_ONLY | KV_OVERWRITE};
     kv_ring_status status = KV_RING_STATUS_INIT;
@@ -47,7 +47,7 @@ static void delete_a_range(kv *db)
 {
     const kv_range range = {
         .size = sizeof range, .prefix = TAG.prefix, .from = {"{t}b", 4}, .to = {"{t}d", 4}};
-    const kv_op op = {.size = sizeof op, .timeout_ms = METAL_PATIENCE_MS};
+    const kv_op op = {.size = sizeof op, .timeout_ms = PROCS_PATIENCE_MS};
     char key[] = "{t}a", text[8];
 
     for (; key[3] <= 'e'; key[3]++)
@@ -63,27 +63,27 @@ static void delete_a_range(kv *db)
 TEST(a_hash_tag_beside_the_last_release)
 {
     const kv_policy strong = {.size = sizeof strong, .mode = KV_STRONG};
-    metal *m = metal_new(CLIENT + 1);
+    procs *m = procs_new(CLIENT + 1);
     const char *seed = m->nodes[0].setup.listen;
     kv_options o = KV_OPTIONS_INIT;
     kv *db, *registers;
 
     m->nodes[1].release = m->nodes[2].release = LAST;
     for (unsigned i = 0; i < MEMBERS; i++)
-        metal_open(m, i);
-    metal_meet(m, MEMBERS);
+        procs_open(m, i);
+    procs_meet(m, MEMBERS);
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.listen = m->nodes[CLIENT].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
-    o.timeout_ms = METAL_PATIENCE_MS;
+    o.timeout_ms = PROCS_PATIENCE_MS;
     OK(kv_open(NULL, &o, &db));
-    metal_until(m, has_all_replicas, db, "each member is a replica");
+    procs_until(m, has_all_replicas, db, "each member is a replica");
     delete_a_range(db);
     OK(kv_space(db, "strong", &strong, &registers));
     delete_a_range(registers);
-    cr_assert_eq(metal_statistics(m, 2).received_malformed, 0);
+    cr_assert_eq(procs_statistics(m, 2).received_malformed, 0);
     OK(kv_close(registers));
     OK(kv_close(db));
-    metal_free(m);
+    procs_free(m);
 }

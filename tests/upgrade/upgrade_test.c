@@ -23,23 +23,23 @@
 
 /** During an upgrade only a few requests may fail: those that the closing or dying node
  *  coordinated. Before each step, every node must have written to the strong keyspace. */
-static void upgrade(bool last_write_wins, const c7_step *steps, unsigned count)
+static void upgrade(bool last_write_wins, const nemesis_step *steps, unsigned count)
 {
-    const c7_plan plan = {.seed = kvt_env_u64("SEED", 1) * 100 + 11 + last_write_wins,
-                          .seconds = 8,
-                          .nodes = 3,
-                          .last_write_wins = last_write_wins,
-                          .strong = true,
-                          .release = LAST,
-                          .steps = steps,
-                          .step_count = count};
+    const procs_plan plan = {.seed = kvt_env_u64("SEED", 1) * 100 + 11 + last_write_wins,
+                             .seconds = 8,
+                             .nodes = 3,
+                             .last_write_wins = last_write_wins,
+                             .strong = true,
+                             .release = LAST,
+                             .steps = steps,
+                             .step_count = count};
 
-    c7_run(&plan);
+    procs_run_faults(&plan);
 }
 
 TEST(from_the_last_release_with_a_strong_keyspace)
 {
-    static const c7_step steps[] = {
+    static const nemesis_step steps[] = {
         {1, NULL, true}, {0, NULL, false}, {1, LAST, false}, {2, NULL, true}, {1, NULL, false}};
 
     upgrade(false, steps, sizeof steps / sizeof *steps);
@@ -47,15 +47,15 @@ TEST(from_the_last_release_with_a_strong_keyspace)
 
 TEST(from_the_last_release_with_last_write_wins)
 {
-    static const c7_step steps[] = {
+    static const nemesis_step steps[] = {
         {2, NULL, false}, {0, NULL, true}, {2, LAST, true}, {1, NULL, false}, {2, NULL, false}};
 
     upgrade(true, steps, sizeof steps / sizeof *steps);
 }
 
-static void be_client(metal *m, unsigned i, const char *release)
+static void be_client(procs *m, unsigned i, const char *release)
 {
-    metal_setup *s = &m->nodes[i].setup;
+    procs_setup *s = &m->nodes[i].setup;
 
     m->nodes[i].release = release;
     *s->dir = '\0';
@@ -66,49 +66,49 @@ static void be_client(metal *m, unsigned i, const char *release)
 }
 
 /* Writes and reads at all nodes, including the clients. */
-static void write_and_read(metal *m, unsigned version)
+static void write_and_read(procs *m, unsigned version)
 {
-    metal_request like = metal_in_time();
+    procs_request like = procs_in_time();
 
-    metal_write_keys(m, version, &like);
+    procs_write_keys(m, version, &like);
     for (unsigned i = 0; i < m->count; i++)
-        metal_read_keys(m, i, version, 0, 0);
+        procs_read_keys(m, i, version, 0, 0);
 }
 
 /* The nodes and one client run the release at first, and another client this version. */
 TEST(clients_of_the_last_release)
 {
-    metal_request like = metal_in_time();
+    procs_request like = procs_in_time();
     unsigned version = 1;
-    metal *m;
+    procs *m;
 
-    m = metal_new(5);
+    m = procs_new(5);
     for (unsigned i = 0; i < 3; i++)
         m->nodes[i].release = LAST;
     be_client(m, 3, LAST);
     be_client(m, 4, NULL);
-    metal_open_all(m);
+    procs_open_all(m);
     for (unsigned i = 0; i < 5; i++) /* until each node or client is admitted */
-        metal_await_put(m, i, metal_key_of(METAL_KEYS + i), "text", &like);
+        procs_await_put(m, i, procs_key_of(PROCS_KEYS + i), "text", &like);
     write_and_read(m, version++);
     for (unsigned i = 0; i < 3; i++) {
-        metal_close(m, i);
+        procs_close(m, i);
         m->nodes[i].release = NULL;
-        metal_open(m, i);
+        procs_open(m, i);
         for (unsigned k = 0; k < 5; k++)
-            metal_sees(m, k, i, KV_MEMBER_ALIVE);
+            procs_sees(m, k, i, KV_MEMBER_ALIVE);
         write_and_read(m, version++);
     }
-    metal_free(m);
+    procs_free(m);
 }
 
 /* After its upgrade each node has a new identity, and gets its data from the others. */
 TEST(nodes_in_memory_of_the_last_release)
 {
-    metal_request like = metal_in_time();
-    metal *m;
+    procs_request like = procs_in_time();
+    procs *m;
 
-    m = metal_new(3);
+    m = procs_new(3);
     for (unsigned i = 0; i < 3; i++) {
         m->nodes[i].release = LAST;
         *m->nodes[i].setup.dir = '\0';
@@ -118,17 +118,17 @@ TEST(nodes_in_memory_of_the_last_release)
                    sizeof m->nodes[i].setup.seeds[k]);
         m->nodes[i].setup.seed_count = 3;
     }
-    metal_open_all(m);
-    metal_meet(m, 3);
-    metal_write_keys(m, 1, &like);
+    procs_open_all(m);
+    procs_meet(m, 3);
+    procs_write_keys(m, 1, &like);
     for (unsigned i = 0; i < 3; i++) {
-        metal_kill(m, i);
+        procs_kill(m, i);
         m->nodes[i].release = NULL;
-        metal_open(m, i);
-        metal_meet(m, 3);
-        metal_all_have(m, 1);
+        procs_open(m, i);
+        procs_meet(m, 3);
+        procs_all_have(m, 1);
     }
-    metal_free(m);
+    procs_free(m);
 }
 
 /* A client of today asks a node of today and one of the release for health and statistics. */
@@ -138,8 +138,8 @@ TEST(calls_reach_the_last_release)
     kv_member members[3] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
     kv_options o = KV_OPTIONS_INIT;
     kv_health health = KV_HEALTH_INIT;
-    metal_request like = metal_in_time();
-    metal *m = metal_new(3); /* the last one only has the client's address */
+    procs_request like = procs_in_time();
+    procs *m = procs_new(3); /* the last one only has the client's address */
     const char *seed = m->nodes[0].setup.listen;
     uint64_t until;
     size_t count = 3;
@@ -148,18 +148,18 @@ TEST(calls_reach_the_last_release)
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.n = 2;
     m->nodes[1].release = LAST;
-    metal_open(m, 0);
-    metal_open(m, 1);
-    metal_await_put(m, 1, "key", "before", &like);
+    procs_open(m, 0);
+    procs_open(m, 1);
+    procs_await_put(m, 1, "key", "before", &like);
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.listen = m->nodes[2].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
     o.timeout_ms = 2000;
     cr_assert_eq(kv_open(NULL, &o, &db), KV_OK, "%s", kv_error_detail());
-    until = metal_now_ms() + METAL_PATIENCE_MS;
+    until = procs_now_ms() + PROCS_PATIENCE_MS;
     do {
-        cr_assert_lt(metal_now_ms(), until, "%s", health.why);
+        cr_assert_lt(procs_now_ms(), until, "%s", health.why);
         count = 3;
     } while (kv_cluster_health(db, NULL, &health, members, &count) != KV_OK ||
              health.problems != 0 || count != 2 || health.answered != count);
@@ -169,8 +169,8 @@ TEST(calls_reach_the_last_release)
         cr_assert(stats.members == count && stats.received_malformed == 0);
     }
     cr_assert_eq(kv_close(db), KV_OK);
-    metal_await_value(m, 1, "key", "before", &like);
-    metal_free(m);
+    procs_await_value(m, 1, "key", "before", &like);
+    procs_free(m);
 }
 
 #define ADDITIONS 200u /* of each client, with each set of versions */
@@ -191,7 +191,7 @@ static void added(void *user, uint64_t ticket, int err, const kv_result *result)
     atomic_fetch_add(&c->ended, 1);
 }
 
-static kv *open_adder(metal *m, unsigned at, kv **space)
+static kv *open_adder(procs *m, unsigned at, kv **space)
 {
     const char *seeds[] = {m->nodes[0].setup.listen, m->nodes[1].setup.listen};
     kv_options o = KV_OPTIONS_INIT;
@@ -201,19 +201,19 @@ static kv *open_adder(metal *m, unsigned at, kv **space)
     o.listen = m->nodes[at].setup.listen;
     o.seeds = seeds;
     o.seed_count = 2;
-    o.timeout_ms = METAL_PATIENCE_MS;
+    o.timeout_ms = PROCS_PATIENCE_MS;
     cr_assert_eq(kv_open(NULL, &o, &db), KV_OK, "%s", kv_error_detail());
-    cr_assert_eq(kv_space(db, METAL_STRONG, NULL, space), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kv_space(db, PROCS_STRONG, NULL, space), KV_OK, "%s", kv_error_detail());
     return db;
 }
 
 /* Two clients compete. Meanwhile the gets of the nodes complete and interrupt their proposals. */
-static void add_together(metal *m, kv *const spaces[2], counter *c)
+static void add_together(procs *m, kv *const spaces[2], counter *c)
 {
     unsigned goal = atomic_load(&c->ended) + 2 * ADDITIONS;
     kv_request q = KV_REQUEST_INIT;
-    metal_request strong = metal_in_time();
-    static metal_answer a;
+    procs_request strong = procs_in_time();
+    static procs_answer a;
 
     q.call = KV_REQUEST_ADD;
     q.key = (kv_slice){"n", 1};
@@ -223,19 +223,19 @@ static void add_together(metal *m, kv *const spaces[2], counter *c)
         if (i < 2 * ADDITIONS)
             cr_assert_eq(kv_submit(spaces[i % 2], &q, added, c, NULL), KV_OK);
         if (i % 20 == 19)
-            (void)metal_get(m, i % 3, "n", &strong, &a);
+            (void)procs_get(m, i % 3, "n", &strong, &a);
     }
     cr_assert_eq(atomic_load(&c->wrong), 0, "%u additions have failed, or have a wrong sum",
                  atomic_load(&c->wrong));
 }
 
 /* A touch needs nothing new from the voters, and each of them then serves the value. */
-static void touch_together(metal *m, kv *const spaces[2])
+static void touch_together(procs *m, kv *const spaces[2])
 {
-    metal_request strong = metal_in_time();
+    procs_request strong = procs_in_time();
     kv_result before = KV_RESULT_INIT, r = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
-    static metal_answer a;
+    static procs_answer a;
 
     strong.strong = true;
     cr_assert_eq(kv_get(spaces[0], "first", 5, NULL, &before), KV_OK, "%s", kv_error_detail());
@@ -244,7 +244,7 @@ static void touch_together(metal *m, kv *const spaces[2])
         op.ttl_ms = i == 0 ? KV_TTL_MAX : KV_TTL_NONE;
         cr_assert_eq(kv_touch(spaces[i], "first", 5, &op, NULL), KV_OK, "%s", kv_error_detail());
         for (unsigned node = 0; node < 3; node++)
-            cr_assert_eq(metal_get(m, node, "first", &strong, &a), KV_OK);
+            cr_assert_eq(procs_get(m, node, "first", &strong, &a), KV_OK);
         cr_assert_eq(kv_get(spaces[1 - i], "first", 5, NULL, &r), KV_OK, "%s", kv_error_detail());
         cr_assert(r.values[0].len == before.values[0].len &&
                   memcmp(r.values[0].data, before.values[0].data, r.values[0].len) == 0);
@@ -258,8 +258,8 @@ static void touch_together(metal *m, kv *const spaces[2])
 /* Clients of today add and touch while all voters run a release, and after each is upgraded. */
 TEST(voters_of_the_last_release_decide_additions_and_touches)
 {
-    metal_request strong = metal_in_time();
-    metal *m = metal_new(5); /* the last two only have the clients' addresses */
+    procs_request strong = procs_in_time();
+    procs *m = procs_new(5); /* the last two only have the clients' addresses */
     kv_result r = KV_RESULT_INIT;
     kv *clients[2], *spaces[2];
     static counter c;
@@ -267,19 +267,19 @@ TEST(voters_of_the_last_release_decide_additions_and_touches)
     for (unsigned i = 0; i < 3; i++) {
         m->nodes[i].release = LAST;
         m->nodes[i].setup.strong = true;
-        metal_open(m, i);
+        procs_open(m, i);
     }
-    metal_meet(m, 3);
+    procs_meet(m, 3);
     strong.strong = true;
-    metal_await_put(m, 0, "first", "text", &strong);
+    procs_await_put(m, 0, "first", "text", &strong);
     for (unsigned i = 0; i < 2; i++)
         clients[i] = open_adder(m, 3 + i, &spaces[i]);
     add_together(m, spaces, &c);
     touch_together(m, spaces);
     for (unsigned i = 0; i < 3; i++) {
-        metal_close(m, i);
+        procs_close(m, i);
         m->nodes[i].release = NULL;
-        metal_open(m, i);
+        procs_open(m, i);
         add_together(m, spaces, &c);
         touch_together(m, spaces);
     }
@@ -288,7 +288,7 @@ TEST(voters_of_the_last_release_decide_additions_and_touches)
     kv_result_free(&r);
     for (unsigned i = 0; i < 2; i++)
         cr_assert(kv_close(spaces[i]) == KV_OK && kv_close(clients[i]) == KV_OK);
-    metal_free(m);
+    procs_free(m);
 }
 
 TEST(a_watch_follows_nodes_of_the_last_release)
@@ -300,34 +300,34 @@ TEST(a_watch_follows_nodes_of_the_last_release)
 
 static const char *long_key_of(unsigned i)
 {
-    static char key[METAL_KEY_MAX];
+    static char key[PROCS_KEY_MAX];
 
-    (void)snprintf(key, sizeof key, "%0*u", METAL_KEY_MAX - 1, i);
+    (void)snprintf(key, sizeof key, "%0*u", PROCS_KEY_MAX - 1, i);
     return key;
 }
 
 /* The release would repair a table that it takes for damaged, so it must log no damage. */
 TEST(the_last_release_reads_the_tables_of_today)
 {
-    metal_request like = metal_in_time();
-    static metal_answer a;
-    metal *m = metal_new(1);
+    procs_request like = procs_in_time();
+    static procs_answer a;
+    procs *m = procs_new(1);
 
     m->nodes[0].setup.has_policy = true;
     m->nodes[0].setup.n = 1;
     m->nodes[0].setup.memory = 4 << 20;
     m->nodes[0].setup.durability = KV_MEMORY; /* so the close leaves all keys in tables */
-    metal_open(m, 0);
+    procs_open(m, 0);
     for (unsigned i = 0; i < TABLE_KEYS; i++)
-        metal_await_put(m, 0, long_key_of(i), metal_text_of(i, 1), &like);
-    metal_close(m, 0);
+        procs_await_put(m, 0, long_key_of(i), procs_text_of(i, 1), &like);
+    procs_close(m, 0);
     m->nodes[0].release = LAST;
-    metal_open(m, 0);
-    metal_await_value(m, 0, long_key_of(0), metal_text_of(0, 1), &like);
+    procs_open(m, 0);
+    procs_await_value(m, 0, long_key_of(0), procs_text_of(0, 1), &like);
     for (unsigned i = 0; i < TABLE_KEYS; i += 5) {
-        cr_assert_eq(metal_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
-        cr_assert_str_eq(a.u.op.values[0].text, metal_text_of(i, 1));
+        cr_assert_eq(procs_get(m, 0, long_key_of(i), &like, &a), KV_OK, "%s", a.detail);
+        cr_assert_str_eq(a.u.op.values[0].text, procs_text_of(i, 1));
     }
-    cr_assert(!metal_logged(m, 0, "table-damaged"));
-    metal_free(m);
+    cr_assert(!procs_logged(m, 0, "table-damaged"));
+    procs_free(m);
 }

@@ -11,25 +11,25 @@
 /* Waits until a watch reports the text. Its reads may fail while a node restarts. */
 static void await_event(kv_watch *watch, const char *text)
 {
-    uint64_t until = metal_now_ms() + METAL_PATIENCE_MS;
+    uint64_t until = procs_now_ms() + PROCS_PATIENCE_MS;
     kv_result r = KV_RESULT_INIT;
-    metal_value value = {.len = 0};
+    procs_value value = {.len = 0};
 
     while (strcmp(value.text, text) != 0) {
-        cr_assert_lt(metal_now_ms(), until, "no event has \"%s\": %s", text, kv_error_detail());
+        cr_assert_lt(procs_now_ms(), until, "no event has \"%s\": %s", text, kv_error_detail());
         if (kv_watch_next(watch, 100, &r) == KV_OK && r.count == 1)
-            metal_value_read(&value, r.values[0].data, r.values[0].len);
+            procs_value_read(&value, r.values[0].data, r.values[0].len);
     }
     kv_result_free(&r);
 }
 
-static void write_and_watch(metal *m, kv_watch *const *watches, const char *text)
+static void write_and_watch(procs *m, kv_watch *const *watches, const char *text)
 {
     for (unsigned strong = 0; strong < 2; strong++) {
-        metal_request like = metal_in_time();
+        procs_request like = procs_in_time();
 
         like.strong = strong;
-        metal_await_put(m, 1, "key", text, &like);
+        procs_await_put(m, 1, "key", text, &like);
         await_event(watches[strong], text);
     }
 }
@@ -39,8 +39,8 @@ void upgrade_while_watching(const char *release)
     static const char *const texts[] = {"one is new", "two are new", "all are new"};
     kv_watch_options range = KV_WATCH_OPTIONS_INIT;
     kv_options o = KV_OPTIONS_INIT;
-    metal_request like = metal_in_time();
-    metal *m = metal_new(4); /* the last one only has the client's address */
+    procs_request like = procs_in_time();
+    procs *m = procs_new(4); /* the last one only has the client's address */
     const char *seed = m->nodes[0].setup.listen;
     kv_watch *watches[2];
     kv *db, *strong;
@@ -48,17 +48,17 @@ void upgrade_while_watching(const char *release)
     for (unsigned i = 0; i < 3; i++) {
         m->nodes[i].release = release;
         m->nodes[i].setup.strong = true;
-        metal_open(m, i);
+        procs_open(m, i);
     }
-    metal_meet(m, 3);
+    procs_meet(m, 3);
     like.strong = true;
-    metal_await_put(m, 0, "first", "text", &like);
+    procs_await_put(m, 0, "first", "text", &like);
     o.flags = KV_CLIENT | KV_TRUSTED_NETWORK;
     o.listen = m->nodes[3].setup.listen;
     o.seeds = &seed;
     o.seed_count = 1;
     cr_assert_eq(kv_open(NULL, &o, &db), KV_OK, "%s", kv_error_detail());
-    cr_assert_eq(kv_space(db, METAL_STRONG, NULL, &strong), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kv_space(db, PROCS_STRONG, NULL, &strong), KV_OK, "%s", kv_error_detail());
     range.key = (kv_slice){"key", 3};
     cr_assert_eq(kv_watch_open(strong, &range, &watches[1]), KV_OK);
     range.flags = KV_WATCH_PREFIX;
@@ -66,15 +66,15 @@ void upgrade_while_watching(const char *release)
     write_and_watch(m, watches, "listed");
     write_and_watch(m, watches, "followed");
     for (unsigned i = 0; i < 3; i++) {
-        cr_assert_eq(metal_statistics(m, i).received_malformed, 0);
-        metal_close(m, i);
+        cr_assert_eq(procs_statistics(m, i).received_malformed, 0);
+        procs_close(m, i);
         m->nodes[i].release = NULL;
-        metal_open(m, i);
-        metal_meet(m, 3);
+        procs_open(m, i);
+        procs_meet(m, 3);
         write_and_watch(m, watches, texts[i]);
     }
     kv_watch_close(watches[0]);
     kv_watch_close(watches[1]);
     cr_assert(kv_close(strong) == KV_OK && kv_close(db) == KV_OK);
-    metal_free(m);
+    procs_free(m);
 }

@@ -39,7 +39,7 @@ static struct {
     atomic_bool stop;
     atomic_uint failures;
     char failure[600]; /* the first of the writers */
-} world;
+} fixture;
 
 static void count_events(void *user, int level, const char *line)
 {
@@ -57,7 +57,7 @@ static void open_party(unsigned i, const struct party *owner)
 {
     struct party *p = &parties[i];
     const char *seed = parties[0].address;
-    kv_tcp_options network = kvt_credentials_options(&world.rotation, &owner->files);
+    kv_tcp_options network = kvt_credentials_options(&fixture.rotation, &owner->files);
     kv_transport transport = KV_TRANSPORT_INIT;
     kv_options o = KV_OPTIONS_INIT;
     uint16_t port;
@@ -103,7 +103,7 @@ static void *keep_writing(void *party)
     kv_op op = KV_OP_INIT;
 
     op.timeout_ms = 20000;
-    for (; !world.stop; p->rounds++) {
+    for (; !fixture.stop; p->rounds++) {
         unsigned key = p->rounds % KEYS * PARTIES + i;
         kv_result added = KV_RESULT_INIT;
         int err = put_at(i, key, op.timeout_ms);
@@ -112,8 +112,8 @@ static void *keep_writing(void *party)
             err = kv_get(p->db, &key, sizeof key, &op, NULL);
         if (!err)
             err = kv_add(p->strong, &i, sizeof i, 1, &op, &added);
-        if ((err || added.sum != p->rounds + 1) && world.failures++ == 0)
-            (void)snprintf(world.failure, sizeof world.failure, "at %u: %s", i,
+        if ((err || added.sum != p->rounds + 1) && fixture.failures++ == 0)
+            (void)snprintf(fixture.failure, sizeof fixture.failure, "at %u: %s", i,
                            err ? kv_error_detail() : "the counter is wrong");
         kv_result_free(&added);
     }
@@ -178,10 +178,10 @@ static void begin(bool by_key)
     time_t end = time(NULL) + PATIENCE;
 
     memset(parties, 0, sizeof parties);
-    memset(&world, 0, sizeof world);
-    kvt_rotation_init(&world.rotation, by_key);
+    memset(&fixture, 0, sizeof fixture);
+    kvt_rotation_init(&fixture.rotation, by_key);
     for (unsigned i = 0; i <= LEAKED; i++) {
-        kvt_credentials_init(&world.rotation, &parties[i].files, i);
+        kvt_credentials_init(&fixture.rotation, &parties[i].files, i);
         if (i != VISITOR)
             open_party(i, &parties[i]);
     }
@@ -200,7 +200,7 @@ static void change_all(bool by_key)
     await_count(&parties[0].refusals, 1);
     for (unsigned step = 1; step <= 3; step++)
         for (unsigned i = 0; i < PARTIES; i++) {
-            kvt_rotation_step(&world.rotation, &parties[i].files, step);
+            kvt_rotation_step(&fixture.rotation, &parties[i].files, step);
             await_count(&parties[i].renewals, step);
             for (unsigned k = 0; k < PARTIES; k++)
                 await_count(&parties[k].rounds, parties[k].rounds + 2);
@@ -210,16 +210,16 @@ static void change_all(bool by_key)
             cr_assert_eq(visit(&parties[0]), KV_OK, "step %u", step);
             cr_assert_eq(visit(&parties[NODES]), KV_OK, "step %u", step);
         }
-    world.stop = true;
+    fixture.stop = true;
     for (unsigned i = 0; i < PARTIES; i++) {
         cr_assert_eq(pthread_join(parties[i].writer, NULL), 0);
         cr_assert_eq(kv_close(parties[i].strong), KV_OK);
     }
-    cr_assert_eq(world.failures, 0, "%s", world.failure);
+    cr_assert_eq(fixture.failures, 0, "%s", fixture.failure);
     check_locked_out();
     for (unsigned i = 0; i < PARTIES; i++)
         close_party(i);
-    kvt_rotation_deinit(&world.rotation);
+    kvt_rotation_deinit(&fixture.rotation);
 }
 
 Test(credentials, a_rolling_change_of_the_key_fails_no_request, TAGS(clock), .timeout = 200)

@@ -26,7 +26,7 @@ static struct {
     char dir[512];
     unsigned port;
     kv *db[NODES];
-} world;
+} fixture;
 
 static void name_is(unsigned i, unsigned host)
 {
@@ -44,10 +44,10 @@ static void open_at(unsigned i, unsigned host)
     const char *seeds[] = {seed};
     kv_options o = KV_OPTIONS_INIT;
 
-    (void)snprintf(path, sizeof path, "%s/%u", world.dir, i);
-    (void)snprintf(listen, sizeof listen, "127.0.0.%u:%u", host, world.port);
-    (void)snprintf(name, sizeof name, "n%u.test:%u", i, world.port);
-    (void)snprintf(seed, sizeof seed, "n0.test:%u", world.port);
+    (void)snprintf(path, sizeof path, "%s/%u", fixture.dir, i);
+    (void)snprintf(listen, sizeof listen, "127.0.0.%u:%u", host, fixture.port);
+    (void)snprintf(name, sizeof name, "n%u.test:%u", i, fixture.port);
+    (void)snprintf(seed, sizeof seed, "n0.test:%u", fixture.port);
     o.flags = KV_TRUSTED_NETWORK;
     o.durability = KV_OS;
     o.listen = listen;
@@ -55,7 +55,7 @@ static void open_at(unsigned i, unsigned host)
     o.start = i == 0 ? KV_CREATE : KV_JOIN;
     o.seeds = seeds;
     o.seed_count = i == 0 ? 0 : 1;
-    cr_assert_eq(kv_open(path, &o, &world.db[i]), KV_OK, "%s", kv_error_detail());
+    cr_assert_eq(kv_open(path, &o, &fixture.db[i]), KV_OK, "%s", kv_error_detail());
 }
 
 /* Returns whether each node can reach all others: a put at any node is acknowledged by all
@@ -69,7 +69,7 @@ static bool all_reach_all(void)
     op.timeout_ms = 500;
     for (unsigned i = 0; i < NODES; i++)
         for (int key = 0; key < 12; key++)
-            if (kv_put(world.db[i], &key, sizeof key, "value", 5, &op, NULL) != KV_OK)
+            if (kv_put(fixture.db[i], &key, sizeof key, "value", 5, &op, NULL) != KV_OK)
                 return false;
     return true;
 }
@@ -87,15 +87,15 @@ Test(names, two_nodes_exchange_their_addresses, TAGS(clock), .timeout = 200)
     uint16_t port;
 
     kvt_free_ports(&port, 1);
-    world.port = port;
-    kvt_tmpdir(world.dir, sizeof world.dir);
+    fixture.port = port;
+    kvt_tmpdir(fixture.dir, sizeof fixture.dir);
     for (unsigned i = 0; i < NODES; i++) {
         name_is(i, 10 + i);
         open_at(i, 10 + i);
     }
     await_all("at first");
-    cr_assert_eq(kv_close(world.db[2]), KV_OK);
-    cr_assert_eq(kv_close(world.db[3]), KV_OK);
+    cr_assert_eq(kv_close(fixture.db[2]), KV_OK);
+    cr_assert_eq(kv_close(fixture.db[3]), KV_OK);
     open_at(2, 13);
     open_at(3, 12);
     for (unsigned i = 0; i < 5; i++) /* connections go to the wrong nodes */
@@ -104,8 +104,8 @@ Test(names, two_nodes_exchange_their_addresses, TAGS(clock), .timeout = 200)
     name_is(3, 12);
     await_all("after the names are right");
     for (unsigned i = 0; i < NODES; i++)
-        cr_assert_eq(kv_close(world.db[i]), KV_OK);
-    kvt_rmtree(world.dir);
+        cr_assert_eq(kv_close(fixture.db[i]), KV_OK);
+    kvt_rmtree(fixture.dir);
 }
 
 /* A machine knows its own name as a rule. A test program must not learn it from the machine. */

@@ -10,7 +10,7 @@
  */
 #include <criterion/criterion.h>
 
-#include "integration/cluster/scene.h"
+#include "integration/cluster/threaded_cluster.h"
 #include "support/awaited.h"
 #include "support/tags.h"
 
@@ -33,8 +33,8 @@ static void written(actor *a, const char *key, record *rec, state next)
     if (rec->unsure)
         return;
     if (a->err || a->acks < 2 || a->context_len == 0)
-        VIOLATION(a->scene, "writing %s: %s; %u replicas have it", key, kv_strerror(a->err),
-                  a->acks);
+        VIOLATION(a->threaded_cluster, "writing %s: %s; %u replicas have it", key,
+                  kv_strerror(a->err), a->acks);
     keep_context(a, rec);
 }
 
@@ -46,9 +46,9 @@ static void write_key(actor *a, int node, int number, uint8_t what)
     kv_op op = KV_OP_INIT;
     char key[64];
 
-    op.timeout_ms = patience(a->scene);
+    op.timeout_ms = patience(a->threaded_cluster);
     op.context = (kv_slice){rec->context, rec->context_len};
-    if (a->scene->on_disk && kvt_rng_below(&a->rng, 8) == 0)
+    if (a->threaded_cluster->on_disk && kvt_rng_below(&a->rng, 8) == 0)
         op.durability = KV_DISK;
     q.call = what;
     q.key = (kv_slice){key, key_of(key, sizeof key, "key", a->number, number)};
@@ -60,20 +60,21 @@ static void write_key(actor *a, int node, int number, uint8_t what)
 }
 
 /* Reads a key from r replicas, and retries if too few have answered in time. Returns false if the
- * scene's time limit passes. */
+ * cluster's time limit passes. */
 static bool read_at(actor *a, int node, kv_slice key, uint8_t r)
 {
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
 
     op.r = r;
-    op.timeout_ms = patience(a->scene);
+    op.timeout_ms = patience(a->threaded_cluster);
     q.call = KV_REQUEST_GET;
     q.key = key;
     q.op = &op;
     do
         call(a, node, &q);
-    while (a->err == KV_EUNAVAILABLE && !is_late(a->scene) && !atomic_load(&a->scene->failed));
+    while (a->err == KV_EUNAVAILABLE && !is_late(a->threaded_cluster) &&
+           !atomic_load(&a->threaded_cluster->failed));
     return a->err != KV_EUNAVAILABLE;
 }
 
@@ -87,8 +88,9 @@ static bool is_in(const actor *a, const state *s)
 static void check_read(actor *a, int node, const char *key, const record *rec)
 {
     if (!is_in(a, &rec->now) && !(rec->unsure && is_in(a, &rec->before)))
-        VIOLATION(a->scene, "%s at node %d: %s, %u values, version %llu; must be %llu%s%s", key,
-                  node, kv_strerror(a->err), a->count, (unsigned long long)a->version,
+        VIOLATION(a->threaded_cluster,
+                  "%s at node %d: %s, %u values, version %llu; must be %llu%s%s", key, node,
+                  kv_strerror(a->err), a->count, (unsigned long long)a->version,
                   (unsigned long long)rec->now.version, rec->now.present ? "" : ", deleted",
                   rec->unsure ? ", or as it was" : "");
 }
@@ -100,7 +102,7 @@ static void read_key(actor *a, int node, int number)
     size_t len = key_of(key, sizeof key, "key", a->number, number);
 
     if (!read_at(a, node, (kv_slice){key, len}, KV_QUORUM))
-        VIOLATION(a->scene, "%s cannot be read at node %d", key, node);
+        VIOLATION(a->threaded_cluster, "%s cannot be read at node %d", key, node);
     check_read(a, node, key, rec);
     keep_context(a, rec);
 }
@@ -108,7 +110,7 @@ static void read_key(actor *a, int node, int number)
 /* Reads all keys that were ever written, at one node, while no thread writes. */
 static void audit(actor *reader, int node, uint8_t r)
 {
-    scene *s = reader->scene;
+    threaded_cluster *s = reader->threaded_cluster;
     const record once = {.now = {1, true}}, never = {.now = {1, false}};
     const record either = {.now = {1, true}, .unsure = true};
     char key[64];
@@ -141,18 +143,18 @@ static void look_around(actor *a, int node)
 {
     kv_statistics stats = KV_STATISTICS_INIT;
     size_t count = NODES;
-    int err = kv_stats(a->scene->nodes[node], &stats);
+    int err = kv_stats(a->threaded_cluster->nodes[node], &stats);
 
-    if (!err && !(a->scene->stepped && node == LAST))
-        err = kv_members(a->scene->nodes[node], NULL, &count);
+    if (!err && !(a->threaded_cluster->stepped && node == LAST))
+        err = kv_members(a->threaded_cluster->nodes[node], NULL, &count);
     if (err || count != NODES)
-        VIOLATION(a->scene, "node %d: %s, %zu members", node, kv_strerror(err), count);
+        VIOLATION(a->threaded_cluster, "node %d: %s, %zu members", node, kv_strerror(err), count);
 }
 
 /* Submits a batch of two keys, and reads them back in submitted pages. */
 static void save_and_list(actor *a, int node)
 {
-    kvt_awaited w = {.db = a->scene->nodes[node], .limit = 1};
+    kvt_awaited w = {.db = a->threaded_cluster->nodes[node], .limit = 1};
     uint64_t player = kvt_rng_next(&a->rng);
     char key[32];
     size_t len = (size_t)snprintf(key, sizeof key, "{%llx}ab", (unsigned long long)player);
@@ -171,8 +173,8 @@ static void save_and_list(actor *a, int node)
     while (!err && (err = kvt_await_entry(&w, it, KV_REQUEST_NEXT, &e)) == KV_OK)
         count++;
     if (err == KV_ENOTFOUND ? count != 2 : err != KV_EUNAVAILABLE && err != KV_EUNCERTAIN)
-        VIOLATION(a->scene, "%s at node %d: %s after %d entries", key, node, kv_strerror(err),
-                  count);
+        VIOLATION(a->threaded_cluster, "%s at node %d: %s after %d entries", key, node,
+                  kv_strerror(err), count);
     kv_iter_close(it);
     kv_batch_free(b);
 }
@@ -197,11 +199,11 @@ static void step(actor *a, int node)
 static void on_goodbye(void *user, uint64_t number, int err, const kv_result *r)
 {
     (void)number, (void)err, (void)r;
-    ((scene *)user)->left--;
+    ((threaded_cluster *)user)->left--;
 }
 
 /* Stepped: tells the event loop that a thread ends, and wakes it. */
-static void say_goodbye(scene *s)
+static void say_goodbye(threaded_cluster *s)
 {
     kv_request q = KV_REQUEST_INIT;
 
@@ -214,7 +216,7 @@ static void say_goodbye(scene *s)
 static void *act(void *user)
 {
     actor *a = user;
-    scene *s = a->scene;
+    threaded_cluster *s = a->threaded_cluster;
 
     for (int i = 0; (i < s->steps || atomic_load(&s->go_on)) && !atomic_load(&s->failed); i++)
         step(a, (int)kvt_rng_below(&a->rng, (uint64_t)s->usable));
@@ -228,7 +230,7 @@ static void *audit_the_others(void *user)
 
     if (a->number < LAST)
         audit(a, a->number, KV_ALL);
-    say_goodbye(a->scene);
+    say_goodbye(a->threaded_cluster);
     return NULL;
 }
 
@@ -237,7 +239,7 @@ static void *audit_the_others(void *user)
 /* Creates or opens a space at the first two nodes, writes at one and reads at the other. */
 static void use_space(actor *a, const char *name)
 {
-    scene *s = a->scene;
+    threaded_cluster *s = a->threaded_cluster;
     kv_policy policy = KV_POLICY_INIT;
     kv_result r = KV_RESULT_INIT;
     kv *mine = NULL, *other = NULL, *wrong = NULL;
@@ -277,7 +279,7 @@ static void *make_spaces(void *user)
 /* --- Tests ------------------------------------------------------------------------------------ */
 
 /* Closes the third node under load while the threads use the first two. */
-static void close_meanwhile(scene *s)
+static void close_meanwhile(threaded_cluster *s)
 {
     atomic_store(&s->closing, true);
     atomic_store(&s->go_on, true);
@@ -285,23 +287,23 @@ static void close_meanwhile(scene *s)
     close_in_flight(s, LAST);
 }
 
-static void stop(scene *s)
+static void stop(threaded_cluster *s)
 {
     atomic_store(&s->go_on, false);
     join(s);
     wait_for_tickets(s);
 }
 
-static void end(scene *s)
+static void end(threaded_cluster *s)
 {
-    char *why = scene_free(s);
+    char *why = threaded_cluster_free(s);
 
     cr_assert_null(why, "%s", why ? why : "");
 }
 
 Test(cluster_threads, nodes_in_memory, TAGS(clock), .timeout = 180)
 {
-    scene *s = scene_new(false, false);
+    threaded_cluster *s = threaded_cluster_new(false, false);
 
     start(s, NODES, 0, make_spaces);
     join(s);
@@ -318,7 +320,7 @@ Test(cluster_threads, nodes_in_memory, TAGS(clock), .timeout = 180)
 
 Test(cluster_threads, a_node_on_disk_comes_back, TAGS(clock), .timeout = 180)
 {
-    scene *s = scene_new(true, false);
+    threaded_cluster *s = threaded_cluster_new(true, false);
     uint64_t before[NODES];
 
     memcpy(before, s->ids, sizeof before);
@@ -339,7 +341,7 @@ Test(cluster_threads, a_node_on_disk_comes_back, TAGS(clock), .timeout = 180)
 }
 
 /* Runs the event loop of a host application, which may also make calls of its own. */
-static void serve(scene *s, bool steps)
+static void serve(threaded_cluster *s, bool steps)
 {
     for (unsigned i = 0; s->left > 0 && !is_late(s); i++) {
         turn(s, 10000);
@@ -352,7 +354,7 @@ static void serve(scene *s, bool steps)
 
 static void run_in_a_hosts_loop(bool on_disk)
 {
-    scene *s = scene_new(on_disk, true);
+    threaded_cluster *s = threaded_cluster_new(on_disk, true);
 
     start(s, NODES, 60, act);
     serve(s, true);

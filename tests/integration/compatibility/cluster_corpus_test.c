@@ -204,7 +204,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     cr_assert(clusters > 0 || *format == '2' /* encrypted */, "%s has no cluster", dir);
 }
 
-Test(s7, a_cluster_of_each_format, TAGS(clock))
+Test(corpus, a_cluster_of_each_format, TAGS(clock))
 {
     (void)corpus_each(CORPUS, try_format, NULL);
 }

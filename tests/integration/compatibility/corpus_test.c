@@ -333,7 +333,7 @@ static void try_format(void *user, const char *corpus, const char *format)
     *(bool *)user |= strtoul(format, NULL, 10) == KVI_CURRENT_FORMAT;
 }
 
-Test(s7, stores_of_each_format, TAGS(clock))
+Test(corpus, stores_of_each_format, TAGS(clock))
 {
     bool has_ours = false;
 
@@ -343,7 +343,7 @@ Test(s7, stores_of_each_format, TAGS(clock))
 
 /* Only the exception in its record tells the node that "spared", which has one replica now, had two
  * at the time of the loss. */
-Test(s7, a_node_keeps_its_scan_position_and_the_exception_to_its_loss, TAGS(clock))
+Test(corpus, a_node_keeps_its_scan_position_and_the_exception_to_its_loss, TAGS(clock))
 {
     kv_options o = {.size = sizeof o, .flags = KV_MUST_EXIST, .mode = KV_STEPPED};
     kv_redundancy r[2] = {KV_REDUNDANCY_INIT, KV_REDUNDANCY_INIT};
@@ -400,7 +400,7 @@ static void make_newer(void *user, const char *dir, const char *name)
     kvi_buf_deinit(&b);
 }
 
-Test(s7, a_newer_format_is_refused_and_left_alone, TAGS(clock))
+Test(corpus, a_newer_format_is_refused_and_left_alone, TAGS(clock))
 {
     static const char *const files[] = {"CURRENT", "MANIFEST-", ".log"};
 

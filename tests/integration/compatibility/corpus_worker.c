@@ -21,7 +21,7 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "integration/compatibility/corpus.h"
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 #include "sim/sim_cluster.h"
 #include "system/base/hash.h"
 
@@ -136,12 +136,12 @@ static void make_ordered(const char *dir)
 {
     FILE *entries = corpus_new_file(dir, "entries");
     kv_op op = KV_OP_INIT;
-    kvt_scene scene;
+    kvt_sample fixture;
     kvt_stage g;
 
-    kvt_scene_init(&scene, SEED, false);
-    scene.plan.options.compression = KV_COMPRESS_NONE;
-    kvt_stage_begin(&g, &scene);
+    kvt_sample_init(&fixture, SEED, false);
+    fixture.plan.options.compression = KV_COMPRESS_NONE;
+    kvt_stage_begin(&g, &fixture);
     corpus_check(kvt_stage_open(&g), "open");
     op.ttl_ms = YEARS_100_MS;
     corpus_check(kvt_stage_put(&g, 5, 100, &op), "put");
@@ -149,11 +149,11 @@ static void make_ordered(const char *dir)
     corpus_check(kvt_stage_put(&g, 6, 0, &op), "put");
     corpus_check(kvt_stage_delete(&g, 7, NULL), "delete");
     write_entries(entries, g.m.db, "-");
-    write_entries(entries, g.other, KVT_SCENE_OTHER);
+    write_entries(entries, g.other, KVT_SAMPLE_OTHER);
     corpus_check(kvt_stage_close(&g), "close");
     end_kind(entries, g.m.env.fs, dir);
     kvt_stage_end(&g);
-    kvt_scene_deinit(&scene);
+    kvt_sample_deinit(&fixture);
 }
 
 /** Makes the only node of a cluster, with its identity, its ring document, and stored objects. */

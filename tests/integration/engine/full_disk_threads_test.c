@@ -1,7 +1,7 @@
 /*
- * S9 with real threads: several writers share groups and syncs, while writes and syncs fail at
- * random with ENOSPC. Every call ends. An acknowledged put is present and a refused one is not,
- * also in the next session. When the failures end, puts succeed without a reopening.
+ * A full disk with real threads: several writers share groups and syncs, while writes and syncs
+ * fail at random with ENOSPC. Every call ends. An acknowledged put is present and a refused one is
+ * not, also in the next session. When the failures end, puts succeed without a reopening.
  *
  * This file defines the system calls itself: a program's own functions take precedence over those
  * of the C library.
@@ -128,7 +128,7 @@ static void check(const writer *w)
     }
 }
 
-Test(s9_threads, writers_go_on_after_refused_writes_and_syncs, TAGS(slow, clock))
+Test(full_disk_threads, writers_go_on_after_refused_writes_and_syncs, TAGS(slow, clock))
 {
     static writer writers[WRITERS];
     kv_options o = KV_OPTIONS_INIT;

@@ -1,5 +1,5 @@
 /*
- * S2: a real, multi-threaded writer process is killed again and again. No write that it
+ * A real, multi-threaded writer process is killed again and again. No write that it
  * acknowledged may be lost, neither with KV_OS nor with KV_DISK, because the page cache outlives
  * the process. Batches must be complete, versions must have no gaps, and the directory must open
  * every time.
@@ -17,13 +17,13 @@
 
 #define KILLS_DEFAULT 200 /* for both durability levels together */
 
-Test(s2, kill_at_os, TAGS(slow, clock), .timeout = 300)
+Test(kill, kill_at_os, TAGS(slow, clock), .timeout = 300)
 {
     kvt_kill_again_and_again(kvt_env_u64("SEED", 1), KV_OS,
                              kvt_env_u64("KILLS", KILLS_DEFAULT) / 2);
 }
 
-Test(s2, kill_at_disk, TAGS(slow, clock), .timeout = 300)
+Test(kill, kill_at_disk, TAGS(slow, clock), .timeout = 300)
 {
     kvt_kill_again_and_again(kvt_env_u64("SEED", 1) + 1000, KV_DISK,
                              kvt_env_u64("KILLS", KILLS_DEFAULT) / 2);

@@ -1,8 +1,8 @@
 /*
- * The writer process of writer.h: S2_THREADS threads, each of which writes its versions as
+ * The writer process of writer.h: KILL_THREADS threads, each of which writes its versions as
  * fast as it can until the process is killed.
  *
- *   s2_kill_worker DIR SHARED-FILE DURABILITY FLAGS
+ *   kill_worker DIR SHARED-FILE DURABILITY FLAGS
  */
 #include <fcntl.h>
 #include <pthread.h>
@@ -15,7 +15,7 @@
 #include "integration/engine/kill_shared.h"
 
 static kv *db;
-static s2_shared *shared;
+static kill_shared *shared;
 static uint8_t durability;
 
 static void fail(int err)
@@ -33,18 +33,18 @@ static void check(int err)
 
 static void write_version(int thread, uint64_t version)
 {
-    char key[S2_KEY_MAX], value[S2_VALUE_MAX];
+    char key[KILL_KEY_MAX], value[KILL_VALUE_MAX];
     kv_op op = KV_OP_INIT;
     kv_batch *batch;
 
     op.durability = durability;
     check(kv_batch_new(db, &batch));
-    check(kv_batch_put(batch, key, s2_counter_key(key, thread), value,
-                       s2_value(value, thread, version), NULL));
-    check(kv_batch_put(batch, key, s2_entry_key(key, thread, version), value,
-                       s2_value(value, thread, version), NULL));
-    if (version > S2_KEEP)
-        check(kv_batch_delete(batch, key, s2_entry_key(key, thread, version - S2_KEEP)));
+    check(kv_batch_put(batch, key, kill_counter_key(key, thread), value,
+                       kill_value(value, thread, version), NULL));
+    check(kv_batch_put(batch, key, kill_entry_key(key, thread, version), value,
+                       kill_value(value, thread, version), NULL));
+    if (version > KILL_KEEP)
+        check(kv_batch_delete(batch, key, kill_entry_key(key, thread, version - KILL_KEEP)));
     atomic_store(&shared->begun[thread], version);
     check(kv_batch_commit(batch, &op, NULL));
     atomic_store(&shared->acked[thread], version);
@@ -63,7 +63,7 @@ static void *writer(void *arg)
 int main(int argc, char **argv)
 {
     kv_options o = KV_OPTIONS_INIT;
-    pthread_t threads[S2_THREADS];
+    pthread_t threads[KILL_THREADS];
     int fd;
 
     if (argc != 5)
@@ -76,10 +76,10 @@ int main(int argc, char **argv)
     o.memory = 4u << 20;
     o.flags = (uint32_t)atoi(argv[4]);
     check(kv_open(argv[1], &o, &db));
-    for (int t = 0; t < S2_THREADS; t++)
+    for (int t = 0; t < KILL_THREADS; t++)
         if (pthread_create(&threads[t], NULL, writer, (void *)(intptr_t)t))
             return 2;
-    for (int t = 0; t < S2_THREADS; t++)
+    for (int t = 0; t < KILL_THREADS; t++)
         pthread_join(threads[t], NULL);
     return 0;
 }

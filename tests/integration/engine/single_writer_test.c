@@ -34,17 +34,17 @@ static const mode MODES[] = {{"threaded", KV_THREADED, 0, 0},
                              {"stepped", KV_STEPPED, 0, 0},
                              {"stepped with workers", KV_STEPPED, 2, 0}};
 
-typedef struct world {
+typedef struct fixture {
     char dir[PATH_BYTES];
     enum kvt_column kind;
     kv_loop *loop;
     kv *stores[NODES + 1]; /* the last one that is open is the writer's */
     unsigned count;
-} world;
+} fixture;
 
 static void step(void *user)
 {
-    const world *w = user;
+    const fixture *w = user;
     kv *db = w->stores[w->count - 1];
     struct pollfd p = {.fd = kv_pollfd(db), .events = POLLIN};
 
@@ -54,14 +54,14 @@ static void step(void *user)
 
 static int open_copy(void *user, const char *checkpoint, kv **out)
 {
-    const world *w = user;
+    const fixture *w = user;
     const kv_options o = {.size = sizeof o,
                           .flags = checkpoint && w->kind == KVT_SERIALIZABLE ? KV_READ_ONLY : 0};
 
     return kv_open(checkpoint, &o, out);
 }
 
-static void open_store(world *w, const kvt_stage *stage, const mode *m)
+static void open_store(fixture *w, const kvt_stage *stage, const mode *m)
 {
     static const char *const ADDRESSES[NODES] = {"n0", "n1", "n2"};
     const kv_policy policy = kvt_policy_of(stage->kind);
@@ -89,7 +89,7 @@ static void open_store(world *w, const kvt_stage *stage, const mode *m)
 
 static void run_seed(uint64_t seed, enum kvt_column kind, bool client, const mode *m)
 {
-    world w = {.kind = kind};
+    fixture w = {.kind = kind};
     kvt_stage stage = {.kind = kind,
                        .client = client,
                        .mode = m->name,

@@ -1,6 +1,6 @@
 /*
- * The system call errors that the file system interface handles itself (for the rest of S4 see
- * faults/disk_errors_test.c). Every system call on a store's files is interrupted by a signal
+ * The system call errors that the file system interface handles itself (for the other disk errors
+ * see faults/disk_errors_test.c). Every system call on a store's files is interrupted by a signal
  * before it does anything, or transfers only half of the bytes. Callers of the store must not
  * notice. A lack of disk space may also be reported late, by the sync of a synced write.
  * Only some file systems may be trusted to sync a write in the same call. Finally, no write to a
@@ -244,13 +244,13 @@ static void live(void)
     cr_assert_gt(disturbed, 500);
 }
 
-Test(s4_calls, signals_interrupt_each, TAGS(clock))
+Test(system_call_errors, signals_interrupt_each, TAGS(clock))
 {
     mode = INTERRUPTED;
     live();
 }
 
-Test(s4_calls, short_reads_and_writes, TAGS(clock))
+Test(system_call_errors, short_reads_and_writes, TAGS(clock))
 {
     mode = SHORT;
     live();
@@ -298,7 +298,7 @@ static void expect_synced_puts(const char *dir, const disguise *as)
     disguised = NULL;
 }
 
-Test(s4_calls, a_put_is_synced_by_a_flag_only_where_that_works, TAGS(clock))
+Test(system_call_errors, a_put_is_synced_by_a_flag_only_where_that_works, TAGS(clock))
 {
     const disguise all[] = {
         ext4,
@@ -352,7 +352,7 @@ static int put_without_space(bool late, bool lasts, bool *there)
     return err;
 }
 
-Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clock))
+Test(system_call_errors, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clock))
 {
     mode = QUIET;
     for (int way = 0; way < 4; way++) {
@@ -372,7 +372,7 @@ Test(s4_calls, a_write_that_is_refused_for_lack_of_space_is_not_stored, TAGS(clo
 
 /* --- logs that have left the page cache --------------------------------------------------- */
 
-Test(s4_calls, a_reused_log_is_prefetched_before_it_is_overwritten, TAGS(clock))
+Test(system_call_errors, a_reused_log_is_prefetched_before_it_is_overwritten, TAGS(clock))
 {
     kv_options o = KV_OPTIONS_INIT;
     char dir[256], value[10000];

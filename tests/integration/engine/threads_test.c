@@ -1,5 +1,5 @@
 /*
- * S8: real threads on one store. At every lock they yield or not, as the seed decides, so that a
+ * Real threads on one store. At every lock they yield or not, as the seed decides, so that a
  * few operations run in many different schedules.
  *
  * Registers: each key has one writer, which writes versions 1, 2, 3 …, and any number of readers. A
@@ -54,7 +54,7 @@ static void maybe_yield(kvi_os_jitter *base)
         sched_yield();
 }
 
-typedef struct scene {
+typedef struct fixture {
     char dir[256], path[300];
     kvi_mem mem;
     kvi_os_fs_posix fs;
@@ -66,9 +66,9 @@ typedef struct scene {
     char why[300]; /* written only by the thread that set `failed` */
     _Atomic uint64_t begun[THREADS][REGISTERS], acked[THREADS][REGISTERS];
     _Atomic uint64_t increments[COUNTERS];
-} scene;
+} fixture;
 
-static void scene_init(scene *s)
+static void fixture_init(fixture *s)
 {
     static const kvi_lsm_sizes shape = {.memtable_bytes = 256u << 10, .merge_tables = 4};
     kv_options o = KV_OPTIONS_INIT;
@@ -93,7 +93,7 @@ static void scene_init(scene *s)
     cr_assert(kvi_api_open(s->path, &o, &s->env, &shape, &s->db) == KV_OK, "%s", kv_error_detail());
 }
 
-static void scene_deinit(scene *s)
+static void fixture_deinit(fixture *s)
 {
     int err = kv_close(s->db);
 
@@ -112,7 +112,7 @@ static void scene_deinit(scene *s)
 /* --- threads ---------------------------------------------------------------------------------- */
 
 typedef struct actor {
-    scene *s;
+    fixture *s;
     int number;
     kvt_rng rng;
     kv_result r;
@@ -131,7 +131,7 @@ static void *act(void *arg)
     return NULL;
 }
 
-static void run(scene *s, void (*step)(actor *a))
+static void run(fixture *s, void (*step)(actor *a))
 {
     static const kv_result none = KV_RESULT_INIT;
     static actor actors[THREADS];
@@ -186,7 +186,7 @@ static uint64_t version_of(const kv_result *r)
 
 static void write_register(actor *a, int number)
 {
-    scene *s = a->s;
+    fixture *s = a->s;
     uint64_t value[40], version = atomic_load(&s->begun[a->number][number]) + 1;
     char key[32];
     int err;
@@ -201,7 +201,7 @@ static void write_register(actor *a, int number)
 
 static void read_register(actor *a, int owner, int number)
 {
-    scene *s = a->s;
+    fixture *s = a->s;
     uint64_t low = atomic_load(&s->acked[owner][number]), high, version;
     char key[32];
     int err = kv_get(s->db, key, register_key(key, owner, number), NULL, &a->r);
@@ -228,13 +228,13 @@ static void step_registers(actor *a)
         read_register(a, (int)kvt_rng_below(&a->rng, THREADS), number);
 }
 
-Test(s8, registers_are_linearizable, TAGS(slow, clock), .timeout = 600)
+Test(real_threads, registers_are_linearizable, TAGS(slow, clock), .timeout = 600)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
-    scene_init(s);
+    fixture_init(s);
     run(s, step_registers);
-    scene_deinit(s);
+    fixture_deinit(s);
     free(s);
 }
 
@@ -242,7 +242,7 @@ Test(s8, registers_are_linearizable, TAGS(slow, clock), .timeout = 600)
 
 static void step_counters(actor *a)
 {
-    scene *s = a->s;
+    fixture *s = a->s;
     int number = (int)kvt_rng_below(&a->rng, COUNTERS), err;
     uint64_t value = 0;
     kv_op op = KV_OP_INIT;
@@ -263,12 +263,12 @@ static void step_counters(actor *a)
         VIOLATION(s, "put of %s: %s: %s", key, kv_strerror(err), kv_error_detail());
 }
 
-Test(s8, increments_by_context_are_never_lost, TAGS(slow, clock), .timeout = 600)
+Test(real_threads, increments_by_context_are_never_lost, TAGS(slow, clock), .timeout = 600)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
     kv_result r = KV_RESULT_INIT;
 
-    scene_init(s);
+    fixture_init(s);
     run(s, step_counters);
     for (int i = 0; i < COUNTERS; i++) {
         uint64_t value = 0;
@@ -282,7 +282,7 @@ Test(s8, increments_by_context_are_never_lost, TAGS(slow, clock), .timeout = 600
                       (unsigned long long)atomic_load(&s->increments[i]));
     }
     kv_result_free(&r);
-    scene_deinit(s);
+    fixture_deinit(s);
     free(s);
 }
 
@@ -295,7 +295,7 @@ static size_t group_key(char *out, int group, int member)
 
 static void write_group(actor *a, int group)
 {
-    scene *s = a->s;
+    fixture *s = a->s;
     uint64_t value[40], version = kvt_rng_next(&a->rng) >> 1;
     size_t len = register_value(value, version);
     kv_batch *b;
@@ -391,13 +391,13 @@ static void step_groups(actor *a)
     kv_snapshot_free(snap);
 }
 
-Test(s8, batches_are_whole_and_snapshots_stable, TAGS(slow, clock), .timeout = 600)
+Test(real_threads, batches_are_whole_and_snapshots_stable, TAGS(slow, clock), .timeout = 600)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
-    scene_init(s);
+    fixture_init(s);
     s->ops /= 4; /* one step makes many operations */
     run(s, step_groups);
-    scene_deinit(s);
+    fixture_deinit(s);
     free(s);
 }

@@ -22,16 +22,16 @@
 #define ACKS_MAX       3000 /* most acknowledgements before a kill */
 #define VIEWS_PER_LIFE 8u   /* of the writer */
 
-typedef struct scene {
+typedef struct fixture {
     char dir[256], data[300], file[300], worker[320];
     char library[300]; /* directory of a released libkv.so; "": none */
-    s2_shared *shared;
+    kill_shared *shared;
     kvt_rng rng;
     uint64_t seed;
     bool mapped; /* the next worker uses KV_MAP_FILES */
-} scene;
+} fixture;
 
-static void scene_init(scene *s, uint64_t seed, const char *release)
+static void fixture_init(fixture *s, uint64_t seed, const char *release)
 {
     const char *bin = getenv("KVT_BIN_DIR");
     int fd;
@@ -53,13 +53,13 @@ static void scene_init(scene *s, uint64_t seed, const char *release)
     kvt_rng_init(&s->rng, seed);
 }
 
-static void scene_deinit(scene *s)
+static void fixture_deinit(fixture *s)
 {
     (void)munmap(s->shared, sizeof *s->shared);
     kvt_rmtree(s->dir);
 }
 
-static pid_t start(const scene *s, int durability)
+static pid_t start(const fixture *s, int durability)
 {
     char text[16], flags[16];
     const char *argv[] = {s->worker, s->data, s->file, text, flags, NULL};
@@ -69,17 +69,17 @@ static pid_t start(const scene *s, int durability)
     return kvt_child_start(argv, s->library[0] ? s->library : NULL);
 }
 
-static uint64_t total_acked(const scene *s)
+static uint64_t total_acked(const fixture *s)
 {
     uint64_t sum = 0;
 
-    for (int t = 0; t < S2_THREADS; t++)
+    for (int t = 0; t < KILL_THREADS; t++)
         sum += atomic_load(&s->shared->acked[t]);
     return sum;
 }
 
 /* Waits until the writer has acknowledged `acks` more writes. */
-static void await_acks(const scene *s, pid_t pid, uint64_t acks)
+static void await_acks(const fixture *s, pid_t pid, uint64_t acks)
 {
     uint64_t until = total_acked(s) + acks;
     bool ended = false;
@@ -93,17 +93,17 @@ static void await_acks(const scene *s, pid_t pid, uint64_t acks)
               atomic_load(&s->shared->failed), s->shared->detail);
 }
 
-static void kill_after(const scene *s, pid_t pid, uint64_t acks)
+static void kill_after(const fixture *s, pid_t pid, uint64_t acks)
 {
     await_acks(s, pid, acks);
     kvt_child_kill(pid);
 }
 
-static void expect_value(const scene *s, kv *db, kv_result *r, const char *key, size_t key_len,
+static void expect_value(const fixture *s, kv *db, kv_result *r, const char *key, size_t key_len,
                          int thread, uint64_t version)
 {
-    char value[S2_VALUE_MAX];
-    size_t len = s2_value(value, thread, version);
+    char value[KILL_VALUE_MAX];
+    size_t len = kill_value(value, thread, version);
     int err = kv_get(db, key, key_len, NULL, r);
 
     cr_assert(err == KV_OK, "seed %llu: %s: %s %s", (unsigned long long)s->seed, key,
@@ -114,11 +114,11 @@ static void expect_value(const scene *s, kv *db, kv_result *r, const char *key, 
 }
 
 /* Checks the newest version of a thread: it is at least acked, and it has been begun. */
-static uint64_t judge_thread(const scene *s, kv *db, kv_result *r, int thread, uint64_t acked)
+static uint64_t judge_thread(const fixture *s, kv *db, kv_result *r, int thread, uint64_t acked)
 {
     uint64_t begun = atomic_load(&s->shared->begun[thread]), found = 0;
-    char key[S2_KEY_MAX];
-    size_t len = s2_counter_key(key, thread);
+    char key[KILL_KEY_MAX];
+    size_t len = kill_counter_key(key, thread);
     int err = kv_get(db, key, len, NULL, r);
 
     cr_assert(err == KV_OK || (err == KV_ENOTFOUND && acked == 0), "seed %llu: %s: %s",
@@ -129,17 +129,18 @@ static uint64_t judge_thread(const scene *s, kv *db, kv_result *r, int thread, u
               "seed %llu: thread %d acknowledged %llu, had begun %llu, and %llu is there",
               (unsigned long long)s->seed, thread, (unsigned long long)acked,
               (unsigned long long)begun, (unsigned long long)found);
-    for (uint64_t v = found > S2_KEEP ? found - S2_KEEP + 1 : 1; v <= found; v++)
-        expect_value(s, db, r, key, s2_entry_key(key, thread, v), thread, v);
-    for (uint64_t v = found > S2_KEEP + 20 ? found - S2_KEEP - 20 : 1; v + S2_KEEP <= found; v++)
-        cr_assert(kv_get(db, key, s2_entry_key(key, thread, v), NULL, r) == KV_ENOTFOUND,
+    for (uint64_t v = found > KILL_KEEP ? found - KILL_KEEP + 1 : 1; v <= found; v++)
+        expect_value(s, db, r, key, kill_entry_key(key, thread, v), thread, v);
+    for (uint64_t v = found > KILL_KEEP + 20 ? found - KILL_KEEP - 20 : 1; v + KILL_KEEP <= found;
+         v++)
+        cr_assert(kv_get(db, key, kill_entry_key(key, thread, v), NULL, r) == KV_ENOTFOUND,
                   "seed %llu: %s came back", (unsigned long long)s->seed, key);
-    cr_assert(kv_get(db, key, s2_entry_key(key, thread, found + 1), NULL, r) == KV_ENOTFOUND,
+    cr_assert(kv_get(db, key, kill_entry_key(key, thread, found + 1), NULL, r) == KV_ENOTFOUND,
               "seed %llu: %s is there without its counter", (unsigned long long)s->seed, key);
     return found;
 }
 
-static void judge(scene *s)
+static void judge(fixture *s)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_result r = KV_RESULT_INIT;
@@ -150,7 +151,7 @@ static void judge(scene *s)
     err = kv_open(s->data, &o, &db);
     cr_assert(err == KV_OK, "seed %llu: %s: %s", (unsigned long long)s->seed, kv_strerror(err),
               kv_error_detail());
-    for (int t = 0; t < S2_THREADS; t++) {
+    for (int t = 0; t < KILL_THREADS; t++) {
         uint64_t found = judge_thread(s, db, &r, t, atomic_load(&s->shared->acked[t]));
 
         atomic_store(&s->shared->acked[t], found); /* the next writer continues from this version */
@@ -162,16 +163,16 @@ static void judge(scene *s)
 
 void kvt_kill_again_and_again(uint64_t seed, int durability, uint64_t kills)
 {
-    scene s;
+    fixture s;
 
-    scene_init(&s, seed, NULL);
+    fixture_init(&s, seed, NULL);
     for (uint64_t i = 0; i < kills; i++) {
         s.mapped = kvt_rng_below(&s.rng, 2) == 0;
         kill_after(&s, start(&s, durability),
                    1 + kvt_rng_below(&s.rng, durability == KV_DISK ? ACKS_MAX / 10 : ACKS_MAX));
         judge(&s);
     }
-    scene_deinit(&s);
+    fixture_deinit(&s);
 }
 
 /* --- frozen views ------------------------------------------------------------------------- */
@@ -185,11 +186,11 @@ static void count_attempt(void *attempts, int level, const char *line)
 
 /* Opens a view, lets the writer go on, and judges the view and its checkpoint. Returns the number
  * of attempts. */
-static unsigned judge_view(scene *s, pid_t pid, uint64_t acks)
+static unsigned judge_view(fixture *s, pid_t pid, uint64_t acks)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv_result r = KV_RESULT_INIT;
-    uint64_t acked[S2_THREADS];
+    uint64_t acked[KILL_THREADS];
     unsigned attempts = 1;
     char path[300];
     kv *view, *copy;
@@ -198,14 +199,14 @@ static unsigned judge_view(scene *s, pid_t pid, uint64_t acks)
     o.memory = 4u << 20; /* as the writer's */
     o.log = count_attempt;
     o.user = &attempts;
-    for (int t = 0; t < S2_THREADS; t++)
+    for (int t = 0; t < KILL_THREADS; t++)
         acked[t] = atomic_load(&s->shared->acked[t]);
     OK(kv_open(s->data, &o, &view));
     await_acks(s, pid, acks);
     (void)snprintf(path, sizeof path, "%s/copy", s->dir);
     OK(kv_checkpoint(view, path));
     OK(kv_open(path, NULL, &copy));
-    for (int t = 0; t < S2_THREADS; t++) {
+    for (int t = 0; t < KILL_THREADS; t++) {
         uint64_t found = judge_thread(s, view, &r, t, acked[t]);
 
         cr_assert_eq(judge_thread(s, copy, &r, t, found), found);
@@ -218,7 +219,7 @@ static unsigned judge_view(scene *s, pid_t pid, uint64_t acks)
 }
 
 /* Requires that the writer keeps out other writers, and readers that are not frozen. */
-static void expect_locked(const scene *s, pid_t pid)
+static void expect_locked(const fixture *s, pid_t pid)
 {
     kv_options o = KV_OPTIONS_INIT;
     kv *db;
@@ -232,9 +233,9 @@ static void expect_locked(const scene *s, pid_t pid)
 void kvt_read_beside_writer(uint64_t seed, const char *release, unsigned views)
 {
     unsigned repeated = 0, most = 0;
-    scene s;
+    fixture s;
 
-    scene_init(&s, seed, release);
+    fixture_init(&s, seed, release);
     for (unsigned life = 0; life * VIEWS_PER_LIFE < views; life++) {
         bool syncs = life % 3 == 2;
         pid_t pid;
@@ -252,8 +253,9 @@ void kvt_read_beside_writer(uint64_t seed, const char *release, unsigned views)
         kill_after(&s, pid, 1);
     }
     fprintf(stderr,
-            "s8: %u frozen views beside %llu writes of %s; %u repeated, at most %u attempts\n",
+            "real_threads: %u frozen views beside %llu writes of %s; %u repeated, at most %u "
+            "attempts\n",
             views, (unsigned long long)total_acked(&s), release ? release : "this version",
             repeated, most);
-    scene_deinit(&s);
+    fixture_deinit(&s);
 }

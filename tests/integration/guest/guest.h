@@ -221,7 +221,7 @@ void guest_note_step(uint64_t cpu_ns);
 uint64_t guest_clock_ns(clockid_t clock);
 void guest_print_peaks(void);
 
-/* --- scene.c --- */
+/* --- setup.c --- */
 
 /** The policy for a cluster of one node. */
 extern const kv_policy guest_one_replica;

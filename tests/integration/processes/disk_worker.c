@@ -1,5 +1,5 @@
 /*
- * A node process whose disk can be full, fail or hang; see node_program.h and METAL_DISK.
+ * A node process whose disk can be full, fail or hang; see node_program.h and PROCS_DISK.
  *
  * This file defines the system calls that write and sync files: a program's own functions take
  * precedence over those of the C library. A disk that hangs still accepts writes into the page
@@ -36,10 +36,10 @@ static bool fails(bool writes, bool syncs)
     int errnum;
 
     (void)pthread_mutex_lock(&mutex);
-    struck += syncs && fault == METAL_DISK_HANGS;
-    while (syncs && fault == METAL_DISK_HANGS)
+    struck += syncs && fault == PROCS_DISK_HANGS;
+    while (syncs && fault == PROCS_DISK_HANGS)
         (void)pthread_cond_wait(&changed, &mutex);
-    errnum = fault == METAL_DISK_FAILS ? EIO : fault == METAL_DISK_FULL && writes ? ENOSPC : 0;
+    errnum = fault == PROCS_DISK_FAILS ? EIO : fault == PROCS_DISK_FULL && writes ? ENOSPC : 0;
     struck += errnum != 0;
     (void)pthread_mutex_unlock(&mutex);
     if (errnum)
@@ -71,10 +71,10 @@ int fsync(int fd)
     return fails(false, true) ? -1 : REAL("fsync", fsync)(fd);
 }
 
-static void set_fault(kv *db, const metal_request *q, metal_answer *a)
+static void set_fault(kv *db, const procs_request *q, procs_answer *a)
 {
     (void)db;
-    if (q->call != METAL_DISK)
+    if (q->call != PROCS_DISK)
         return;
     (void)pthread_mutex_lock(&mutex);
     fault = q->disk;
@@ -84,7 +84,7 @@ static void set_fault(kv *db, const metal_request *q, metal_answer *a)
     a->err = KV_OK;
 }
 
-static int open_store(const metal_setup *setup, const char *path, kv_options *o, kv **out)
+static int open_store(const procs_setup *setup, const char *path, kv_options *o, kv **out)
 {
     (void)setup;
     return kv_open(path, o, out);
@@ -92,7 +92,7 @@ static int open_store(const metal_setup *setup, const char *path, kv_options *o,
 
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, NULL, set_fault};
+    static const procs_node_kind kind = {open_store, NULL, set_fault};
 
-    return metal_node_main(&kind);
+    return procs_node_main(&kind);
 }

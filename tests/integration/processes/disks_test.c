@@ -17,26 +17,26 @@
 #define PUTS     20u   /* of each key, in each phase */
 #define FAULT_MS 2000u /* the least duration of the fault, so that the node can notice a hang */
 
-#define TEST(name) Test(metal, name, TAGS(clock), .fini = metal_fini)
+#define TEST(name) Test(processes, name, TAGS(clock), .fini = procs_fini)
 
 /* Returns the number of system calls that have failed or hung so far. */
-static uint32_t set_disk(metal *m, uint8_t state)
+static uint32_t set_disk(procs *m, uint8_t state)
 {
-    metal_request q = metal_request_of(METAL_DISK, "");
-    static metal_answer a;
+    procs_request q = procs_request_of(PROCS_DISK, "");
+    static procs_answer a;
 
     q.disk = state;
-    cr_assert_eq(metal_call(m, SICK, &q, &a), KV_OK);
+    cr_assert_eq(procs_call(m, SICK, &q, &a), KV_OK);
     return a.u.struck;
 }
 
-static bool do_all_own_partitions(metal *m, void *user)
+static bool do_all_own_partitions(procs *m, void *user)
 {
-    kv_member members[METAL_MEMBERS_MAX];
+    kv_member members[PROCS_MEMBERS_MAX];
 
     (void)user;
     for (unsigned i = 0; i < m->count; i++) {
-        size_t count = metal_members(m, i, members), owners = 0;
+        size_t count = procs_members(m, i, members), owners = 0;
 
         for (size_t k = 0; k < count; k++)
             owners += members[k].partitions > 0 && members[k].state == KV_MEMBER_ALIVE;
@@ -46,61 +46,61 @@ static bool do_all_own_partitions(metal *m, void *user)
     return true;
 }
 
-static metal *form(void)
+static procs *form(void)
 {
-    metal *m = metal_new(NODES + 1);
-    metal_setup *client = &m->nodes[CLIENT].setup;
+    procs *m = procs_new(NODES + 1);
+    procs_setup *client = &m->nodes[CLIENT].setup;
 
     m->nodes[SICK].has_faulty_disk = true;
     for (unsigned i = 0; i < NODES; i++) {
         m->nodes[i].setup.durability = KV_DISK;
-        metal_open(m, i);
+        procs_open(m, i);
     }
-    metal_meet(m, NODES);
+    procs_meet(m, NODES);
     *client->dir = '\0';
     client->durability = KV_DEFAULT;
     client->client = true;
-    metal_open(m, CLIENT);
-    metal_await_put(m, CLIENT, "first", "text", NULL);
-    metal_until(m, do_all_own_partitions, NULL, "all nodes to own partitions");
+    procs_open(m, CLIENT);
+    procs_await_put(m, CLIENT, "first", "text", NULL);
+    procs_until(m, do_all_own_partitions, NULL, "all nodes to own partitions");
     return m;
 }
 
 static void run_beside(uint8_t fault)
 {
-    metal *m = form();
+    procs *m = form();
     plain_load *load = plain_load_start(m, 1, SICK);
     uint64_t until_ms;
 
     plain_load_run(load, PUTS);
     (void)set_disk(m, fault);
-    until_ms = metal_now_ms() + FAULT_MS;
+    until_ms = procs_now_ms() + FAULT_MS;
     do
         plain_load_run(load, PUTS);
-    while (metal_now_ms() < until_ms);
-    cr_assert_gt(set_disk(m, METAL_DISK_WORKS), 0, "the fault has struck no system call");
-    if (fault == METAL_DISK_FAILS) { /* the store refuses writes until it is opened again */
-        metal_kill(m, SICK);
-        metal_open(m, SICK);
+    while (procs_now_ms() < until_ms);
+    cr_assert_gt(set_disk(m, PROCS_DISK_WORKS), 0, "the fault has struck no system call");
+    if (fault == PROCS_DISK_FAILS) { /* the store refuses writes until it is opened again */
+        procs_kill(m, SICK);
+        procs_open(m, SICK);
     }
     plain_load_run(load, PUTS);
     for (unsigned i = 0; i < m->count; i++)
-        metal_sees(m, i, SICK, KV_MEMBER_ALIVE);
+        procs_sees(m, i, SICK, KV_MEMBER_ALIVE);
     plain_load_stop(load);
-    metal_free(m);
+    procs_free(m);
 }
 
 TEST(a_full_disk_disturbs_no_other_node)
 {
-    run_beside(METAL_DISK_FULL);
+    run_beside(PROCS_DISK_FULL);
 }
 
 TEST(a_failed_disk_disturbs_no_other_node)
 {
-    run_beside(METAL_DISK_FAILS);
+    run_beside(PROCS_DISK_FAILS);
 }
 
 TEST(a_hanging_disk_disturbs_no_other_node)
 {
-    run_beside(METAL_DISK_HANGS);
+    run_beside(PROCS_DISK_HANGS);
 }

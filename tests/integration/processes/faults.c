@@ -9,52 +9,52 @@
 
 #define STEP_REST_MS (KVT_SLOW * 1500u) /* time between two steps, once the node is up */
 
-static bool chance(c7_enemy *e, unsigned percent)
+static bool chance(procs_nemesis *e, unsigned percent)
 {
     return kvt_rng_below(&e->rng, 100) < percent;
 }
 
-static uint64_t between(c7_enemy *e, uint64_t least, uint64_t most)
+static uint64_t between(procs_nemesis *e, uint64_t least, uint64_t most)
 {
     return least + kvt_rng_below(&e->rng, most - least + 1);
 }
 
 /* --- nodes ------------------------------------------------------------------------------------ */
 
-static void closed(void *user, const metal_answer *a)
+static void closed(void *user, const procs_answer *a)
 {
     (void)user;
     cr_assert(a->err == KV_OK, "kv_close: %s: %s", kv_strerror(a->err), a->detail);
 }
 
-static void bring_down(c7_enemy *e, unsigned node, uint64_t until_ms)
+static void bring_down(procs_nemesis *e, unsigned node, uint64_t until_ms)
 {
-    metal_kill(e->m, node);
+    procs_kill(e->m, node);
     e->troubles[node].down = true;
     e->troubles[node].until_ms = until_ms;
     e->kills++;
 }
 
-static void shut(c7_enemy *e, unsigned node, uint64_t until_ms)
+static void shut(procs_nemesis *e, unsigned node, uint64_t until_ms)
 {
-    metal_request q = metal_request_of(METAL_CLOSE, "");
+    procs_request q = procs_request_of(PROCS_CLOSE, "");
 
     e->troubles[node].closing = true;
     e->troubles[node].until_ms = until_ms;
-    metal_ask(e->m, node, &q, closed, NULL);
+    procs_ask(e->m, node, &q, closed, NULL);
     e->closes++;
 }
 
-static void trouble_begin(c7_enemy *e, unsigned node)
+static void trouble_begin(procs_nemesis *e, unsigned node)
 {
     unsigned what = (unsigned)kvt_rng_below(&e->rng, 10);
-    uint64_t now = metal_now_ms();
+    uint64_t now = procs_now_ms();
 
     e->disturb(e->user, node);
     if (what < 4) {
         bring_down(e, node, now + between(e, 50, 2500));
     } else if (what < 8) {
-        metal_stop(e->m, node);
+        procs_stop(e->m, node);
         e->troubles[node].stopped = true;
         e->troubles[node].until_ms = now + between(e, 50, 4000);
         e->stops++;
@@ -63,42 +63,42 @@ static void trouble_begin(c7_enemy *e, unsigned node)
     }
 }
 
-static void trouble_end(c7_enemy *e, unsigned node)
+static void trouble_end(procs_nemesis *e, unsigned node)
 {
-    c7_trouble *t = &e->troubles[node];
+    nemesis_fault *t = &e->troubles[node];
 
     if (t->closing && e->m->nodes[node].pid)
         return; /* the last step is still in progress */
     if (t->stopped)
-        metal_continue(e->m, node);
+        procs_continue(e->m, node);
     else
-        metal_start(e->m, node);
-    *t = (c7_trouble){false, false, false, 0};
+        procs_start(e->m, node);
+    *t = (nemesis_fault){false, false, false, 0};
 }
 
-static bool is_troubled(const c7_trouble *t)
+static bool is_troubled(const nemesis_fault *t)
 {
     return t->down || t->stopped || t->closing;
 }
 
-bool c7_enemy_holds(const c7_enemy *e, unsigned node)
+bool nemesis_holds(const procs_nemesis *e, unsigned node)
 {
     return e->troubles[node].stopped || e->troubles[node].closing;
 }
 
-bool c7_enemy_is_up(const c7_enemy *e, unsigned node)
+bool nemesis_is_up(const procs_nemesis *e, unsigned node)
 {
-    const metal_node *n = &e->m->nodes[node];
+    const procs_node *n = &e->m->nodes[node];
 
     return !is_troubled(&e->troubles[node]) && n->pid && n->open_reported && !n->open_err;
 }
 
 /* --- links ------------------------------------------------------------------------------------ */
 
-static void link_begin(c7_enemy *e)
+static void link_begin(procs_nemesis *e)
 {
     unsigned from = (unsigned)kvt_rng_below(&e->rng, e->m->count), what;
-    uint64_t until = metal_now_ms() + between(e, 50, 4000);
+    uint64_t until = procs_now_ms() + between(e, 50, 4000);
     bool both = chance(e, 60), all = chance(e, 40);
 
     what = (unsigned)kvt_rng_below(&e->rng, 3);
@@ -120,7 +120,7 @@ static void link_begin(c7_enemy *e)
     e->cuts++;
 }
 
-static void links_end(c7_enemy *e, uint64_t now)
+static void links_end(procs_nemesis *e, uint64_t now)
 {
     for (unsigned i = 0; i < e->m->count; i++)
         for (unsigned k = 0; k < e->m->count; k++)
@@ -132,12 +132,12 @@ static void links_end(c7_enemy *e, uint64_t now)
 
 /* --- the fault loop --------------------------------------------------------------------------- */
 
-static void upgrade_turn(c7_enemy *e, uint64_t now)
+static void upgrade_turn(procs_nemesis *e, uint64_t now)
 {
-    const c7_step *step = &e->steps[e->stepped];
+    const nemesis_step *step = &e->steps[e->stepped];
 
     for (unsigned i = 0; i < e->m->count; i++)
-        if (!c7_enemy_is_up(e, i)) {
+        if (!nemesis_is_up(e, i)) {
             e->next_ms = now + STEP_REST_MS;
             return;
         }
@@ -153,15 +153,15 @@ static void upgrade_turn(c7_enemy *e, uint64_t now)
     e->next_ms = now + STEP_REST_MS;
 }
 
-bool c7_enemy_stepped(const c7_enemy *e)
+bool nemesis_stepped(const procs_nemesis *e)
 {
-    return e->stepped == e->step_count && metal_now_ms() >= e->next_ms;
+    return e->stepped == e->step_count && procs_now_ms() >= e->next_ms;
 }
 
-void c7_enemy_turn(c7_enemy *e)
+void nemesis_turn(procs_nemesis *e)
 {
     unsigned node = (unsigned)kvt_rng_below(&e->rng, e->m->count);
-    uint64_t now = metal_now_ms();
+    uint64_t now = procs_now_ms();
 
     for (unsigned i = 0; i < e->m->count; i++)
         if (is_troubled(&e->troubles[i]) && now >= e->troubles[i].until_ms)
@@ -177,27 +177,27 @@ void c7_enemy_turn(c7_enemy *e)
     e->next_ms = now + between(e, 50, 1200) * KVT_SLOW;
     if (e->m->proxy && chance(e, 40))
         link_begin(e);
-    else if (c7_enemy_is_up(e, node))
+    else if (nemesis_is_up(e, node))
         trouble_begin(e, node);
 }
 
-bool c7_enemy_ends(c7_enemy *e)
+bool nemesis_ends(procs_nemesis *e)
 {
     if (e->m->proxy)
         proxy_heal_all(e->m->proxy);
     for (unsigned i = 0; i < e->m->count; i++) {
         if (is_troubled(&e->troubles[i]))
             trouble_end(e, i);
-        if (!c7_enemy_is_up(e, i))
+        if (!nemesis_is_up(e, i))
             return false;
     }
     return true;
 }
 
-void c7_enemy_check_opens(c7_enemy *e)
+void nemesis_check_opens(procs_nemesis *e)
 {
     for (unsigned i = 0; i < e->m->count; i++) {
-        metal_node *n = &e->m->nodes[i];
+        procs_node *n = &e->m->nodes[i];
 
         cr_assert(!n->open_reported || !n->open_err, "node %u: kv_open: %s: %s", i,
                   kv_strerror(n->open_err), n->open_detail);

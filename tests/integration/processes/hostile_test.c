@@ -30,20 +30,20 @@ static const char SECRET[] = "a key of thirty-two bytes or so..";
 
 /* --- the cluster still works ------------------------------------------------------------------ */
 
-static void put_one(metal *m, unsigned node, unsigned i, unsigned version, uint32_t value_len)
+static void put_one(procs *m, unsigned node, unsigned i, unsigned version, uint32_t value_len)
 {
-    metal_request like = {.timeout_ms = TIMEOUT_MS, .value_len = value_len};
-    char key[METAL_KEY_MAX], text[METAL_TEXT_MAX];
-    static metal_answer a;
+    procs_request like = {.timeout_ms = TIMEOUT_MS, .value_len = value_len};
+    char key[PROCS_KEY_MAX], text[PROCS_TEXT_MAX];
+    static procs_answer a;
     int err;
 
     (void)snprintf(key, sizeof key, "key-%u", i);
     (void)snprintf(text, sizeof text, "key-%u version %u", i, version);
-    err = metal_put(m, node, key, text, &like, &a);
+    err = procs_put(m, node, key, text, &like, &a);
     cr_assert(err == KV_OK, "%s at node %u: %s: %s", key, node, kv_strerror(err), a.detail);
 }
 
-static void write_some(metal *m, unsigned version)
+static void write_some(procs *m, unsigned version)
 {
     unsigned node = 0;
 
@@ -56,41 +56,41 @@ static void write_some(metal *m, unsigned version)
 }
 
 /** Reads some keys from the own copy of every node. */
-static void read_some(metal *m, unsigned version)
+static void read_some(procs *m, unsigned version)
 {
-    metal_request like = {.timeout_ms = TIMEOUT_MS, .r = 1, .flags = KV_PRIMARIES_ONLY};
-    char key[METAL_KEY_MAX], text[METAL_TEXT_MAX];
+    procs_request like = {.timeout_ms = TIMEOUT_MS, .r = 1, .flags = KV_PRIMARIES_ONLY};
+    char key[PROCS_KEY_MAX], text[PROCS_TEXT_MAX];
 
     for (unsigned i = 0; i < KEYS; i++)
         for (unsigned node = 0; node < m->count; node++) {
             (void)snprintf(key, sizeof key, "key-%u", i);
             (void)snprintf(text, sizeof text, "key-%u version %u", i, version);
-            metal_await_value(m, node, key, text, &like);
+            procs_await_value(m, node, key, text, &like);
         }
 }
 
-static metal *three(void)
+static procs *three(void)
 {
-    metal *m = metal_new(3);
+    procs *m = procs_new(3);
 
-    metal_open_all(m);
-    metal_meet(m, 3);
+    procs_open_all(m);
+    procs_meet(m, 3);
     write_some(m, 1);
     return m;
 }
 
-static void end_well(metal *m, unsigned version)
+static void end_well(procs *m, unsigned version)
 {
-    metal_meet(m, 3);
+    procs_meet(m, 3);
     write_some(m, version);
-    metal_hints_delivered(m);
+    procs_hints_delivered(m);
     read_some(m, version);
-    metal_free(m);
+    procs_free(m);
 }
 
 /* --- connections of the test ------------------------------------------------------------------ */
 
-static int raw_connect(const metal *m, unsigned node)
+static int raw_connect(const procs *m, unsigned node)
 {
     struct sockaddr_in a = {.sin_family = AF_INET,
                             .sin_port = htons((uint16_t)m->nodes[node].port)};
@@ -139,7 +139,7 @@ static void raw_frame_head(int fd, uint32_t len)
     (void)raw_send(fd, head, sizeof head);
 }
 
-static bool is_closed(metal *m, void *user)
+static bool is_closed(procs *m, void *user)
 {
     int fd = *(int *)user;
     struct pollfd p = {fd, POLLIN, 0};
@@ -149,15 +149,15 @@ static bool is_closed(metal *m, void *user)
     return poll(&p, 1, 0) > 0 && recv(fd, &byte, 1, MSG_DONTWAIT) <= 0;
 }
 
-static void await_closed(metal *m, int fd)
+static void await_closed(procs *m, int fd)
 {
-    metal_until(m, is_closed, &fd, "the node to close a connection");
+    procs_until(m, is_closed, &fd, "the node to close a connection");
     (void)close(fd);
 }
 
 /* --- malformed data --------------------------------------------------------------------------- */
 
-static void send_noise(const metal *m, kvt_rng *rng, bool hello)
+static void send_noise(const procs *m, kvt_rng *rng, bool hello)
 {
     int fd = raw_connect(m, 0);
     uint8_t noise[4096];
@@ -170,10 +170,10 @@ static void send_noise(const metal *m, kvt_rng *rng, bool hello)
     (void)close(fd);
 }
 
-Test(hostile, noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
+Test(hostile, noise, TAGS(clock), .fini = procs_fini, .timeout = 60)
 {
     kvt_rng rng;
-    metal *m;
+    procs *m;
 
     kvt_rng_init(&rng, kvt_env_u64("SEED", 1));
     m = three();
@@ -182,18 +182,18 @@ Test(hostile, noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
         if (i % 10 == 0)
             put_one(m, i % 3, i % KEYS, 2, 0);
     }
-    METAL_AWAIT_TCP(m, 0, failed_handshake, 20); /* without a hello */
-    cr_assert(metal_logged(m, 0, "tcp-connection-refused"));
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, 20); /* without a hello */
+    cr_assert(procs_logged(m, 0, "tcp-connection-refused"));
     end_well(m, 3);
 }
 
 /** Well-formed frames with random contents, in the name of a member. They are not valid
  *  envelopes. */
-Test(hostile, frames_of_noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
+Test(hostile, frames_of_noise, TAGS(clock), .fini = procs_fini, .timeout = 60)
 {
     uint8_t noise[600];
     kvt_rng rng;
-    metal *m;
+    procs *m;
     int fd;
 
     kvt_rng_init(&rng, kvt_env_u64("SEED", 1));
@@ -208,17 +208,17 @@ Test(hostile, frames_of_noise, TAGS(clock), .fini = metal_fini, .timeout = 60)
         raw_frame_head(fd, len);
         (void)raw_send(fd, noise, len);
     }
-    METAL_AWAIT_TCP(m, 0, messages_received, 200);
-    METAL_AWAIT(m, 0, received_malformed, 200);
-    metal_await_log(m, 0, "refused");
+    PROCS_AWAIT_TCP(m, 0, messages_received, 200);
+    PROCS_AWAIT(m, 0, received_malformed, 200);
+    procs_await_log(m, 0, "refused");
     (void)close(fd);
     end_well(m, 2);
 }
 
-Test(hostile, a_frame_that_is_too_long, TAGS(clock), .fini = metal_fini, .timeout = 60)
+Test(hostile, a_frame_that_is_too_long, TAGS(clock), .fini = procs_fini, .timeout = 60)
 {
     static const uint32_t lengths[] = {UINT32_MAX, 0x7fffffff, (1u << 20) + 1};
-    metal *m;
+    procs *m;
 
     m = three();
     for (size_t i = 0; i < sizeof lengths / sizeof *lengths; i++) {
@@ -228,13 +228,13 @@ Test(hostile, a_frame_that_is_too_long, TAGS(clock), .fini = metal_fini, .timeou
         raw_frame_head(fd, lengths[i]);
         await_closed(m, fd);
     }
-    METAL_AWAIT_TCP(m, 0, failed_frame, 3);
-    cr_assert(metal_logged(m, 0, "tcp-connection-ended"));
+    PROCS_AWAIT_TCP(m, 0, failed_frame, 3);
+    cr_assert(procs_logged(m, 0, "tcp-connection-ended"));
     end_well(m, 2);
 }
 
 /** A hello of another version or protocol, or with an invalid address. */
-Test(hostile, hello_with_another_identity, TAGS(clock), .fini = metal_fini, .timeout = 60)
+Test(hostile, hello_with_another_identity, TAGS(clock), .fini = procs_fini, .timeout = 60)
 {
     static const char *const hellos[] = {"kvtc\x02\x0b"
                                          "127.0.0.1:9",
@@ -243,7 +243,7 @@ Test(hostile, hello_with_another_identity, TAGS(clock), .fini = metal_fini, .tim
                                          "kvtc\x01\x05"
                                          "there",
                                          "GET / HTTP/1.1\r\n\r\n", "\x16\x03\x01\x02\x00\x01"};
-    metal *m;
+    procs *m;
 
     m = three();
     for (size_t i = 0; i < sizeof hellos / sizeof *hellos; i++) {
@@ -252,7 +252,7 @@ Test(hostile, hello_with_another_identity, TAGS(clock), .fini = metal_fini, .tim
         (void)raw_send(fd, hellos[i], strlen(hellos[i]));
         await_closed(m, fd);
     }
-    METAL_AWAIT_TCP(m, 0, failed_handshake, sizeof hellos / sizeof *hellos);
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, sizeof hellos / sizeof *hellos);
     end_well(m, 2);
 }
 
@@ -265,47 +265,47 @@ typedef struct drip {
 } drip;
 
 /** Sends one byte a second of a hello that never ends, until the node closes the connection. */
-static bool drips_out(metal *m, void *user)
+static bool drips_out(procs *m, void *user)
 {
     drip *d = user;
     static const char hello[] = "kvtc\x01\xff"
                                 "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
 
-    if (metal_now_ms() >= d->next_ms && d->sent < sizeof hello - 1) {
+    if (procs_now_ms() >= d->next_ms && d->sent < sizeof hello - 1) {
         (void)raw_send(d->fd, hello + d->sent++, 1);
         d->next_ms += 1000;
     }
     return is_closed(m, &d->fd);
 }
 
-Test(hostile, peers_that_send_a_byte_a_second_or_less, TAGS(clock), .fini = metal_fini,
+Test(hostile, peers_that_send_a_byte_a_second_or_less, TAGS(clock), .fini = procs_fini,
      .timeout = 60)
 {
-    uint64_t begin = metal_now_ms(), spent;
+    uint64_t begin = procs_now_ms(), spent;
     drip d = {.sent = 0};
-    metal *m;
+    procs *m;
     int mute;
 
     m = three();
-    begin = metal_now_ms();
+    begin = procs_now_ms();
     mute = raw_connect(m, 0);
     d = (drip){raw_connect(m, 0), begin, begin, 0};
     write_some(m, 2);
-    metal_until(m, drips_out, &d, "the node to lose its patience");
-    spent = metal_now_ms() - begin;
+    procs_until(m, drips_out, &d, "the node to lose its patience");
+    spent = procs_now_ms() - begin;
     cr_assert(spent >= 4000 && spent < 5000 + KVT_SLOW * 2000u, "after %llu ms",
               (unsigned long long)spent);
     (void)close(d.fd);
     await_closed(m, mute);
-    METAL_AWAIT_TCP(m, 0, failed_slow, 2);
+    PROCS_AWAIT_TCP(m, 0, failed_slow, 2);
     end_well(m, 3);
 }
 
 /** Far more silent connections than the limit for unauthenticated ones. */
-Test(hostile, many_silent_connections, TAGS(clock), .fini = metal_fini, .timeout = 60)
+Test(hostile, many_silent_connections, TAGS(clock), .fini = procs_fini, .timeout = 60)
 {
     int fds[300];
-    metal *m;
+    procs *m;
 
     m = three();
     for (unsigned i = 0; i < 300; i++) {
@@ -313,12 +313,12 @@ Test(hostile, many_silent_connections, TAGS(clock), .fini = metal_fini, .timeout
         if (i % 50 == 0)
             write_some(m, 2);
     }
-    metal_kill(m, 1); /* a restarted member must get a connection in spite of them */
-    metal_open(m, 1);
-    metal_meet(m, 3);
+    procs_kill(m, 1); /* a restarted member must get a connection in spite of them */
+    procs_open(m, 1);
+    procs_meet(m, 3);
     for (unsigned i = 0; i < 300; i++)
         (void)close(fds[i]);
-    METAL_AWAIT_TCP(m, 0, refused_connections, 200);
+    PROCS_AWAIT_TCP(m, 0, refused_connections, 200);
     end_well(m, 3);
 }
 
@@ -339,7 +339,7 @@ static void take_in(deaf *d)
     }
 }
 
-static bool has_taken_in(metal *m, void *user)
+static bool has_taken_in(procs *m, void *user)
 {
     (void)m;
     take_in(user);
@@ -347,38 +347,38 @@ static bool has_taken_in(metal *m, void *user)
 }
 
 /** A program at the address of a node that is down accepts connections and never reads. */
-Test(hostile, a_peer_that_never_reads, TAGS(clock), .fini = metal_fini, .timeout = 120)
+Test(hostile, a_peer_that_never_reads, TAGS(clock), .fini = procs_fini, .timeout = 120)
 {
     kv_tcp_statistics s;
     uint64_t most = 0;
     deaf d = {0};
-    metal *m;
+    procs *m;
 
     m = three();
-    metal_kill(m, 2);
+    procs_kill(m, 2);
     d.listening = m->nodes[2].held;
     cr_assert(listen(d.listening, 16) == 0);
-    metal_until(m, has_taken_in, &d, "somebody to come");
+    procs_until(m, has_taken_in, &d, "somebody to come");
     for (unsigned round = 0; round < 3; round++)
         for (unsigned i = 0; i < KEYS; i++) { /* about 20 MB in total */
             put_one(m, i % 2, i, 2 + round, 150000);
             take_in(&d);
-            s = metal_tcp(m, 0);
+            s = procs_tcp(m, 0);
             most = s.waiting_bytes > most ? s.waiting_bytes : most;
         }
     cr_assert(most <= 20u << 20, "%llu bytes waited", (unsigned long long)most);
-    metal_sees(m, 0, 2, KV_MEMBER_DEAD);
+    procs_sees(m, 0, 2, KV_MEMBER_DEAD);
     write_some(m, 5);
     for (unsigned i = 0; i < d.count; i++)
         (void)close(d.fds[i]);
     (void)close(d.listening);
     m->nodes[2].held = -1;
-    metal_open(m, 2);
+    procs_open(m, 2);
     end_well(m, 6);
 }
 
 typedef struct flood {
-    metal *m;
+    procs *m;
     unsigned begun, ended, failed;
     uint64_t begin_ms[FLOOD], most;
     bool refused[FLOOD];
@@ -387,9 +387,9 @@ static flood flooded;
 
 /** A put on the stalled link is uncertain, or refused if it is taken back just before its end.
  *  One that has waited behind such puts is refused, too. */
-static void flood_done(void *user, const metal_answer *a)
+static void flood_done(void *user, const procs_answer *a)
 {
-    uint64_t *begin_ms = user, spent = metal_now_ms() - *begin_ms;
+    uint64_t *begin_ms = user, spent = procs_now_ms() - *begin_ms;
     bool refused =
         a->err == KV_EBUSY || (a->err == KV_EUNAVAILABLE && spent >= TIMEOUT_MS - TIMEOUT_MS / 8);
 
@@ -401,60 +401,60 @@ static void flood_done(void *user, const metal_answer *a)
     flooded.ended++;
 }
 
-static void refused_are_absent(metal *m)
+static void refused_are_absent(procs *m)
 {
-    metal_request like = {.timeout_ms = TIMEOUT_MS, .r = 3};
-    char key[METAL_KEY_MAX];
+    procs_request like = {.timeout_ms = TIMEOUT_MS, .r = 3};
+    char key[PROCS_KEY_MAX];
 
     for (unsigned i = 0; i < FLOOD; i++) {
         (void)snprintf(key, sizeof key, "flood-%u", i);
         if (flooded.refused[i])
-            metal_await_value(m, 1, key, NULL, &like);
+            procs_await_value(m, 1, key, NULL, &like);
     }
 }
 
 /** Writes large values through node 0, sixteen at a time. */
-static bool flood_is_over(metal *m, void *user)
+static bool flood_is_over(procs *m, void *user)
 {
     flood *f = user;
     kv_tcp_statistics s;
-    metal_request q;
+    procs_request q;
 
     while (f->begun < FLOOD && f->begun - f->ended < 16) {
-        q = (metal_request){.call = METAL_PUT, .timeout_ms = TIMEOUT_MS, .value_len = 200000};
+        q = (procs_request){.call = PROCS_PUT, .timeout_ms = TIMEOUT_MS, .value_len = 200000};
         q.key_len = (uint16_t)snprintf(q.key, sizeof q.key, "flood-%u", f->begun);
         (void)snprintf(q.text, sizeof q.text, "flood");
-        f->begin_ms[f->begun] = metal_now_ms();
-        metal_ask(m, 0, &q, flood_done, &f->begin_ms[f->begun]);
+        f->begin_ms[f->begun] = procs_now_ms();
+        procs_ask(m, 0, &q, flood_done, &f->begin_ms[f->begun]);
         f->begun++;
     }
-    s = metal_tcp(m, 0);
+    s = procs_tcp(m, 0);
     f->most = s.waiting_bytes > f->most ? s.waiting_bytes : f->most;
     return f->ended == FLOOD;
 }
 
 /** All nodes see the member as alive, but messages from node 0 to it are never read. The queue to
  *  it must stay bounded, and other requests must not wait for it. */
-Test(hostile, a_member_that_does_not_read, TAGS(slow, clock), .fini = metal_fini, .timeout = 120)
+Test(hostile, a_member_that_does_not_read, TAGS(slow, clock), .fini = procs_fini, .timeout = 120)
 {
-    metal *m;
+    procs *m;
 
-    m = metal_new(3);
-    metal_use_proxy(m);
+    m = procs_new(3);
+    procs_use_proxy(m);
     m->nodes[0].setup.memory = 64u << 20;
-    metal_open_all(m);
-    metal_meet(m, 3);
+    procs_open_all(m);
+    procs_meet(m, 3);
     write_some(m, 1);
     proxy_stall(m->proxy, 0, 2);
     flooded = (flood){.m = m};
-    metal_until(m, flood_is_over, &flooded, "the flood to be over");
+    procs_until(m, flood_is_over, &flooded, "the flood to be over");
     cr_assert(flooded.most > 1u << 20, "only %llu bytes waited", (unsigned long long)flooded.most);
     cr_assert(flooded.most <= 20u << 20, "%llu bytes waited", (unsigned long long)flooded.most);
     cr_assert(flooded.failed < FLOOD / 2, "%u have failed", flooded.failed);
-    METAL_AWAIT_TCP(m, 0, failed_slow, 1);
-    cr_assert(metal_logged(m, 0, "tcp-connection-lost"));
+    PROCS_AWAIT_TCP(m, 0, failed_slow, 1);
+    cr_assert(procs_logged(m, 0, "tcp-connection-lost"));
     proxy_heal_all(m->proxy);
-    metal_meet(m, 3);
+    procs_meet(m, 3);
     refused_are_absent(m);
     end_well(m, 2);
 }
@@ -475,51 +475,51 @@ static bool without_tls(void)
     return false;
 }
 
-static void set_key(metal *m, unsigned node, const char *secret)
+static void set_key(procs *m, unsigned node, const char *secret)
 {
-    metal_setup *s = &m->nodes[node].setup;
+    procs_setup *s = &m->nodes[node].setup;
 
     s->trusted = false; /* members authenticate with the secret */
     s->secret_len = strlen(secret);
     memcpy(s->secret, secret, s->secret_len);
 }
 
-Test(hostile, a_wrong_key, TAGS(clock), .fini = metal_fini, .timeout = 120)
+Test(hostile, a_wrong_key, TAGS(clock), .fini = procs_fini, .timeout = 120)
 {
-    metal_request hasty = {.timeout_ms = KVT_SLOW * 500u};
-    static metal_answer a;
-    metal *m;
+    procs_request hasty = {.timeout_ms = KVT_SLOW * 500u};
+    static procs_answer a;
+    procs *m;
 
     if (without_tls())
         SKIP("this build has no TLS");
-    m = metal_new(4);
+    m = procs_new(4);
     m->count = 3;
     for (unsigned i = 0; i < 3; i++)
         set_key(m, i, SECRET);
-    metal_open_all(m);
-    metal_meet(m, 3);
+    procs_open_all(m);
+    procs_meet(m, 3);
     write_some(m, 1);
     m->count = 4;
     set_key(m, 3, "another key, which nobody else has");
-    metal_open(m, 3);
-    METAL_AWAIT_TCP(m, 3, failed_handshake, 1);
-    METAL_AWAIT_TCP(m, 0, failed_handshake, 1);
-    cr_assert(metal_put(m, 3, "a", "b", &hasty, &a) == KV_EUNAVAILABLE);
-    metal_kill(m, 3);
+    procs_open(m, 3);
+    PROCS_AWAIT_TCP(m, 3, failed_handshake, 1);
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, 1);
+    cr_assert(procs_put(m, 3, "a", "b", &hasty, &a) == KV_EUNAVAILABLE);
+    procs_kill(m, 3);
     m->nodes[3].setup.secret_len = 0; /* and uses plain text */
     m->nodes[3].setup.trusted = true;
-    metal_open(m, 3);
-    METAL_AWAIT_TCP(m, 0, failed_handshake, 2);
-    metal_close(m, 3);
+    procs_open(m, 3);
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, 2);
+    procs_close(m, 3);
     m->count = 3;
     end_well(m, 2);
 }
 
 /** Writes a certificate signed by this authority to the node's directory, and configures it. */
-static void set_certificate(metal *m, unsigned node, const struct kvt_authority *a,
+static void set_certificate(procs *m, unsigned node, const struct kvt_authority *a,
                             const struct kvt_leaf *leaf)
 {
-    metal_setup *s = &m->nodes[node].setup;
+    procs_setup *s = &m->nodes[node].setup;
     struct kvt_pem pem = kvt_certificate(a, leaf);
     char dir[sizeof m->dir];
 
@@ -534,55 +534,55 @@ static void set_certificate(metal *m, unsigned node, const struct kvt_authority 
     s->trusted = false;
 }
 
-Test(hostile, certificates, TAGS(clock), .fini = metal_fini, .timeout = 120)
+Test(hostile, certificates, TAGS(clock), .fini = procs_fini, .timeout = 120)
 {
     static const struct kvt_leaf expired = {.from_s = -7200, .until_s = -3600};
     static const struct kvt_leaf loopback = {.name = "n", .hosts = "IP:127.0.0.1"};
     static const struct kvt_leaf elsewhere = {.name = "n", .hosts = "DNS:elsewhere.example"};
     struct kvt_authority *ours, *theirs;
-    metal *m;
+    procs *m;
 
     if (without_tls())
         SKIP("this build has no TLS");
     ours = kvt_authority_new("ours");
     theirs = kvt_authority_new("theirs");
-    m = metal_new(4);
+    m = procs_new(4);
     m->count = 3;
     for (unsigned i = 0; i < 3; i++)
         set_certificate(m, i, ours, i == 0 ? NULL : &loopback);
-    metal_open_all(m);
-    metal_meet(m, 3);
+    procs_open_all(m);
+    procs_meet(m, 3);
     write_some(m, 1);
     m->count = 4;
     set_certificate(m, 3, theirs, NULL); /* signed by another authority */
-    metal_open(m, 3);
-    METAL_AWAIT_TCP(m, 3, failed_handshake, 1);
-    METAL_AWAIT_TCP(m, 0, failed_handshake, 1);
-    cr_assert(metal_logged(m, 0, "tcp-connection-refused"));
-    metal_close(m, 3);
+    procs_open(m, 3);
+    PROCS_AWAIT_TCP(m, 3, failed_handshake, 1);
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, 1);
+    cr_assert(procs_logged(m, 0, "tcp-connection-refused"));
+    procs_close(m, 3);
     set_certificate(m, 3, ours, &expired); /* the node itself refuses it */
-    cr_assert(metal_try(m, 3) == KV_EINVAL);
+    cr_assert(procs_try(m, 3) == KV_EINVAL);
     cr_assert(strstr(m->nodes[3].open_detail, "expired"), "\"%s\"", m->nodes[3].open_detail);
     set_certificate(m, 3, ours, &elsewhere); /* its address is not in the certificate */
-    metal_open(m, 3);
-    METAL_AWAIT_TCP(m, 0, failed_handshake, 2);
-    metal_close(m, 3);
+    procs_open(m, 3);
+    PROCS_AWAIT_TCP(m, 0, failed_handshake, 2);
+    procs_close(m, 3);
     kvt_authority_free(ours);
     kvt_authority_free(theirs);
     m->count = 3;
     end_well(m, 2);
 }
 
-Test(hostile, node_without_credentials_needs_trusted_network, TAGS(clock), .fini = metal_fini,
+Test(hostile, node_without_credentials_needs_trusted_network, TAGS(clock), .fini = procs_fini,
      .timeout = 60)
 {
-    metal *m;
+    procs *m;
 
-    m = metal_new(1);
+    m = procs_new(1);
     m->nodes[0].setup.trusted = false;
     m->nodes[0].setup.own_tcp = false;
-    cr_assert(metal_try(m, 0) == KV_EINVAL);
+    cr_assert(procs_try(m, 0) == KV_EINVAL);
     cr_assert(strstr(m->nodes[0].open_detail, "KV_TRUSTED_NETWORK"), "the detail is \"%s\"",
               m->nodes[0].open_detail);
-    metal_free(m);
+    procs_free(m);
 }

@@ -1,5 +1,5 @@
 /*
- * Tests of the checker of C7 histories: correct histories, and histories with one error that it
+ * Tests of the checker of client histories: correct histories, and histories with one error that it
  * must report.
  *
  * Unless a test says otherwise: n is 3, r and w are 2, all requests use key 0, and they follow each
@@ -12,17 +12,17 @@
 
 #define NODES 3u
 
-static c7_history *history(enum c7_class class)
+static client_history *history(enum history_class class)
 {
-    c7_history *h = c7_history_new(NODES, 3, 2, 1000);
+    client_history *h = history_new(NODES, 3, 2, 1000);
 
     h->classes[0] = h->classes[1] = class;
     return h;
 }
 
-static c7_op *add(c7_history *h, uint8_t call, int err)
+static history_op *add(client_history *h, uint8_t call, int err)
 {
-    c7_op *op = c7_begin(h, call, 0, 0, 1000u * (h->count + 1u));
+    history_op *op = history_begin(h, call, 0, 0, 1000u * (h->count + 1u));
 
     op->end_ms = op->begin_ms + 10;
     op->timeout_ms = 1000;
@@ -35,60 +35,60 @@ static c7_op *add(c7_history *h, uint8_t call, int err)
 }
 
 /** Adds a write whose context has seen these writes; 0: none. */
-static uint32_t writes(c7_history *h, uint8_t call, int err, uint32_t first, uint32_t second)
+static uint32_t writes(client_history *h, uint8_t call, int err, uint32_t first, uint32_t second)
 {
-    c7_op *op = add(h, call, err);
+    history_op *op = add(h, call, err);
 
     op->has_context = true;
     if (first)
-        c7_set_add(&op->seen, first);
+        history_set_add(&op->seen, first);
     if (second)
-        c7_set_add(&op->seen, second);
+        history_set_add(&op->seen, second);
     return op->id;
 }
 
-static uint32_t puts_value(c7_history *h, uint32_t first)
+static uint32_t puts_value(client_history *h, uint32_t first)
 {
     return writes(h, KV_REQUEST_PUT, KV_OK, first, 0);
 }
 
-static void gets(c7_history *h, uint32_t first, uint32_t second)
+static void gets(client_history *h, uint32_t first, uint32_t second)
 {
-    c7_op *op = add(h, KV_REQUEST_GET, second ? KV_ESIBLINGS : first ? KV_OK : KV_ENOTFOUND);
+    history_op *op = add(h, KV_REQUEST_GET, second ? KV_ESIBLINGS : first ? KV_OK : KV_ENOTFOUND);
 
     if (first)
-        c7_set_add(&op->shown, first);
+        history_set_add(&op->shown, first);
     if (second)
-        c7_set_add(&op->shown, second);
+        history_set_add(&op->shown, second);
 }
 
 /** Gives all nodes these final values. */
-static void ends(c7_history *h, uint32_t first, uint32_t second)
+static void ends(client_history *h, uint32_t first, uint32_t second)
 {
     for (unsigned node = 0; node < NODES; node++) {
         if (first)
-            c7_set_add(&h->final[node][0], first);
+            history_set_add(&h->final[node][0], first);
         if (second)
-            c7_set_add(&h->final[node][0], second);
+            history_set_add(&h->final[node][0], second);
     }
 }
 
 /** Requires that the checker reports this violation. NULL: none. */
-static void says(c7_history *h, const char *what)
+static void says(client_history *h, const char *what)
 {
-    unsigned violations = c7_judge(h);
+    unsigned violations = history_judge(h);
 
     if (what)
         cr_assert(violations > 0 && strncmp(h->why, what, strlen(what)) == 0,
                   "%u violations, \"%s\" instead of %s", violations, h->why, what);
     else
         cr_assert(violations == 0, "%s", h->why);
-    c7_history_free(h);
+    history_free(h);
 }
 
-Test(c7_judge, correct_history_has_no_violation)
+Test(process_history, correct_history_has_no_violation)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a, b, c, lost, d;
 
     gets(h, 0, 0);
@@ -98,7 +98,7 @@ Test(c7_judge, correct_history_has_no_violation)
     lost = writes(h, KV_REQUEST_PUT, KV_EUNAVAILABLE, a, b);
     c = writes(h, KV_REQUEST_PUT, KV_OK, a, b);
     gets(h, c, 0);
-    d = writes(h, KV_REQUEST_PUT, C7_UNKNOWN, c, 0);
+    d = writes(h, KV_REQUEST_PUT, HISTORY_UNKNOWN, c, 0);
     gets(h, d, 0); /* so the write took effect */
     (void)writes(h, KV_REQUEST_DELETE, KV_OK, d, 0);
     gets(h, 0, 0);
@@ -108,102 +108,102 @@ Test(c7_judge, correct_history_has_no_violation)
     says(h, NULL);
 }
 
-Test(c7_judge, a_write_that_is_lost)
+Test(process_history, a_write_that_is_lost)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
 
     (void)puts_value(h, 0);
-    says(h, "truths 3 and 4");
+    says(h, "durable");
 }
 
-Test(c7_judge, write_replaced_by_a_lost_write)
+Test(process_history, write_replaced_by_a_lost_write)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
     (void)writes(h, KV_REQUEST_PUT, KV_EUNCERTAIN, a, 0);
-    says(h, "truths 3 and 4");
+    says(h, "durable");
 }
 
-Test(c7_judge, a_write_that_a_refused_one_replaced)
+Test(process_history, a_write_that_a_refused_one_replaced)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
     (void)writes(h, KV_REQUEST_DELETE, KV_EUNAVAILABLE, a, 0);
-    says(h, "truths 3 and 4");
+    says(h, "durable");
 }
 
-Test(c7_judge, a_sibling_that_was_dropped)
+Test(process_history, a_sibling_that_was_dropped)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0), b = puts_value(h, a);
 
     (void)puts_value(h, a);
     ends(h, b, 0);
-    says(h, "truths 3 and 4");
+    says(h, "durable");
 }
 
-Test(c7_judge, a_refused_write_that_is_there)
+Test(process_history, a_refused_write_that_is_there)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = writes(h, KV_REQUEST_PUT, KV_EUNAVAILABLE, 0, 0);
 
     ends(h, a, 0);
-    says(h, "truth 2");
-    h = history(C7_CONTEXTS);
+    says(h, "refusal");
+    h = history(HISTORY_CONTEXTS);
     gets(h, writes(h, KV_REQUEST_PUT, KV_ECANCELED, 0, 0), 0);
-    says(h, "truth 2");
+    says(h, "refusal");
 }
 
-Test(c7_judge, an_uncertain_write_may_be_there_or_not)
+Test(process_history, an_uncertain_write_may_be_there_or_not)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
 
     (void)writes(h, KV_REQUEST_PUT, KV_EUNCERTAIN, 0, 0);
-    ends(h, writes(h, KV_REQUEST_PUT, C7_UNKNOWN, 0, 0), 0);
+    ends(h, writes(h, KV_REQUEST_PUT, HISTORY_UNKNOWN, 0, 0), 0);
     says(h, NULL);
 }
 
-Test(c7_judge, a_receipt_that_is_too_small)
+Test(process_history, a_receipt_that_is_too_small)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
-    c7_op_of(h, a)->acks = c7_op_of(h, a)->primaries = 1;
+    history_op_of(h, a)->acks = history_op_of(h, a)->primaries = 1;
     ends(h, a, 0);
-    says(h, "truth 1");
-    h = history(C7_CONTEXTS);
+    says(h, "acks");
+    h = history(HISTORY_CONTEXTS);
     a = puts_value(h, 0);
     /* This write had a fallback replica, so it does not count for gets from primaries only. */
-    c7_op_of(h, a)->fallbacks = 1;
+    history_op_of(h, a)->fallbacks = 1;
     ends(h, a, 0);
-    says(h, "truth 2");
+    says(h, "refusal");
 }
 
-Test(c7_judge, deleted_value_that_returns)
+Test(process_history, deleted_value_that_returns)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
     (void)writes(h, KV_REQUEST_DELETE, KV_OK, a, 0);
     ends(h, a, 0);
-    says(h, "truth 5");
+    says(h, "replaced");
 }
 
-Test(c7_judge, replaced_value_that_is_returned)
+Test(process_history, replaced_value_that_is_returned)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0), b = puts_value(h, a);
 
     gets(h, a, b);
     ends(h, b, 0);
-    says(h, "truth 5");
+    says(h, "replaced");
 }
 
-Test(c7_judge, get_that_misses_an_earlier_write)
+Test(process_history, get_that_misses_an_earlier_write)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
     gets(h, 0, 0);
@@ -211,147 +211,147 @@ Test(c7_judge, get_that_misses_an_earlier_write)
     says(h, "seen");
 }
 
-Test(c7_judge, get_that_may_miss_a_write)
+Test(process_history, get_that_may_miss_a_write)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
-    c7_op *op = add(h, KV_REQUEST_GET, KV_ENOTFOUND);
+    history_op *op = add(h, KV_REQUEST_GET, KV_ENOTFOUND);
 
     op->r = 1;
     op = add(h, KV_REQUEST_GET, KV_ENOTFOUND);
     op->primaries_only = false;
     op = add(h, KV_REQUEST_GET, KV_ENOTFOUND);
-    op->begin_ms = c7_op_of(h, a)->end_ms; /* concurrent */
+    op->begin_ms = history_op_of(h, a)->end_ms; /* concurrent */
     op->end_ms = op->begin_ms + 1;
     ends(h, a, 0);
     says(h, NULL);
 }
 
-Test(c7_judge, nodes_that_do_not_agree)
+Test(process_history, nodes_that_do_not_agree)
 {
-    c7_history *h = history(C7_CONTEXTS);
+    client_history *h = history(HISTORY_CONTEXTS);
     uint32_t a = puts_value(h, 0);
 
     ends(h, a, 0);
     h->final[2][0].count = 0;
-    says(h, "truth 6");
+    says(h, "equal");
 }
 
-Test(c7_judge, a_request_that_took_too_long)
+Test(process_history, a_request_that_took_too_long)
 {
-    c7_history *h = history(C7_CONTEXTS);
-    c7_op *op = add(h, KV_REQUEST_GET, KV_EUNAVAILABLE);
+    client_history *h = history(HISTORY_CONTEXTS);
+    history_op *op = add(h, KV_REQUEST_GET, KV_EUNAVAILABLE);
 
     op->end_ms = op->begin_ms + 3001;
     says(h, "live");
-    h = history(C7_CONTEXTS);
+    h = history(HISTORY_CONTEXTS);
     op = add(h, KV_REQUEST_GET, KV_EUNAVAILABLE);
     op->end_ms = op->begin_ms + 3001;
     op->disturbed = true;
     says(h, NULL);
-    h = history(C7_CONTEXTS);
-    (void)add(h, KV_REQUEST_GET, C7_UNENDED);
+    h = history(HISTORY_CONTEXTS);
+    (void)add(h, KV_REQUEST_GET, HISTORY_UNENDED);
     says(h, "live");
 }
 
-Test(c7_judge, values_that_no_client_wrote)
+Test(process_history, values_that_no_client_wrote)
 {
-    c7_history *h = history(C7_CONTEXTS);
-    c7_set set = {.count = 0};
+    client_history *h = history(HISTORY_CONTEXTS);
+    history_set set = {.count = 0};
     char text[64];
 
-    c7_text(c7_op_of(h, puts_value(h, 0)), text, sizeof text);
-    c7_show(h, &set, 0, text, true);
+    history_text(history_op_of(h, puts_value(h, 0)), text, sizeof text);
+    history_show(h, &set, 0, text, true);
     cr_assert(h->violations == 0 && set.count == 1 && set.ids[0] == 1);
-    c7_show(h, &set, 0, text, false); /* damaged */
+    history_show(h, &set, 0, text, false); /* damaged */
     cr_assert(h->violations == 1);
-    c7_show(h, &set, 1, text, true); /* of another key */
+    history_show(h, &set, 1, text, true); /* of another key */
     cr_assert(h->violations == 2);
-    c7_show(h, &set, 0, "write 7 of key 0", true); /* no such write exists */
+    history_show(h, &set, 0, "write 7 of key 0", true); /* no such write exists */
     cr_assert(h->violations == 3);
-    c7_show(h, &set, 0, "", true);
+    history_show(h, &set, 0, "", true);
     cr_assert(h->violations == 4);
     gets(h, 0, 0); /* write 2 is not a put */
-    c7_show(h, &set, 0, "write 2 of key 0", true);
+    history_show(h, &set, 0, "write 2 of key 0", true);
     cr_assert(h->violations == 5 && set.count == 1);
-    c7_history_free(h);
+    history_free(h);
 }
 
 /* --- without contexts ------------------------------------------------------------------------- */
 
-static c7_op *blind(c7_history *h, uint8_t call, int err)
+static history_op *blind(client_history *h, uint8_t call, int err)
 {
     return add(h, call, err);
 }
 
-Test(c7_judge, blind_writes)
+Test(process_history, blind_writes)
 {
-    c7_history *h = history(C7_BLIND);
-    c7_op *first = blind(h, KV_REQUEST_PUT, KV_OK);
+    client_history *h = history(HISTORY_BLIND);
+    history_op *first = blind(h, KV_REQUEST_PUT, KV_OK);
 
     (void)first;
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     ends(h, 2, 0); /* the second may have replaced the first */
     says(h, NULL);
-    h = history(C7_BLIND);
+    h = history(HISTORY_BLIND);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     ends(h, 1, 0); /* the first had ended when the second began */
-    says(h, "truths 3 and 4");
+    says(h, "durable");
 }
 
-Test(c7_judge, blind_delete_and_the_values_it_read)
+Test(process_history, blind_delete_and_the_values_it_read)
 {
-    c7_history *h = history(C7_BLIND);
+    client_history *h = history(HISTORY_BLIND);
 
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_DELETE, KV_OK);
     gets(h, 0, 0);
     says(h, NULL);
-    h = history(C7_BLIND);
+    h = history(HISTORY_BLIND);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_DELETE, KV_OK);
     ends(h, 1, 0);
-    says(h, "truth 5");
-    h = history(C7_BLIND);
+    says(h, "replaced");
+    h = history(HISTORY_BLIND);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_DELETE, KV_OK);
     /* The two writes are concurrent, so the second may not have seen the first. */
-    c7_op_of(h, 2)->begin_ms = c7_op_of(h, 1)->begin_ms;
+    history_op_of(h, 2)->begin_ms = history_op_of(h, 1)->begin_ms;
     ends(h, 1, 0);
     says(h, NULL);
 }
 
-Test(c7_judge, a_key_that_is_never_deleted)
+Test(process_history, a_key_that_is_never_deleted)
 {
-    c7_history *h = history(C7_KEPT);
+    client_history *h = history(HISTORY_KEPT);
 
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     gets(h, 0, 0);
-    c7_op_of(h, 2)->primaries_only = false;
+    history_op_of(h, 2)->primaries_only = false;
     ends(h, 1, 0);
     says(h, "nothing");
 }
 
-Test(c7_judge, last_write_wins)
+Test(process_history, last_write_wins)
 {
-    c7_history *h = history(C7_LAST);
+    client_history *h = history(HISTORY_LAST);
 
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     ends(h, 2, 0);
     says(h, NULL);
-    h = history(C7_LAST);
+    h = history(HISTORY_LAST);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     ends(h, 1, 0);
-    says(h, "truth 3");
-    h = history(C7_LAST);
+    says(h, "latest");
+    h = history(HISTORY_LAST);
     (void)blind(h, KV_REQUEST_PUT, KV_EUNCERTAIN); /* its timestamp is unknown */
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
     ends(h, 1, 0);
     says(h, NULL);
-    h = history(C7_LAST);
+    h = history(HISTORY_LAST);
     (void)blind(h, KV_REQUEST_PUT, KV_OK);
-    says(h, "truth 3"); /* and no value is present at all */
+    says(h, "latest"); /* and no value is present at all */
 }

@@ -19,9 +19,9 @@
 
 #define VALUE_MAX (8u << 20)
 
-static metal_setup setup;
-static const metal_node_kind *kind;
-static const metal_steps *steps;
+static procs_setup setup;
+static const procs_node_kind *kind;
+static const procs_steps *steps;
 static kv_tcp *tcp;
 static kv *db, *strong;
 static int log_fd = -1;
@@ -34,12 +34,12 @@ static void fatal(const char *what)
 
 /* --- answers and logs ------------------------------------------------------------------------- */
 
-void metal_node_say(const metal_answer *a)
+void procs_node_say(const procs_answer *a)
 {
     ssize_t n;
 
     do
-        n = send(METAL_FD, a, sizeof *a, MSG_NOSIGNAL);
+        n = send(PROCS_FD, a, sizeof *a, MSG_NOSIGNAL);
     while (n < 0 && errno == EINTR);
     if (n != (ssize_t)sizeof *a)
         _exit(4); /* the test has ended */
@@ -47,11 +47,11 @@ void metal_node_say(const metal_answer *a)
 
 static void say_error(uint32_t id, int err)
 {
-    metal_answer a = {.id = id, .err = err};
+    procs_answer a = {.id = id, .err = err};
 
     if (err)
         (void)snprintf(a.detail, sizeof a.detail, "%s", kv_error_detail());
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
 /** Writes each line with one call, because several threads append. */
@@ -133,12 +133,12 @@ static int open_strong(void)
     kv_policy policy = KV_POLICY_INIT;
 
     policy.mode = KV_STRONG;
-    return kv_space(db, METAL_STRONG, &policy, &strong);
+    return kv_space(db, PROCS_STRONG, &policy, &strong);
 }
 
 static int open_store(void)
 {
-    const char *seeds[METAL_SEEDS_MAX];
+    const char *seeds[PROCS_SEEDS_MAX];
     kv_transport transport = KV_TRANSPORT_INIT;
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
@@ -177,7 +177,7 @@ static int close_store(void)
 
 static void done(void *user, uint64_t ticket, int err, const kv_result *r)
 {
-    metal_answer a = {.id = (uint32_t)(uintptr_t)user, .err = err};
+    procs_answer a = {.id = (uint32_t)(uintptr_t)user, .err = err};
 
     (void)ticket;
     if (err)
@@ -187,16 +187,16 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *r)
     a.u.op.fallbacks = r->fallbacks;
     a.u.op.durability = r->durability;
     a.u.op.count = r->count;
-    for (uint32_t i = 0; i < r->count && i < METAL_VALUES_MAX; i++)
-        metal_value_read(&a.u.op.values[i], r->values[i].data, r->values[i].len);
+    for (uint32_t i = 0; i < r->count && i < PROCS_VALUES_MAX; i++)
+        procs_value_read(&a.u.op.values[i], r->values[i].data, r->values[i].len);
     /* A context is left out if it has grown too long, which takes more than a hundred restarts. */
-    a.u.op.context_len = r->context.len <= METAL_CONTEXT_MAX ? (uint16_t)r->context.len : 0;
+    a.u.op.context_len = r->context.len <= PROCS_CONTEXT_MAX ? (uint16_t)r->context.len : 0;
     if (a.u.op.context_len > 0)
         memcpy(a.u.op.context, r->context.data, r->context.len);
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
-static void submit(const metal_request *q)
+static void submit(const procs_request *q)
 {
     static unsigned char value[VALUE_MAX];
     kv_request k = KV_REQUEST_INIT;
@@ -213,8 +213,8 @@ static void submit(const metal_request *q)
     op.context = (kv_slice){q->context, q->context_len};
     k.call = q->call;
     k.key = (kv_slice){q->key, q->key_len};
-    if (q->call == METAL_PUT)
-        k.value = (kv_slice){value, metal_value_write(value, q->text, q->value_len)};
+    if (q->call == PROCS_PUT)
+        k.value = (kv_slice){value, procs_value_write(value, q->text, q->value_len)};
     k.op = &op;
     err = kv_submit(q->strong ? strong : db, &k, done, (void *)(uintptr_t)q->id, NULL);
     if (err)
@@ -223,35 +223,35 @@ static void submit(const metal_request *q)
 
 static void say_members(uint32_t id)
 {
-    metal_answer a = {.id = id};
+    procs_answer a = {.id = id};
     kv_member init = KV_MEMBER_INIT;
 
-    for (size_t i = 0; i < METAL_MEMBERS_MAX; i++)
+    for (size_t i = 0; i < PROCS_MEMBERS_MAX; i++)
         a.u.members.items[i] = init;
-    a.u.members.count = METAL_MEMBERS_MAX;
+    a.u.members.count = PROCS_MEMBERS_MAX;
     a.err = kv_members(db, a.u.members.items, &a.u.members.count);
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
 static void say_figures(uint32_t id, uint8_t call)
 {
-    metal_answer a = {.id = id};
+    procs_answer a = {.id = id};
     kv_statistics all = KV_STATISTICS_INIT;
     kv_tcp_statistics net = KV_TCP_STATISTICS_INIT;
 
-    if (call == METAL_STATISTICS) {
+    if (call == PROCS_STATISTICS) {
         a.err = kv_stats(db, &all);
         a.u.statistics = all;
     } else {
         a.err = tcp ? kv_tcp_stats(tcp, &net) : KV_ENOTSUP;
         a.u.tcp = net;
     }
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
-static void walk(const metal_request *q)
+static void walk(const procs_request *q)
 {
-    metal_answer a = {.id = q->id};
+    procs_answer a = {.id = q->id};
     kv_range range = KV_RANGE_INIT;
     kv_iter *it;
 
@@ -268,26 +268,26 @@ static void walk(const metal_request *q)
     else
         (void)snprintf(a.detail, sizeof a.detail, "%s", kv_error_detail());
     kv_iter_close(it);
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
-static void repair(const metal_request *q)
+static void repair(const procs_request *q)
 {
-    metal_answer a = {.id = q->id};
+    procs_answer a = {.id = q->id};
     kv_repair_report report = KV_REPAIR_REPORT_INIT;
 
     a.err = kv_repair(db, NULL, &report);
     a.u.repair = report;
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
-static void inspect(const metal_request *q)
+static void inspect(const procs_request *q)
 {
-    metal_answer a = {.id = q->id, .err = KV_ENOTSUP};
+    procs_answer a = {.id = q->id, .err = KV_ENOTSUP};
 
     if (kind->inspect)
         kind->inspect(db, q, &a);
-    metal_node_say(&a);
+    procs_node_say(&a);
 }
 
 static void close_and_end(uint32_t id)
@@ -301,36 +301,36 @@ static void close_and_end(uint32_t id)
     exit(err ? 5 : 0); /* runs LeakSanitizer */
 }
 
-static void answer(const metal_request *q)
+static void answer(const procs_request *q)
 {
     switch (q->call) {
-    case METAL_GET:
-    case METAL_PUT:
-    case METAL_DELETE:
+    case PROCS_GET:
+    case PROCS_PUT:
+    case PROCS_DELETE:
         submit(q);
         break;
-    case METAL_MEMBERS:
+    case PROCS_MEMBERS:
         say_members(q->id);
         break;
-    case METAL_STATISTICS:
-    case METAL_TCP:
+    case PROCS_STATISTICS:
+    case PROCS_TCP:
         say_figures(q->id, q->call);
         break;
-    case METAL_WALK:
+    case PROCS_WALK:
         walk(q);
         break;
-    case METAL_REPAIR:
+    case PROCS_REPAIR:
         repair(q);
         break;
-    case METAL_STORED:
-    case METAL_SWEEP:
-    case METAL_DISK:
+    case PROCS_STORED:
+    case PROCS_SWEEP:
+    case PROCS_DISK:
         inspect(q);
         break;
-    case METAL_STEP:
+    case PROCS_STEP:
         steps->begin(db, q);
         break;
-    case METAL_CLOSE:
+    case PROCS_CLOSE:
         close_and_end(q->id);
         break;
     default:
@@ -346,7 +346,7 @@ static bool hear(void *out, size_t len, int flags)
     ssize_t n;
 
     do
-        n = recv(METAL_FD, out, len, flags);
+        n = recv(PROCS_FD, out, len, flags);
     while (n < 0 && errno == EINTR);
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
         return false;
@@ -358,8 +358,8 @@ static bool hear(void *out, size_t len, int flags)
 /** Runs one iteration of the host application's event loop. */
 static void turn(void)
 {
-    struct pollfd fds[2] = {{METAL_FD, POLLIN, 0}, {kv_pollfd(db), POLLIN, 0}};
-    metal_request q;
+    struct pollfd fds[2] = {{PROCS_FD, POLLIN, 0}, {kv_pollfd(db), POLLIN, 0}};
+    procs_request q;
     int64_t wait_ns;
     int err = kv_step(db, 0);
 
@@ -374,14 +374,14 @@ static void turn(void)
         answer(&q);
 }
 
-void metal_node_serve_steps(const metal_steps *of)
+void procs_node_serve_steps(const procs_steps *of)
 {
     steps = of;
 }
 
-int metal_node_main(const metal_node_kind *of)
+int procs_node_main(const procs_node_kind *of)
 {
-    metal_request q;
+    procs_request q;
     int err;
 
     kind = of;

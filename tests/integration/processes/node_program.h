@@ -1,5 +1,5 @@
 /*
- * The program of a node process. It opens a store as the test requests over the socket METAL_FD,
+ * The program of a node process. It opens a store as the test requests over the socket PROCS_FD,
  * and then serves the test's requests (protocol.h). Programs differ in how they open a store:
  *
  *   node_worker.c               today's kv.h and library, also with a wrong clock
@@ -11,33 +11,33 @@
  * answers: on the node's thread, or, if the node is stepped, from this program's own event loop,
  * which polls the socket and kv_pollfd() together.
  */
-#ifndef KVT_INTEGRATION_METAL_NODE_H
-#define KVT_INTEGRATION_METAL_NODE_H
+#ifndef KVT_INTEGRATION_PROCESSES_NODE_H
+#define KVT_INTEGRATION_PROCESSES_NODE_H
 
 #include "integration/processes/protocol.h"
 
-typedef struct metal_node_kind {
+typedef struct procs_node_kind {
     /** Opens a store like kv_open(). All options are set, except those that only newer versions
      *  have. */
-    int (*open)(const metal_setup *setup, const char *path, kv_options *o, kv **out);
+    int (*open)(const procs_setup *setup, const char *path, kv_options *o, kv **out);
     void (*closed)(void); /* called when the store is closed or did not open; may be NULL */
-    /** Answers METAL_STORED, METAL_SWEEP and METAL_DISK. May be NULL. */
-    void (*inspect)(kv *db, const metal_request *q, metal_answer *a);
-} metal_node_kind;
+    /** Answers PROCS_STORED, PROCS_SWEEP and PROCS_DISK. May be NULL. */
+    void (*inspect)(kv *db, const procs_request *q, procs_answer *a);
+} procs_node_kind;
 
 /** For a program whose own threads use the store. */
-typedef struct metal_steps {
-    void (*begin)(kv *db, const metal_request *q); /* a METAL_STEP, which it answers later */
+typedef struct procs_steps {
+    void (*begin)(kv *db, const procs_request *q); /* a PROCS_STEP, which it answers later */
     void (*end_all)(void);                         /* called before the store is closed */
-} metal_steps;
+} procs_steps;
 
-/** Call it before metal_node_main(). */
-void metal_node_serve_steps(const metal_steps *steps);
+/** Call it before procs_node_main(). */
+void procs_node_serve_steps(const procs_steps *steps);
 
 /** Sends an answer. Any thread may call it. */
-void metal_node_say(const metal_answer *a);
+void procs_node_say(const procs_answer *a);
 
 /** Does everything that main() has to do. */
-int metal_node_main(const metal_node_kind *kind);
+int procs_node_main(const procs_node_kind *kind);
 
 #endif

@@ -39,7 +39,7 @@ static int64_t shifted_wall(kvi_os_clock *c)
     return kvi_os_wall_ms(kvi_os_clock_real()) + ((shifted_clock *)c)->shift_ms;
 }
 
-static int open_shifted(const metal_setup *setup, const char *path, const kv_options *o, kv **out)
+static int open_shifted(const procs_setup *setup, const char *path, const kv_options *o, kv **out)
 {
     kvi_api_open_env under = {.env = &shifted.env};
     int err;
@@ -60,7 +60,7 @@ static int open_shifted(const metal_setup *setup, const char *path, const kv_opt
     return kvi_api_open_over(path, o, &under, out);
 }
 
-static int open_store(const metal_setup *setup, const char *path, kv_options *o, kv **out)
+static int open_store(const procs_setup *setup, const char *path, kv_options *o, kv **out)
 {
     if (setup->salvage)
         o->flags |= KV_SALVAGE;
@@ -77,8 +77,8 @@ static void closed(void)
 
 typedef struct inspection {
     kvi_api_owner_call call;
-    const metal_request *request;
-    metal_answer *answer;
+    const procs_request *request;
+    procs_answer *answer;
 } inspection;
 
 static int count_stored(kvi_node *n, kvi_lsm *lsm, kvi_slice key, uint32_t *count)
@@ -107,10 +107,10 @@ static int count_stored(kvi_node *n, kvi_lsm *lsm, kvi_slice key, uint32_t *coun
 static void inspect_node(kvi_post *post, kvi_node *n)
 {
     inspection *i = KVI_CONTAINER_OF(post, inspection, call.post);
-    const metal_request *q = i->request;
+    const procs_request *q = i->request;
     kvi_sweep *sweep = &n->replication->gc.sweep;
 
-    if (q->call == METAL_SWEEP) {
+    if (q->call == PROCS_SWEEP) {
         if (!sweep->held)
             sweep->held_ns = n->cluster.now_ns - KVI_SWEEP_HELD_NS;
         sweep->poll_ns = n->cluster.now_ns;
@@ -122,7 +122,7 @@ static void inspect_node(kvi_post *post, kvi_node *n)
     kvi_api_owner_call_end(&i->call);
 }
 
-static void inspect(kv *db, const metal_request *q, metal_answer *a)
+static void inspect(kv *db, const procs_request *q, procs_answer *a)
 {
     inspection i = {.request = q, .answer = a};
 
@@ -131,7 +131,7 @@ static void inspect(kv *db, const metal_request *q, metal_answer *a)
 
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, closed, inspect};
+    static const procs_node_kind kind = {open_store, closed, inspect};
 
-    return metal_node_main(&kind);
+    return procs_node_main(&kind);
 }

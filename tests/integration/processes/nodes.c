@@ -25,9 +25,9 @@
 #define PORT_COUNT 20000u
 #define LOG_SHOWN  4000 /* bytes of each log that a failed test prints */
 
-static metal *unfinished; /* of the running test, for .fini */
+static procs *unfinished; /* of the running test, for .fini */
 
-uint64_t metal_now_ms(void)
+uint64_t procs_now_ms(void)
 {
     struct timespec t;
 
@@ -49,7 +49,7 @@ static bool lacks_tcp(void)
 
 /* Binds a free port. It first binds without SO_REUSEADDR, which fails if the port is in use, and
  * then allows the node to bind it too. */
-unsigned metal_port(int *held)
+unsigned procs_port(int *held)
 {
     static unsigned next;
     int fd, yes = 1;
@@ -78,10 +78,10 @@ unsigned metal_port(int *held)
 
 /** Passes an answer to its callback. An answer without a pending request is an error of this
  *  file. */
-static void hand_out(metal *m, const metal_answer *a)
+static void hand_out(procs *m, const procs_answer *a)
 {
     for (size_t i = 0; i < m->pending_count; i++) {
-        metal_pending p = m->pending[i];
+        procs_pending p = m->pending[i];
 
         if (p.id != a->id)
             continue;
@@ -94,10 +94,10 @@ static void hand_out(metal *m, const metal_answer *a)
 
 /** Receives one answer. Returns false if there is none. *ended: the socket is closed, so no more
  *  will come. */
-static bool take(metal *m, unsigned node, bool *ended)
+static bool take(procs *m, unsigned node, bool *ended)
 {
-    metal_node *n = &m->nodes[node];
-    static metal_answer a;
+    procs_node *n = &m->nodes[node];
+    static procs_answer a;
     ssize_t len = recv(n->fd, &a, sizeof a, MSG_DONTWAIT);
 
     *ended = len == 0 || (len < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR);
@@ -116,10 +116,10 @@ static bool take(metal *m, unsigned node, bool *ended)
 
 /** Handles the death of a process: delivers the answers that it has sent, then ends all its other
  *  requests. */
-static void bury(metal *m, unsigned node)
+static void bury(procs *m, unsigned node)
 {
-    metal_node *n = &m->nodes[node];
-    static metal_answer died;
+    procs_node *n = &m->nodes[node];
+    static procs_answer died;
     bool ended = false;
 
     while (n->fd >= 0 && take(m, node, &ended))
@@ -133,15 +133,15 @@ static void bury(metal *m, unsigned node)
             i++;
             continue;
         }
-        died = (metal_answer){.id = m->pending[i].id, .err = METAL_DIED};
+        died = (procs_answer){.id = m->pending[i].id, .err = PROCS_DIED};
         hand_out(m, &died);
     }
 }
 
 /** Handles a process that ended without being killed. Its exit status must be 0. */
-static void ended_by_itself(metal *m, unsigned node)
+static void ended_by_itself(procs *m, unsigned node)
 {
-    metal_node *n = &m->nodes[node];
+    procs_node *n = &m->nodes[node];
     int status = 0;
 
     cr_assert(waitpid(n->pid, &status, 0) == n->pid);
@@ -150,10 +150,10 @@ static void ended_by_itself(metal *m, unsigned node)
               node, (unsigned)status);
 }
 
-void metal_turn(metal *m, unsigned wait_ms)
+void procs_turn(procs *m, unsigned wait_ms)
 {
-    struct pollfd fds[METAL_NODES_MAX + PROXY_FDS_MAX];
-    unsigned nodes[METAL_NODES_MAX], count = 0, all;
+    struct pollfd fds[PROCS_NODES_MAX + PROXY_FDS_MAX];
+    unsigned nodes[PROCS_NODES_MAX], count = 0, all;
 
     for (unsigned i = 0; i < m->count; i++)
         if (m->nodes[i].fd >= 0) {
@@ -177,13 +177,13 @@ void metal_turn(metal *m, unsigned wait_ms)
         proxy_turn(m->proxy, fds + count, all - count);
 }
 
-void metal_until(metal *m, bool (*holds)(metal *m, void *user), void *user, const char *what)
+void procs_until(procs *m, bool (*holds)(procs *m, void *user), void *user, const char *what)
 {
-    uint64_t late = metal_now_ms() + METAL_PATIENCE_MS;
+    uint64_t late = procs_now_ms() + PROCS_PATIENCE_MS;
 
     while (!holds(m, user)) {
-        cr_assert(metal_now_ms() < late, "waited %u ms for %s", METAL_PATIENCE_MS, what);
-        metal_turn(m, 20);
+        cr_assert(procs_now_ms() < late, "waited %u ms for %s", PROCS_PATIENCE_MS, what);
+        procs_turn(m, 20);
     }
 }
 
@@ -197,19 +197,19 @@ static void become(const char *program, const char *library, int fd, pid_t paren
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent)
         _exit(127);
-    if (fd == METAL_FD)
+    if (fd == PROCS_FD)
         (void)fcntl(fd, F_SETFD, 0);
-    else if (dup2(fd, METAL_FD) < 0)
+    else if (dup2(fd, PROCS_FD) < 0)
         _exit(127);
     (void)execl(program, program, (char *)NULL);
     _exit(127);
 }
 
-void metal_start(metal *m, unsigned node)
+void procs_start(procs *m, unsigned node)
 {
-    metal_node *n = &m->nodes[node];
+    procs_node *n = &m->nodes[node];
     const char *bin = getenv("KVT_BIN_DIR");
-    char program[METAL_PATH_MAX], library[METAL_PATH_MAX] = "";
+    char program[PROCS_PATH_MAX], library[PROCS_PATH_MAX] = "";
     pid_t parent = getpid();
     int pair[2];
 
@@ -235,56 +235,56 @@ void metal_start(metal *m, unsigned node)
     cr_assert(send(n->fd, &n->setup, sizeof n->setup, MSG_NOSIGNAL) == sizeof n->setup);
 }
 
-static bool has_told(metal *m, void *user)
+static bool has_told(procs *m, void *user)
 {
     return m->nodes[*(unsigned *)user].open_reported;
 }
 
-static bool has_ended(metal *m, void *user)
+static bool has_ended(procs *m, void *user)
 {
     return m->nodes[*(unsigned *)user].pid == 0;
 }
 
-int metal_try(metal *m, unsigned node)
+int procs_try(procs *m, unsigned node)
 {
-    metal_start(m, node);
-    metal_until(m, has_told, &node, "kv_open()");
+    procs_start(m, node);
+    procs_until(m, has_told, &node, "kv_open()");
     if (m->nodes[node].open_err)
-        metal_until(m, has_ended, &node, "the end of a process");
+        procs_until(m, has_ended, &node, "the end of a process");
     return m->nodes[node].open_err;
 }
 
-void metal_open(metal *m, unsigned node)
+void procs_open(procs *m, unsigned node)
 {
-    int err = metal_try(m, node);
+    int err = procs_try(m, node);
 
     cr_assert(err == KV_OK, "node %u: kv_open: %s: %s", node, kv_strerror(err),
               m->nodes[node].open_detail);
 }
 
-void metal_open_all(metal *m)
+void procs_open_all(procs *m)
 {
     for (unsigned i = 0; i < m->count; i++)
-        metal_open(m, i);
+        procs_open(m, i);
 }
 
-static void kill_and_wait(metal_node *n)
+static void kill_and_wait(procs_node *n)
 {
     (void)kill(n->pid, SIGKILL);
     while (waitpid(n->pid, NULL, 0) < 0 && errno == EINTR)
         ;
 }
 
-void metal_kill(metal *m, unsigned node)
+void procs_kill(procs *m, unsigned node)
 {
     cr_assert(m->nodes[node].pid);
     kill_and_wait(&m->nodes[node]);
     bury(m, node);
 }
 
-void metal_stop(metal *m, unsigned node)
+void procs_stop(procs *m, unsigned node)
 {
-    metal_node *n = &m->nodes[node];
+    procs_node *n = &m->nodes[node];
     int status;
 
     cr_assert(n->pid && kill(n->pid, SIGSTOP) == 0);
@@ -292,25 +292,25 @@ void metal_stop(metal *m, unsigned node)
     n->stopped = true;
 }
 
-void metal_continue(metal *m, unsigned node)
+void procs_continue(procs *m, unsigned node)
 {
     cr_assert(m->nodes[node].pid && kill(m->nodes[node].pid, SIGCONT) == 0);
     m->nodes[node].stopped = false;
 }
 
-void metal_close(metal *m, unsigned node)
+void procs_close(procs *m, unsigned node)
 {
-    metal_request q = metal_request_of(METAL_CLOSE, "");
-    metal_answer a;
-    int err = metal_call(m, node, &q, &a);
+    procs_request q = procs_request_of(PROCS_CLOSE, "");
+    procs_answer a;
+    int err = procs_call(m, node, &q, &a);
 
     cr_assert(err == KV_OK, "node %u: kv_close: %s: %s", node, kv_strerror(err), a.detail);
-    metal_until(m, has_ended, &node, "the end of a process"); /* this checks the exit status */
+    procs_until(m, has_ended, &node, "the end of a process"); /* this checks the exit status */
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-void metal_ask(metal *m, unsigned node, metal_request *q, metal_done *done, void *user)
+void procs_ask(procs *m, unsigned node, procs_request *q, procs_done *done, void *user)
 {
     cr_assert(m->nodes[node].pid && m->nodes[node].open_reported && !m->nodes[node].open_err);
     if (m->pending_count == m->pending_cap) {
@@ -321,19 +321,19 @@ void metal_ask(metal *m, unsigned node, metal_request *q, metal_done *done, void
     if (++m->last_id == 0)
         ++m->last_id;
     q->id = m->last_id;
-    m->pending[m->pending_count++] = (metal_pending){q->id, node, done, user};
+    m->pending[m->pending_count++] = (procs_pending){q->id, node, done, user};
     /* The socket buffer of a stopped process must be large enough for the requests of a test. If a
-     * process has just died, the next metal_turn() handles that. */
+     * process has just died, the next procs_turn() handles that. */
     if (send(m->nodes[node].fd, q, sizeof *q, MSG_NOSIGNAL | MSG_DONTWAIT) != (ssize_t)sizeof *q)
         cr_assert(errno == EPIPE || errno == ECONNRESET, "node %u does not read", node);
 }
 
 typedef struct awaited {
     bool done;
-    metal_answer *into;
+    procs_answer *into;
 } awaited;
 
-static void take_awaited(void *user, const metal_answer *a)
+static void take_awaited(void *user, const procs_answer *a)
 {
     awaited *w = user;
 
@@ -341,63 +341,63 @@ static void take_awaited(void *user, const metal_answer *a)
     *w->into = *a;
 }
 
-static bool is_done(metal *m, void *user)
+static bool is_done(procs *m, void *user)
 {
     (void)m;
     return ((awaited *)user)->done;
 }
 
-int metal_call(metal *m, unsigned node, metal_request *q, metal_answer *a)
+int procs_call(procs *m, unsigned node, procs_request *q, procs_answer *a)
 {
     static awaited w; /* must outlive a failing test */
 
     w = (awaited){.into = a};
-    metal_ask(m, node, q, take_awaited, &w);
-    metal_until(m, is_done, &w, "an answer");
+    procs_ask(m, node, q, take_awaited, &w);
+    procs_until(m, is_done, &w, "an answer");
     return a->err;
 }
 
-metal_request metal_request_of(uint8_t call, const char *key)
+procs_request procs_request_of(uint8_t call, const char *key)
 {
-    metal_request q = {.call = call, .key_len = (uint16_t)strlen(key)};
+    procs_request q = {.call = call, .key_len = (uint16_t)strlen(key)};
 
     cr_assert(strlen(key) < sizeof q.key);
     memcpy(q.key, key, strlen(key));
     return q;
 }
 
-static int request(metal *m, unsigned node, uint8_t call, const char *key, const char *text,
-                   const metal_request *like, metal_answer *a)
+static int request(procs *m, unsigned node, uint8_t call, const char *key, const char *text,
+                   const procs_request *like, procs_answer *a)
 {
-    metal_request q = like ? *like : (metal_request){0};
-    static metal_answer nobody;
+    procs_request q = like ? *like : (procs_request){0};
+    static procs_answer nobody;
 
     cr_assert(strlen(key) < sizeof q.key && strlen(text) < sizeof q.text);
     q.call = call;
     q.key_len = (uint16_t)strlen(key);
     memcpy(q.key, key, strlen(key));
     memcpy(q.text, text, strlen(text) + 1);
-    return metal_call(m, node, &q, a ? a : &nobody);
+    return procs_call(m, node, &q, a ? a : &nobody);
 }
 
-int metal_put(metal *m, unsigned node, const char *key, const char *text, const metal_request *like,
-              metal_answer *a)
+int procs_put(procs *m, unsigned node, const char *key, const char *text, const procs_request *like,
+              procs_answer *a)
 {
-    return request(m, node, METAL_PUT, key, text, like, a);
+    return request(m, node, PROCS_PUT, key, text, like, a);
 }
 
-int metal_get(metal *m, unsigned node, const char *key, const metal_request *like, metal_answer *a)
+int procs_get(procs *m, unsigned node, const char *key, const procs_request *like, procs_answer *a)
 {
-    return request(m, node, METAL_GET, key, "", like, a);
+    return request(m, node, PROCS_GET, key, "", like, a);
 }
 
-int metal_delete(metal *m, unsigned node, const char *key, const metal_request *like,
-                 metal_answer *a)
+int procs_delete(procs *m, unsigned node, const char *key, const procs_request *like,
+                 procs_answer *a)
 {
-    return request(m, node, METAL_DELETE, key, "", like, a);
+    return request(m, node, PROCS_DELETE, key, "", like, a);
 }
 
-void metal_take_context(metal_request *like, const metal_answer *a)
+void procs_take_context(procs_request *like, const procs_answer *a)
 {
     like->context_len = a->u.op.context_len;
     memcpy(like->context, a->u.op.context, a->u.op.context_len);
@@ -405,19 +405,19 @@ void metal_take_context(metal_request *like, const metal_answer *a)
 
 /* --- starting and stopping -------------------------------------------------------------------- */
 
-static void node_init(metal *m, unsigned i)
+static void node_init(procs *m, unsigned i)
 {
-    metal_node *n = &m->nodes[i];
+    procs_node *n = &m->nodes[i];
     char dir[sizeof m->dir];
 
     memcpy(dir, m->dir, sizeof dir);
     n->fd = -1;
-    n->port = metal_port(&n->held);
+    n->port = procs_port(&n->held);
     (void)snprintf(n->setup.dir, sizeof n->setup.dir, "%s/n%u", dir, i);
     (void)snprintf(n->setup.log, sizeof n->setup.log, "%s/n%u.log", dir, i);
     (void)snprintf(n->setup.listen, sizeof n->setup.listen, "127.0.0.1:%u", n->port);
     if (i > 0)
-        memcpy(n->setup.seeds[0], m->nodes[0].setup.listen, METAL_ADDRESS_MAX);
+        memcpy(n->setup.seeds[0], m->nodes[0].setup.listen, PROCS_ADDRESS_MAX);
     n->setup.seed_count = i > 0 ? 1 : 0;
     n->setup.start = i > 0 ? KV_JOIN : KV_CREATE;
     n->setup.durability = KV_OS;
@@ -426,16 +426,16 @@ static void node_init(metal *m, unsigned i)
     n->setup.own_tcp = true;
 }
 
-metal *metal_new(unsigned count)
+procs *procs_new(unsigned count)
 {
-    metal *m;
+    procs *m;
 
     if (lacks_tcp())
         SKIP("this build has no TCP");
     m = calloc(1, sizeof *m);
-    cr_assert(m && count <= METAL_NODES_MAX && !unfinished);
+    cr_assert(m && count <= PROCS_NODES_MAX && !unfinished);
     unfinished = m;
-    for (unsigned i = 0; i < METAL_NODES_MAX; i++)
+    for (unsigned i = 0; i < PROCS_NODES_MAX; i++)
         m->nodes[i].fd = m->nodes[i].held = -1;
     kvt_tmpdir(m->dir, sizeof m->dir);
     for (m->count = 0; m->count < count; m->count++)
@@ -443,22 +443,22 @@ metal *metal_new(unsigned count)
     return m;
 }
 
-void metal_use_proxy(metal *m)
+void procs_use_proxy(procs *m)
 {
-    char addresses[METAL_NODES_MAX][METAL_ADDRESS_MAX];
-    unsigned ports[METAL_NODES_MAX];
+    char addresses[PROCS_NODES_MAX][PROCS_ADDRESS_MAX];
+    unsigned ports[PROCS_NODES_MAX];
 
     for (unsigned i = 0; i < m->count; i++)
         ports[i] = m->nodes[i].port;
     m->proxy = proxy_new(m->count, ports, addresses);
     for (unsigned i = 0; i < m->count; i++) {
-        memcpy(m->nodes[i].setup.advertise, addresses[i], METAL_ADDRESS_MAX);
+        memcpy(m->nodes[i].setup.advertise, addresses[i], PROCS_ADDRESS_MAX);
         if (i > 0)
-            memcpy(m->nodes[i].setup.seeds[0], addresses[0], METAL_ADDRESS_MAX);
+            memcpy(m->nodes[i].setup.seeds[0], addresses[0], PROCS_ADDRESS_MAX);
     }
 }
 
-static void forget(metal *m)
+static void forget(procs *m)
 {
     for (unsigned i = 0; i < m->count; i++) {
         if (m->nodes[i].fd >= 0)
@@ -473,16 +473,16 @@ static void forget(metal *m)
     unfinished = NULL;
 }
 
-void metal_free(metal *m)
+void procs_free(procs *m)
 {
     for (unsigned i = 0; i < m->count; i++)
         if (m->nodes[i].pid)
-            metal_close(m, i);
+            procs_close(m, i);
     cr_assert(m->pending_count == 0);
     forget(m);
 }
 
-static void show_log(const metal *m, unsigned node)
+static void show_log(const procs *m, unsigned node)
 {
     FILE *f = fopen(m->nodes[node].setup.log, "r");
     char line[1024];
@@ -501,9 +501,9 @@ static void show_log(const metal *m, unsigned node)
     (void)fclose(f);
 }
 
-void metal_fini(void)
+void procs_fini(void)
 {
-    metal *m = unfinished;
+    procs *m = unfinished;
 
     if (!m)
         return;

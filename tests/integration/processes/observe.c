@@ -8,33 +8,33 @@
 
 /* --- members ---------------------------------------------------------------------------------- */
 
-size_t metal_members(metal *m, unsigned node, kv_member out[METAL_MEMBERS_MAX])
+size_t procs_members(procs *m, unsigned node, kv_member out[PROCS_MEMBERS_MAX])
 {
-    metal_request q = metal_request_of(METAL_MEMBERS, "");
-    static metal_answer a;
+    procs_request q = procs_request_of(PROCS_MEMBERS, "");
+    static procs_answer a;
     size_t size;
 
-    cr_assert(metal_call(m, node, &q, &a) == KV_OK);
-    cr_assert(a.u.members.count <= METAL_MEMBERS_MAX);
+    cr_assert(procs_call(m, node, &q, &a) == KV_OK);
+    cr_assert(a.u.members.count <= PROCS_MEMBERS_MAX);
     /* The elements are smaller if the node was built with an older kv.h. */
     size = a.u.members.items[0].size;
     cr_assert(size <= sizeof *out);
-    memset(out, 0, METAL_MEMBERS_MAX * sizeof *out);
+    memset(out, 0, PROCS_MEMBERS_MAX * sizeof *out);
     for (size_t i = 0; i < a.u.members.count; i++)
         memcpy(&out[i], (const char *)a.u.members.items + i * size, size);
     return a.u.members.count;
 }
 
-static const char *address_of(const metal *m, unsigned node)
+static const char *address_of(const procs *m, unsigned node)
 {
-    const metal_setup *s = &m->nodes[node].setup;
+    const procs_setup *s = &m->nodes[node].setup;
 
     return *s->advertise ? s->advertise : s->listen;
 }
 
-static bool is_asked(const metal *m, unsigned node)
+static bool is_asked(const procs *m, unsigned node)
 {
-    const metal_node *n = &m->nodes[node];
+    const procs_node *n = &m->nodes[node];
 
     return n->pid && !n->stopped && n->open_reported && !n->open_err;
 }
@@ -44,13 +44,13 @@ typedef struct meeting {
     bool replaced; /* ignores dead members without data to serve */
 } meeting;
 
-static bool all_meet(metal *m, void *user)
+static bool all_meet(procs *m, void *user)
 {
     const meeting *wanted = user;
-    kv_member seen[METAL_MEMBERS_MAX];
+    kv_member seen[PROCS_MEMBERS_MAX];
 
     for (unsigned i = 0; i < m->count; i++) {
-        size_t count = is_asked(m, i) ? metal_members(m, i, seen) : 0;
+        size_t count = is_asked(m, i) ? procs_members(m, i, seen) : 0;
         unsigned alive = 0;
 
         if (!is_asked(m, i))
@@ -68,29 +68,29 @@ static bool all_meet(metal *m, void *user)
     return true;
 }
 
-void metal_meet(metal *m, unsigned count)
+void procs_meet(procs *m, unsigned count)
 {
     meeting wanted = {count, false};
 
-    metal_until(m, all_meet, &wanted, "all to see all alive");
+    procs_until(m, all_meet, &wanted, "all to see all alive");
 }
 
-void metal_meet_again(metal *m, unsigned count)
+void procs_meet_again(procs *m, unsigned count)
 {
     meeting wanted = {count, true};
 
-    metal_until(m, all_meet, &wanted, "all to see the others alive");
+    procs_until(m, all_meet, &wanted, "all to see the others alive");
 }
 
 typedef struct sight {
     unsigned node, other, state;
 } sight;
 
-static bool is_seen(metal *m, void *user)
+static bool is_seen(procs *m, void *user)
 {
     const sight *s = user;
-    kv_member seen[METAL_MEMBERS_MAX];
-    size_t count = metal_members(m, s->node, seen);
+    kv_member seen[PROCS_MEMBERS_MAX];
+    size_t count = procs_members(m, s->node, seen);
 
     for (size_t i = 0; i < count; i++)
         if (strcmp(seen[i].address, address_of(m, s->other)) == 0)
@@ -98,42 +98,42 @@ static bool is_seen(metal *m, void *user)
     return s->state == KV_MEMBER_UNKNOWN;
 }
 
-void metal_sees(metal *m, unsigned node, unsigned other, unsigned state)
+void procs_sees(procs *m, unsigned node, unsigned other, unsigned state)
 {
     sight s = {node, other, state};
 
-    metal_until(m, is_seen, &s, "a member's state");
+    procs_until(m, is_seen, &s, "a member's state");
 }
 
-uint64_t metal_hints(metal *m, unsigned node, unsigned other)
+uint64_t procs_hints(procs *m, unsigned node, unsigned other)
 {
-    kv_member seen[METAL_MEMBERS_MAX];
-    size_t count = metal_members(m, node, seen);
+    kv_member seen[PROCS_MEMBERS_MAX];
+    size_t count = procs_members(m, node, seen);
     uint64_t hints = 0;
 
     for (size_t i = 0; i < count; i++)
-        if (other == METAL_NODES_MAX || strcmp(seen[i].address, address_of(m, other)) == 0)
+        if (other == PROCS_NODES_MAX || strcmp(seen[i].address, address_of(m, other)) == 0)
             hints += seen[i].hints;
     return hints;
 }
 
-static bool are_delivered(metal *m, void *user)
+static bool are_delivered(procs *m, void *user)
 {
     (void)user;
     for (unsigned i = 0; i < m->count; i++)
-        if (is_asked(m, i) && metal_hints(m, i, METAL_NODES_MAX) > 0)
+        if (is_asked(m, i) && procs_hints(m, i, PROCS_NODES_MAX) > 0)
             return false;
     return true;
 }
 
-void metal_hints_delivered(metal *m)
+void procs_hints_delivered(procs *m)
 {
-    metal_until(m, are_delivered, NULL, "the hints to come home");
+    procs_until(m, are_delivered, NULL, "the hints to come home");
 }
 
 /* --- logs ------------------------------------------------------------------------------------- */
 
-bool metal_logged(const metal *m, unsigned node, const char *text)
+bool procs_logged(const procs *m, unsigned node, const char *text)
 {
     FILE *f = fopen(m->nodes[node].setup.log, "r");
     bool found = false;
@@ -151,18 +151,18 @@ typedef struct line {
     const char *text;
 } line;
 
-static bool is_logged(metal *m, void *user)
+static bool is_logged(procs *m, void *user)
 {
     const line *l = user;
 
-    return metal_logged(m, l->node, l->text);
+    return procs_logged(m, l->node, l->text);
 }
 
-void metal_await_log(metal *m, unsigned node, const char *text)
+void procs_await_log(procs *m, unsigned node, const char *text)
 {
     line l = {node, text};
 
-    metal_until(m, is_logged, &l, text);
+    procs_until(m, is_logged, &l, text);
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
@@ -170,14 +170,14 @@ void metal_await_log(metal *m, unsigned node, const char *text)
 typedef struct wanted {
     unsigned node;
     const char *key, *text;
-    const metal_request *like;
+    const procs_request *like;
 } wanted;
 
-static bool has_value(metal *m, void *user)
+static bool has_value(procs *m, void *user)
 {
     const wanted *w = user;
-    static metal_answer a;
-    int err = metal_get(m, w->node, w->key, w->like, &a);
+    static procs_answer a;
+    int err = procs_get(m, w->node, w->key, w->like, &a);
 
     if (!w->text)
         return err == KV_ENOTFOUND;
@@ -185,52 +185,52 @@ static bool has_value(metal *m, void *user)
            strcmp(a.u.op.values[0].text, w->text) == 0;
 }
 
-void metal_await_value(metal *m, unsigned node, const char *key, const char *text,
-                       const metal_request *like)
+void procs_await_value(procs *m, unsigned node, const char *key, const char *text,
+                       const procs_request *like)
 {
     wanted w = {node, key, text, like};
 
-    metal_until(m, has_value, &w, key);
+    procs_until(m, has_value, &w, key);
 }
 
-static char put_failure[METAL_DETAIL_MAX + 64];
+static char put_failure[PROCS_DETAIL_MAX + 64];
 
-static bool takes_value(metal *m, void *user)
+static bool takes_value(procs *m, void *user)
 {
-    static metal_answer a;
+    static procs_answer a;
     const wanted *w = user;
-    int err = metal_put(m, w->node, w->key, w->text, w->like, &a);
+    int err = procs_put(m, w->node, w->key, w->text, w->like, &a);
 
     (void)snprintf(put_failure, sizeof put_failure, "a put at node %u: %s: %s", w->node,
                    kv_strerror(err), a.detail);
     return err == KV_OK;
 }
 
-void metal_await_put(metal *m, unsigned node, const char *key, const char *text,
-                     const metal_request *like)
+void procs_await_put(procs *m, unsigned node, const char *key, const char *text,
+                     const procs_request *like)
 {
     wanted w = {node, key, text, like};
 
-    metal_until(m, takes_value, &w, put_failure);
+    procs_until(m, takes_value, &w, put_failure);
 }
 
 /* --- statistics ------------------------------------------------------------------------------- */
 
-kv_tcp_statistics metal_tcp(metal *m, unsigned node)
+kv_tcp_statistics procs_tcp(procs *m, unsigned node)
 {
-    metal_request q = metal_request_of(METAL_TCP, "");
-    static metal_answer a;
+    procs_request q = procs_request_of(PROCS_TCP, "");
+    static procs_answer a;
 
-    cr_assert(metal_call(m, node, &q, &a) == KV_OK);
+    cr_assert(procs_call(m, node, &q, &a) == KV_OK);
     return a.u.tcp;
 }
 
-kv_statistics metal_statistics(metal *m, unsigned node)
+kv_statistics procs_statistics(procs *m, unsigned node)
 {
-    metal_request q = metal_request_of(METAL_STATISTICS, "");
-    static metal_answer a;
+    procs_request q = procs_request_of(PROCS_STATISTICS, "");
+    static procs_answer a;
 
-    cr_assert(metal_call(m, node, &q, &a) == KV_OK);
+    cr_assert(procs_call(m, node, &q, &a) == KV_OK);
     return a.u.statistics;
 }
 
@@ -241,22 +241,22 @@ typedef struct counted {
     uint64_t least;
 } counted;
 
-static bool has_counted(metal *m, void *user)
+static bool has_counted(procs *m, void *user)
 {
     const counted *c = user;
-    metal_request q = metal_request_of(c->call, "");
-    static metal_answer a;
+    procs_request q = procs_request_of(c->call, "");
+    static procs_answer a;
     uint64_t n;
 
-    cr_assert(metal_call(m, c->node, &q, &a) == KV_OK);
+    cr_assert(procs_call(m, c->node, &q, &a) == KV_OK);
     memcpy(&n, (const char *)&a.u + c->field, sizeof n);
     return n >= c->least;
 }
 
-void metal_await_count(metal *m, unsigned node, uint8_t call, size_t field, uint64_t least,
+void procs_await_count(procs *m, unsigned node, uint8_t call, size_t field, uint64_t least,
                        const char *name)
 {
     counted c = {node, call, field, least};
 
-    metal_until(m, has_counted, &c, name);
+    procs_until(m, has_counted, &c, name);
 }

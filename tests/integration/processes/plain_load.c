@@ -34,7 +34,7 @@ typedef struct user {
 } user;
 
 struct plain_load {
-    metal *m;
+    procs *m;
     kvt_rng rng;
     unsigned avoided, put_count, active_users;
     uint64_t now, strict_since; /* NEVER: the load is lenient */
@@ -44,18 +44,18 @@ struct plain_load {
     put_record puts[PUTS_MAX];
 };
 
-static metal_request request_for(const key *k, uint8_t call)
+static procs_request request_for(const key *k, uint8_t call)
 {
     char name[16];
-    metal_request q;
+    procs_request q;
 
     (void)snprintf(name, sizeof name, "plain-%u", k->number);
-    q = metal_request_of(call, name);
-    q.timeout_ms = METAL_PATIENCE_MS / 2;
+    q = procs_request_of(call, name);
+    q.timeout_ms = PROCS_PATIENCE_MS / 2;
     return q;
 }
 
-static const put_record *put_of(const plain_load *l, const metal_value *value)
+static const put_record *put_of(const plain_load *l, const procs_value *value)
 {
     unsigned long index = strtoul(value->text, NULL, 10);
 
@@ -63,11 +63,11 @@ static const put_record *put_of(const plain_load *l, const metal_value *value)
     return &l->puts[index];
 }
 
-static void check_siblings(const user *u, const metal_answer *a)
+static void check_siblings(const user *u, const procs_answer *a)
 {
     bool excused = false;
 
-    for (uint32_t i = 0; i < a->u.op.count && i < METAL_VALUES_MAX; i++) {
+    for (uint32_t i = 0; i < a->u.op.count && i < PROCS_VALUES_MAX; i++) {
         const put_record *p = put_of(u->load, &a->u.op.values[i]);
 
         excused = excused || !p->is_strict;
@@ -78,17 +78,17 @@ static void check_siblings(const user *u, const metal_answer *a)
     u->key->has_siblings = true;
 }
 
-static void check_age(const user *u, const metal_answer *a)
+static void check_age(const user *u, const procs_answer *a)
 {
     bool is_current = u->floor == 0;
 
-    for (uint32_t i = 0; i < a->u.op.count && i < METAL_VALUES_MAX; i++)
+    for (uint32_t i = 0; i < a->u.op.count && i < PROCS_VALUES_MAX; i++)
         is_current = is_current || put_of(u->load, &a->u.op.values[i])->ended > u->floor;
     cr_assert(is_current, "a get of key %u at node %u is stale: it has %s%s", u->key->number,
               u->node, a->u.op.count ? "put " : "no value", a->u.op.values[0].text);
 }
 
-static void note_put(const user *u, const metal_answer *a)
+static void note_put(const user *u, const procs_answer *a)
 {
     plain_load *l = u->load;
 
@@ -102,7 +102,7 @@ static void note_put(const user *u, const metal_answer *a)
 
 static void ask(user *u);
 
-static void answered(void *context, const metal_answer *a)
+static void answered(void *context, const procs_answer *a)
 {
     user *u = context;
     bool has_state = !a->err || a->err == KV_ESIBLINGS || (!u->writes && a->err == KV_ENOTFOUND);
@@ -126,7 +126,7 @@ static void answered(void *context, const metal_answer *a)
 static void ask(user *u)
 {
     plain_load *l = u->load;
-    metal_request q = request_for(u->key, u->writes ? METAL_PUT : METAL_GET);
+    procs_request q = request_for(u->key, u->writes ? PROCS_PUT : PROCS_GET);
 
     do
         u->node = (unsigned)kvt_rng_below(&l->rng, l->m->count);
@@ -141,10 +141,10 @@ static void ask(user *u)
         q.flags = u->key->has_siblings ? KV_OVERWRITE : 0;
         u->key->has_siblings = false;
     }
-    metal_ask(l->m, u->node, &q, answered, u);
+    procs_ask(l->m, u->node, &q, answered, u);
 }
 
-plain_load *plain_load_start(metal *m, unsigned writers, unsigned avoided)
+plain_load *plain_load_start(procs *m, unsigned writers, unsigned avoided)
 {
     plain_load *l = calloc(1, sizeof *l);
 
@@ -177,7 +177,7 @@ void plain_load_set_lenient(plain_load *l, bool lenient)
             l->puts[u->put].is_strict = false;
 }
 
-static bool has_reached_goals(metal *m, void *load)
+static bool has_reached_goals(procs *m, void *load)
 {
     const plain_load *l = load;
 
@@ -192,10 +192,10 @@ void plain_load_run(plain_load *l, unsigned count)
 {
     for (key *k = l->keys; k < l->keys + KEYS; k++)
         k->puts = k->gets = count;
-    metal_until(l->m, has_reached_goals, l, "puts and gets of each key");
+    procs_until(l->m, has_reached_goals, l, "puts and gets of each key");
 }
 
-static bool is_drained(metal *m, void *load)
+static bool is_drained(procs *m, void *load)
 {
     (void)m;
     return ((const plain_load *)load)->active_users == 0;
@@ -203,16 +203,16 @@ static bool is_drained(metal *m, void *load)
 
 void plain_load_stop(plain_load *l)
 {
-    static metal_answer a;
+    static procs_answer a;
 
     l->ends = true;
-    metal_until(l->m, is_drained, l, "the last requests");
+    procs_until(l->m, is_drained, l, "the last requests");
     for (key *k = l->keys; k < l->keys + KEYS; k++) {
         const user u = {.load = l, .key = k, .floor = k->floor};
-        metal_request q = request_for(k, METAL_GET);
+        procs_request q = request_for(k, PROCS_GET);
 
         q.r = KV_ALL;
-        if (metal_call(l->m, u.node, &q, &a) == KV_ESIBLINGS)
+        if (procs_call(l->m, u.node, &q, &a) == KV_ESIBLINGS)
             check_siblings(&u, &a);
         else
             cr_assert_eq(a.err, KV_OK, "key %u: %s", k->number, a.detail);

@@ -13,7 +13,7 @@
 #define PIPES_MAX   128u
 #define BUFFER_SIZE 65536u
 #define HELLO_HEAD  6u /* magic (4 bytes), version (1), length of the sender's address (1) */
-#define NOBODY      METAL_NODES_MAX
+#define NOBODY      PROCS_NODES_MAX
 
 enum link { LINK_WELL, LINK_STALLED, LINK_CUT };
 
@@ -36,13 +36,13 @@ typedef struct duct {
     struct duct *next;
 } duct;
 
-struct metal_proxy {
+struct procs_proxy {
     unsigned nodes;
-    unsigned ports[METAL_NODES_MAX];
-    int listening[METAL_NODES_MAX];
-    char addresses[METAL_NODES_MAX][METAL_ADDRESS_MAX];
-    enum link links[METAL_NODES_MAX][METAL_NODES_MAX];
-    unsigned delays_ms[METAL_NODES_MAX][METAL_NODES_MAX];
+    unsigned ports[PROCS_NODES_MAX];
+    int listening[PROCS_NODES_MAX];
+    char addresses[PROCS_NODES_MAX][PROCS_ADDRESS_MAX];
+    enum link links[PROCS_NODES_MAX][PROCS_NODES_MAX];
+    unsigned delays_ms[PROCS_NODES_MAX][PROCS_NODES_MAX];
     duct *ducts;
     unsigned count;
 };
@@ -69,7 +69,7 @@ static void fd_reset(int fd)
 }
 
 /** Closes the chosen connections. */
-static void drop(metal_proxy *p, bool (*picked)(const duct *d, unsigned from, unsigned to),
+static void drop(procs_proxy *p, bool (*picked)(const duct *d, unsigned from, unsigned to),
                  unsigned from, unsigned to)
 {
     duct **at = &p->ducts;
@@ -109,7 +109,7 @@ static bool is_any(const duct *d, unsigned from, unsigned to)
     return true;
 }
 
-static void take_in(metal_proxy *p, unsigned to)
+static void take_in(procs_proxy *p, unsigned to)
 {
     int fd = accept4(p->listening[to], NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
     duct *d;
@@ -132,7 +132,7 @@ static void take_in(metal_proxy *p, unsigned to)
 
 /** Reads the sender from the hello, if all of it has arrived. Returns false if it is not a valid
  *  hello. */
-static bool identify(const metal_proxy *p, duct *d)
+static bool identify(const procs_proxy *p, duct *d)
 {
     const uint8_t *b = d->there.bytes;
 
@@ -144,7 +144,7 @@ static bool identify(const metal_proxy *p, duct *d)
     return d->from != NOBODY;
 }
 
-static bool reach(const metal_proxy *p, duct *d)
+static bool reach(const procs_proxy *p, duct *d)
 {
     struct sockaddr_in a = loopback(p->ports[d->to]);
 
@@ -173,7 +173,7 @@ static bool fill(way *w, int fd)
 /** Releases the bytes whose delay is over, and begins the delay of the later ones. */
 static void ripen(way *w, unsigned delay_ms)
 {
-    uint64_t now_ms = metal_now_ms();
+    uint64_t now_ms = procs_now_ms();
 
     if (now_ms >= w->due_ms)
         w->ripe = w->next;
@@ -210,13 +210,13 @@ static bool pour(way *w, int fd)
     return true;
 }
 
-static enum link link_of(const metal_proxy *p, const duct *d)
+static enum link link_of(const procs_proxy *p, const duct *d)
 {
     return d->from == NOBODY ? LINK_WELL : p->links[d->from][d->to];
 }
 
 /** Forwards bytes in both directions. Returns false if the connection has ended. */
-static bool carry(metal_proxy *p, duct *d)
+static bool carry(procs_proxy *p, duct *d)
 {
     if (!fill(&d->there, d->in))
         return false;
@@ -245,7 +245,7 @@ static short wanted(const way *in, const way *out)
                    (out->at < out->ripe ? POLLOUT : 0));
 }
 
-unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX])
+unsigned proxy_wants(procs_proxy *p, struct pollfd fds[PROXY_FDS_MAX])
 {
     unsigned n = 0;
 
@@ -265,7 +265,7 @@ unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX])
     return n;
 }
 
-unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms)
+unsigned proxy_wait_ms(const procs_proxy *p, unsigned wait_ms)
 {
     for (const duct *d = p->ducts; d && wait_ms > 1; d = d->next)
         if (link_of(p, d) == LINK_WELL &&
@@ -274,7 +274,7 @@ unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms)
     return wait_ms;
 }
 
-void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count)
+void proxy_turn(procs_proxy *p, const struct pollfd *fds, unsigned count)
 {
     for (unsigned i = 0; i < p->nodes && i < count; i++)
         if (fds[i].revents & POLLIN)
@@ -290,59 +290,59 @@ void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count)
 
 /* --- links ------------------------------------------------------------------------------------ */
 
-void proxy_stall(metal_proxy *p, unsigned from, unsigned to)
+void proxy_stall(procs_proxy *p, unsigned from, unsigned to)
 {
     p->links[from][to] = LINK_STALLED;
 }
 
-void proxy_reset(metal_proxy *p, unsigned from, unsigned to)
+void proxy_reset(procs_proxy *p, unsigned from, unsigned to)
 {
     drop(p, is_between, from, to);
 }
 
-void proxy_cut(metal_proxy *p, unsigned from, unsigned to)
+void proxy_cut(procs_proxy *p, unsigned from, unsigned to)
 {
     p->links[from][to] = LINK_CUT;
     proxy_reset(p, from, to);
 }
 
-void proxy_heal(metal_proxy *p, unsigned from, unsigned to)
+void proxy_heal(procs_proxy *p, unsigned from, unsigned to)
 {
     p->links[from][to] = LINK_WELL;
 }
 
-void proxy_heal_all(metal_proxy *p)
+void proxy_heal_all(procs_proxy *p)
 {
     for (unsigned i = 0; i < p->nodes; i++)
         for (unsigned k = 0; k < p->nodes; k++)
             proxy_heal(p, i, k);
 }
 
-void proxy_delay(metal_proxy *p, unsigned from, unsigned to, unsigned ms)
+void proxy_delay(procs_proxy *p, unsigned from, unsigned to, unsigned ms)
 {
     p->delays_ms[from][to] = ms;
 }
 
 /* --- starting and stopping -------------------------------------------------------------------- */
 
-metal_proxy *proxy_new(unsigned nodes, const unsigned *ports, char (*addresses)[METAL_ADDRESS_MAX])
+procs_proxy *proxy_new(unsigned nodes, const unsigned *ports, char (*addresses)[PROCS_ADDRESS_MAX])
 {
-    metal_proxy *p = calloc(1, sizeof *p);
+    procs_proxy *p = calloc(1, sizeof *p);
 
-    cr_assert(p && nodes <= METAL_NODES_MAX);
+    cr_assert(p && nodes <= PROCS_NODES_MAX);
     p->nodes = nodes;
     for (unsigned i = 0; i < nodes; i++) {
-        unsigned port = metal_port(&p->listening[i]);
+        unsigned port = procs_port(&p->listening[i]);
 
         cr_assert(listen(p->listening[i], 64) == 0);
         p->ports[i] = ports[i];
-        (void)snprintf(p->addresses[i], METAL_ADDRESS_MAX, "127.0.0.1:%u", port);
-        memcpy(addresses[i], p->addresses[i], METAL_ADDRESS_MAX);
+        (void)snprintf(p->addresses[i], PROCS_ADDRESS_MAX, "127.0.0.1:%u", port);
+        memcpy(addresses[i], p->addresses[i], PROCS_ADDRESS_MAX);
     }
     return p;
 }
 
-void proxy_free(metal_proxy *p)
+void proxy_free(procs_proxy *p)
 {
     if (!p)
         return;

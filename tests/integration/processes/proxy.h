@@ -10,10 +10,10 @@
  *     proxy_reset   does the same once
  *     proxy_delay   gives a link a latency, which is no fault
  *
- * metal_turn() runs it, on its own thread.
+ * procs_turn() runs it, on its own thread.
  */
-#ifndef KVT_INTEGRATION_METAL_PROXY_H
-#define KVT_INTEGRATION_METAL_PROXY_H
+#ifndef KVT_INTEGRATION_PROCESSES_PROXY_H
+#define KVT_INTEGRATION_PROCESSES_PROXY_H
 
 #include <poll.h>
 
@@ -21,25 +21,25 @@
 
 #define PROXY_FDS_MAX 512u
 
-typedef struct metal_proxy metal_proxy;
+typedef struct procs_proxy procs_proxy;
 
 /** ports: where the nodes listen. addresses: receives the addresses that they must advertise. */
-metal_proxy *proxy_new(unsigned nodes, const unsigned *ports, char (*addresses)[METAL_ADDRESS_MAX]);
-void proxy_free(metal_proxy *p);
+procs_proxy *proxy_new(unsigned nodes, const unsigned *ports, char (*addresses)[PROCS_ADDRESS_MAX]);
+void proxy_free(procs_proxy *p);
 
-void proxy_stall(metal_proxy *p, unsigned from, unsigned to);
-void proxy_cut(metal_proxy *p, unsigned from, unsigned to);
-void proxy_reset(metal_proxy *p, unsigned from, unsigned to);
-void proxy_heal(metal_proxy *p, unsigned from, unsigned to);
-void proxy_heal_all(metal_proxy *p);
+void proxy_stall(procs_proxy *p, unsigned from, unsigned to);
+void proxy_cut(procs_proxy *p, unsigned from, unsigned to);
+void proxy_reset(procs_proxy *p, unsigned from, unsigned to);
+void proxy_heal(procs_proxy *p, unsigned from, unsigned to);
+void proxy_heal_all(procs_proxy *p);
 /** Holds the bytes that one node sends to another for between ms and twice that time. */
-void proxy_delay(metal_proxy *p, unsigned from, unsigned to, unsigned ms);
+void proxy_delay(procs_proxy *p, unsigned from, unsigned to, unsigned ms);
 
 /** Fills in the descriptors to poll and returns their number. After poll(), pass the same array to
  *  proxy_turn(). */
-unsigned proxy_wants(metal_proxy *p, struct pollfd fds[PROXY_FDS_MAX]);
+unsigned proxy_wants(procs_proxy *p, struct pollfd fds[PROXY_FDS_MAX]);
 /** Returns the timeout for that poll(): at most wait_ms, and less if delayed bytes are due. */
-unsigned proxy_wait_ms(const metal_proxy *p, unsigned wait_ms);
-void proxy_turn(metal_proxy *p, const struct pollfd *fds, unsigned count);
+unsigned proxy_wait_ms(const procs_proxy *p, unsigned wait_ms);
+void proxy_turn(procs_proxy *p, const struct pollfd *fds, unsigned count);
 
 #endif

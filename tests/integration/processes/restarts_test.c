@@ -22,7 +22,7 @@
 #define NEAR_MS      1u /* the latency of a near link, one way */
 #define FAR_MS       8u /* the longest latency of a link */
 #define STAGGER_MS   4u /* between the first requests to a restarted node */
-#define NOBODY       METAL_NODES_MAX
+#define NOBODY       PROCS_NODES_MAX
 
 typedef struct key {
     struct load *load;
@@ -35,7 +35,7 @@ typedef struct key {
 } key;
 
 typedef struct load {
-    metal *m;
+    procs *m;
     kvt_rng rng;
     uint64_t seed, round, requests;
     unsigned away; /* the node that gets no requests; NOBODY: all do */
@@ -44,23 +44,23 @@ typedef struct load {
     key keys[KEYS];
 } load;
 
-static void answered(void *user, const metal_answer *a);
+static void answered(void *user, const procs_answer *a);
 
 static void ask(key *k, unsigned node, uint8_t call)
 {
     char name[16];
-    metal_request q;
+    procs_request q;
 
     (void)snprintf(name, sizeof name, "key-%u", k->number);
-    q = metal_request_of(call, name);
+    q = procs_request_of(call, name);
     q.strong = k->number % STRONG_EVERY == 0;
-    q.timeout_ms = METAL_PATIENCE_MS / 2;
+    q.timeout_ms = PROCS_PATIENCE_MS / 2;
     k->node = node;
-    k->has_put = call == METAL_PUT;
+    k->has_put = call == PROCS_PUT;
     if (k->has_put)
         (void)snprintf(q.text, sizeof q.text, "%u", ++k->version);
     k->load->requests++;
-    metal_ask(k->load->m, node, &q, answered, k);
+    procs_ask(k->load->m, node, &q, answered, k);
 }
 
 static void ask_any_node(key *k)
@@ -71,7 +71,7 @@ static void ask_any_node(key *k)
     do
         node = (unsigned)kvt_rng_below(&l->rng, l->m->count);
     while (node == l->away);
-    ask(k, node, k->has_put ? METAL_GET : METAL_PUT);
+    ask(k, node, k->has_put ? PROCS_GET : PROCS_PUT);
 }
 
 static bool has_reached_goal(const key *k)
@@ -79,11 +79,11 @@ static bool has_reached_goal(const key *k)
     return k->version > k->goal || (k->version == k->goal && !k->has_put && k->node == NOBODY);
 }
 
-static void answered(void *user, const metal_answer *a)
+static void answered(void *user, const procs_answer *a)
 {
     key *k = user;
     const load *l = k->load;
-    char request[128], text[METAL_TEXT_MAX];
+    char request[128], text[PROCS_TEXT_MAX];
 
     (void)snprintf(request, sizeof request, "SEED=%llu, round %llu: %s %s of key %u at node %u",
                    (unsigned long long)l->seed, (unsigned long long)l->round,
@@ -103,7 +103,7 @@ static void answered(void *user, const metal_answer *a)
 
 /* --- waits ------------------------------------------------------------------------------------ */
 
-static bool is_drained(metal *m, void *user)
+static bool is_drained(procs *m, void *user)
 {
     const load *l = user;
 
@@ -114,7 +114,7 @@ static bool is_drained(metal *m, void *user)
     return true;
 }
 
-static bool are_written(metal *m, void *user)
+static bool are_written(procs *m, void *user)
 {
     const load *l = user;
 
@@ -130,16 +130,16 @@ static void write_all(load *l)
 {
     for (key *k = l->keys; k < l->keys + KEYS; k++)
         k->goal = k->version + 1;
-    metal_until(l->m, are_written, l, "a put and a get of each key");
+    procs_until(l->m, are_written, l, "a put and a get of each key");
 }
 
-static bool has_all_replicas(metal *m, void *user)
+static bool has_all_replicas(procs *m, void *user)
 {
-    kv_member members[METAL_MEMBERS_MAX];
+    kv_member members[PROCS_MEMBERS_MAX];
 
     (void)user;
     for (unsigned i = 0; i < m->count; i++) {
-        size_t count = metal_members(m, i, members);
+        size_t count = procs_members(m, i, members);
 
         for (size_t k = 0; k < count; k++)
             if (members[k].partitions == 0)
@@ -166,39 +166,39 @@ static void draw_latencies(load *l)
 static void restart(load *l, unsigned node)
 {
     l->away = node;
-    metal_until(l->m, is_drained, l, "the requests of a node");
-    metal_close(l->m, node);
+    procs_until(l->m, is_drained, l, "the requests of a node");
+    procs_close(l->m, node);
     draw_latencies(l);
     l->parks = true;
     write_all(l);
-    metal_open(l->m, node);
+    procs_open(l->m, node);
     l->parks = false;
     l->away = NOBODY;
     for (key *k = l->keys; k < l->keys + KEYS; k++)
         if (k->node == NOBODY) {
             k->is_first = true;
-            ask(k, node, kvt_rng_below(&l->rng, 4) ? METAL_PUT : METAL_GET);
-            for (uint64_t next_ms = metal_now_ms() + STAGGER_MS;
-                 k->number >= KEYS / 3 && metal_now_ms() < next_ms;)
-                metal_turn(l->m, 1);
+            ask(k, node, kvt_rng_below(&l->rng, 4) ? PROCS_PUT : PROCS_GET);
+            for (uint64_t next_ms = procs_now_ms() + STAGGER_MS;
+                 k->number >= KEYS / 3 && procs_now_ms() < next_ms;)
+                procs_turn(l->m, 1);
         }
     write_all(l);
-    metal_meet(l->m, l->m->count);
+    procs_meet(l->m, l->m->count);
 }
 
 static void roll(unsigned nodes, uint64_t rounds)
 {
     static load l;
-    metal *m = metal_new(nodes);
+    procs *m = procs_new(nodes);
 
     l = (load){.m = m, .seed = kvt_env_u64("SEED", 1), .away = NOBODY};
     kvt_rng_init(&l.rng, l.seed);
-    metal_use_proxy(m);
+    procs_use_proxy(m);
     for (unsigned i = 0; i < nodes; i++)
         m->nodes[i].setup.strong = true;
-    metal_open_all(m);
-    metal_meet(m, nodes);
-    metal_until(m, has_all_replicas, NULL, "all nodes to own partitions");
+    procs_open_all(m);
+    procs_meet(m, nodes);
+    procs_until(m, has_all_replicas, NULL, "all nodes to own partitions");
     for (unsigned i = 0; i < KEYS; i++) {
         l.keys[i] = (key){.load = &l, .number = i};
         ask_any_node(&l.keys[i]);
@@ -208,19 +208,19 @@ static void roll(unsigned nodes, uint64_t rounds)
         for (unsigned node = 0; node < nodes; node++)
             restart(&l, node);
     l.ends = true;
-    metal_until(m, is_drained, &l, "the last requests");
+    procs_until(m, is_drained, &l, "the last requests");
     fprintf(stderr, "restarts: %u nodes, %llu rounds, %llu requests\n", nodes,
             (unsigned long long)rounds, (unsigned long long)l.requests);
-    metal_free(m);
+    procs_free(m);
 }
 
-Test(metal, rolling_restart_of_three_nodes_is_no_fault, TAGS(clock), .fini = metal_fini)
+Test(processes, rolling_restart_of_three_nodes_is_no_fault, TAGS(clock), .fini = procs_fini)
 {
     roll(3, kvt_env_u64("ROUNDS", ROUNDS));
 }
 
 /* Only a cluster with more nodes than replicas has fallback replicas. */
-Test(metal, rolling_restart_of_five_nodes_is_no_fault, TAGS(clock), .fini = metal_fini)
+Test(processes, rolling_restart_of_five_nodes_is_no_fault, TAGS(clock), .fini = procs_fini)
 {
     roll(5, (kvt_env_u64("ROUNDS", ROUNDS) + 1) / 2);
 }

@@ -24,9 +24,9 @@
 
 /** A context that a client has kept for a key. */
 typedef struct kept {
-    c7_set seen, maybe;
+    history_set seen, maybe;
     uint16_t len;
-    uint8_t context[METAL_CONTEXT_MAX];
+    uint8_t context[PROCS_CONTEXT_MAX];
 } kept;
 
 typedef struct run run;
@@ -39,18 +39,18 @@ typedef struct client {
 } client;
 
 struct run {
-    const c7_plan *plan;
-    metal *m;
-    c7_history *h;
+    const procs_plan *plan;
+    procs *m;
+    client_history *h;
     kvt_rng rng;
     client clients[CLIENTS];
-    c7_enemy enemy;
-    c7_walks walks;   /* only while nodes are upgraded */
-    c7_strong strong; /* if has_strong() */
-    kept contexts[C7_KEYS_MAX][CONTEXTS_KEPT];
+    procs_nemesis enemy;
+    procs_walks walks;     /* only while nodes are upgraded */
+    strong_clients strong; /* if has_strong() */
+    kept contexts[HISTORY_KEYS_MAX][CONTEXTS_KEPT];
 };
 
-static bool has_strong(const c7_plan *plan)
+static bool has_strong(const procs_plan *plan)
 {
     return !plan->steps || plan->strong;
 }
@@ -67,19 +67,19 @@ static uint64_t between(run *r, uint64_t least, uint64_t most)
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-static void key_name(unsigned key, metal_request *q)
+static void key_name(unsigned key, procs_request *q)
 {
-    q->key_len = (uint16_t)snprintf(q->key, sizeof q->key, "c7-key-%u", key);
+    q->key_len = (uint16_t)snprintf(q->key, sizeof q->key, "key-%u", key);
 }
 
-static void keep(run *r, const c7_op *op, const metal_answer *a)
+static void keep(run *r, const history_op *op, const procs_answer *a)
 {
     kept *k = &r->contexts[op->key][kvt_rng_below(&r->rng, CONTEXTS_KEPT)];
     bool has_read = op->call == KV_REQUEST_GET || a->err == KV_ESIBLINGS;
 
     if (a->err && a->err != KV_ENOTFOUND && a->err != KV_ESIBLINGS)
         return; /* the context of a failure permits no write */
-    if (a->u.op.context_len == 0 || r->h->classes[op->key] != C7_CONTEXTS)
+    if (a->u.op.context_len == 0 || r->h->classes[op->key] != HISTORY_CONTEXTS)
         return;
     k->len = a->u.op.context_len;
     memcpy(k->context, a->u.op.context, k->len);
@@ -89,27 +89,27 @@ static void keep(run *r, const c7_op *op, const metal_answer *a)
         return;
     k->maybe = op->maybe;
     if (op->call == KV_REQUEST_PUT)
-        c7_set_add(&k->maybe, op->id);
+        history_set_add(&k->maybe, op->id);
 }
 
-static void take_values(run *r, c7_op *op, const metal_answer *a)
+static void take_values(run *r, history_op *op, const procs_answer *a)
 {
-    cr_assert(a->u.op.count <= METAL_VALUES_MAX);
+    cr_assert(a->u.op.count <= PROCS_VALUES_MAX);
     for (uint32_t i = 0; i < a->u.op.count; i++)
-        c7_show(r->h, &op->shown, op->key, a->u.op.values[i].text, a->u.op.values[i].intact);
+        history_show(r->h, &op->shown, op->key, a->u.op.values[i].text, a->u.op.values[i].intact);
 }
 
-static void ended(void *user, const metal_answer *a)
+static void ended(void *user, const procs_answer *a)
 {
     client *c = user;
     run *r = c->run;
-    c7_op *op = c7_op_of(r->h, c->id);
+    history_op *op = history_op_of(r->h, c->id);
 
     c->busy = false;
-    c->next_ms = metal_now_ms() + between(r, 0, PAUSE_MAX_MS);
-    op->end_ms = metal_now_ms();
-    op->err = a->err == METAL_DIED ? C7_UNKNOWN : a->err;
-    if (a->err == METAL_DIED)
+    c->next_ms = procs_now_ms() + between(r, 0, PAUSE_MAX_MS);
+    op->end_ms = procs_now_ms();
+    op->err = a->err == PROCS_DIED ? HISTORY_UNKNOWN : a->err;
+    if (a->err == PROCS_DIED)
         return;
     op->acks = a->u.op.acks;
     op->primaries = a->u.op.primaries;
@@ -125,7 +125,7 @@ static uint8_t resolve(uint8_t asked, unsigned n)
     return (uint8_t)(asked == 0 ? n / 2 + 1 : asked == KV_ALL ? n : asked);
 }
 
-static void draw_op(run *r, c7_op *op, metal_request *q)
+static void draw_op(run *r, history_op *op, procs_request *q)
 {
     uint8_t quorum = chance(r, 85) ? 0 : chance(r, 50) ? 1 : KV_ALL;
 
@@ -139,19 +139,20 @@ static void draw_op(run *r, c7_op *op, metal_request *q)
     else
         op->w = resolve(q->w = quorum, r->h->n);
     if (op->call == KV_REQUEST_PUT) {
-        c7_text(op, q->text, sizeof q->text);
+        history_text(op, q->text, sizeof q->text);
         q->value_len = chance(r, 10) ? (uint32_t)between(r, 1000, 40000) : 0;
     }
 }
 
 static uint8_t draw_call(run *r, unsigned key)
 {
-    enum c7_class class = r->h->classes[key];
+    enum history_class class = r->h->classes[key];
 
     if (chance(r, 40))
         return KV_REQUEST_GET;
-    return (class == C7_CONTEXTS || class == C7_BLIND) && chance(r, 25) ? KV_REQUEST_DELETE
-                                                                        : KV_REQUEST_PUT;
+    return (class == HISTORY_CONTEXTS || class == HISTORY_BLIND) && chance(r, 25)
+               ? KV_REQUEST_DELETE
+               : KV_REQUEST_PUT;
 }
 
 /** Makes the client's next request, at this node. */
@@ -159,35 +160,35 @@ static void ask(run *r, client *c, unsigned node)
 {
     unsigned key = (unsigned)kvt_rng_below(&r->rng, r->h->keys);
     const kept *k = &r->contexts[key][kvt_rng_below(&r->rng, CONTEXTS_KEPT)];
-    metal_request q = {0};
-    c7_op *op;
+    procs_request q = {0};
+    history_op *op;
 
     q.call = draw_call(r, key);
-    if (r->h->classes[key] == C7_CONTEXTS && k->len == 0)
-        q.call = METAL_GET;
-    op = c7_begin(r->h, q.call, key, node, metal_now_ms());
-    op->disturbed = c7_enemy_holds(&r->enemy, node);
+    if (r->h->classes[key] == HISTORY_CONTEXTS && k->len == 0)
+        q.call = PROCS_GET;
+    op = history_begin(r->h, q.call, key, node, procs_now_ms());
+    op->disturbed = nemesis_holds(&r->enemy, node);
     key_name(key, &q);
     draw_op(r, op, &q);
-    if (q.call != METAL_GET && r->h->classes[key] == C7_CONTEXTS) {
+    if (q.call != PROCS_GET && r->h->classes[key] == HISTORY_CONTEXTS) {
         op->has_context = true;
         op->seen = k->seen;
         op->maybe = k->maybe;
         q.context_len = k->len;
         memcpy(q.context, k->context, k->len);
-    } else if (q.call == METAL_PUT && chance(r, 60)) {
+    } else if (q.call == PROCS_PUT && chance(r, 60)) {
         q.flags |= KV_OVERWRITE;
     }
     c->busy = true;
     c->id = op->id;
-    metal_ask(r->m, node, &q, ended, c);
+    procs_ask(r->m, node, &q, ended, c);
 }
 
 /** Picks a running node, seldom a stopped one. */
 static bool pick_node(run *r, unsigned *out)
 {
     for (unsigned tries = 0; tries < 8; tries++) {
-        const metal_node *n = &r->m->nodes[ *out = (unsigned)kvt_rng_below(&r->rng, r->m->count)];
+        const procs_node *n = &r->m->nodes[ *out = (unsigned)kvt_rng_below(&r->rng, r->m->count)];
 
         if (n->pid && n->open_reported && !n->open_err && !r->enemy.troubles[*out].closing &&
             (!n->stopped || chance(r, 10)))
@@ -201,12 +202,12 @@ static void clients_turn(run *r)
     unsigned node;
 
     for (unsigned i = 0; i < CLIENTS; i++)
-        if (!r->clients[i].busy && metal_now_ms() >= r->clients[i].next_ms && pick_node(r, &node))
+        if (!r->clients[i].busy && procs_now_ms() >= r->clients[i].next_ms && pick_node(r, &node))
             ask(r, &r->clients[i], node);
     if (r->plan->steps && pick_node(r, &node))
-        c7_walks_turn(&r->walks, node);
+        procs_walks_turn(&r->walks, node);
     if (has_strong(r->plan))
-        c7_strong_turn(&r->strong);
+        strong_clients_turn(&r->strong);
 }
 
 /* --- faults ----------------------------------------------------------------------------------- */
@@ -217,9 +218,9 @@ static void excuse(void *user, unsigned node)
     run *r = user;
 
     for (unsigned i = 0; i < CLIENTS; i++)
-        if (r->clients[i].busy && c7_op_of(r->h, r->clients[i].id)->node == node)
-            c7_op_of(r->h, r->clients[i].id)->disturbed = true;
-    c7_strong_excuse(&r->strong, node);
+        if (r->clients[i].busy && history_op_of(r->h, r->clients[i].id)->node == node)
+            history_op_of(r->h, r->clients[i].id)->disturbed = true;
+    strong_clients_excuse(&r->strong, node);
 }
 
 static void disturb(void *user, unsigned node)
@@ -227,47 +228,47 @@ static void disturb(void *user, unsigned node)
     run *r = user;
 
     excuse(r, node);
-    c7_strong_forget_writes(&r->strong);
+    strong_clients_forget_writes(&r->strong);
 }
 
 /* --- the final state -------------------------------------------------------------------------- */
 
-static bool all_quiet(metal *m, void *user)
+static bool all_quiet(procs *m, void *user)
 {
     run *r = user;
 
-    c7_enemy_check_opens(&r->enemy);
-    return c7_enemy_ends(&r->enemy) && m->pending_count == 0;
+    nemesis_check_opens(&r->enemy);
+    return nemesis_ends(&r->enemy) && m->pending_count == 0;
 }
 
 static void heal(run *r)
 {
-    metal_until(r->m, all_quiet, r, "all to be up again, and requests to end");
-    metal_meet(r->m, r->m->count);
-    metal_hints_delivered(r->m);
+    procs_until(r->m, all_quiet, r, "all to be up again, and requests to end");
+    procs_meet(r->m, r->m->count);
+    procs_hints_delivered(r->m);
 }
 
 /** Reads the values that a node has of a key. Returns false if the read must be repeated. */
-static bool look(run *r, unsigned node, unsigned key, uint8_t replicas, c7_set *out)
+static bool look(run *r, unsigned node, unsigned key, uint8_t replicas, history_set *out)
 {
-    metal_request q = {.call = METAL_GET, .r = replicas, .flags = KV_PRIMARIES_ONLY};
-    static metal_answer a;
+    procs_request q = {.call = PROCS_GET, .r = replicas, .flags = KV_PRIMARIES_ONLY};
+    static procs_answer a;
     int err;
 
     key_name(key, &q);
-    err = metal_call(r->m, node, &q, &a);
+    err = procs_call(r->m, node, &q, &a);
     if (err != KV_OK && err != KV_ESIBLINGS && err != KV_ENOTFOUND)
         return false;
     out->count = 0;
-    cr_assert(a.u.op.count <= METAL_VALUES_MAX);
+    cr_assert(a.u.op.count <= PROCS_VALUES_MAX);
     for (uint32_t i = 0; i < a.u.op.count; i++)
-        c7_show(r->h, out, key, a.u.op.values[i].text, a.u.op.values[i].intact);
+        history_show(r->h, out, key, a.u.op.values[i].text, a.u.op.values[i].intact);
     return true;
 }
 
 static bool all_same(run *r, unsigned key)
 {
-    c7_set all;
+    history_set all;
 
     if (!look(r, key % r->h->nodes, key, KV_ALL, &all))
         return false;
@@ -275,10 +276,10 @@ static bool all_same(run *r, unsigned key)
         if (!look(r, node, key, 1, &r->h->final[node][key]))
             return false;
     for (unsigned node = 0; node < r->h->nodes; node++) {
-        const c7_set *own = &r->h->final[node][key];
+        const history_set *own = &r->h->final[node][key];
 
         for (unsigned i = 0; i < all.count; i++)
-            if (!c7_set_has(own, all.ids[i]))
+            if (!history_set_has(own, all.ids[i]))
                 return false;
         if (own->count != all.count)
             return false;
@@ -293,11 +294,11 @@ static void converge(run *r)
         unsigned rounds = 0;
 
         while (!all_same(r, key) && ++rounds < ROUNDS_MAX)
-            metal_turn(r->m, 20);
+            procs_turn(r->m, 20);
     }
 }
 
-static bool is_good(const c7_op *op)
+static bool is_good(const history_op *op)
 {
     return op->err == KV_OK || op->err == KV_ENOTFOUND || op->err == KV_ESIBLINGS;
 }
@@ -320,52 +321,54 @@ static void report(const run *r)
     unsigned good = 0, uncertain = 0, refused = 0, died = 0, writes = 0;
 
     for (uint32_t i = 0; i < r->h->count; i++) {
-        const c7_op *op = &r->h->ops[i];
+        const history_op *op = &r->h->ops[i];
 
         writes += op->call != KV_REQUEST_GET;
         good += is_good(op);
         uncertain += op->err == KV_EUNCERTAIN;
         refused += op->err == KV_EUNAVAILABLE || op->err == KV_ECANCELED;
-        died += op->err == C7_UNKNOWN;
+        died += op->err == HISTORY_UNKNOWN;
     }
-    (void)fprintf(
-        stderr,
-        "[----] c7: seed %llu, %u s, %u nodes: %u requests, %u of them writes; %u well, %u "
-        "uncertain, %u refused, %u unanswered; %u kills, %u stops, %u closes, %u cuts\n",
-        (unsigned long long)r->plan->seed, r->plan->seconds, r->m->count, r->h->count, writes, good,
-        uncertain, refused, died, r->enemy.kills, r->enemy.stops, r->enemy.closes, r->enemy.cuts);
+    (void)fprintf(stderr,
+                  "[----] process_faults: seed %llu, %u s, %u nodes: %u requests, %u of them "
+                  "writes; %u well, %u "
+                  "uncertain, %u refused, %u unanswered; %u kills, %u stops, %u closes, %u cuts\n",
+                  (unsigned long long)r->plan->seed, r->plan->seconds, r->m->count, r->h->count,
+                  writes, good, uncertain, refused, died, r->enemy.kills, r->enemy.stops,
+                  r->enemy.closes, r->enemy.cuts);
     if (r->plan->steps)
-        (void)fprintf(stderr, "[----] c7: %u walks went well, %u did not\n", r->walks.good,
-                      r->walks.failed);
+        (void)fprintf(stderr, "[----] process_faults: %u walks went well, %u did not\n",
+                      r->walks.good, r->walks.failed);
 }
 
 /* --- a run ------------------------------------------------------------------------------------ */
 
-static void run_init(run *r, const c7_plan *plan)
+static void run_init(run *r, const procs_plan *plan)
 {
     unsigned keys = KEYS_PER_SECOND * plan->seconds;
 
     memset(r, 0, sizeof *r);
     r->plan = plan;
     kvt_rng_init(&r->rng, plan->seed);
-    r->m = metal_new(plan->nodes);
+    r->m = procs_new(plan->nodes);
     if (plan->links)
-        metal_use_proxy(r->m);
-    r->enemy = (c7_enemy){.m = r->m,
-                          .disturb = disturb,
-                          .user = r,
-                          .steps = plan->steps,
-                          .step_count = plan->step_count};
-    r->walks = (c7_walks){.m = r->m, .excuse = excuse, .user = r};
+        procs_use_proxy(r->m);
+    r->enemy = (procs_nemesis){.m = r->m,
+                               .disturb = disturb,
+                               .user = r,
+                               .steps = plan->steps,
+                               .step_count = plan->step_count};
+    r->walks = (procs_walks){.m = r->m, .excuse = excuse, .user = r};
     kvt_rng_init(&r->enemy.rng, plan->seed + 1);
-    keys = keys < KEYS_MIN ? KEYS_MIN : keys > C7_KEYS_MAX ? C7_KEYS_MAX : keys;
-    r->h = c7_history_new(plan->nodes, 3, keys, GRACE_MS);
+    keys = keys < KEYS_MIN ? KEYS_MIN : keys > HISTORY_KEYS_MAX ? HISTORY_KEYS_MAX : keys;
+    r->h = history_new(plan->nodes, 3, keys, GRACE_MS);
     for (unsigned i = 0; i < keys; i++)
-        r->h->classes[i] = plan->last_write_wins ? C7_LAST : (enum c7_class)(i % C7_LAST);
+        r->h->classes[i] =
+            plan->last_write_wins ? HISTORY_LAST : (enum history_class)(i % HISTORY_LAST);
     for (unsigned i = 0; i < CLIENTS; i++)
         r->clients[i].run = r;
     for (unsigned i = 0; i < plan->nodes; i++) {
-        metal_setup *s = &r->m->nodes[i].setup;
+        procs_setup *s = &r->m->nodes[i].setup;
 
         r->m->nodes[i].release = plan->release;
         s->mode = i == 1 ? KV_STEPPED : KV_THREADED;
@@ -377,54 +380,54 @@ static void run_init(run *r, const c7_plan *plan)
             s->mode = KV_THREADED;
     }
     if (has_strong(plan))
-        c7_strong_init(&r->strong, &r->enemy, plan->seed);
+        strong_clients_init(&r->strong, &r->enemy, plan->seed);
 }
 
 /** Returns whether all planned faults are done and enough requests succeeded. */
 static bool is_over(const run *r, uint64_t begin_ms)
 {
-    uint64_t spent_ms = metal_now_ms() - begin_ms;
+    uint64_t spent_ms = procs_now_ms() - begin_ms;
 
     if (r->plan->steps) {
-        cr_assert(spent_ms < (r->enemy.stepped + 2) * METAL_PATIENCE_MS,
+        cr_assert(spent_ms < (r->enemy.stepped + 2) * PROCS_PATIENCE_MS,
                   "waited %llu ms for step %u of the upgrade", (unsigned long long)spent_ms,
                   r->enemy.stepped);
-        return c7_enemy_stepped(&r->enemy);
+        return nemesis_stepped(&r->enemy);
     }
     return spent_ms >= 1000u * r->plan->seconds &&
-           (is_enough(r) || spent_ms >= 1000u * r->plan->seconds + METAL_PATIENCE_MS);
+           (is_enough(r) || spent_ms >= 1000u * r->plan->seconds + PROCS_PATIENCE_MS);
 }
 
-void c7_run(const c7_plan *plan)
+void procs_run_faults(const procs_plan *plan)
 {
     static run r;
     uint64_t begin_ms;
 
     run_init(&r, plan);
-    metal_open_all(r.m);
-    metal_meet(r.m, plan->nodes);
+    procs_open_all(r.m);
+    procs_meet(r.m, plan->nodes);
     if (plan->steps)
-        c7_walks_begin(&r.walks);
-    begin_ms = metal_now_ms();
+        procs_walks_begin(&r.walks);
+    begin_ms = procs_now_ms();
     while (!is_over(&r, begin_ms)) {
-        r.enemy.steps_wait = plan->strong && !c7_strong_all_write(&r.strong);
-        c7_enemy_turn(&r.enemy);
+        r.enemy.steps_wait = plan->strong && !strong_clients_all_write(&r.strong);
+        nemesis_turn(&r.enemy);
         clients_turn(&r);
-        c7_enemy_check_opens(&r.enemy);
-        metal_turn(r.m, 5);
+        nemesis_check_opens(&r.enemy);
+        procs_turn(r.m, 5);
     }
     heal(&r);
     if (has_strong(plan))
-        c7_strong_end(&r.strong);
+        strong_clients_end(&r.strong);
     converge(&r);
     report(&r);
-    if (c7_judge(r.h) > 0)
-        c7_tell(r.h, r.h->why_key);
+    if (history_judge(r.h) > 0)
+        history_tell(r.h, r.h->why_key);
     cr_assert(r.h->violations == 0, "seed %llu: %u violations; the first: %s",
               (unsigned long long)plan->seed, r.h->violations, r.h->why);
     cr_assert(is_enough(&r), "too little went well: of %u requests, %u walks", r.h->count,
               r.walks.good + r.walks.failed);
-    metal_free(r.m);
-    c7_strong_deinit(&r.strong);
-    c7_history_free(r.h);
+    procs_free(r.m);
+    strong_clients_deinit(&r.strong);
+    history_free(r.h);
 }

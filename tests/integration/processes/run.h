@@ -1,17 +1,17 @@
 /*
- * C7: random clients use a cluster of real processes while faults kill, stop, close and disconnect
+ * Random clients use a cluster of real processes while faults kill, stop, close and disconnect
  * nodes. Afterwards the histories of all requests are checked: that of the default keyspace, which
  * is available during network partitions (history.h), and that of a strong one (strong_clients.h).
  *
  * The seed decides the planned requests and faults. Their timing and results depend on the machine.
  */
-#ifndef KVT_INTEGRATION_C7_RUN_H
-#define KVT_INTEGRATION_C7_RUN_H
+#ifndef KVT_INTEGRATION_PROCESSES_RUN_H
+#define KVT_INTEGRATION_PROCESSES_RUN_H
 
 #include <stdint.h>
 
 /** The settings of one run. */
-typedef struct c7_plan {
+typedef struct procs_plan {
     uint64_t seed;
     unsigned seconds; /* duration of the faults, without recovery and checks */
     unsigned nodes;
@@ -19,12 +19,12 @@ typedef struct c7_plan {
     bool links; /* faults of links as well */
     /* Upgrades (faults.h) instead of other faults. `seconds` is ignored then. */
     const char *release; /* first version of the nodes; NULL: today's */
-    const struct c7_step *steps;
+    const struct nemesis_step *steps;
     unsigned step_count;
     bool strong; /* all of these versions have strong keyspaces, so clients use one */
-} c7_plan;
+} procs_plan;
 
 /** Runs it. Fails the test if a guarantee is violated. */
-void c7_run(const c7_plan *plan);
+void procs_run_faults(const procs_plan *plan);
 
 #endif

@@ -13,13 +13,13 @@
 #define UNPROVEN_MAX 3u
 #define PAUSE_MAX_MS 8u
 
-static_assert((uint64_t)SERIAL_IDS << ID_SHIFT <= UINT64_C(1) << C12_EXPIRY_SHIFT,
+static_assert((uint64_t)SERIAL_IDS << ID_SHIFT <= UINT64_C(1) << SERIAL_EXPIRY_SHIFT,
               "the history takes the upper bits of a value for its expiry");
 
 static const char *const CALLS[] = {"get", "scan", "put", "add", "commit", "audit"};
 static const char *const VIEWS[] = {"batch", "transaction", "snapshot"};
 
-static uint32_t draw(serial_client *c, uint32_t below)
+static uint32_t draw(procs_client *c, uint32_t below)
 {
     return (uint32_t)kvt_rng_below(&c->all->rng, below);
 }
@@ -32,30 +32,30 @@ static bool is_read(const serial_step *s)
 /* --- the history ------------------------------------------------------------------------------ */
 
 /* The check needs distinct times. Calls that meet in one nanosecond count as concurrent. */
-static c12_event event_of(const serial_client *c, uint64_t begin_ns, uint64_t end_ns)
+static serial_event event_of(const procs_client *c, uint64_t begin_ns, uint64_t end_ns)
 {
     const serial_step *s = &c->step;
 
-    return (c12_event){.call =
-                           s->view || s->call == SERIAL_COMMIT ? VIEWS[s->view] : CALLS[s->call],
-                       .id = s->id,
-                       .machine = c->node,
-                       .node = c->node + 1,
-                       .begin = 2 * begin_ns,
-                       .end = 2 * end_ns + 1};
+    return (serial_event){.call =
+                              s->view || s->call == SERIAL_COMMIT ? VIEWS[s->view] : CALLS[s->call],
+                          .id = s->id,
+                          .machine = c->node,
+                          .node = c->node + 1,
+                          .begin = 2 * begin_ns,
+                          .end = 2 * end_ns + 1};
 }
 
-static void end_reads(serial_client *c)
+static void end_reads(procs_client *c)
 {
     if (c->reads.equal)
-        (void)c12_history_add(&c->all->history, &c->reads);
-    c->reads = (c12_event){};
+        (void)serial_history_add(&c->all->history, &c->reads);
+    c->reads = (serial_event){};
     c->steps_left = 0;
 }
 
-static void note_read(serial_client *c, const serial_outcome *o)
+static void note_read(procs_client *c, const serial_outcome *o)
 {
-    c12_event *e = &c->reads;
+    serial_event *e = &c->reads;
 
     if (!c->step.continues)
         *e = event_of(c, o->begin_ns, o->end_ns);
@@ -63,41 +63,43 @@ static void note_read(serial_client *c, const serial_outcome *o)
         if (e->equal >> slot & 1 && e->seen[slot] != o->seen[slot])
             cr_assert_fail("%s %x at node %u has read %llx, and then %llx", e->call, e->id, c->node,
                            (long long)e->seen[slot], (long long)o->seen[slot]);
-        c12_event_see(e, slot, o->seen[slot]);
+        serial_event_see(e, slot, o->seen[slot]);
     }
 }
 
-static void note_write(serial_client *c, int err, const serial_outcome *o)
+static void note_write(procs_client *c, int err, const serial_outcome *o)
 {
     const serial_step *s = &c->step;
-    serial_clients *all = c->all;
-    c12_event e = err == METAL_DIED ? event_of(c, c->asked_ns, serial_now_ns())
-                                    : event_of(c, o->begin_ns, o->end_ns);
+    procs_clients *all = c->all;
+    serial_event e = err == PROCS_DIED ? event_of(c, c->asked_ns, serial_now_ns())
+                                       : event_of(c, o->begin_ns, o->end_ns);
     size_t index;
 
-    e.fate = !err ? C12_DONE : err == METAL_DIED || err == KV_EUNCERTAIN ? C12_MAYBE : C12_NOTHING;
+    e.fate = !err                                        ? SERIAL_DONE
+             : err == PROCS_DIED || err == KV_EUNCERTAIN ? SERIAL_MAYBE
+                                                         : SERIAL_NOTHING;
     e.equal = c->reads.equal;
     memcpy(e.seen, c->reads.seen, sizeof e.seen);
     memcpy(e.written, s->written, sizeof e.written);
     *(s->call == SERIAL_ADD ? &e.adds : &e.sets) = s->sets;
     if (!err && e.adds)
-        c12_event_see(&e, s->low, o->seen[s->low] - s->written[s->low]);
-    index = c12_history_add(&all->history, &e);
+        serial_event_see(&e, s->low, o->seen[s->low] - s->written[s->low]);
+    index = serial_history_add(&all->history, &e);
     if (s->call == SERIAL_COMMIT)
         all->receipts[s->id] = index + 1;
     else
-        all->unproven[c->node] += e.fate == C12_MAYBE;
+        all->unproven[c->node] += e.fate == SERIAL_MAYBE;
     if (!err)
         all->unproven[c->node] = 0;
     all->transactions += !err && s->view == SERIAL_TXN;
-    all->uncertain += e.fate == C12_MAYBE;
+    all->uncertain += e.fate == SERIAL_MAYBE;
 }
 
 static bool is_allowed(const serial_step *s, int err)
 {
     switch (err) {
     case KV_OK:
-    case METAL_DIED:
+    case PROCS_DIED:
         return true;
     case KV_EUNAVAILABLE:
         return !is_read(s) || !s->continues;
@@ -110,16 +112,16 @@ static bool is_allowed(const serial_step *s, int err)
     }
 }
 
-static void answered(void *user, const metal_answer *a)
+static void answered(void *user, const procs_answer *a)
 {
-    serial_client *c = user;
+    procs_client *c = user;
     const serial_step *s = &c->step;
 
     if (!is_allowed(s, a->err))
         cr_assert_fail("%s %x at node %u, view %d%s: %s: %s", CALLS[s->call], s->id, c->node,
                        s->view, s->continues ? ", continued" : "", kv_strerror(a->err), a->detail);
     c->waiting = false;
-    c->due_ms = metal_now_ms() + draw(c, PAUSE_MAX_MS);
+    c->due_ms = procs_now_ms() + draw(c, PAUSE_MAX_MS);
     c->all->conflicts += a->err == KV_ECONFLICT;
     c->all->unavailable += a->err == KV_EUNAVAILABLE;
     if (!is_read(s))
@@ -132,62 +134,63 @@ static void answered(void *user, const metal_answer *a)
 
 /* --- drawing steps ---------------------------------------------------------------------------- */
 
-static void draw_read(serial_client *c)
+static void draw_read(procs_client *c)
 {
     serial_step *s = &c->step;
 
     s->call = draw(c, 2) ? SERIAL_GET : SERIAL_SCAN;
-    s->low = draw(c, SERIAL_SLOTS);
-    s->high = s->low + 1 + (s->call == SERIAL_SCAN ? draw(c, C12_KEYS - s->low % C12_KEYS) : 0);
+    s->low = draw(c, PROCS_SERIAL_SLOTS);
+    s->high =
+        s->low + 1 + (s->call == SERIAL_SCAN ? draw(c, SERIAL_KEYS - s->low % SERIAL_KEYS) : 0);
     s->reverse = draw(c, 2);
 }
 
 /* Deletes are frequent, so that scans have gaps into which other transactions insert. */
-static void draw_value(serial_client *c, unsigned slot)
+static void draw_value(procs_client *c, unsigned slot)
 {
     c->step.sets |= 1u << slot;
     c->step.written[slot] = draw(c, 4) == 0 ? 0 : (int64_t)c->step.id << ID_SHIFT;
 }
 
-static void draw_write(serial_client *c, enum serial_call call)
+static void draw_write(procs_client *c, enum serial_call call)
 {
     serial_step *s = &c->step;
 
     s->call = call;
-    s->low = draw(c, SERIAL_SLOTS);
+    s->low = draw(c, PROCS_SERIAL_SLOTS);
     draw_value(c, s->low);
     if (call == SERIAL_ADD)
         s->written[s->low] = 1 + (int64_t)kvt_rng_below(&c->all->rng, UINT64_C(1) << DELTA_BITS);
 }
 
-static bool is_one_away(const metal *m)
+static bool is_one_away(const procs *m)
 {
-    for (const metal_node *n = m->nodes; n < m->nodes + m->count; n++)
+    for (const procs_node *n = m->nodes; n < m->nodes + m->count; n++)
         if (!n->pid || n->stopped)
             return true;
     return false;
 }
 
 /* Receipts are large while a member is away, so that it sometimes needs a transfer. */
-static void draw_commit(serial_client *c)
+static void draw_commit(procs_client *c)
 {
     serial_step *s = &c->step;
 
     s->call = SERIAL_COMMIT;
     s->reverse = false;
-    s->padding = 1 + draw(c, is_one_away(c->all->m) ? SERIAL_PADDING_MAX : 100);
+    s->padding = 1 + draw(c, is_one_away(c->all->m) ? PROCS_SERIAL_PADDING_MAX : 100);
     for (unsigned left = 1 + draw(c, WRITES_MAX); left > 0; left--)
-        draw_value(c, draw(c, SERIAL_SLOTS));
+        draw_value(c, draw(c, PROCS_SERIAL_SLOTS));
 }
 
-static void new_step(serial_client *c)
+static void new_step(procs_client *c)
 {
     cr_assert(c->all->ids + 1 < SERIAL_IDS);
     c->step = (serial_step){.client = c->step.client, .id = ++c->all->ids};
     c->pid = c->all->m->nodes[c->node].pid;
 }
 
-static void begin_operation(serial_client *c)
+static void begin_operation(procs_client *c)
 {
     unsigned what = draw(c, 100);
 
@@ -207,7 +210,7 @@ static void begin_operation(serial_client *c)
     }
 }
 
-static void continue_operation(serial_client *c)
+static void continue_operation(procs_client *c)
 {
     c->step.continues = true;
     if (--c->steps_left == 0 && c->step.view == SERIAL_TXN)
@@ -216,7 +219,7 @@ static void continue_operation(serial_client *c)
         draw_read(c);
 }
 
-static serial_step apply_flaw(serial_client *c)
+static serial_step apply_flaw(procs_client *c)
 {
     const enum serial_flaw flaw = c->all->flaw;
     serial_step s = c->step;
@@ -233,7 +236,7 @@ static serial_step apply_flaw(serial_client *c)
 }
 
 /* Most faults are shorter than the default timeout, so only short ones give uncertain writes. */
-static void ask(serial_client *c)
+static void ask(procs_client *c)
 {
     serial_step sent;
 
@@ -244,10 +247,10 @@ static void ask(serial_client *c)
     serial_ask(c->all->m, c->node, &sent, answered, c);
 }
 
-void serial_clients_turn(serial_clients *all, unsigned node)
+void procs_clients_turn(procs_clients *all, unsigned node)
 {
-    for (serial_client *c = all->clients[node]; c < all->clients[node] + SERIAL_CLIENTS; c++) {
-        if (c->waiting || metal_now_ms() < c->due_ms)
+    for (procs_client *c = all->clients[node]; c < all->clients[node] + SERIAL_CLIENTS; c++) {
+        if (c->waiting || procs_now_ms() < c->due_ms)
             continue;
         if (c->pid != all->m->nodes[node].pid)
             end_reads(c);
@@ -261,16 +264,16 @@ void serial_clients_turn(serial_clients *all, unsigned node)
 
 /* --- the final state -------------------------------------------------------------------------- */
 
-static void settle_receipts(serial_clients *all, const uint8_t *receipts)
+static void settle_receipts(procs_clients *all, const uint8_t *receipts)
 {
     for (unsigned id = 1; id < SERIAL_IDS; id++) {
-        c12_event *e = all->receipts[id] ? &all->history.events[all->receipts[id] - 1] : NULL;
+        serial_event *e = all->receipts[id] ? &all->history.events[all->receipts[id] - 1] : NULL;
         bool found = receipts[id / 8] >> id % 8 & 1;
 
-        if (e && e->fate == C12_MAYBE) {
-            e->fate = found ? C12_LATE : C12_NOTHING;
+        if (e && e->fate == SERIAL_MAYBE) {
+            e->fate = found ? SERIAL_LATE : SERIAL_NOTHING;
             all->late += found;
-        } else if (found != (e && e->fate != C12_NOTHING)) {
+        } else if (found != (e && e->fate != SERIAL_NOTHING)) {
             cr_assert_fail("operation %x %s", id,
                            found ? "has failed, but has taken effect" : "is lost");
         }
@@ -279,36 +282,36 @@ static void settle_receipts(serial_clients *all, const uint8_t *receipts)
 
 /* After a member's write, none of its uncertain ones can still take effect. A read first waits for
  * its copy, because a write that a transfer overtakes would be uncertain itself. */
-static void write_last(serial_client *c)
+static void write_last(procs_client *c)
 {
     new_step(c);
     c->step.call = SERIAL_GET;
     c->step.high = 1;
-    c->step.timeout_ms = METAL_PATIENCE_MS / 2;
+    c->step.timeout_ms = PROCS_PATIENCE_MS / 2;
     note_read(c, serial_call(c->all->m, c->node, &c->step));
     end_reads(c);
     new_step(c);
     draw_write(c, SERIAL_ADD);
-    c->step.timeout_ms = METAL_PATIENCE_MS / 2;
+    c->step.timeout_ms = PROCS_PATIENCE_MS / 2;
     note_write(c, KV_OK, serial_call(c->all->m, c->node, &c->step));
 }
 
 /* The first member decides the uncertain writes, and the others must then agree. */
-static void read_last(serial_client *c)
+static void read_last(procs_client *c)
 {
     const serial_outcome *o;
 
     new_step(c);
     c->step.call = SERIAL_AUDIT;
     c->step.view = SERIAL_SNAPSHOT;
-    c->step.high = SERIAL_SLOTS;
+    c->step.high = PROCS_SERIAL_SLOTS;
     o = serial_call(c->all->m, c->node, &c->step);
     settle_receipts(c->all, o->receipts);
     note_read(c, o);
     end_reads(c);
 }
 
-void serial_clients_end(serial_clients *all)
+void procs_clients_end(procs_clients *all)
 {
     for (unsigned node = 0; node < all->m->count; node++) {
         for (unsigned i = 0; i < SERIAL_CLIENTS; i++)
@@ -319,17 +322,17 @@ void serial_clients_end(serial_clients *all)
         read_last(all->clients[node]);
 }
 
-void serial_clients_init(serial_clients *all, metal *m, uint64_t seed)
+void procs_clients_init(procs_clients *all, procs *m, uint64_t seed)
 {
     memset(all, 0, sizeof *all);
     all->m = m;
     kvt_rng_init(&all->rng, seed);
     for (unsigned node = 0; node < m->count; node++)
         for (unsigned i = 0; i < SERIAL_CLIENTS; i++)
-            all->clients[node][i] = (serial_client){.all = all, .node = node, .step.client = i};
+            all->clients[node][i] = (procs_client){.all = all, .node = node, .step.client = i};
 }
 
-void serial_clients_deinit(serial_clients *all)
+void procs_clients_deinit(procs_clients *all)
 {
-    c12_history_deinit(&all->history);
+    serial_history_deinit(&all->history);
 }

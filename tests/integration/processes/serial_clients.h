@@ -26,38 +26,38 @@ enum serial_flaw {
     SERIAL_STALE_SNAPSHOTS,   /* a snapshot that follows another one is that one */
 };
 
-typedef struct serial_client {
-    struct serial_clients *all;
+typedef struct procs_client {
+    struct procs_clients *all;
     unsigned node;
     pid_t pid; /* of the process that has its view */
     bool waiting, has_snapshot;
     unsigned steps_left; /* of its operation, after the present one */
     uint64_t due_ms, asked_ns;
     serial_step step;
-    c12_event reads; /* of its operation so far */
-} serial_client;
+    serial_event reads; /* of its operation so far */
+} procs_client;
 
-typedef struct serial_clients {
-    metal *m; /* borrowed */
+typedef struct procs_clients {
+    procs *m; /* borrowed */
     kvt_rng rng;
-    c12_history history;
+    serial_history history;
     enum serial_flaw flaw;
     unsigned flawed; /* the steps that it has changed */
     uint32_t ids;
     size_t receipts[SERIAL_IDS]; /* by id: 1 + the index of an event with a receipt; otherwise 0 */
-    unsigned unproven[METAL_NODES_MAX];
-    serial_client clients[METAL_NODES_MAX][SERIAL_CLIENTS];
+    unsigned unproven[PROCS_NODES_MAX];
+    procs_client clients[PROCS_NODES_MAX][SERIAL_CLIENTS];
     unsigned transactions, conflicts, uncertain, late, unavailable; /* for reports */
-} serial_clients;
+} procs_clients;
 
-void serial_clients_init(serial_clients *all, metal *m, uint64_t seed);
-void serial_clients_deinit(serial_clients *all);
+void procs_clients_init(procs_clients *all, procs *m, uint64_t seed);
+void procs_clients_deinit(procs_clients *all);
 
 /** Makes the steps that are due at a member, which must be open. */
-void serial_clients_turn(serial_clients *all, unsigned node);
+void procs_clients_turn(procs_clients *all, unsigned node);
 
 /** Adds a last write and a read of all data at each member to the history, and decides the
  *  uncertain writes by their receipts. All members must serve, and no step may be in progress. */
-void serial_clients_end(serial_clients *all);
+void procs_clients_end(procs_clients *all);
 
 #endif

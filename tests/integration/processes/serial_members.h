@@ -8,20 +8,20 @@
 #include "integration/processes/nodes.h"
 #include "integration/processes/serial_protocol.h"
 
-/** Like metal_new(), for a KV_SERIALIZABLE cluster with the default budget, durability, threads and
+/** Like procs_new(), for a KV_SERIALIZABLE cluster with the default budget, durability, threads and
  *  transport. */
-metal *serial_new(unsigned count);
+procs *serial_new(unsigned count);
 
 /** Waits until the running members, which are so many, are all in the ring and have their share. */
-void serial_await_ring(metal *m, unsigned count);
+void serial_await_ring(procs *m, unsigned count);
 
-/** Like metal_ask(). */
-void serial_ask(metal *m, unsigned node, const serial_step *step, metal_done *done, void *user);
+/** Like procs_ask(). */
+void serial_ask(procs *m, unsigned node, const serial_step *step, procs_done *done, void *user);
 
 /** Returns the outcome in an answer. It is valid until the next call. */
-const serial_outcome *serial_outcome_of(const metal_answer *a);
+const serial_outcome *serial_outcome_of(const procs_answer *a);
 
 /** Makes a step that must succeed, and returns like serial_outcome_of(). */
-const serial_outcome *serial_call(metal *m, unsigned node, const serial_step *step);
+const serial_outcome *serial_call(procs *m, unsigned node, const serial_step *step);
 
 #endif

@@ -1,7 +1,7 @@
 /*
  * The calls on data that a test has made by a member of a KV_SERIALIZABLE cluster
  * (serial_worker.c). A *step* is one blocking call of one client, on a thread of that member. It
- * travels in a METAL_STEP request, and its outcome in the answer.
+ * travels in a PROCS_STEP request, and its outcome in the answer.
  *
  * 1. A client has one step at a time. Its *view*, a transaction or a snapshot, stays open between
  *    its steps, so that faults also strike in the middle of one.
@@ -21,12 +21,12 @@
 #include "system/base/hash.h"
 
 /* These clients drop no keyspace, so they use all slots except the last. */
-#define SERIAL_SLOTS C12_SCRATCH
+#define PROCS_SERIAL_SLOTS SERIAL_SCRATCH
 
-#define SERIAL_CLIENTS     4u /* of each member */
-#define SERIAL_IDS         (1u << 16)
-#define SERIAL_PADDING_MAX (512u << 10)
-#define SERIAL_ROW_BYTES   1000u
+#define SERIAL_CLIENTS           4u /* of each member */
+#define SERIAL_IDS               (1u << 16)
+#define PROCS_SERIAL_PADDING_MAX (512u << 10)
+#define SERIAL_ROW_BYTES         1000u
 
 enum serial_call {
     SERIAL_GET,        /* the first slot of the span */
@@ -50,22 +50,22 @@ typedef struct serial_step {
     uint32_t low, high; /* the span, without `high`: slots of one keyspace, or indexes of rows */
     uint32_t timeout_ms;
     uint32_t sets;
-    int64_t written[C12_SLOTS];
+    int64_t written[SERIAL_SLOTS];
     uint32_t id;      /* of the receipt, or the version of the rows */
     uint32_t padding; /* the length of the receipt's value */
 } serial_step;
 
 typedef struct serial_outcome {
-    uint64_t begin_ns, end_ns; /* of serial_now_ns(), around the call */
-    int64_t seen[C12_SLOTS];   /* the slots that it has read; after an addition, the sum */
-    uint64_t digest;           /* the sum of serial_row_digest() for the rows that it has read */
+    uint64_t begin_ns, end_ns;  /* of serial_now_ns(), around the call */
+    int64_t seen[SERIAL_SLOTS]; /* the slots that it has read; after an addition, the sum */
+    uint64_t digest;            /* the sum of serial_row_digest() for the rows that it has read */
     uint8_t receipts[SERIAL_IDS / 8];
 } serial_outcome;
 
-static_assert(sizeof(serial_step) <= METAL_CONTEXT_MAX &&
-              sizeof(serial_outcome) <= METAL_ANSWER_MAX);
+static_assert(sizeof(serial_step) <= PROCS_CONTEXT_MAX &&
+              sizeof(serial_outcome) <= PROCS_ANSWER_MAX);
 
-/** A value of metal_answer.err besides those of libkv: a read has returned what nobody wrote. */
+/** A value of procs_answer.err besides those of libkv: a read has returned what nobody wrote. */
 #define SERIAL_GARBAGE 2
 
 /** All processes of a machine share this clock, so their times can be compared. */

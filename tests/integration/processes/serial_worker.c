@@ -19,12 +19,12 @@
 typedef struct client {
     pthread_t thread;
     bool has_thread;
-    kv *spaces[C12_SPACES];
+    kv *spaces[SERIAL_SPACES];
     kv_txn *txn;
     kv_snap *snapshot;
     serial_step step;
     serial_outcome outcome;
-    metal_answer answer;
+    procs_answer answer;
 } client;
 
 typedef int entry_fn(client *c, unsigned space, uint32_t index, const kv_value *value);
@@ -74,7 +74,7 @@ static int see_slot(client *c, unsigned space, uint32_t key, const kv_value *val
 {
     int64_t number = number_of(value->data, value->len);
 
-    c->outcome.seen[space * C12_KEYS + key] = number;
+    c->outcome.seen[space * SERIAL_KEYS + key] = number;
     return number > 0 ? KV_OK : SERIAL_GARBAGE;
 }
 
@@ -131,13 +131,13 @@ static int scan(client *c, unsigned space, const char *prefix, uint32_t low, uin
 static int get(client *c, unsigned slot)
 {
     char text[TEXT_MAX];
-    const kv_slice key = key_of(text, SLOT, slot % C12_KEYS);
+    const kv_slice key = key_of(text, SLOT, slot % SERIAL_KEYS);
     const kv_op op = op_of(c);
     kv_result r = KV_RESULT_INIT;
-    int err = kv_get(c->spaces[slot / C12_KEYS], key.data, key.len, &op, &r);
+    int err = kv_get(c->spaces[slot / SERIAL_KEYS], key.data, key.len, &op, &r);
 
     if (!err)
-        err = see_slot(c, slot / C12_KEYS, slot % C12_KEYS, r.values);
+        err = see_slot(c, slot / SERIAL_KEYS, slot % SERIAL_KEYS, r.values);
     kv_result_free(&r);
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
@@ -146,8 +146,8 @@ static int audit(client *c)
 {
     int err = scan(c, 0, RECEIPT, 0, SERIAL_IDS, see_receipt);
 
-    for (unsigned space = 0; !err && space < C12_SPACES; space++)
-        err = scan(c, space, SLOT, 0, C12_KEYS, see_slot);
+    for (unsigned space = 0; !err && space < SERIAL_SPACES; space++)
+        err = scan(c, space, SLOT, 0, SERIAL_KEYS, see_slot);
     return err;
 }
 
@@ -175,17 +175,18 @@ static int write_slot(client *c, kv_batch *batch, unsigned slot)
     long long value = c->step.written[slot];
     size_t len = value ? (size_t)snprintf(text, sizeof text, "%lld", value) : 0;
 
-    return write_key(c, batch, c->spaces[slot / C12_KEYS], key_of(key, SLOT, slot % C12_KEYS),
+    return write_key(c, batch, c->spaces[slot / SERIAL_KEYS], key_of(key, SLOT, slot % SERIAL_KEYS),
                      (kv_slice){text, len});
 }
 
 static int add(client *c, unsigned slot)
 {
     char text[TEXT_MAX];
-    const kv_slice key = key_of(text, SLOT, slot % C12_KEYS);
+    const kv_slice key = key_of(text, SLOT, slot % SERIAL_KEYS);
     const kv_op op = op_of(c);
     kv_result r = KV_RESULT_INIT;
-    int err = kv_add(c->spaces[slot / C12_KEYS], key.data, key.len, c->step.written[slot], &op, &r);
+    int err =
+        kv_add(c->spaces[slot / SERIAL_KEYS], key.data, key.len, c->step.written[slot], &op, &r);
 
     c->outcome.seen[slot] = r.sum;
     kv_result_free(&r);
@@ -194,7 +195,7 @@ static int add(client *c, unsigned slot)
 
 static int commit(client *c)
 {
-    static const char padding[SERIAL_PADDING_MAX];
+    static const char padding[PROCS_SERIAL_PADDING_MAX];
     const kv_op op = {.size = sizeof op, .timeout_ms = c->step.timeout_ms};
     char key[TEXT_MAX];
     kv_batch *batch = NULL;
@@ -203,7 +204,7 @@ static int commit(client *c)
     if (!err)
         err = write_key(c, batch, c->spaces[0], key_of(key, RECEIPT, c->step.id),
                         (kv_slice){padding, c->step.padding});
-    for (unsigned slot = 0; !err && slot < SERIAL_SLOTS; slot++)
+    for (unsigned slot = 0; !err && slot < PROCS_SERIAL_SLOTS; slot++)
         if (c->step.sets >> slot & 1)
             err = write_slot(c, batch, slot);
     if (!err)
@@ -250,7 +251,8 @@ static int open_space(client *c)
     bool on_rows = s->call == SERIAL_WRITE_ROWS || s->call == SERIAL_READ_ROWS;
     int err;
 
-    if (c->spaces[1] || on_rows || (!s->view && s->low < C12_KEYS && s->sets >> C12_KEYS == 0))
+    if (c->spaces[1] || on_rows ||
+        (!s->view && s->low < SERIAL_KEYS && s->sets >> SERIAL_KEYS == 0))
         return KV_OK;
     err = kv_space(c->spaces[0], "second", NULL, &c->spaces[1]);
     return err == KV_EUNCERTAIN ? KV_EUNAVAILABLE : err; /* the step itself has not begun */
@@ -266,13 +268,13 @@ static int open_view(client *c)
 static int call(client *c)
 {
     const serial_step *s = &c->step;
-    const uint32_t key = s->low % C12_KEYS;
+    const uint32_t key = s->low % SERIAL_KEYS;
 
     switch (s->call) {
     case SERIAL_GET:
         return get(c, s->low);
     case SERIAL_SCAN:
-        return scan(c, s->low / C12_KEYS, SLOT, key, key + s->high - s->low, see_slot);
+        return scan(c, s->low / SERIAL_KEYS, SLOT, key, key + s->high - s->low, see_slot);
     case SERIAL_PUT:
         return write_slot(c, NULL, s->low);
     case SERIAL_ADD:
@@ -309,7 +311,7 @@ static void *run_step(void *user)
                    : err                 ? kv_error_detail()
                                          : "");
     memcpy(c->answer.u.storage, &c->outcome, sizeof c->outcome);
-    metal_node_say(&c->answer);
+    procs_node_say(&c->answer);
     return NULL;
 }
 
@@ -320,7 +322,7 @@ static void join(client *c)
     c->has_thread = false;
 }
 
-static void begin(kv *db, const metal_request *q)
+static void begin(kv *db, const procs_request *q)
 {
     serial_step step;
     client *c;
@@ -348,7 +350,7 @@ static void end_all(void)
     }
 }
 
-static int open_store(const metal_setup *, const char *path, kv_options *o, kv **out)
+static int open_store(const procs_setup *, const char *path, kv_options *o, kv **out)
 {
     static const kv_policy policy = {.size = sizeof policy, .mode = KV_SERIALIZABLE};
 
@@ -358,9 +360,9 @@ static int open_store(const metal_setup *, const char *path, kv_options *o, kv *
 
 int main(void)
 {
-    static const metal_node_kind kind = {open_store, NULL, NULL};
-    static const metal_steps steps = {begin, end_all};
+    static const procs_node_kind kind = {open_store, NULL, NULL};
+    static const procs_steps steps = {begin, end_all};
 
-    metal_node_serve_steps(&steps);
-    return metal_node_main(&kind);
+    procs_node_serve_steps(&steps);
+    return procs_node_main(&kind);
 }

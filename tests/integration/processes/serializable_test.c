@@ -1,5 +1,5 @@
 /*
- * C12 for real processes: a KV_SERIALIZABLE cluster on TCP is strictly serializable while its
+ * With real processes: a KV_SERIALIZABLE cluster on TCP is strictly serializable while its
  * members are killed, stopped, closed and cut off (faults.h). serial_clients.h has the clients.
  *
  * SECONDS= total duration of the faults in all tests (12); SEED= another run. The seed decides the
@@ -19,9 +19,9 @@
 
 typedef struct run {
     uint64_t seed;
-    metal *m;
-    c7_enemy enemy;
-    serial_clients clients;
+    procs *m;
+    procs_nemesis enemy;
+    procs_clients clients;
 } run;
 
 /* No call of these clients has a time limit that a fault would have to excuse. */
@@ -38,38 +38,39 @@ static bool is_enough(const run *r)
 
 static void suffer(run *r, uint64_t seconds)
 {
-    const uint64_t end_ms = metal_now_ms() + 1000 * seconds;
+    const uint64_t end_ms = procs_now_ms() + 1000 * seconds;
 
-    while (metal_now_ms() < end_ms || !is_enough(r)) {
-        if (metal_now_ms() > end_ms + 4 * METAL_PATIENCE_MS)
+    while (procs_now_ms() < end_ms || !is_enough(r)) {
+        if (procs_now_ms() > end_ms + 4 * PROCS_PATIENCE_MS)
             cr_assert_fail("only %u transactions have succeeded", r->clients.transactions);
-        c7_enemy_turn(&r->enemy);
-        c7_enemy_check_opens(&r->enemy);
+        nemesis_turn(&r->enemy);
+        nemesis_check_opens(&r->enemy);
         /* A stopped member gets steps too. It begins them with what it knew before the stop. */
         for (unsigned node = 0; node < r->m->count; node++)
-            if (c7_enemy_is_up(&r->enemy, node) || r->enemy.troubles[node].stopped)
-                serial_clients_turn(&r->clients, node);
-        metal_turn(r->m, 2);
+            if (nemesis_is_up(&r->enemy, node) || r->enemy.troubles[node].stopped)
+                procs_clients_turn(&r->clients, node);
+        procs_turn(r->m, 2);
     }
 }
 
-static bool is_quiet(metal *m, void *user)
+static bool is_quiet(procs *m, void *user)
 {
     run *r = user;
 
-    c7_enemy_check_opens(&r->enemy);
-    return c7_enemy_ends(&r->enemy) && m->pending_count == 0;
+    nemesis_check_opens(&r->enemy);
+    return nemesis_ends(&r->enemy) && m->pending_count == 0;
 }
 
 static void report(const run *r)
 {
-    const serial_clients *c = &r->clients;
+    const procs_clients *c = &r->clients;
     unsigned copied = 0;
 
     for (unsigned node = 0; node < r->m->count; node++)
-        copied += metal_logged(r->m, node, "copy-transferred");
+        copied += procs_logged(r->m, node, "copy-transferred");
     (void)fprintf(stderr,
-                  "[----] c12: seed %llu, %u nodes: %zu events, %u transactions, %u conflicts, %u "
+                  "[----] serializable_processes: seed %llu, %u nodes: %zu events, %u "
+                  "transactions, %u conflicts, %u "
                   "unavailable, %u uncertain, %u late; %u kills, %u stops, %u closes, %u cuts; %u "
                   "nodes had a transfer\n",
                   (unsigned long long)r->seed, r->m->count, c->history.count, c->transactions,
@@ -81,36 +82,36 @@ static void begin_run(run *r, unsigned nodes, uint64_t seed)
 {
     r->seed = seed;
     r->m = serial_new(nodes);
-    r->enemy = (c7_enemy){.m = r->m, .disturb = disturb};
+    r->enemy = (procs_nemesis){.m = r->m, .disturb = disturb};
     kvt_rng_init(&r->enemy.rng, ~seed);
-    serial_clients_init(&r->clients, r->m, seed);
-    metal_use_proxy(r->m);
-    metal_open_all(r->m);
+    procs_clients_init(&r->clients, r->m, seed);
+    procs_use_proxy(r->m);
+    procs_open_all(r->m);
     serial_await_ring(r->m, nodes);
 }
 
 static void end_history(run *r)
 {
-    metal_until(r->m, is_quiet, r, "all to be up again, and steps to end");
-    metal_meet(r->m, r->m->count);
-    serial_clients_end(&r->clients);
+    procs_until(r->m, is_quiet, r, "all to be up again, and steps to end");
+    procs_meet(r->m, r->m->count);
+    procs_clients_end(&r->clients);
 }
 
 static void run_round(unsigned nodes, uint64_t seed, uint64_t seconds)
 {
     static run r;
-    enum c12_verdict verdict;
+    enum serial_verdict verdict;
 
     begin_run(&r, nodes, seed);
     suffer(&r, seconds);
     end_history(&r);
     report(&r);
-    verdict = c12_history_check(&r.clients.history, stderr);
-    cr_assert(verdict == C12_SERIALIZABLE, "seed %llu: %s", (unsigned long long)seed,
-              verdict == C12_VIOLATED ? "the history is not strictly serializable"
-                                      : "the search has given up");
-    metal_free(r.m);
-    serial_clients_deinit(&r.clients);
+    verdict = serial_history_check(&r.clients.history, stderr);
+    cr_assert(verdict == SERIAL_SERIALIZABLE, "seed %llu: %s", (unsigned long long)seed,
+              verdict == SERIAL_VIOLATED ? "the history is not strictly serializable"
+                                         : "the search has given up");
+    procs_free(r.m);
+    procs_clients_deinit(&r.clients);
 }
 
 /** Runs rounds with `least` to `most` members in turn. */
@@ -127,13 +128,14 @@ static void run_rounds(unsigned least, unsigned most)
     }
 }
 
-Test(c12, three_processes, TAGS(clock), .fini = metal_fini, .timeout = 3600)
+Test(serializable_processes, three_processes, TAGS(clock), .fini = procs_fini, .timeout = 3600)
 {
     run_rounds(3, 3);
 }
 
 /* With the default policy, the further members have copies and take calls, but do not vote. */
-Test(c12, four_or_five_processes, TAGS(clock), .fini = metal_fini, .timeout = 3600)
+Test(serializable_processes, four_or_five_processes, TAGS(clock), .fini = procs_fini,
+     .timeout = 3600)
 {
     run_rounds(4, 5);
 }
@@ -146,21 +148,23 @@ static void expect_violation(enum serial_flaw flaw)
     r.clients.flaw = flaw;
     while (r.clients.flawed < FLAWED_MIN) {
         for (unsigned node = 0; node < r.m->count; node++)
-            serial_clients_turn(&r.clients, node);
-        metal_turn(r.m, 2);
+            procs_clients_turn(&r.clients, node);
+        procs_turn(r.m, 2);
     }
     end_history(&r);
-    cr_assert(c12_history_check(&r.clients.history, NULL) == C12_VIOLATED);
-    metal_free(r.m);
-    serial_clients_deinit(&r.clients);
+    cr_assert(serial_history_check(&r.clients.history, NULL) == SERIAL_VIOLATED);
+    procs_free(r.m);
+    procs_clients_deinit(&r.clients);
 }
 
-Test(c12, the_check_finds_unchecked_commits, TAGS(clock), .fini = metal_fini, .timeout = 600)
+Test(serializable_processes, the_check_finds_unchecked_commits, TAGS(clock), .fini = procs_fini,
+     .timeout = 600)
 {
     expect_violation(SERIAL_UNCHECKED_COMMITS);
 }
 
-Test(c12, the_check_finds_stale_snapshots, TAGS(clock), .fini = metal_fini, .timeout = 600)
+Test(serializable_processes, the_check_finds_stale_snapshots, TAGS(clock), .fini = procs_fini,
+     .timeout = 600)
 {
     expect_violation(SERIAL_STALE_SNAPSHOTS);
 }

@@ -10,11 +10,11 @@
 #define WRITES      3u   /* successful ones of each node between two steps of an upgrade */
 #define CHECK_FIRST 100u /* requests before the first check */
 
-void c7_strong_init(c7_strong *s, const c7_enemy *enemy, uint64_t seed)
+void strong_clients_init(strong_clients *s, const procs_nemesis *enemy, uint64_t seed)
 {
-    metal *m = enemy->m;
+    procs *m = enemy->m;
 
-    *s = (c7_strong){.enemy = enemy, .check_at = CHECK_FIRST};
+    *s = (strong_clients){.enemy = enemy, .check_at = CHECK_FIRST};
     kvt_register_clients_init(&s->registers, seed, m->count);
     for (unsigned i = 0; i < KVT_REGISTER_CLIENTS; i++)
         s->clients[i].all = s;
@@ -22,20 +22,20 @@ void c7_strong_init(c7_strong *s, const c7_enemy *enemy, uint64_t seed)
         m->nodes[i].setup.strong = true;
 }
 
-void c7_strong_deinit(c7_strong *s)
+void strong_clients_deinit(strong_clients *s)
 {
     kvt_register_clients_deinit(&s->registers);
 }
 
-static void ended(void *user, const metal_answer *a)
+static void ended(void *user, const procs_answer *a)
 {
-    c7_strong_client *c = user;
-    c7_strong *s = c->all;
-    const metal_value *v = &a->u.op.values[0];
+    strong_client *c = user;
+    strong_clients *s = c->all;
+    const procs_value *v = &a->u.op.values[0];
     kv_value value = {.data = v->text, .len = strlen(v->text)};
     kv_result result = KV_RESULT_INIT;
-    uint64_t now = metal_now_ms();
-    int err = a->err == METAL_DIED ? KV_EUNCERTAIN : a->err;
+    uint64_t now = procs_now_ms();
+    int err = a->err == PROCS_DIED ? KV_EUNCERTAIN : a->err;
 
     cr_assert(c->disturbed || now <= c->late_ms, "a request at node %u ended %llu ms too late: %s",
               c->node, (unsigned long long)(now - c->late_ms), kv_strerror(err));
@@ -48,11 +48,11 @@ static void ended(void *user, const metal_answer *a)
         kvt_register_client_end(&s->registers.clients[c - s->clients], err, &result);
 }
 
-static void ask(c7_strong_client *c, unsigned node)
+static void ask(strong_client *c, unsigned node)
 {
-    c7_strong *s = c->all;
+    strong_clients *s = c->all;
     kvt_register_request own;
-    metal_request q = {.strong = true};
+    procs_request q = {.strong = true};
 
     kvt_register_client_begin(&s->registers.clients[c - s->clients], &own);
     q.call = (uint8_t)own.request.call;
@@ -67,18 +67,18 @@ static void ask(c7_strong_client *c, unsigned node)
     c->node = node;
     c->writes = own.request.call != KV_REQUEST_GET;
     c->disturbed = false;
-    c->late_ms = metal_now_ms() + 2 * q.timeout_ms + GRACE_MS;
-    metal_ask(s->enemy->m, node, &q, ended, c);
+    c->late_ms = procs_now_ms() + 2 * q.timeout_ms + GRACE_MS;
+    procs_ask(s->enemy->m, node, &q, ended, c);
 }
 
-static void check(c7_strong *s)
+static void check(strong_clients *s)
 {
     const char *wrong = kvt_register_clients_check(&s->registers);
 
     cr_assert(!wrong, "the strong keyspace is not linearizable: %s", wrong);
 }
 
-void c7_strong_turn(c7_strong *s)
+void strong_clients_turn(strong_clients *s)
 {
     unsigned nodes = s->enemy->m->count;
 
@@ -91,26 +91,26 @@ void c7_strong_turn(c7_strong *s)
 
         if (s->registers.clients[i].busy)
             continue;
-        while (tries < nodes && !c7_enemy_is_up(s->enemy, (own + tries) % nodes))
+        while (tries < nodes && !nemesis_is_up(s->enemy, (own + tries) % nodes))
             tries++;
         if (tries < nodes)
             ask(&s->clients[i], (own + tries) % nodes);
     }
 }
 
-void c7_strong_excuse(c7_strong *s, unsigned node)
+void strong_clients_excuse(strong_clients *s, unsigned node)
 {
     for (unsigned i = 0; i < KVT_REGISTER_CLIENTS; i++)
         if (s->clients[i].node == node)
             s->clients[i].disturbed = true;
 }
 
-void c7_strong_forget_writes(c7_strong *s)
+void strong_clients_forget_writes(strong_clients *s)
 {
     memset(s->written, 0, sizeof s->written);
 }
 
-bool c7_strong_all_write(const c7_strong *s)
+bool strong_clients_all_write(const strong_clients *s)
 {
     for (unsigned node = 0; node < s->enemy->m->count; node++)
         if (s->written[node] < WRITES)
@@ -118,23 +118,24 @@ bool c7_strong_all_write(const c7_strong *s)
     return true;
 }
 
-static bool all_answer(metal *m, void *user)
+static bool all_answer(procs *m, void *user)
 {
-    c7_strong *s = user;
+    strong_clients *s = user;
 
     for (unsigned node = 0; node < m->count; node++)
         if (s->answered[node] < ENOUGH) {
-            c7_strong_turn(s);
+            strong_clients_turn(s);
             return false;
         }
     return !kvt_register_clients_busy(&s->registers);
 }
 
-void c7_strong_end(c7_strong *s)
+void strong_clients_end(strong_clients *s)
 {
-    (void)fprintf(stderr, "[----] c7: strong keyspace: %llu requests, %llu definite answers\n",
+    (void)fprintf(stderr,
+                  "[----] process_faults: strong keyspace: %llu requests, %llu definite answers\n",
                   (unsigned long long)s->registers.sent, (unsigned long long)s->registers.answered);
     memset(s->answered, 0, sizeof s->answered);
-    metal_until(s->enemy->m, all_answer, s, "the strong keyspace of every node");
+    procs_until(s->enemy->m, all_answer, s, "the strong keyspace of every node");
     check(s);
 }

@@ -1,5 +1,5 @@
 /*
- * C12 for real processes: a member of a KV_SERIALIZABLE cluster gets a copy of far more data than
+ * With real processes: a member of a KV_SERIALIZABLE cluster gets a copy of far more data than
  * its memory budget, while the others overwrite and delete that data. It keeps to its budget,
  * their writes neither fail nor stall, and all copies end with exactly the acknowledged rows.
  *
@@ -33,8 +33,8 @@ typedef struct writer {
     serial_step step;
 } writer;
 
-typedef struct scene {
-    metal *m;
+typedef struct fixture {
+    procs *m;
     unsigned copied; /* the member that gets the copy */
     kvt_rng rng;
     uint64_t budget;
@@ -46,13 +46,13 @@ typedef struct scene {
     uint64_t writes_amid; /* the writes between the first and the last page */
     uint64_t resident;    /* the most private memory that the copied member was seen with */
     uint64_t counted;     /* the most that its budget was seen with */
-} scene;
+} fixture;
 
-static scene s;
+static fixture s;
 
 /* --- the writers ------------------------------------------------------------------------------ */
 
-static void written(void *user, const metal_answer *a);
+static void written(void *user, const procs_answer *a);
 
 /** Begins the writer's next batch, if there is one. */
 static void write_next(writer *w)
@@ -61,7 +61,7 @@ static void write_next(writer *w)
 
     *step = (serial_step){.call = SERIAL_WRITE_ROWS, .client = w->number / 2, .id = ++s.version};
     if (s.filled < s.rows) {
-        step->timeout_ms = METAL_PATIENCE_MS / 2; /* the disk may push back on a bulk load */
+        step->timeout_ms = PROCS_PATIENCE_MS / 2; /* the disk may push back on a bulk load */
         step->low = s.filled;
         step->high = s.filled = (uint32_t)kvi_min_u64(s.filled + FILL_ROWS, s.rows);
     } else if (s.loads) {
@@ -77,7 +77,7 @@ static void write_next(writer *w)
     serial_ask(s.m, w->number % 2, step, written, w);
 }
 
-static void written(void *user, const metal_answer *a)
+static void written(void *user, const procs_answer *a)
 {
     const serial_outcome *o = serial_outcome_of(a);
     writer *w = user;
@@ -101,7 +101,7 @@ static void begin_writers(void)
     }
 }
 
-static bool has_written(metal *m, void *user)
+static bool has_written(procs *m, void *user)
 {
     return m->pending_count == 0 || s.writes > *(uint64_t *)user;
 }
@@ -112,7 +112,7 @@ static void await_writers(void)
     while (s.m->pending_count > 0) {
         uint64_t writes = s.writes;
 
-        metal_until(s.m, has_written, &writes, "a write");
+        procs_until(s.m, has_written, &writes, "a write");
     }
 }
 
@@ -141,31 +141,31 @@ static uint64_t read_status(const char *field)
  * kernel keeps no peak without them. */
 static void sample_memory(void)
 {
-    const uint64_t end_ms = metal_now_ms() + SAMPLE_MS;
+    const uint64_t end_ms = procs_now_ms() + SAMPLE_MS;
 
     s.resident = kvi_max_u64(s.resident, read_status("RssAnon:"));
-    while (metal_now_ms() < end_ms)
-        metal_turn(s.m, SAMPLE_MS);
+    while (procs_now_ms() < end_ms)
+        procs_turn(s.m, SAMPLE_MS);
 }
 
 /* Only pages count as progress, and a transfer that begins again and again fetches too many. */
 static void await_transfer(void)
 {
-    uint64_t fetched = 0, first_writes = 0, progress_ms = metal_now_ms();
+    uint64_t fetched = 0, first_writes = 0, progress_ms = procs_now_ms();
     const uint64_t least = (uint64_t)s.rows * SERIAL_ROW_BYTES / 2;
 
-    while (fetched < least || !metal_logged(s.m, s.copied, "copy-transferred")) {
-        const kv_statistics figures = metal_statistics(s.m, s.copied);
+    while (fetched < least || !procs_logged(s.m, s.copied, "copy-transferred")) {
+        const kv_statistics figures = procs_statistics(s.m, s.copied);
         const uint64_t now = figures.copied_bytes;
 
         s.counted = kvi_max_u64(s.counted, figures.memory_used);
         if (now > fetched) {
             first_writes = fetched == 0 ? s.writes : first_writes;
             s.writes_amid = s.writes - first_writes;
-            progress_ms = metal_now_ms();
+            progress_ms = procs_now_ms();
         }
         fetched = now;
-        if (metal_now_ms() > progress_ms + METAL_PATIENCE_MS || fetched > 4 * least)
+        if (procs_now_ms() > progress_ms + PROCS_PATIENCE_MS || fetched > 4 * least)
             cr_assert_fail("the transfer does not end: it has fetched %llu MB",
                            (unsigned long long)fetched / 1000000);
         sample_memory();
@@ -190,13 +190,13 @@ static void compare_copy(unsigned node)
 static void report(uint64_t spent_ms)
 {
     (void)fprintf(stderr,
-                  "[----] c12: %u MB in %" PRIu64 " ms; %" PRIu64 " writes, %" PRIu64
-                  " amid the pages, the longest %" PRIu64 " ms\n",
+                  "[----] serializable_processes: %u MB in %" PRIu64 " ms; %" PRIu64
+                  " writes, %" PRIu64 " amid the pages, the longest %" PRIu64 " ms\n",
                   s.rows / (1000000 / SERIAL_ROW_BYTES), spent_ms, s.writes, s.writes_amid,
                   (uint64_t)(s.longest_ns / KVI_MS_NS));
     (void)fprintf(stderr,
-                  "[----] c12: budget %" PRIu64 " KiB; at most %" PRIu64 " counted, %" PRIu64
-                  " resident, %" PRIu64 " with mapped files\n",
+                  "[----] serializable_processes: budget %" PRIu64 " KiB; at most %" PRIu64
+                  " counted, %" PRIu64 " resident, %" PRIu64 " with mapped files\n",
                   s.budget >> 10, s.counted >> 10, s.resident >> 10, read_status("VmHWM:") >> 10);
 }
 
@@ -205,14 +205,14 @@ static void report(uint64_t spent_ms)
 static void copy_under_load(void)
 {
     const serial_step read = {.call = SERIAL_READ_ROWS, .high = 1};
-    const uint64_t begin_ms = metal_now_ms();
+    const uint64_t begin_ms = procs_now_ms();
     uint64_t spent_ms;
 
     s.loads = true;
     begin_writers();
-    metal_open(s.m, s.copied);
+    procs_open(s.m, s.copied);
     await_transfer();
-    spent_ms = metal_now_ms() - begin_ms;
+    spent_ms = procs_now_ms() - begin_ms;
     serial_await_ring(s.m, s.m->count);
     (void)serial_call(s.m, s.copied, &read);
     sample_memory();
@@ -234,7 +234,7 @@ static void fill_and_copy(void)
     /* A small transfer is shorter than STALL_MS, so only the count shows a stall in it. */
     cr_assert(s.writes_amid > WRITERS && s.longest_ns <= STALL_MS * KVI_MS_NS,
               "the writes of the others have stalled");
-    metal_free(s.m);
+    procs_free(s.m);
     free(s.versions);
 }
 
@@ -243,10 +243,10 @@ static void set_up(unsigned nodes)
     const uint64_t bytes = kvt_env_u64("MEGABYTES", MEGABYTES_DEFAULT) * 1000000;
 
     cr_assert(bytes >= MEGABYTES_DEFAULT * 1000000, "less data would prove nothing");
-    s = (scene){.m = serial_new(nodes),
-                .copied = nodes - 1,
-                .budget = kvi_min_u64(kvi_max_u64(bytes / 8, BUDGET_MIN), BUDGET_MAX),
-                .rows = (uint32_t)(bytes / SERIAL_ROW_BYTES)};
+    s = (fixture){.m = serial_new(nodes),
+                  .copied = nodes - 1,
+                  .budget = kvi_min_u64(kvi_max_u64(bytes / 8, BUDGET_MIN), BUDGET_MAX),
+                  .rows = (uint32_t)(bytes / SERIAL_ROW_BYTES)};
     s.versions = calloc(s.rows, sizeof *s.versions);
     cr_assert(s.versions);
     kvt_rng_init(&s.rng, kvt_env_u64("SEED", 1));
@@ -254,22 +254,23 @@ static void set_up(unsigned nodes)
         s.m->nodes[node].setup.memory = (size_t)s.budget;
 }
 
-Test(c12, a_member_joins_under_load, TAGS(clock), .fini = metal_fini, .timeout = 7200)
+Test(serializable_processes, a_member_joins_under_load, TAGS(clock), .fini = procs_fini,
+     .timeout = 7200)
 {
     set_up(4);
     for (unsigned node = 0; node < s.copied; node++)
-        metal_open(s.m, node);
+        procs_open(s.m, node);
     serial_await_ring(s.m, s.copied);
     fill_and_copy();
 }
 
-Test(c12, a_member_returns_after_the_log_was_trimmed, TAGS(clock), .fini = metal_fini,
-     .timeout = 7200)
+Test(serializable_processes, a_member_returns_after_the_log_was_trimmed, TAGS(clock),
+     .fini = procs_fini, .timeout = 7200)
 {
     set_up(3);
-    metal_open_all(s.m);
+    procs_open_all(s.m);
     serial_await_ring(s.m, s.m->count);
-    metal_kill(s.m, s.copied);
+    procs_kill(s.m, s.copied);
     /* The end of a transfer at its join must not pass for that of the next. */
     cr_assert(remove(s.m->nodes[s.copied].setup.log) == 0);
     fill_and_copy();

@@ -10,25 +10,25 @@
 #define PAUSE_MS 100u
 #define SLOW_MS  1000u
 
-void c7_walks_begin(c7_walks *w)
+void procs_walks_begin(procs_walks *w)
 {
-    metal *m = w->m;
-    metal_request like = {.w = KV_ALL};
-    char key[METAL_KEY_MAX];
+    procs *m = w->m;
+    procs_request like = {.w = KV_ALL};
+    char key[PROCS_KEY_MAX];
 
     for (unsigned i = 0; i < KEYS; i++) {
         (void)snprintf(key, sizeof key, PREFIX "%u", i);
-        cr_assert(metal_put(m, i % m->count, key, "stays", &like, NULL) == KV_OK);
+        cr_assert(procs_put(m, i % m->count, key, "stays", &like, NULL) == KV_OK);
     }
 }
 
-static void walked(void *user, const metal_answer *a)
+static void walked(void *user, const procs_answer *a)
 {
-    c7_walks *w = user;
+    procs_walks *w = user;
 
     w->busy = false;
-    w->next_ms = metal_now_ms() + PAUSE_MS;
-    if (w->m->nodes[w->node].release && metal_now_ms() - w->begin_ms > SLOW_MS)
+    w->next_ms = procs_now_ms() + PAUSE_MS;
+    if (w->m->nodes[w->node].release && procs_now_ms() - w->begin_ms > SLOW_MS)
         w->excuse(w->user, w->node);
     if (a->err != KV_OK) {
         w->failed++;
@@ -39,14 +39,14 @@ static void walked(void *user, const metal_answer *a)
               (unsigned long long)a->u.walked, KEYS);
 }
 
-void c7_walks_turn(c7_walks *w, unsigned node)
+void procs_walks_turn(procs_walks *w, unsigned node)
 {
-    metal_request q = metal_request_of(METAL_WALK, PREFIX);
+    procs_request q = procs_request_of(PROCS_WALK, PREFIX);
 
-    if (w->busy || metal_now_ms() < w->next_ms)
+    if (w->busy || procs_now_ms() < w->next_ms)
         return;
     w->busy = true;
     w->node = node;
-    w->begin_ms = metal_now_ms();
-    metal_ask(w->m, node, &q, walked, w);
+    w->begin_ms = procs_now_ms();
+    procs_ask(w->m, node, &q, walked, w);
 }

@@ -16,7 +16,7 @@
 #define REMOVAL_MAX_NS (KVI_GC_RESEND_NS << KVI_GC_SENDS) /* a leader has given up by then */
 
 typedef struct look {
-    c1_cluster *cluster;
+    swarm_cluster *cluster;
     unsigned differences;
     unsigned stripped; /* of these, by values that one replica has stripped, and the other not */
     char *why;
@@ -50,14 +50,14 @@ static bool strips_to(const kvi_mem *mem, kvi_slice whole, kvi_slice bare)
 /* Compares an object of one machine with the versions at all primaries of its key. */
 static void look_at_key(look *l, unsigned machine, uint32_t space, kvi_slice key, kvi_slice object)
 {
-    unsigned machines[C1_MACHINES_MAX], n;
+    unsigned machines[SWARM_MACHINES_MAX], n;
     kvi_buf other;
 
-    (void)c1_cluster_preflist_in(l->cluster, space, key, machines, &n);
+    (void)swarm_cluster_preflist_in(l->cluster, space, key, machines, &n);
     kvi_buf_init(&other, &l->cluster->mem);
     for (unsigned i = 0; i < n; i++) {
         kvi_buf_clear(&other);
-        (void)c1_cluster_object(l->cluster, machines[i], space, key, &other);
+        (void)swarm_cluster_object(l->cluster, machines[i], space, key, &other);
         if (machines[i] == machine || kvi_slice_eq(object, kvi_buf_slice(&other)))
             continue;
         note(l, "have differently", machine, machines[i], key);
@@ -103,8 +103,8 @@ static void look_at_machine(look *l, unsigned machine)
 /* Returns the sum of the objects that two machines share, computed from the store of the first. */
 static kvi_sum sum_of_store(look *l, unsigned a, unsigned b)
 {
-    const kvi_ring *ring = c1_cluster_ring(l->cluster);
-    const c1_machine *m = l->cluster->machines;
+    const kvi_ring *ring = swarm_cluster_ring(l->cluster);
+    const swarm_machine *m = l->cluster->machines;
     kvi_lsm_bounds all = {0};
     kvi_sum sum = {0, 0};
     kvi_lsm_iter *it;
@@ -120,7 +120,7 @@ static kvi_sum sum_of_store(look *l, unsigned a, unsigned b)
 
         if (kvi_key_parse_data(e.key, &space, &token, &key) != KV_OK)
             continue;
-        n = c1_cluster_n(l->cluster, space);
+        n = swarm_cluster_n(l->cluster, space);
         if (kvi_ring_is_primary(ring, kvi_ring_partition(ring, token), n, m[a].node) &&
             kvi_ring_is_primary(ring, kvi_ring_partition(ring, token), n, m[b].node))
             sum = kvi_sum_add(sum, kvi_sum_of(kvi_digests_seed(ring), e.key, e.value));
@@ -131,7 +131,7 @@ static kvi_sum sum_of_store(look *l, unsigned a, unsigned b)
 
 static void look_at_trees(look *l, unsigned a, unsigned b)
 {
-    const c1_machine *m = l->cluster->machines;
+    const swarm_machine *m = l->cluster->machines;
     const kvi_trees *of_a = &kvi_node_replication(m[a].db->store->node)->trees;
     const kvi_trees *of_b = &kvi_node_replication(m[b].db->store->node)->trees;
     kvi_sum sum_a, sum_b;
@@ -148,7 +148,7 @@ static void look_at_trees(look *l, unsigned a, unsigned b)
         note(l, "the first had a tree that was wrong", a, b, none);
 }
 
-static look look_at_all(c1_cluster *c)
+static look look_at_all(swarm_cluster *c)
 {
     look l = {.cluster = c};
 
@@ -157,17 +157,17 @@ static look look_at_all(c1_cluster *c)
     return l;
 }
 
-unsigned c4_differences(c1_cluster *c)
+unsigned replicas_count_differences(swarm_cluster *c)
 {
     return look_at_all(c).differences;
 }
 
-bool c4_is_stripping(c1_cluster *c)
+bool replicas_is_stripping(swarm_cluster *c)
 {
     return look_at_all(c).stripped > 0;
 }
 
-static bool is_removing(const c1_cluster *c)
+static bool is_removing(const swarm_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++) {
         const kv *db = c->machines[i].db;
@@ -178,25 +178,25 @@ static bool is_removing(const c1_cluster *c)
     return false;
 }
 
-void c4_await_removals(c1_cluster *c)
+void replicas_await_removals(swarm_cluster *c)
 {
-    for (uint64_t ns = 0; ns < REMOVAL_MAX_NS && is_removing(c); ns += C1_MS)
-        kv_sim_run(c->sim, C1_MS);
+    for (uint64_t ns = 0; ns < REMOVAL_MAX_NS && is_removing(c); ns += SWARM_MS)
+        kv_sim_run(c->sim, SWARM_MS);
 }
 
-bool c4_equal(c1_cluster *c, char *why, size_t size)
+bool replicas_are_equal(swarm_cluster *c, char *why, size_t size)
 {
     look l = {.cluster = c, .why = why, .size = size};
     uint64_t hints = 0;
 
-    c4_await_removals(c);
+    replicas_await_removals(c);
     for (unsigned i = 0; i < c->plan->machines; i++)
         look_at_machine(&l, i);
     for (unsigned a = 0; a < c->plan->machines; a++)
         for (unsigned b = 0; b < c->plan->machines; b++)
             if (a != b)
                 look_at_trees(&l, a, b);
-    if (l.differences == 0 && (!c1_cluster_quiet(c, &hints) || hints > 0)) {
+    if (l.differences == 0 && (!swarm_cluster_quiet(c, &hints) || hints > 0)) {
         (void)snprintf(why, size, "%llu hints are left, or somebody is not taken for alive",
                        (unsigned long long)hints);
         return false;

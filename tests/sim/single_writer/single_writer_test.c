@@ -18,24 +18,24 @@
 #define SEEDS          24u
 #define DEFAULT_MEMORY ((size_t)64 << 20)
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kvt_rng rng;
     enum kvt_column kind;
     unsigned writer, spare; /* machines; the spare one opens copies */
     kv *stores[NODES_MAX + 1];
-} world;
+} fixture;
 
 static void step(void *user)
 {
-    world *w = user;
+    fixture *w = user;
 
     kv_sim_run(w->sim, 1 + kvt_rng_below(&w->rng, 400 * KVI_US_NS));
 }
 
 static int open_copy(void *user, const char *checkpoint, kv **out)
 {
-    world *w = user;
+    fixture *w = user;
     const kv_options o = {.size = sizeof o,
                           .flags = checkpoint && w->kind == KVT_SERIALIZABLE ? KV_READ_ONLY : 0,
                           .memory = DEFAULT_MEMORY};
@@ -46,7 +46,7 @@ static int open_copy(void *user, const char *checkpoint, kv **out)
 }
 
 /* On half of the seeds, messages often overtake each other. */
-static void begin_world(world *w, uint64_t seed)
+static void begin_fixture(fixture *w, uint64_t seed)
 {
     kv_sim_network network = KV_SIM_NETWORK_INIT;
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
@@ -65,7 +65,7 @@ static void begin_world(world *w, uint64_t seed)
 
 /* On a quarter of the seeds, the writer has the simulator's small budget. Then requests meet
  * backpressure, and reads wait until earlier results are delivered. */
-static void open_store(world *w, unsigned machine, const kvt_stage *stage)
+static void open_store(fixture *w, unsigned machine, const kvt_stage *stage)
 {
     static const char *const FOUNDER[] = {"m0"};
     kv_policy policy = kvt_policy_of(stage->kind);
@@ -86,7 +86,7 @@ static void open_store(world *w, unsigned machine, const kvt_stage *stage)
     OK(kv_sim_open(w->sim, machine, &o, &w->stores[machine]));
 }
 
-static unsigned draw_nodes(world *w)
+static unsigned draw_nodes(fixture *w)
 {
     unsigned least = w->kind == KVT_SERIALIZABLE ? 1 : 3;
 
@@ -97,7 +97,7 @@ static unsigned draw_nodes(world *w)
 
 static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
 {
-    world w = {.kind = kind};
+    fixture w = {.kind = kind};
     kvt_stage stage = {.kind = kind,
                        .client = client,
                        .mode = seed % 2 ? "stepped with workers" : "stepped",
@@ -114,7 +114,7 @@ static bool run_seed(uint64_t seed, enum kvt_column kind, bool client)
     nodes = draw_nodes(&w);
     w.writer = client ? nodes : (unsigned)kvt_rng_below(&w.rng, nodes);
     w.spare = nodes + client;
-    begin_world(&w, seed);
+    begin_fixture(&w, seed);
     for (unsigned i = 0; i < w.spare; i++)
         open_store(&w, i, &stage);
     kv_sim_run(w.sim, 5 * KVI_SECOND_NS);

@@ -12,14 +12,14 @@
 #define MS       KVI_MS_NS
 #define SECOND   (1000 * MS)
 
-typedef struct scene {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[MACHINES];
     unsigned ended;
     int err; /* of the last request that ended */
-} scene;
+} fixture;
 
-static void begin(scene *s, uint64_t seed, unsigned machines)
+static void begin(fixture *s, uint64_t seed, unsigned machines)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
@@ -30,7 +30,7 @@ static void begin(scene *s, uint64_t seed, unsigned machines)
     OK(kv_sim_new(&o, &s->sim));
 }
 
-static int open_try(scene *s, unsigned i)
+static int open_try(fixture *s, unsigned i)
 {
     static const char *const SEEDS[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -42,12 +42,12 @@ static int open_try(scene *s, unsigned i)
     return kv_sim_open(s->sim, i, &o, &s->db[i]);
 }
 
-static void open_one(scene *s, unsigned i)
+static void open_one(fixture *s, unsigned i)
 {
     OK(open_try(s, i));
 }
 
-static size_t members(scene *s, unsigned i)
+static size_t members(fixture *s, unsigned i)
 {
     size_t count = 0;
 
@@ -56,7 +56,7 @@ static size_t members(scene *s, unsigned i)
 }
 
 /* Opens three machines, and waits until each sees the others as alive. */
-static void form(scene *s, uint64_t seed)
+static void form(fixture *s, uint64_t seed)
 {
     begin(s, seed, MACHINES);
     for (unsigned i = 0; i < MACHINES; i++)
@@ -66,7 +66,7 @@ static void form(scene *s, uint64_t seed)
         cr_assert_eq(members(s, i), MACHINES, "machine %u", i);
 }
 
-static void end(scene *s)
+static void end(fixture *s)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         if (s->db[i])
@@ -74,7 +74,7 @@ static void end(scene *s)
     kv_sim_free(s->sim);
 }
 
-static int put_within(scene *s, unsigned i, const char *key, const char *value, uint32_t ms)
+static int put_within(fixture *s, unsigned i, const char *key, const char *value, uint32_t ms)
 {
     kv_op op = KV_OP_INIT;
 
@@ -83,13 +83,13 @@ static int put_within(scene *s, unsigned i, const char *key, const char *value, 
     return kv_put(s->db[i], key, strlen(key), value, strlen(value), &op, NULL);
 }
 
-static void put(scene *s, unsigned i, const char *key, const char *value)
+static void put(fixture *s, unsigned i, const char *key, const char *value)
 {
     OK(put_within(s, i, key, value, 0));
 }
 
 /* Returns the result of a get at machine i: the value, or the name of the error. */
-static const char *get(scene *s, unsigned i, const char *key)
+static const char *get(fixture *s, unsigned i, const char *key)
 {
     static char text[128];
     kv_result r = KV_RESULT_INIT;
@@ -106,7 +106,7 @@ static const char *get(scene *s, unsigned i, const char *key)
 
 static void done(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    scene *s = user;
+    fixture *s = user;
 
     (void)ticket;
     (void)result;
@@ -114,7 +114,7 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *result)
     s->err = err;
 }
 
-static void submit_put(scene *s, unsigned i, const char *key)
+static void submit_put(fixture *s, unsigned i, const char *key)
 {
     kv_request r = KV_REQUEST_INIT;
 
@@ -129,12 +129,12 @@ static void submit_put(scene *s, unsigned i, const char *key)
 Test(sim_cluster, forms_and_takes_calls_that_wait)
 {
     uint64_t before;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     before = kv_sim_now(s.sim);
     put(&s, 1, "key", "value");
-    cr_assert_gt(kv_sim_now(s.sim), before, "the world went on meanwhile");
+    cr_assert_gt(kv_sim_now(s.sim), before, "the simulation went on meanwhile");
     cr_assert_lt(kv_sim_now(s.sim), before + SECOND);
     for (unsigned i = 0; i < MACHINES; i++)
         cr_assert_str_eq(get(&s, i, "key"), "value");
@@ -143,7 +143,7 @@ Test(sim_cluster, forms_and_takes_calls_that_wait)
 
 Test(sim_cluster, takes_requests_and_runs_their_callbacks)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     for (unsigned i = 0; i < 30; i++) {
@@ -163,7 +163,7 @@ static uint64_t run_of(uint64_t seed)
 {
     kv_sim_network storm = KV_SIM_NETWORK_INIT;
     uint64_t trace;
-    scene s;
+    fixture s;
 
     storm.loss_ppm = storm.duplicate_ppm = storm.slow_ppm = 20000;
     storm.slow_ns = 20 * MS;
@@ -194,7 +194,7 @@ Test(sim_cluster, a_seed_is_a_run)
 Test(sim_cluster, a_call_that_waits_ends_by_time_though_nothing_comes)
 {
     uint64_t before;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "old");
@@ -218,7 +218,7 @@ Test(sim_cluster, a_call_that_waits_ends_by_time_though_nothing_comes)
 
 Test(sim_cluster, one_way_partition_excludes_a_node)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -235,7 +235,7 @@ Test(sim_cluster, one_way_partition_excludes_a_node)
 
 Test(sim_cluster, acknowledged_writes_survive_any_crash_of_all_nodes)
 {
-    scene s;
+    fixture s;
 
     form(&s, 11);
     for (unsigned round = 0; round < 6; round++) {
@@ -259,7 +259,7 @@ Test(sim_cluster, acknowledged_writes_survive_any_crash_of_all_nodes)
 Test(sim_cluster, crash_takes_no_time_and_ends_requests_in_flight)
 {
     uint64_t before;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -284,7 +284,7 @@ Test(sim_cluster, crash_takes_no_time_and_ends_requests_in_flight)
 
 Test(sim_cluster, a_store_closed_by_the_host_is_opened_again)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 1, "key", "value");
@@ -304,7 +304,7 @@ Test(sim_cluster, a_store_closed_by_the_host_is_opened_again)
 
 Test(sim_cluster, a_machine_that_is_paused_goes_on_where_it_was)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -325,7 +325,7 @@ Test(sim_cluster, a_machine_that_is_paused_goes_on_where_it_was)
     end(&s);
 }
 
-static uint64_t dead_member(scene *s)
+static uint64_t dead_member(fixture *s)
 {
     kv_member all[MACHINES + 1];
     size_t count = MACHINES + 1;
@@ -341,7 +341,7 @@ static uint64_t dead_member(scene *s)
 
 Test(sim_cluster, a_machine_without_its_disk_joins_as_another_node)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -363,7 +363,7 @@ Test(sim_cluster, wall_clocks_jump_and_all_clocks_drift)
     kvi_os_clock *clock;
     int64_t wall;
     uint64_t mono;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     clock = &s.sim->machines[1].clock;
@@ -392,7 +392,7 @@ Test(sim_cluster, wall_clocks_jump_and_all_clocks_drift)
 
 Test(sim_cluster, disks_fail_at_the_configured_rate)
 {
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -412,7 +412,7 @@ Test(sim_cluster, disks_fail_at_the_configured_rate)
 Test(sim_cluster, a_disk_that_hangs_goes_on_where_it_was)
 {
     kv_op op = KV_OP_INIT;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -435,7 +435,7 @@ Test(sim_cluster, a_disk_that_hangs_goes_on_where_it_was)
 
 static void get_elsewhere(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    scene *s = user;
+    fixture *s = user;
 
     (void)ticket;
     (void)result;
@@ -450,7 +450,7 @@ Test(sim_cluster, a_call_that_waits_inside_a_run)
 {
     kv_request r = KV_REQUEST_INIT;
     uint64_t before;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     r.call = KV_REQUEST_PUT;
@@ -467,7 +467,7 @@ Test(sim_cluster, a_call_that_waits_inside_a_run)
 Test(sim_cluster, a_call_on_a_machine_that_is_paused_ends_by_time)
 {
     uint64_t before;
-    scene s;
+    fixture s;
 
     form(&s, 1);
     put(&s, 0, "key", "value");
@@ -489,7 +489,7 @@ Test(sim_cluster, a_store_may_be_alone)
 {
     kv_options o = KV_OPTIONS_INIT;
     uint64_t before;
-    scene s;
+    fixture s;
 
     begin(&s, 1, 2);
     OK(kv_sim_open(s.sim, 0, NULL, &s.db[0]));
@@ -517,7 +517,7 @@ Test(sim_cluster, a_store_may_be_alone)
 Test(sim_cluster, a_value_that_is_read_from_the_disk)
 {
     kv_options o = KV_OPTIONS_INIT;
-    scene s;
+    fixture s;
 
     begin(&s, 1, 1);
     o.layout = KV_PLACED;
@@ -536,7 +536,7 @@ Test(sim_cluster, options_that_the_simulator_sets_are_ignored)
     kv_options o = KV_OPTIONS_INIT;
     kv_transport t = KV_TRANSPORT_INIT;
     kv_allocator a = KV_ALLOCATOR_INIT;
-    scene s;
+    fixture s;
 
     begin(&s, 1, 1);
     o.transport = &t; /* the simulator must ignore both, because they cannot work */

@@ -23,13 +23,13 @@ typedef struct store {
     unsigned refuse; /* number of further messages to refuse with KV_EBUSY */
 } store;
 
-typedef struct scene {
+typedef struct fixture {
     kvi_mem mem;
     kvi_sim_world w;
     kvi_sim_net net;
     store store[MACHINES];
     unsigned taps;
-} scene;
+} fixture;
 
 static int deliver(kv_inbox *inbox, const kv_peer *from, const void *message, size_t len)
 {
@@ -63,7 +63,7 @@ static void notify(void *user)
     s->notified++;
 }
 
-static void start(scene *s, unsigned i)
+static void start(fixture *s, unsigned i)
 {
     char name[8];
 
@@ -71,7 +71,7 @@ static void start(scene *s, unsigned i)
     OK(s->store[i].t.start(s->store[i].t.self, &s->store[i].inbox, NULL, name));
 }
 
-static void begin(scene *s, uint64_t seed)
+static void begin(fixture *s, uint64_t seed)
 {
     memset(s, 0, sizeof *s);
     kvi_mem_init(&s->mem, NULL);
@@ -88,12 +88,12 @@ static void begin(scene *s, uint64_t seed)
     }
 }
 
-static void stop(scene *s, unsigned i)
+static void stop(fixture *s, unsigned i)
 {
     s->store[i].t.stop(s->store[i].t.self);
 }
 
-static void end(scene *s)
+static void end(fixture *s)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         if (s->net.endpoints[i].inbox)
@@ -102,20 +102,20 @@ static void end(scene *s)
     kvi_sim_world_deinit(&s->w);
 }
 
-static int say(scene *s, unsigned from, const char *to, const char *text)
+static int say(fixture *s, unsigned from, const char *to, const char *text)
 {
     kv_slice part = {text, strlen(text)};
 
     return s->store[from].t.send(s->store[from].t.self, to, &part, 1, KV_SEND_NORMAL);
 }
 
-static void step(scene *s, unsigned i, uint64_t wait_ns)
+static void step(fixture *s, unsigned i, uint64_t wait_ns)
 {
     OK(s->store[i].t.step(s->store[i].t.self, wait_ns));
 }
 
 /* Advances the time, and steps all stores. */
-static void run(scene *s, uint64_t ns)
+static void run(fixture *s, uint64_t ns)
 {
     kvi_sim_world_run(&s->w, s->w.now_ns + ns, NULL, NULL);
     for (unsigned i = 0; i < MACHINES; i++)
@@ -124,7 +124,7 @@ static void run(scene *s, uint64_t ns)
 
 Test(sim_net, a_connection_is_set_up_once_and_its_end_is_reported)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     s.net.like_tcp = true;
@@ -156,7 +156,7 @@ Test(sim_net, a_connection_is_set_up_once_and_its_end_is_reported)
 Test(sim_net, a_message_arrives_later_whole_and_vouched_for)
 {
     const kv_slice parts[3] = {{"one", 3}, {NULL, 0}, {"two", 3}};
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     OK(s.store[0].t.send(s.store[0].t.self, "m1", parts, 3, KV_SEND_URGENT));
@@ -178,7 +178,7 @@ Test(sim_net, a_message_arrives_later_whole_and_vouched_for)
 
 Test(sim_net, starts_at_its_own_address_once)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     cr_assert_eq(s.store[0].t.start(s.store[0].t.self, &s.store[0].inbox, NULL, "m0"), KV_EINUSE);
@@ -194,7 +194,7 @@ Test(sim_net, starts_at_its_own_address_once)
 
 Test(sim_net, addresses_change_hands)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     stop(&s, 1);
@@ -213,7 +213,7 @@ Test(sim_net, addresses_change_hands)
 
 Test(sim_net, a_name_that_is_out_of_date_leads_elsewhere)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     OK(kvi_sim_routes_redirect(&s.net.paths, 0, "m1", 0));
@@ -234,7 +234,7 @@ Test(sim_net, a_name_that_is_out_of_date_leads_elsewhere)
 
 Test(sim_net, a_narrow_path_loses_large_messages_alone)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     kvi_sim_routes_limit_size(&s.net.paths, 0, 1, 5);
@@ -254,7 +254,7 @@ Test(sim_net, a_narrow_path_loses_large_messages_alone)
 
 Test(sim_net, loses_messages_at_the_configured_rate)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 5);
     s.net.knobs.loss_ppm = 500000;
@@ -275,7 +275,7 @@ Test(sim_net, loses_messages_at_the_configured_rate)
 
 Test(sim_net, doubles_and_reorders)
 {
-    scene s;
+    fixture s;
     bool overtaken = false;
 
     begin(&s, 5);
@@ -298,7 +298,7 @@ Test(sim_net, doubles_and_reorders)
 
 Test(sim_net, partition_is_one_way_and_holds_messages_in_flight)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     OK(say(&s, 0, "m1", "under way"));
@@ -320,7 +320,7 @@ Test(sim_net, partition_is_one_way_and_holds_messages_in_flight)
 
 Test(sim_net, messages_in_flight_to_a_stopped_endpoint_never_arrive)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     OK(say(&s, 0, "m1", "old"));
@@ -343,7 +343,7 @@ Test(sim_net, messages_in_flight_to_a_stopped_endpoint_never_arrive)
 
 Test(sim_net, refused_messages_wait_for_resume_in_order)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     s.net.knobs.delay_max_ns = MS;
@@ -365,7 +365,7 @@ Test(sim_net, refused_messages_wait_for_resume_in_order)
 
 Test(sim_net, a_step_that_waits_lets_the_world_go_on)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     OK(say(&s, 0, "m1", "x"));
@@ -382,7 +382,7 @@ Test(sim_net, a_step_that_waits_lets_the_world_go_on)
 
 Test(sim_net, paused_endpoint_gets_nothing_until_it_resumes)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     s.net.endpoints[1].paused = true;
@@ -398,7 +398,7 @@ Test(sim_net, paused_endpoint_gets_nothing_until_it_resumes)
 
 static void tap(void *user, unsigned from, unsigned to, kvi_slice message)
 {
-    scene *s = user;
+    fixture *s = user;
 
     cr_assert_eq(from, 0);
     cr_assert_eq(to, 1);
@@ -408,7 +408,7 @@ static void tap(void *user, unsigned from, unsigned to, kvi_slice message)
 
 Test(sim_net, is_tapped_and_injected_into)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     kvi_sim_net_tap(&s.net, tap, &s);
@@ -427,7 +427,7 @@ Test(sim_net, is_tapped_and_injected_into)
 static uint64_t trace_of(uint64_t seed)
 {
     uint64_t trace;
-    scene s;
+    fixture s;
 
     begin(&s, seed);
     s.net.knobs.loss_ppm = s.net.knobs.duplicate_ppm = s.net.knobs.slow_ppm = 200000;
@@ -448,7 +448,7 @@ Test(sim_net, a_seed_is_a_run)
     cr_assert_neq(trace_of(3), trace_of(4));
 }
 
-static void shape(scene *s, kvi_sim_link_shape links)
+static void shape(fixture *s, kvi_sim_link_shape links)
 {
     s->net.knobs.delay_max_ns = MS;
     OK(kvi_sim_links_shape(&s->net.links, &links));
@@ -456,7 +456,7 @@ static void shape(scene *s, kvi_sim_link_shape links)
 
 Test(sim_net, only_a_message_to_another_site_goes_far)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     shape(&s, (kvi_sim_link_shape){.far_ns = 40 * MS});
@@ -474,7 +474,7 @@ Test(sim_net, only_a_message_to_another_site_goes_far)
 Test(sim_net, a_queue_delays_and_refuses_all_but_urgent_messages)
 {
     const kv_slice ping = {"3", 1};
-    scene s;
+    fixture s;
 
     for (int per_peer = 0; per_peer < 2; per_peer++) {
         begin(&s, 1);
@@ -495,7 +495,7 @@ Test(sim_net, a_queue_delays_and_refuses_all_but_urgent_messages)
 
 Test(sim_net, machines_of_a_site_share_the_queue_to_another_site)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     shape(&s, (kvi_sim_link_shape){.rate = 1000, .queue_bytes = 15, .per_site = true});
@@ -512,7 +512,7 @@ Test(sim_net, machines_of_a_site_share_the_queue_to_another_site)
 
 Test(sim_net, a_store_that_stops_loses_its_queue)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     shape(&s, (kvi_sim_link_shape){.far_ns = 40 * MS, .rate = 1000});
@@ -530,7 +530,7 @@ Test(sim_net, a_store_that_stops_loses_its_queue)
 Test(sim_net, a_client_without_an_address_has_a_new_name_after_a_partition)
 {
     char first[64];
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     stop(&s, 0);

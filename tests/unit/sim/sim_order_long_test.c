@@ -30,7 +30,7 @@ typedef struct client {
     uint64_t operation;
 } client;
 
-typedef struct scene {
+typedef struct fixture {
     kvt_rng rng;
     kv_history *h;
     client clients[CLIENTS];
@@ -38,7 +38,7 @@ typedef struct scene {
     int seen[CLIENTS][KEYS_MAX]; /* version that a client has seen last */
     int keys, running, last;     /* last: version number */
     long left;
-} scene;
+} fixture;
 
 static kv_slice print(char out[16], char kind, int number)
 {
@@ -46,7 +46,7 @@ static kv_slice print(char out[16], char kind, int number)
 }
 
 /* Begins the client's request. */
-static void ask(scene *s, client *c)
+static void ask(fixture *s, client *c)
 {
     kv_request request = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
@@ -66,7 +66,7 @@ static void ask(scene *s, client *c)
     s->running++;
 }
 
-static void ask_anything(scene *s, client *c)
+static void ask_anything(fixture *s, client *c)
 {
     *c = (client){.call = KV_REQUEST_GET};
     c->key = (int)kvt_rng_below(&s->rng, (uint64_t)s->keys);
@@ -79,7 +79,7 @@ static void ask_anything(scene *s, client *c)
     s->left--;
 }
 
-static void act(scene *s, client *c)
+static void act(fixture *s, client *c)
 {
     version *now = &s->registers[c->key];
 
@@ -98,7 +98,7 @@ static void act(scene *s, client *c)
     }
 }
 
-static void answer(scene *s, client *c)
+static void answer(fixture *s, client *c)
 {
     kv_result result = KV_RESULT_INIT;
     char bytes[16], context[16];
@@ -116,9 +116,9 @@ static void answer(scene *s, client *c)
     s->running--;
 }
 
-static scene *play(uint64_t seed, int keys, long operations)
+static fixture *play(uint64_t seed, int keys, long operations)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
     cr_assert(s);
     kvt_rng_init(&s->rng, seed);
@@ -140,10 +140,10 @@ static scene *play(uint64_t seed, int keys, long operations)
 
 /* Returns a history that the checker has accepted. With 64 conditional writers of one key, about
  * one history in a hundred exceeds the limit of its search. Three in a row must not. */
-static scene *play_accepted(int keys, long operations)
+static fixture *play_accepted(int keys, long operations)
 {
     for (unsigned i = 0;; i++) {
-        scene *s = play(kvt_env_u64("SEED", 1) + i, keys, operations);
+        fixture *s = play(kvt_env_u64("SEED", 1) + i, keys, operations);
         int err = kv_history_check(s->h, NULL);
 
         if (err != KV_EUNCERTAIN || keys > 1 || i == 2) {
@@ -157,7 +157,7 @@ static scene *play_accepted(int keys, long operations)
 
 static void check(int keys, long operations)
 {
-    scene *s = play_accepted(keys, operations);
+    fixture *s = play_accepted(keys, operations);
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     client *c = &s->clients[0];
     version old;

@@ -38,16 +38,16 @@ typedef struct op {
     uint64_t id;
 } op;
 
-typedef struct scene {
+typedef struct fixture {
     kvt_rng rng;
     op ops[OPS_MAX];
     int count, limit, clients, values, now;
     int running[CLIENTS_MAX]; /* operation of each client; -1: none */
     bool faulty, blunt, conditional, counts;
     int value_of[VERSIONS_MAX], version; /* the register: versions from 0, which has no value */
-} scene;
+} fixture;
 
-static bool one_in(scene *s, uint64_t n)
+static bool one_in(fixture *s, uint64_t n)
 {
     return kvt_rng_below(&s->rng, n) == 0;
 }
@@ -55,13 +55,13 @@ static bool one_in(scene *s, uint64_t n)
 /* --- a register and its clients --------------------------------------------------------------- */
 
 /* The context of a version. All versions without a value have the same. */
-static int context_of(const scene *s, int version)
+static int context_of(const fixture *s, int version)
 {
     return s->value_of[version] == ABSENT ? 1 : version + 1;
 }
 
 /* Returns a context that an operation has answered before; 0: there is none. */
-static int known_context(scene *s)
+static int known_context(fixture *s)
 {
     int known[OPS_MAX], count = 0;
 
@@ -72,7 +72,7 @@ static int known_context(scene *s)
 }
 
 /* Makes a write one for a counter. */
-static void count_with(scene *s, op *o)
+static void count_with(fixture *s, op *o)
 {
     static const int deltas[] = {1, 1, 1, 2, -1, 0};
 
@@ -87,7 +87,7 @@ static void count_with(scene *s, op *o)
     o->blind = !o->current && one_in(s, 8);
 }
 
-static void begin(scene *s, int client)
+static void begin(fixture *s, int client)
 {
     op *o = &s->ops[s->count];
 
@@ -108,7 +108,7 @@ static void begin(scene *s, int client)
     s->running[client] = s->count++;
 }
 
-static bool holds(scene *s, const op *o)
+static bool holds(fixture *s, const op *o)
 {
     bool absent = s->value_of[s->version] == ABSENT;
     bool right = (o->condition != KV_IF_ABSENT || absent) &&
@@ -118,7 +118,7 @@ static bool holds(scene *s, const op *o)
     return s->faulty && one_in(s, 4) ? !right : right;
 }
 
-static void add(scene *s, op *o)
+static void add(fixture *s, op *o)
 {
     int old = s->value_of[s->version];
 
@@ -134,7 +134,7 @@ static void add(scene *s, op *o)
 }
 
 /* Executes the operation on the register. */
-static void act(scene *s, op *o)
+static void act(fixture *s, op *o)
 {
     int version = s->version;
 
@@ -157,7 +157,7 @@ static void act(scene *s, op *o)
     }
 }
 
-static void step(scene *s)
+static void step(fixture *s)
 {
     int client = (int)kvt_rng_below(&s->rng, (uint64_t)s->clients);
     op *o;
@@ -195,7 +195,7 @@ static void step(scene *s)
         }
 }
 
-static void play(scene *s, uint64_t seed, bool counts)
+static void play(fixture *s, uint64_t seed, bool counts)
 {
     memset(s, 0, sizeof *s);
     s->counts = counts;
@@ -324,7 +324,7 @@ static bool ordered(const op *ops, int count, const state *st)
 
 /* --- the same by the checker ------------------------------------------------------------------ */
 
-static kv_slice text_of(const scene *s, int value, char text[16])
+static kv_slice text_of(const fixture *s, int value, char text[16])
 {
     text[0] = (char)('a' + value);
     if (!s->counts || value <= TEXT)
@@ -332,7 +332,7 @@ static kv_slice text_of(const scene *s, int value, char text[16])
     return (kv_slice){text, (size_t)snprintf(text, 16, "%d", value - ZERO)};
 }
 
-static void record_begin(kv_history *h, const scene *s, op *o)
+static void record_begin(kv_history *h, const fixture *s, op *o)
 {
     kv_request request = KV_REQUEST_INIT;
     kv_op options = KV_OP_INIT;
@@ -352,7 +352,7 @@ static void record_begin(kv_history *h, const scene *s, op *o)
               "%s", kv_error_detail());
 }
 
-static void record_end(kv_history *h, const scene *s, const op *o)
+static void record_end(kv_history *h, const fixture *s, const op *o)
 {
     kv_result result = KV_RESULT_INIT;
     char bytes[16], answer = (char)('0' + o->answer);
@@ -372,7 +372,7 @@ static void record_end(kv_history *h, const scene *s, const op *o)
               "%s", kv_error_detail());
 }
 
-static void record(kv_history *h, scene *s)
+static void record(kv_history *h, fixture *s)
 {
     for (int t = 0; t <= s->now; t++) {
         for (int i = 0; i < s->count; i++)
@@ -385,7 +385,7 @@ static void record(kv_history *h, scene *s)
 }
 
 /* Returns the operations that the text shows, "#1 …", and their number. */
-static int shown(const scene *s, const char *text, op *out)
+static int shown(const fixture *s, const char *text, op *out)
 {
     int count = 0;
 
@@ -401,7 +401,7 @@ static int check_seed(uint64_t seed, bool counts)
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     const state start = {.strong = seed % 2 == 1};
     kv_history *h;
-    scene s;
+    fixture s;
     op part[OPS_MAX];
     int expected, err;
 

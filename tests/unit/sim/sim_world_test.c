@@ -7,23 +7,23 @@
 
 #define EVENTS 8
 
-typedef struct scene {
+typedef struct fixture {
     kvi_mem mem;
     kvi_sim_world w;
     struct note {
         kvi_sim_event event;
-        struct scene *s;
+        struct fixture *s;
         uint64_t again_ns, run_ns; /* 0: off */
     } note[EVENTS];
     unsigned seen[64];
     uint64_t at[64];
     unsigned count, stop_at;
-} scene;
+} fixture;
 
 static void happen(kvi_sim_event *event)
 {
     struct note *n = KVI_CONTAINER_OF(event, struct note, event);
-    scene *s = n->s;
+    fixture *s = n->s;
     uint64_t again = n->again_ns, run = n->run_ns;
 
     s->seen[s->count] = (unsigned)(n - s->note);
@@ -35,7 +35,7 @@ static void happen(kvi_sim_event *event)
         kvi_sim_world_run(&s->w, s->w.now_ns + run, NULL, NULL);
 }
 
-static void begin(scene *s, uint64_t seed)
+static void begin(fixture *s, uint64_t seed)
 {
     memset(s, 0, sizeof *s);
     kvi_mem_init(&s->mem, NULL);
@@ -46,21 +46,21 @@ static void begin(scene *s, uint64_t seed)
     }
 }
 
-static void check(const scene *s, const char *order)
+static void check(const fixture *s, const char *order)
 {
     cr_assert_eq(s->count, strlen(order));
     for (unsigned i = 0; i < s->count; i++)
         cr_assert_eq(s->seen[i], (unsigned)(order[i] - '0'), "at %u", i);
 }
 
-static void at(scene *s, unsigned i, uint64_t ns)
+static void at(fixture *s, unsigned i, uint64_t ns)
 {
     kvi_sim_schedule(&s->w, &s->note[i].event, ns);
 }
 
 Test(sim_world, runs_in_the_order_of_time_and_then_of_scheduling)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     at(&s, 3, 50);
@@ -80,7 +80,7 @@ Test(sim_world, runs_in_the_order_of_time_and_then_of_scheduling)
 
 Test(sim_world, queued_event_moves_only_to_an_earlier_time)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     at(&s, 0, 50);
@@ -98,7 +98,7 @@ Test(sim_world, queued_event_moves_only_to_an_earlier_time)
 
 Test(sim_world, event_in_the_past_runs_now)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     kvi_sim_world_run(&s.w, 100, NULL, NULL);
@@ -113,7 +113,7 @@ Test(sim_world, event_in_the_past_runs_now)
 
 Test(sim_world, cancels_queued_and_unqueued_events)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     at(&s, 0, 10);
@@ -127,7 +127,7 @@ Test(sim_world, cancels_queued_and_unqueued_events)
 
 Test(sim_world, runs_are_nested)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     s.note[0].run_ns = 30; /* from 10 to 40 */
@@ -149,14 +149,14 @@ Test(sim_world, runs_are_nested)
 
 static bool stop(void *user)
 {
-    scene *s = user;
+    fixture *s = user;
 
     return s->count >= s->stop_at;
 }
 
 Test(sim_world, stops_on_request)
 {
-    scene s;
+    fixture s;
 
     begin(&s, 1);
     at(&s, 0, 10);
@@ -176,7 +176,7 @@ Test(sim_world, stops_on_request)
 
 Test(sim_world, trace_depends_on_events_times_and_seed)
 {
-    scene a, b, c;
+    fixture a, b, c;
 
     begin(&a, 1);
     begin(&b, 1);

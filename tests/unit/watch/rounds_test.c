@@ -12,7 +12,7 @@
 #define IN_FLIGHT 4u
 #define SEEDS     300u
 
-typedef struct world {
+typedef struct fixture {
     kvt_rng rng;
     kvt_failmem fm;
     kvi_mem mem;
@@ -23,24 +23,24 @@ typedef struct world {
     uint64_t seed, writes, stored[KEYS], copy[KEYS];
     int64_t now_ms, expires_ms[KEYS];
     bool forgets, faulty, failed, current;
-} world;
+} fixture;
 
-static kvi_slice name_of(const world *w, unsigned key)
+static kvi_slice name_of(const fixture *w, unsigned key)
 {
     return kvi_slice_of(w->names[key], KEY_LEN);
 }
 
-static bool one_in(world *w, uint64_t n)
+static bool one_in(fixture *w, uint64_t n)
 {
     return w->faulty && kvt_rng_below(&w->rng, n) == 0;
 }
 
-static uint64_t version_of(const world *w, unsigned key)
+static uint64_t version_of(const fixture *w, unsigned key)
 {
     return w->expires_ms[key] == 0 || w->expires_ms[key] > w->now_ms ? w->stored[key] : 0;
 }
 
-static void disturb(world *w)
+static void disturb(fixture *w)
 {
     unsigned key = (unsigned)kvt_rng_below(&w->rng, w->key_count);
 
@@ -55,14 +55,14 @@ static void disturb(world *w)
         kvi_watch_rounds_mark(&w->r, name_of(w, key));
 }
 
-static void note_error(world *w, bool reported)
+static void note_error(fixture *w, bool reported)
 {
     cr_assert_eq(reported, !w->failed, "seed %llu", (unsigned long long)w->seed);
     w->failed = true;
     w->current = false;
 }
 
-static void read_keys(world *w)
+static void read_keys(fixture *w)
 {
     kvi_slice keys[IN_FLIGHT];
     uint64_t versions[IN_FLIGHT];
@@ -93,7 +93,7 @@ static void read_keys(world *w)
     }
 }
 
-static void list_key(world *w)
+static void list_key(fixture *w)
 {
     unsigned key = w->listed++;
 
@@ -108,7 +108,7 @@ static void list_key(world *w)
 }
 
 /** Takes one step. Returns false if the watch is idle. */
-static bool drive(world *w)
+static bool drive(fixture *w)
 {
     switch (kvi_watch_rounds_step(&w->r)) {
     case KVI_WATCH_IDLE:
@@ -143,7 +143,7 @@ static bool drive(world *w)
     return true;
 }
 
-static void world_init(world *w, uint64_t seed, uint32_t flags, size_t limit)
+static void fixture_init(fixture *w, uint64_t seed, uint32_t flags, size_t limit)
 {
     memset(w, 0, sizeof *w);
     w->seed = seed;
@@ -160,14 +160,14 @@ static void world_init(world *w, uint64_t seed, uint32_t flags, size_t limit)
                           limit);
 }
 
-static void world_deinit(world *w)
+static void fixture_deinit(fixture *w)
 {
     kvi_watch_rounds_deinit(&w->r);
     cr_assert_eq(kvt_failmem_live(&w->fm), 0);
     cr_assert_eq(w->memory.kept.used + w->memory.changed.used, 0);
 }
 
-static void come_to_rest(world *w)
+static void come_to_rest(fixture *w)
 {
     for (unsigned steps = 0; drive(w); steps++)
         cr_assert_lt(steps, 1000, "seed %llu: no rest", (unsigned long long)w->seed);
@@ -180,9 +180,9 @@ static void come_to_rest(world *w)
 Test(watch_rounds, the_copy_becomes_equal_to_the_store)
 {
     for (uint64_t seed = 0; seed < SEEDS; seed++) {
-        world w;
+        fixture w;
 
-        world_init(&w, seed, (uint32_t)(seed % 4), SIZE_MAX);
+        fixture_init(&w, seed, (uint32_t)(seed % 4), SIZE_MAX);
         w.faulty = true;
         for (uint64_t steps = kvt_rng_below(&w.rng, 400); steps > 0; steps--) {
             if (one_in(&w, 10))
@@ -198,16 +198,16 @@ Test(watch_rounds, the_copy_becomes_equal_to_the_store)
         w.now_ms += 10;
         come_to_rest(&w);
         cr_assert_eq(kvi_watch_rounds_next_expiry_ms(&w.r), KVI_WATCH_NEVER);
-        world_deinit(&w);
+        fixture_deinit(&w);
     }
 }
 
 Test(watch_rounds, a_full_set_of_changed_keys_causes_a_listing)
 {
     uint32_t marked = 0;
-    world w;
+    fixture w;
 
-    world_init(&w, 1, KV_WATCH_PREFIX, SIZE_MAX);
+    fixture_init(&w, 1, KV_WATCH_PREFIX, SIZE_MAX);
     come_to_rest(&w);
     do {
         kvi_watch_rounds_mark(&w.r, kvi_slice_of(&marked, sizeof marked));
@@ -215,7 +215,7 @@ Test(watch_rounds, a_full_set_of_changed_keys_causes_a_listing)
     } while (++marked < 2000 && w.memory.changed.used > 0);
     cr_assert_gt(marked, 500);
     cr_assert(kvi_watch_rounds_begin(&w.r, 0), "a full set has lost a key");
-    world_deinit(&w);
+    fixture_deinit(&w);
 }
 
 Test(watch_rounds, known_keys_stay_within_the_limit)
@@ -223,10 +223,10 @@ Test(watch_rounds, known_keys_stay_within_the_limit)
     const size_t limit = 100000;
     uint32_t count = 0;
     uint8_t event;
-    world w;
+    fixture w;
     int err;
 
-    world_init(&w, 1, KV_WATCH_PREFIX, limit);
+    fixture_init(&w, 1, KV_WATCH_PREFIX, limit);
     (void)kvi_watch_rounds_begin(&w.r, 0);
     do {
         err = kvi_watch_rounds_note(&w.r, kvi_slice_of(&count, sizeof count), 1, 0, &event);
@@ -235,5 +235,5 @@ Test(watch_rounds, known_keys_stay_within_the_limit)
     } while (!err && ++count < limit);
     FAILS(err, KV_ETOOBIG, "kv_watch_options.memory");
     cr_assert_geq(count, limit / (80 + sizeof count), "kv_watch_open(3) states the size of a key");
-    world_deinit(&w);
+    fixture_deinit(&w);
 }

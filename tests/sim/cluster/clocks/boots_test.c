@@ -33,7 +33,7 @@
 #define REQUESTS  24u /* after each boot */
 #define LEASES    (BOOTS * REQUESTS)
 #define DELETED   16u /* most keys of rule 2 */
-#define SLACK_NS  (2 * C1_S)
+#define SLACK_NS  (2 * SWARM_S)
 
 enum space { STRONG, LAST_WINS, SIBLINGS, SPACES };
 
@@ -50,7 +50,7 @@ typedef struct machine {
     int64_t off_ms;
 } machine;
 
-typedef struct world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -60,10 +60,10 @@ typedef struct world {
     lease leases[LEASES];
     unsigned count, open;
     uint64_t present, absent; /* answers that were judged */
-} world;
+} fixture;
 
 typedef struct request {
-    world *w;
+    fixture *w;
     unsigned key, machine;
     enum { GRANT, GET, CONTEND } what;
     uint64_t begun_ns, ttl_ns;
@@ -71,14 +71,14 @@ typedef struct request {
 
 static const char *const NAMES[SPACES] = {"strong", "last-wins", "siblings"};
 
-static unsigned draw(world *w, unsigned n)
+static unsigned draw(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
 /* --- machines --------------------------------------------------------------------------------- */
 
-static void start(world *w, unsigned i)
+static void start(fixture *w, unsigned i)
 {
     static const char *const seeds[NODES_MAX] = {"m0", "m1", "m2", "m3", "m4"};
     kv_options o = KV_OPTIONS_INIT;
@@ -91,7 +91,7 @@ static void start(world *w, unsigned i)
     cr_assert_eq(kv_sim_open(w->sim, i, &o, &w->machines[i].db), KV_OK, "%s", kv_error_detail());
 }
 
-static void stop(world *w, unsigned i)
+static void stop(fixture *w, unsigned i)
 {
     machine *m = &w->machines[i];
 
@@ -104,7 +104,7 @@ static void stop(world *w, unsigned i)
 }
 
 /* Returns a machine's handle of a keyspace; NULL: the machine does not know the keyspace yet. */
-static kv *space_at(world *w, unsigned i, enum space s)
+static kv *space_at(fixture *w, unsigned i, enum space s)
 {
     machine *m = &w->machines[i];
 
@@ -113,34 +113,34 @@ static kv *space_at(world *w, unsigned i, enum space s)
     return m->spaces[s];
 }
 
-static void set_clock(world *w, unsigned i, int64_t off_ms)
+static void set_clock(fixture *w, unsigned i, int64_t off_ms)
 {
     kv_sim_clock_jump(w->sim, i, off_ms - w->machines[i].off_ms);
     w->machines[i].off_ms = off_ms;
 }
 
 /* Returns an error of 8 seconds to 35 years. */
-static int64_t draw_error(world *w)
+static int64_t draw_error(fixture *w)
 {
     int64_t ms = INT64_C(1) << (13 + draw(w, 28));
 
-    return c1_chance(&w->rng, 50) ? ms : -ms;
+    return swarm_chance(&w->rng, 50) ? ms : -ms;
 }
 
-static void cut_off(world *w, unsigned i)
+static void cut_off(fixture *w, unsigned i)
 {
     for (unsigned k = 0; k <= w->nodes; k++)
         kvt_cut_link(w->sim, i, k, k != i);
     w->cut = i;
 }
 
-static void heal(world *w)
+static void heal(fixture *w)
 {
     kv_sim_heal(w->sim);
     w->cut = UINT_MAX;
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     kv_sim_network network = KV_SIM_NETWORK_INIT;
 
@@ -152,7 +152,7 @@ static void begin(world *w, uint64_t seed)
     w->sim = kvt_sim_new(seed, w->nodes + 1, 7);
     for (unsigned i = 0; i <= w->nodes; i++) {
         start(w, i);
-        kv_sim_run(w->sim, 2 * C1_S);
+        kv_sim_run(w->sim, 2 * SWARM_S);
     }
     for (unsigned s = 0; s < SPACES; s++) {
         kv_policy policy = KV_POLICY_INIT;
@@ -162,15 +162,15 @@ static void begin(world *w, uint64_t seed)
         cr_assert_eq(kv_space(w->machines[0].db, NAMES[s], &policy, &w->machines[0].spaces[s]),
                      KV_OK, "%s", kv_error_detail());
     }
-    kv_sim_run(w->sim, 5 * C1_S);
-    if (c1_chance(&w->rng, 60)) {
-        network.delay_min_ns = c1_between(&w->rng, 1, 125) * C1_MS;
+    kv_sim_run(w->sim, 5 * SWARM_S);
+    if (swarm_chance(&w->rng, 60)) {
+        network.delay_min_ns = swarm_between(&w->rng, 1, 125) * SWARM_MS;
         network.delay_max_ns = network.delay_min_ns + network.delay_min_ns / 5;
         cr_assert_eq(kv_sim_set_network(w->sim, &network), KV_OK);
     }
 }
 
-static void end(world *w)
+static void end(fixture *w)
 {
     for (unsigned i = 0; i <= w->nodes; i++)
         stop(w, i);
@@ -181,7 +181,7 @@ static void end(world *w)
 
 static void judge(const request *r, bool present)
 {
-    world *w = r->w;
+    fixture *w = r->w;
     const lease *l = &w->leases[r->key];
     uint64_t now = kv_sim_now(w->sim);
     bool lives = now + SLACK_NS < l->earliest_ns;
@@ -189,10 +189,10 @@ static void judge(const request *r, bool present)
 
     cr_assert(present || !lives, "SEED=%llu: machine %u: a value in \"%s\" has ended %llu s early",
               (unsigned long long)w->seed, r->machine, NAMES[l->space],
-              (unsigned long long)((l->earliest_ns - now) / C1_S));
+              (unsigned long long)((l->earliest_ns - now) / SWARM_S));
     cr_assert(!present || !ended, "SEED=%llu: machine %u: a value in \"%s\" lives %llu s too long",
               (unsigned long long)w->seed, r->machine, NAMES[l->space],
-              (unsigned long long)((r->begun_ns - l->latest_ns) / C1_S));
+              (unsigned long long)((r->begun_ns - l->latest_ns) / SWARM_S));
     w->present += lives;
     w->absent += ended;
 }
@@ -218,22 +218,22 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
 }
 
 /* Sends a random request at a machine. r must stay valid until the answer. */
-static void ask(world *w, unsigned at, request *r)
+static void ask(fixture *w, unsigned at, request *r)
 {
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
-    bool grants = w->count == 0 || c1_chance(&w->rng, 35);
+    bool grants = w->count == 0 || swarm_chance(&w->rng, 35);
     lease *l;
     kv *space;
 
     *r = (request){w, grants ? w->count++ : draw(w, w->count), at, GET, 0, 0};
     l = &w->leases[r->key];
     if (grants) {
-        l->space = c1_chance(&w->rng, 50) ? STRONG : (enum space)draw(w, SPACES);
-        op.ttl_ms = c1_between(&w->rng, 1000, 90000);
-        r->ttl_ns = op.ttl_ms * C1_MS;
+        l->space = swarm_chance(&w->rng, 50) ? STRONG : (enum space)draw(w, SPACES);
+        op.ttl_ms = swarm_between(&w->rng, 1000, 90000);
+        r->ttl_ns = op.ttl_ms * SWARM_MS;
         r->what = GRANT;
-    } else if (l->space == STRONG && c1_chance(&w->rng, 30)) {
+    } else if (l->space == STRONG && swarm_chance(&w->rng, 30)) {
         r->what = CONTEND;
     }
     if ((!grants && !l->granted) || (l->space != STRONG && w->cut != UINT_MAX))
@@ -256,54 +256,54 @@ static void ask(world *w, unsigned at, request *r)
 }
 
 /* Restarts some machines, and gives the first ones a wrong clock. Returns the first. */
-static unsigned boot(world *w)
+static unsigned boot(fixture *w)
 {
     unsigned first = draw(w, w->nodes + 1), wrong = 0;
-    unsigned count = c1_chance(&w->rng, 50) ? 1 : 1 + draw(w, w->nodes + 1);
+    unsigned count = swarm_chance(&w->rng, 50) ? 1 : 1 + draw(w, w->nodes + 1);
     int64_t off_ms = draw_error(w);
 
     for (unsigned k = 0; k < count; k++)
         stop(w, (first + k) % (w->nodes + 1));
-    kv_sim_run(w->sim, c1_between(&w->rng, 1, 15000) * C1_MS);
-    if (c1_chance(&w->rng, 25))
+    kv_sim_run(w->sim, swarm_between(&w->rng, 1, 15000) * SWARM_MS);
+    if (swarm_chance(&w->rng, 25))
         cut_off(w, first);
     for (unsigned k = 0; k < count; k++) {
         unsigned i = (first + k) % (w->nodes + 1);
 
         if (i == w->nodes || 2 * ++wrong < w->nodes)
             set_clock(w, i, off_ms);
-        if (c1_chance(&w->rng, 50)) /* machines without a battery also agree on a wrong time */
+        if (swarm_chance(&w->rng, 50)) /* machines without a battery also agree on a wrong time */
             off_ms = draw_error(w);
         start(w, i);
     }
     return first;
 }
 
-static void boot_and_ask(world *w)
+static void boot_and_ask(fixture *w)
 {
     request requests[REQUESTS];
     unsigned first = boot(w), heals_at = draw(w, REQUESTS);
 
     if (w->cut != UINT_MAX)
-        kv_sim_run(w->sim, draw(w, 10000) * C1_MS);
+        kv_sim_run(w->sim, draw(w, 10000) * SWARM_MS);
     for (unsigned i = 0; i < REQUESTS; i++) {
         if (i == heals_at)
             heal(w);
-        ask(w, c1_chance(&w->rng, 70) ? first : draw(w, w->nodes + 1), &requests[i]);
-        kv_sim_run(w->sim, draw(w, 200) * C1_MS);
+        ask(w, swarm_chance(&w->rng, 70) ? first : draw(w, w->nodes + 1), &requests[i]);
+        kv_sim_run(w->sim, draw(w, 200) * SWARM_MS);
     }
     while (w->open > 0)
-        kv_sim_run(w->sim, C1_S);
+        kv_sim_run(w->sim, SWARM_S);
     for (unsigned i = 0; i <= w->nodes; i++)
         set_clock(w, i, 0);
-    kv_sim_run(w->sim, 3 * C1_S);
+    kv_sim_run(w->sim, 3 * SWARM_S);
 }
 
-Test(c1_boots, values_live_for_their_time)
+Test(wrong_boot_clocks, values_live_for_their_time)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     uint64_t present = 0, absent = 0;
-    static world w;
+    static fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         begin(&w, seed);
@@ -313,14 +313,16 @@ Test(c1_boots, values_live_for_their_time)
         absent += w.absent;
         end(&w);
     }
-    fprintf(stderr, "c1: %llu seeds with boots: judged %llu values that live, %llu that ended\n",
-            (unsigned long long)seeds, (unsigned long long)present, (unsigned long long)absent);
+    fprintf(
+        stderr,
+        "wrong_boot_clocks: %llu seeds with boots: judged %llu values that live, %llu that ended\n",
+        (unsigned long long)seeds, (unsigned long long)present, (unsigned long long)absent);
     cr_assert(present >= 10 * seeds && absent >= 3 * seeds, "too few answers were judged");
 }
 
 /* --- rule 2 ----------------------------------------------------------------------------------- */
 
-static bool has_removed(const world *w)
+static bool has_removed(const fixture *w)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 
@@ -330,7 +332,7 @@ static bool has_removed(const world *w)
 }
 
 /* Deletes the keys, and runs until a random moment near the removal of their tombstones. */
-static void delete_and_collect(world *w, unsigned keys)
+static void delete_and_collect(fixture *w, unsigned keys)
 {
     kv_sim_network lossy = KV_SIM_NETWORK_INIT;
     kv_op all = KV_OP_INIT;
@@ -344,13 +346,13 @@ static void delete_and_collect(world *w, unsigned keys)
     cr_assert_eq(kv_sim_set_network(w->sim, &lossy), KV_OK);
     for (unsigned ms = 0; !has_removed(w); ms += 50) {
         cr_assert_lt(ms, 600000, "SEED=%llu: nothing is collected", (unsigned long long)w->seed);
-        kv_sim_run(w->sim, 50 * C1_MS);
+        kv_sim_run(w->sim, 50 * SWARM_MS);
     }
     cr_assert_eq(kv_sim_set_network(w->sim, NULL), KV_OK);
 }
 
 /* Returns the number of puts that were judged. */
-static unsigned write_after_collection(world *w)
+static unsigned write_after_collection(fixture *w)
 {
     unsigned one = draw(w, w->nodes), judged = 0;
     unsigned keys = DELETED >> draw(w, 5); /* with few, some nodes have never issued a stamp */
@@ -364,13 +366,13 @@ static unsigned write_after_collection(world *w)
     cut_off(w, one);
     for (unsigned i = 0; i < w->nodes; i++)
         start(w, i);
-    kv_sim_run(w->sim, 10 * C1_S);
+    kv_sim_run(w->sim, 10 * SWARM_S);
     alone.w = 1;
     for (unsigned key = 0; key < keys; key++)
         written[key] =
             kv_put(space_at(w, one, LAST_WINS), &key, sizeof key, "new", 3, &alone, NULL) == KV_OK;
     heal(w);
-    kv_sim_run(w->sim, 60 * C1_S);
+    kv_sim_run(w->sim, 60 * SWARM_S);
     for (unsigned key = 0; key < keys; key++) {
         int err = kv_get(space_at(w, one, LAST_WINS), &key, sizeof key, NULL, NULL);
 
@@ -381,17 +383,18 @@ static unsigned write_after_collection(world *w)
     return judged;
 }
 
-Test(c1_boots, puts_outlast_old_deletes)
+Test(wrong_boot_clocks, puts_outlast_old_deletes)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS), judged = 0;
-    static world w;
+    static fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         begin(&w, seed);
         judged += write_after_collection(&w);
         end(&w);
     }
-    fprintf(stderr, "c1: %llu seeds with boots: judged %llu puts after a collection\n",
+    fprintf(stderr,
+            "wrong_boot_clocks: %llu seeds with boots: judged %llu puts after a collection\n",
             (unsigned long long)seeds, (unsigned long long)judged);
     cr_assert_geq(judged, seeds, "too few puts were judged");
 }

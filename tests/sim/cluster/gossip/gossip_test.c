@@ -1,5 +1,5 @@
 /*
- * C5: membership despite lost messages. Clusters of 5, 64 and 1,000 gossip nodes run on a network
+ * Membership despite lost messages. Clusters of 5, 64 and 1,000 gossip nodes run on a network
  * that loses a tenth of all messages and delays the others at random. They agree on the members
  * within 3 log2(n) + 10 rounds after a join, after deaths and after returns. A node that sleeps
  * declares no other node dead. A network partition heals, and the nodes that return from it spread
@@ -41,22 +41,22 @@ static uint32_t limit_of(uint32_t n)
     return limit;
 }
 
-static void run(c5_net *net, uint32_t rounds)
+static void run(gossip_net *net, uint32_t rounds)
 {
     for (uint32_t i = 0; i < rounds; i++)
-        c5_net_round(net);
+        gossip_net_round(net);
 }
 
-static void must_agree(c5_net *net, uint32_t more, uint64_t seed, const char *what)
+static void must_agree(gossip_net *net, uint32_t more, uint64_t seed, const char *what)
 {
     uint32_t limit = limit_of(net->count) + more;
-    uint32_t rounds = c5_net_rounds_to_agree(net, limit);
+    uint32_t rounds = gossip_net_rounds_to_agree(net, limit);
 
     cr_assert(rounds <= limit, "SEED=%llu, %u nodes, %s: node %u is wrong about node %u after %u",
               (unsigned long long)seed, net->count, what, net->disagree_a, net->disagree_b, limit);
 }
 
-static void must_be_just(const c5_net *net, uint64_t seed, const char *what)
+static void must_be_just(const gossip_net *net, uint64_t seed, const char *what)
 {
     cr_assert_eq(net->false_verdicts, 0,
                  "SEED=%llu, %u nodes, %s: %u false verdicts, the last by node %u on node %u at "
@@ -69,9 +69,9 @@ static void must_be_just(const c5_net *net, uint64_t seed, const char *what)
 static void life(uint32_t count, bool by_seed, uint64_t seed)
 {
     uint32_t dying = (count + 19) / 20;
-    c5_net net;
+    gossip_net net;
 
-    c5_net_init(&net, count, by_seed, seed);
+    gossip_net_init(&net, count, by_seed, seed);
     must_agree(&net, 0, seed, by_seed ? "join by a seed" : "join by the list");
     run(&net, SETTLE_ROUNDS);
     cr_assert(net.bytes / count <= STEADY_BYTES_MAX, "SEED=%llu, %u nodes: %llu bytes a node",
@@ -80,55 +80,56 @@ static void life(uint32_t count, bool by_seed, uint64_t seed)
      * verdicts from that time do not count. */
     net.false_verdicts = 0;
     for (uint32_t i = 1; i <= dying; i++)
-        c5_net_kill(&net, i * 3);
+        gossip_net_kill(&net, i * 3);
     must_agree(&net, 0, seed, "death");
     for (uint32_t i = 1; i <= dying; i++)
-        c5_net_return(&net, i * 3);
+        gossip_net_return(&net, i * 3);
     must_agree(&net, 0, seed, "return");
     run(&net, count < LARGE ? SETTLE_ROUNDS : 5);
-    cr_assert(c5_net_agrees(&net), "SEED=%llu, %u nodes: node %u is wrong about node %u at the end",
+    cr_assert(gossip_net_agrees(&net),
+              "SEED=%llu, %u nodes: node %u is wrong about node %u at the end",
               (unsigned long long)seed, count, net.disagree_a, net.disagree_b);
     must_be_just(&net, seed, "life");
-    c5_net_deinit(&net);
+    gossip_net_deinit(&net);
 }
 
 /* One node suspects another, then sleeps for 10 s, like a few others. No other node may be declared
  * dead. */
 static void sleepers(uint32_t count, uint64_t seed)
 {
-    c5_net net;
+    gossip_net net;
     kvi_gossip_port port;
 
-    c5_net_init(&net, count, false, seed);
+    gossip_net_init(&net, count, false, seed);
     must_agree(&net, 0, seed, "join");
     run(&net, SETTLE_ROUNDS);
     net.false_verdicts = 0;
-    port = c5_net_port(&net.nodes[1]);
+    port = gossip_net_port(&net.nodes[1]);
     kvi_gossip_suspect(net.nodes[1].g, net.now_ns, net.nodes[2].id, &port);
     for (uint32_t i = 1; i < count; i += 8)
-        c5_net_sleep(&net, i, SLEEP_NS);
-    run(&net, (uint32_t)(SLEEP_NS / C5_ROUND_NS) + 1);
+        gossip_net_sleep(&net, i, SLEEP_NS);
+    run(&net, (uint32_t)(SLEEP_NS / GOSSIP_ROUND_NS) + 1);
     must_be_just(&net, seed, "sleep");
     must_agree(&net, 0, seed, "waking");
     run(&net, SETTLE_ROUNDS);
     must_be_just(&net, seed, "waking");
-    cr_assert(c5_net_agrees(&net), "SEED=%llu: node %u is wrong about node %u after a sleep",
+    cr_assert(gossip_net_agrees(&net), "SEED=%llu: node %u is wrong about node %u after a sleep",
               (unsigned long long)seed, net.disagree_a, net.disagree_b);
-    c5_net_deinit(&net);
+    gossip_net_deinit(&net);
 }
 
 /* The two halves of the network are separate for five minutes. Each declares the other dead, and
  * revokes that after the partition. */
 static void partition(uint32_t count, uint64_t seed)
 {
-    c5_net net;
+    gossip_net net;
 
-    c5_net_init(&net, count, false, seed);
+    gossip_net_init(&net, count, false, seed);
     must_agree(&net, 0, seed, "join");
     run(&net, SETTLE_ROUNDS);
     net.false_verdicts = 0;
     for (uint32_t i = 0; i < count / 2; i++)
-        c5_net_cut(&net, i, 1);
+        gossip_net_cut(&net, i, 1);
     run(&net, PARTITION_ROUNDS);
     for (uint32_t i = 0; i < count; i++) {
         for (uint32_t j = 0; j < count; j++)
@@ -138,40 +139,41 @@ static void partition(uint32_t count, uint64_t seed)
                       (unsigned long long)seed, i, j);
     }
     for (uint32_t i = 0; i < count / 2; i++)
-        c5_net_cut(&net, i, 0);
+        gossip_net_cut(&net, i, 0);
     must_agree(&net, NOTICE_ROUNDS, seed, "healing");
     run(&net, SETTLE_ROUNDS);
-    cr_assert(c5_net_agrees(&net), "SEED=%llu: node %u is wrong about node %u after a partition",
+    cr_assert(gossip_net_agrees(&net),
+              "SEED=%llu: node %u is wrong about node %u after a partition",
               (unsigned long long)seed, net.disagree_a, net.disagree_b);
-    c5_net_deinit(&net);
+    gossip_net_deinit(&net);
 }
 
 /* A minority is cut off for ever longer times, in which it declares the others dead. It may also
  * sleep before it returns, so that these verdicts are still to be sent. */
 static void returning(uint32_t count, uint32_t minority, uint64_t seed)
 {
-    c5_net net;
+    gossip_net net;
 
-    c5_net_init(&net, count, false, seed);
+    gossip_net_init(&net, count, false, seed);
     must_agree(&net, 0, seed, "join");
     run(&net, SETTLE_ROUNDS);
     net.false_verdicts = 0;
     for (uint32_t rounds = 10 + (uint32_t)(seed % 4); rounds < PARTITION_ROUNDS; rounds *= 2) {
         for (uint32_t i = 0; i < minority; i++)
-            c5_net_cut(&net, i, 1);
+            gossip_net_cut(&net, i, 1);
         run(&net, rounds);
         for (uint32_t i = 0; i < minority; i++) {
             if (seed % 2)
-                c5_net_sleep(&net, i, SLEEP_NS);
-            c5_net_cut(&net, i, 0);
+                gossip_net_sleep(&net, i, SLEEP_NS);
+            gossip_net_cut(&net, i, 0);
         }
         /* Three nodes send so few probes that all of one interval may get lost. */
-        must_agree(&net, (uint32_t)(SLEEP_NS / C5_ROUND_NS) + 2 * NOTICE_ROUNDS, seed,
+        must_agree(&net, (uint32_t)(SLEEP_NS / GOSSIP_ROUND_NS) + 2 * NOTICE_ROUNDS, seed,
                    "return from a minority");
         run(&net, NOTICE_ROUNDS + SETTLE_ROUNDS);
         must_be_just(&net, seed, "return from a minority");
     }
-    c5_net_deinit(&net);
+    gossip_net_deinit(&net);
 }
 
 #define EACH_SEED(seed)                                                               \
@@ -179,7 +181,7 @@ static void returning(uint32_t count, uint32_t minority, uint64_t seed)
                   last = seed + kvt_seeds(WORTH, getenv("SEED") ? 1 : SEEDS_DEFAULT); \
          seed < last; seed++)
 
-Test(c5, five)
+Test(membership, five)
 {
     EACH_SEED(seed) {
         life(5, false, seed);
@@ -187,7 +189,7 @@ Test(c5, five)
     }
 }
 
-Test(c5, sixty_four)
+Test(membership, sixty_four)
 {
     EACH_SEED(seed) {
         life(64, false, seed);
@@ -195,7 +197,7 @@ Test(c5, sixty_four)
     }
 }
 
-Test(c5, with_neighbours)
+Test(membership, with_neighbours)
 {
     uint32_t count = (uint32_t)kvt_env_u64("NODES", 70);
     uint64_t seed = kvt_env_u64("SEED", 1);
@@ -207,23 +209,23 @@ Test(c5, with_neighbours)
     returning(count, count / 4, seed);
 }
 
-Test(c5, thousand_by_list, TAGS(slow))
+Test(membership, thousand_by_list, TAGS(slow))
 {
     uint64_t seed = kvt_env_u64("SEED", 1);
-    c5_net net;
+    gossip_net net;
 
-    c5_net_init(&net, LARGE, false, seed);
+    gossip_net_init(&net, LARGE, false, seed);
     must_agree(&net, 0, seed, "join by the list");
     must_be_just(&net, seed, "join by the list");
-    c5_net_deinit(&net);
+    gossip_net_deinit(&net);
 }
 
-Test(c5, thousand_by_seed, TAGS(slow))
+Test(membership, thousand_by_seed, TAGS(slow))
 {
     life(LARGE, true, kvt_env_u64("SEED", 1));
 }
 
-Test(c5, sleepers)
+Test(membership, sleepers)
 {
     EACH_SEED(seed) {
         sleepers(5, seed);
@@ -231,7 +233,7 @@ Test(c5, sleepers)
     }
 }
 
-Test(c5, partition)
+Test(membership, partition)
 {
     EACH_SEED(seed) {
         partition(5, seed);
@@ -239,7 +241,7 @@ Test(c5, partition)
     }
 }
 
-Test(c5, returning)
+Test(membership, returning)
 {
     EACH_SEED(seed) {
         returning(3, 1, seed);

@@ -13,7 +13,7 @@
 #define DISTANCES 16u /* of a node's neighbours */
 
 /* News of a node's death may still spread for this long after the node was away. */
-#define EXCUSED_NS (30 * C5_ROUND_NS)
+#define EXCUSED_NS (30 * GOSSIP_ROUND_NS)
 
 typedef struct event {
     kvi_heap_node heap; /* time of the event */
@@ -25,7 +25,7 @@ typedef struct event {
     uint8_t body[];
 } event;
 
-static c5_node *node_at(const c5_net *net, const char *address)
+static gossip_node *node_at(const gossip_net *net, const char *address)
 {
     unsigned long i = strtoul(address + 1, NULL, 10);
 
@@ -33,22 +33,22 @@ static c5_node *node_at(const c5_net *net, const char *address)
     return &net->nodes[i];
 }
 
-static void push_event(c5_net *net, event *e, uint64_t when_ns)
+static void push_event(gossip_net *net, event *e, uint64_t when_ns)
 {
     cr_assert_eq(kvi_heap_push(&net->events, &e->heap, when_ns), KV_OK);
 }
 
 static void port_send(void *user, uint64_t node, const char *address, kvi_slice body)
 {
-    c5_node *from = user;
-    c5_net *net = from->net;
-    c5_node *to = node_at(net, address);
+    gossip_node *from = user;
+    gossip_net *net = from->net;
+    gossip_node *to = node_at(net, address);
     event *e;
 
     cr_assert(body.len <= KVI_GOSSIP_MESSAGE_DEFAULT, "a message of %zu bytes", body.len);
     cr_assert(node == 0 || node == to->id, "a message to another's address");
     from->bytes += body.len;
-    if (kvi_rng_below(&net->rng, 1000000) < C5_LOSS_PPM || from->side != to->side)
+    if (kvi_rng_below(&net->rng, 1000000) < GOSSIP_LOSS_PPM || from->side != to->side)
         return;
     e = calloc(1, sizeof *e + body.len);
     cr_assert(e != NULL);
@@ -57,10 +57,11 @@ static void port_send(void *user, uint64_t node, const char *address, kvi_slice 
     e->len = body.len;
     memcpy(e->body, body.data, body.len);
     push_event(net, e,
-               net->now_ns + C5_DELAY_MIN + kvi_rng_below(&net->rng, C5_DELAY_MAX - C5_DELAY_MIN));
+               net->now_ns + GOSSIP_DELAY_MIN +
+                   kvi_rng_below(&net->rng, GOSSIP_DELAY_MAX - GOSSIP_DELAY_MIN));
 }
 
-static c5_node *node_of(c5_net *net, uint64_t id)
+static gossip_node *node_of(gossip_net *net, uint64_t id)
 {
     for (uint32_t i = 0; i < net->count; i++) {
         if (net->nodes[i].id == id)
@@ -71,9 +72,9 @@ static c5_node *node_of(c5_net *net, uint64_t id)
 
 static void port_changed(void *user, uint64_t node, enum kvi_gossip_state state)
 {
-    c5_node *judge = user;
-    c5_net *net = judge->net;
-    c5_node *accused;
+    gossip_node *judge = user;
+    gossip_net *net = judge->net;
+    gossip_node *accused;
 
     if (state != KVI_GOSSIP_DEAD || judge->side != 0 || judge->misled_ns > net->now_ns)
         return;
@@ -88,14 +89,14 @@ static void port_changed(void *user, uint64_t node, enum kvi_gossip_state state)
 
 static void port_persist(void *user, uint32_t incarnation)
 {
-    c5_node *node = user;
+    gossip_node *node = user;
     event *e = calloc(1, sizeof *e);
 
     cr_assert(e != NULL);
     e->to = (uint32_t)(node - node->net->nodes);
     e->session_id = node->session_id;
     e->incarnation = incarnation;
-    push_event(node->net, e, node->net->now_ns + C5_PERSIST_NS);
+    push_event(node->net, e, node->net->now_ns + GOSSIP_PERSIST_NS);
 }
 
 static void port_claimed(void *user, uint64_t session_id, kvi_slice address, bool stop)
@@ -103,10 +104,10 @@ static void port_claimed(void *user, uint64_t session_id, kvi_slice address, boo
     (void)address;
     (void)stop;
     cr_assert_fail("node %llu has no second opening %llx",
-                   (unsigned long long)((c5_node *)user)->id, (unsigned long long)session_id);
+                   (unsigned long long)((gossip_node *)user)->id, (unsigned long long)session_id);
 }
 
-kvi_gossip_port c5_net_port(c5_node *node)
+kvi_gossip_port gossip_net_port(gossip_node *node)
 {
     kvi_gossip_port port = {node, port_send, port_changed, port_persist, port_claimed};
 
@@ -114,7 +115,7 @@ kvi_gossip_port c5_net_port(c5_node *node)
 }
 
 /* Sets the node's timer to its deadline, or to the moment at which it wakes. */
-static void set_timer(c5_net *net, c5_node *node)
+static void set_timer(gossip_net *net, gossip_node *node)
 {
     uint64_t due = kvi_gossip_deadline(node->g);
 
@@ -130,7 +131,7 @@ static void set_timer(c5_net *net, c5_node *node)
 
 /* Each node has neighbours at the same random distances, in both directions. The distances differ,
  * and are below half the number of nodes. */
-static void set_neighbours(c5_net *net, uint32_t i)
+static void set_neighbours(gossip_net *net, uint32_t i)
 {
     kvi_gossip_neighbour list[2 * DISTANCES];
     uint32_t band = (net->count - 1) / 2 / DISTANCES;
@@ -145,10 +146,10 @@ static void set_neighbours(c5_net *net, uint32_t i)
     cr_assert_eq(kvi_gossip_set_neighbours(net->nodes[i].g, list, 2 * DISTANCES), KV_OK);
 }
 
-static void start(c5_net *net, uint32_t i)
+static void start(gossip_net *net, uint32_t i)
 {
-    c5_node *node = &net->nodes[i];
-    kvi_gossip_port port = c5_net_port(node);
+    gossip_node *node = &net->nodes[i];
+    kvi_gossip_port port = gossip_net_port(node);
     const char *seed = net->nodes[0].address;
     kvi_gossip_peer *peers;
 
@@ -178,7 +179,7 @@ static void start(c5_net *net, uint32_t i)
     set_timer(net, node);
 }
 
-void c5_net_init(c5_net *net, uint32_t count, bool by_seed, uint64_t seed)
+void gossip_net_init(gossip_net *net, uint32_t count, bool by_seed, uint64_t seed)
 {
     memset(net, 0, sizeof *net);
     kvi_mem_init(&net->mem, NULL);
@@ -189,8 +190,8 @@ void c5_net_init(c5_net *net, uint32_t count, bool by_seed, uint64_t seed)
     cr_assert(net->nodes != NULL);
     net->count = count;
     net->by_seed = by_seed;
-    net->now_ns = C5_ROUND_NS;
-    net->round_ends_ns = net->now_ns + C5_ROUND_NS;
+    net->now_ns = GOSSIP_ROUND_NS;
+    net->round_ends_ns = net->now_ns + GOSSIP_ROUND_NS;
     for (uint32_t i = 0; i < count; i++) {
         net->nodes[i].net = net;
         net->nodes[i].id = kvi_mix64(i + 1);
@@ -200,7 +201,7 @@ void c5_net_init(c5_net *net, uint32_t count, bool by_seed, uint64_t seed)
         start(net, i);
 }
 
-void c5_net_deinit(c5_net *net)
+void gossip_net_deinit(gossip_net *net)
 {
     kvi_heap_node *n;
 
@@ -213,16 +214,16 @@ void c5_net_deinit(c5_net *net)
     free(net->nodes);
 }
 
-static void excuse(c5_net *net, c5_node *node, uint64_t until_ns)
+static void excuse(gossip_net *net, gossip_node *node, uint64_t until_ns)
 {
     (void)net;
     if (node->excused_ns < until_ns)
         node->excused_ns = until_ns;
 }
 
-void c5_net_kill(c5_net *net, uint32_t i)
+void gossip_net_kill(gossip_net *net, uint32_t i)
 {
-    c5_node *node = &net->nodes[i];
+    gossip_node *node = &net->nodes[i];
 
     kvi_heap_remove(&net->timers, &node->timer);
     kvi_gossip_free(node->g);
@@ -230,43 +231,43 @@ void c5_net_kill(c5_net *net, uint32_t i)
     node->wakes_ns = 0;
 }
 
-void c5_net_return(c5_net *net, uint32_t i)
+void gossip_net_return(gossip_net *net, uint32_t i)
 {
     excuse(net, &net->nodes[i], net->now_ns + EXCUSED_NS);
     start(net, i);
 }
 
-void c5_net_sleep(c5_net *net, uint32_t i, uint64_t ns)
+void gossip_net_sleep(gossip_net *net, uint32_t i, uint64_t ns)
 {
-    c5_node *node = &net->nodes[i];
+    gossip_node *node = &net->nodes[i];
 
     node->wakes_ns = net->now_ns + ns;
     excuse(net, node, node->wakes_ns + EXCUSED_NS);
     set_timer(net, node);
 }
 
-void c5_net_cut(c5_net *net, uint32_t i, uint32_t side)
+void gossip_net_cut(gossip_net *net, uint32_t i, uint32_t side)
 {
     excuse(net, &net->nodes[i], net->now_ns + EXCUSED_NS);
     net->nodes[i].misled_ns = net->now_ns + EXCUSED_NS;
     net->nodes[i].side = side;
 }
 
-static void run_timer(c5_net *net)
+static void run_timer(gossip_net *net)
 {
-    c5_node *node = KVI_CONTAINER_OF(kvi_heap_pop(&net->timers), c5_node, timer);
-    kvi_gossip_port port = c5_net_port(node);
+    gossip_node *node = KVI_CONTAINER_OF(kvi_heap_pop(&net->timers), gossip_node, timer);
+    kvi_gossip_port port = gossip_net_port(node);
 
     node->wakes_ns = 0;
     kvi_gossip_tick(node->g, net->now_ns, &port);
     set_timer(net, node);
 }
 
-static void run_event(c5_net *net)
+static void run_event(gossip_net *net)
 {
     event *e = KVI_CONTAINER_OF(kvi_heap_pop(&net->events), event, heap);
-    c5_node *node = &net->nodes[e->to];
-    kvi_gossip_port port = c5_net_port(node);
+    gossip_node *node = &net->nodes[e->to];
+    kvi_gossip_port port = gossip_net_port(node);
 
     if (node->wakes_ns > 0) {
         /* After the tick with which it wakes. */
@@ -288,22 +289,22 @@ static void run_event(c5_net *net)
     free(e);
 }
 
-static void end_round(c5_net *net)
+static void end_round(gossip_net *net)
 {
     net->bytes = 0;
     for (uint32_t i = 0; i < net->count; i++) {
-        c5_node *node = &net->nodes[i];
+        gossip_node *node = &net->nodes[i];
 
-        cr_assert(node->bytes <= C5_ROUND_BYTES_MAX, "node %u sent %llu bytes in a round", i,
+        cr_assert(node->bytes <= GOSSIP_ROUND_BYTES_MAX, "node %u sent %llu bytes in a round", i,
                   (unsigned long long)node->bytes);
         net->bytes += node->bytes;
         net->bytes_most = kvi_max_u64(net->bytes_most, node->bytes);
         node->bytes = 0;
     }
-    net->round_ends_ns += C5_ROUND_NS;
+    net->round_ends_ns += GOSSIP_ROUND_NS;
 }
 
-void c5_net_round(c5_net *net)
+void gossip_net_round(gossip_net *net)
 {
     for (;;) {
         const kvi_heap_node *timer = kvi_heap_peek(&net->timers);
@@ -323,9 +324,9 @@ void c5_net_round(c5_net *net)
     end_round(net);
 }
 
-static bool agrees_on(const c5_net *net, uint32_t a, uint32_t b)
+static bool agrees_on(const gossip_net *net, uint32_t a, uint32_t b)
 {
-    const c5_node *one = &net->nodes[a], *other = &net->nodes[b];
+    const gossip_node *one = &net->nodes[a], *other = &net->nodes[b];
     enum kvi_gossip_state state = kvi_gossip_state(one->g, other->id);
 
     if (!other->g)
@@ -336,7 +337,7 @@ static bool agrees_on(const c5_net *net, uint32_t a, uint32_t b)
            kvi_gossip_session_id(one->g, other->id) == other->session_id;
 }
 
-bool c5_net_agrees(c5_net *net)
+bool gossip_net_agrees(gossip_net *net)
 {
     /* Starts with the pair that disagreed last, because it probably still does. */
     uint32_t first_a = net->disagree_a, first_b = net->disagree_b;
@@ -355,14 +356,14 @@ bool c5_net_agrees(c5_net *net)
     return true;
 }
 
-uint32_t c5_net_rounds_to_agree(c5_net *net, uint32_t limit)
+uint32_t gossip_net_rounds_to_agree(gossip_net *net, uint32_t limit)
 {
     uint32_t rounds = 0;
 
     while (rounds <= limit) {
-        c5_net_round(net);
+        gossip_net_round(net);
         rounds++;
-        if (c5_net_agrees(net))
+        if (gossip_net_agrees(net))
             return rounds;
     }
     return limit + 1;

@@ -14,27 +14,27 @@
  * 5. If more than 64 nodes know all addresses, each has 32 neighbours, as in a ring of that size.
  * One thread.
  */
-#ifndef KVT_SIM_C5_NET_H
-#define KVT_SIM_C5_NET_H
+#ifndef KVT_SIM_GOSSIP_NET_H
+#define KVT_SIM_GOSSIP_NET_H
 
 #include "cluster/gossip/gossip.h"
 #include "system/base/heap.h"
 #include "system/base/rng.h"
 
-#define C5_ROUND_NS   KVI_GOSSIP_PERIOD_NS
-#define C5_LOSS_PPM   100000u
-#define C5_DELAY_MIN  (500 * KVI_US_NS)
-#define C5_DELAY_MAX  (60 * KVI_MS_NS)
-#define C5_PERSIST_NS (5 * KVI_MS_NS)
+#define GOSSIP_ROUND_NS   KVI_GOSSIP_PERIOD_NS
+#define GOSSIP_LOSS_PPM   100000u
+#define GOSSIP_DELAY_MIN  (500 * KVI_US_NS)
+#define GOSSIP_DELAY_MAX  (60 * KVI_MS_NS)
+#define GOSSIP_PERSIST_NS (5 * KVI_MS_NS)
 
 /** Maximum bytes that a node sends in a round. A round is a period of the network's clock, and may
  *  overlap two periods of the node. */
-#define C5_ROUND_BYTES_MAX (2u * KVI_GOSSIP_PERIOD_MESSAGES * KVI_GOSSIP_MESSAGE_DEFAULT)
+#define GOSSIP_ROUND_BYTES_MAX (2u * KVI_GOSSIP_PERIOD_MESSAGES * KVI_GOSSIP_MESSAGE_DEFAULT)
 
-typedef struct c5_net c5_net;
+typedef struct gossip_net gossip_net;
 
-typedef struct c5_node {
-    c5_net *net;
+typedef struct gossip_node {
+    gossip_net *net;
     kvi_gossip *g;       /* NULL: down */
     kvi_heap_node timer; /* at the node's deadline */
     uint64_t id, session_id;
@@ -45,13 +45,13 @@ typedef struct c5_node {
     uint32_t incarnation;
     uint32_t side; /* side of the network partition */
     char address[16];
-} c5_node;
+} gossip_node;
 
-struct c5_net {
+struct gossip_net {
     kvi_mem mem;
     kvi_rng rng;
     kvi_heap timers, events;
-    c5_node *nodes;
+    gossip_node *nodes;
     uint32_t count;
     uint64_t now_ns;
     uint64_t round_ends_ns;
@@ -67,25 +67,25 @@ struct c5_net {
 
 /** Starts count nodes. by_seed: they know only the address of the first one; otherwise all
  *  addresses. */
-void c5_net_init(c5_net *net, uint32_t count, bool by_seed, uint64_t seed);
-void c5_net_deinit(c5_net *net);
+void gossip_net_init(gossip_net *net, uint32_t count, bool by_seed, uint64_t seed);
+void gossip_net_deinit(gossip_net *net);
 
 /** Runs one round. */
-void c5_net_round(c5_net *net);
+void gossip_net_round(gossip_net *net);
 
 /** Runs rounds until all running nodes agree on the members and their session ids. Returns the
  *  number of rounds; limit + 1: they do not agree. */
-uint32_t c5_net_rounds_to_agree(c5_net *net, uint32_t limit);
-bool c5_net_agrees(c5_net *net);
+uint32_t gossip_net_rounds_to_agree(gossip_net *net, uint32_t limit);
+bool gossip_net_agrees(gossip_net *net);
 
 /** Returns the port of a node, for calls by the test. */
-kvi_gossip_port c5_net_port(c5_node *node);
+kvi_gossip_port gossip_net_port(gossip_node *node);
 
-void c5_net_kill(c5_net *net, uint32_t i);
-void c5_net_return(c5_net *net, uint32_t i);
-void c5_net_sleep(c5_net *net, uint32_t i, uint64_t ns);
+void gossip_net_kill(gossip_net *net, uint32_t i);
+void gossip_net_return(gossip_net *net, uint32_t i);
+void gossip_net_sleep(gossip_net *net, uint32_t i, uint64_t ns);
 
 /** Moves a node to a side. Nodes on different sides cannot reach each other. */
-void c5_net_cut(c5_net *net, uint32_t i, uint32_t side);
+void gossip_net_cut(gossip_net *net, uint32_t i, uint32_t side);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * C8, hostile peers: a cluster with data, and no requests in progress, receives forged messages
+ * Hostile peers: a cluster with data, and no requests in progress, receives forged messages
  * (hostile/lies.h). Nothing changes. A digest of the cluster state of all nodes and of every byte
  * of their stores is the same before and after, and the cluster still works.
  *
@@ -21,35 +21,35 @@
 #define WORTH   10u /* costs as much as ten seeds of the cluster swarm (sim/scale.h) */
 #define WRITES  40u
 #define LIES    200u
-#define LIES_NS (2 * C1_S)
-#define CALM_NS (4 * C1_S + 2 * KVI_WATERMARKS_SAVE_NS)
+#define LIES_NS (2 * SWARM_S)
+#define CALM_NS (4 * SWARM_S + 2 * KVI_WATERMARKS_SAVE_NS)
 
-typedef struct world {
-    c1_plan plan;
-    c1_cluster cluster;
-    c8_liar liar;
+typedef struct fixture {
+    swarm_plan plan;
+    swarm_cluster cluster;
+    hostile_liar liar;
     kvt_watcher watcher; /* of the keys "w00" and "w01" */
-} world;
+} fixture;
 
-static uint64_t digest_of(const world *w)
+static uint64_t digest_of(const fixture *w)
 {
     uint64_t digest = 0;
 
     for (unsigned i = 0; i < w->plan.machines; i++) {
         const kvi_api_store *s = w->cluster.machines[i].db->store;
 
-        digest = kvi_mix64(digest ^ kvi_node_digest(s->node)) + c8_digest_of_engine(s->lsm);
+        digest = kvi_mix64(digest ^ kvi_node_digest(s->node)) + hostile_digest_of_engine(s->lsm);
     }
     return digest;
 }
 
-static void write_some(world *w)
+static void write_some(fixture *w)
 {
     kv_op blindly = KV_OP_INIT;
 
     blindly.flags = KV_OVERWRITE;
     for (unsigned i = 0; i < WRITES; i++) {
-        const char *key = c1_key_name(i % C1_KEYS);
+        const char *key = swarm_key_name(i % SWARM_KEYS);
         kv *db = w->cluster.machines[i % w->plan.machines].db;
         int err = i % 7 == 6 ? kv_delete(db, key, strlen(key), NULL, NULL)
                              : kv_put(db, key, strlen(key), &i, sizeof i, &blindly, NULL);
@@ -60,7 +60,7 @@ static void write_some(world *w)
 }
 
 /** Puts calls on other nodes among the messages that the liar intercepts. */
-static void call_nodes(world *w)
+static void call_nodes(fixture *w)
 {
     kv_health health = KV_HEALTH_INIT;
 
@@ -79,19 +79,19 @@ static void call_nodes(world *w)
 }
 
 /** Puts the messages of a stream among those that the liar intercepts. The watch must go on. */
-static void change_watched(world *w, const char *value)
+static void change_watched(fixture *w, const char *value)
 {
     unsigned key;
 
     cr_assert_eq(kv_put(w->cluster.machines[1].db, "w00", 3, value, strlen(value), NULL, NULL),
                  KV_OK, "SEED=%llu: %s", (unsigned long long)w->plan.seed, kv_error_detail());
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     cr_assert(kvt_watcher_compare(&w->watcher, &key) == KV_OK && !w->watcher.why[0],
               "SEED=%llu: the watch is wrong: %s", (unsigned long long)w->plan.seed,
               w->watcher.why);
 }
 
-static void lie_and_compare(world *w)
+static void lie_and_compare(fixture *w)
 {
     uint64_t before, after;
 
@@ -102,7 +102,7 @@ static void lie_and_compare(world *w)
     cr_assert_eq(after, before, "SEED=%llu: a quiet cluster changes by itself",
                  (unsigned long long)w->plan.seed);
     for (unsigned i = 0; i < LIES; i++) {
-        c8_liar_tell(&w->liar);
+        hostile_liar_tell(&w->liar);
         kv_sim_run(w->cluster.sim, LIES_NS / LIES);
         if (i % 20 == 0 || i + 1 == LIES) {
             after = digest_of(w);
@@ -118,49 +118,49 @@ static void lie_and_compare(world *w)
 
 static void run_seed(uint64_t seed, uint64_t *sent)
 {
-    world *w = calloc(1, sizeof *w);
+    fixture *w = calloc(1, sizeof *w);
     uint64_t hints;
 
     cr_assert_not_null(w);
-    c1_plan_draw(&w->plan, seed);
+    swarm_plan_draw(&w->plan, seed);
     w->plan.machines = 3 + (unsigned)(seed % 3);
-    cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
-    c8_liar_init(&w->liar, &w->cluster, seed);
-    kvi_sim_net_tap(&w->cluster.sim->net, c8_liar_tap, &w->liar);
-    cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
+    hostile_liar_init(&w->liar, &w->cluster, seed);
+    kvi_sim_net_tap(&w->cluster.sim->net, hostile_liar_tap, &w->liar);
+    cr_assert(swarm_cluster_form(&w->cluster), "%s", w->cluster.why);
     /* The replay of a write for a fallback replica rightly makes it store a hint again. */
-    for (unsigned ms = 0; !c1_cluster_quiet(&w->cluster, &hints); ms++) {
+    for (unsigned ms = 0; !swarm_cluster_quiet(&w->cluster, &hints); ms++) {
         cr_assert_lt(ms, 10000, "SEED=%llu: the members do not meet", (unsigned long long)seed);
-        kv_sim_run(w->cluster.sim, C1_MS);
+        kv_sim_run(w->cluster.sim, SWARM_MS);
     }
     write_some(w);
     call_nodes(w);
     w->watcher = (kvt_watcher){.prefix = "w", .count = 2};
     kvt_watcher_open(&w->watcher, w->cluster.machines[0].db);
-    kv_sim_run(w->cluster.sim, 100 * C1_MS);
+    kv_sim_run(w->cluster.sim, 100 * SWARM_MS);
     change_watched(w, "before");
     lie_and_compare(w);
     change_watched(w, "after");
     kvt_watcher_close(&w->watcher);
-    cr_assert(c1_cluster_quiet(&w->cluster, &hints) && hints == 0,
+    cr_assert(swarm_cluster_quiet(&w->cluster, &hints) && hints == 0,
               "SEED=%llu: the members do not take each other for alive", (unsigned long long)seed);
     write_some(w);
-    for (unsigned i = 0; i < C8_LIES; i++)
+    for (unsigned i = 0; i < HOSTILE_LIES; i++)
         sent[i] += w->liar.sent[i];
-    c1_cluster_deinit(&w->cluster);
-    c8_liar_deinit(&w->liar);
+    swarm_cluster_deinit(&w->cluster);
+    hostile_liar_deinit(&w->liar);
     free(w);
 }
 
-Test(c8, hostile)
+Test(hostile_peers, hostile)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    uint64_t sent[C8_LIES] = {0};
+    uint64_t sent[HOSTILE_LIES] = {0};
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(seed, sent);
-    fprintf(stderr, "c8: %llu seeds, lies by kind:", (unsigned long long)seeds);
-    for (unsigned i = 0; i < C8_LIES; i++)
+    fprintf(stderr, "hostile_peers: %llu seeds, lies by kind:", (unsigned long long)seeds);
+    for (unsigned i = 0; i < HOSTILE_LIES; i++)
         fprintf(stderr, " %llu", (unsigned long long)sent[i]);
     fprintf(stderr, "\n");
 }

@@ -21,14 +21,14 @@
 /* Offset of the message kind in an envelope (wire_format.h). */
 #define KIND_AT (KVI_WIRE_HEADER_LEN + 1u)
 
-void c8_liar_tap(void *liar, unsigned from, unsigned to, kvi_slice message)
+void hostile_liar_tap(void *liar, unsigned from, unsigned to, kvi_slice message)
 {
-    c8_liar *l = liar;
-    uint64_t slot = l->count < C8_HEARD_MAX ? l->count : kvt_rng_below(&l->rng, l->count + 1);
+    hostile_liar *l = liar;
+    uint64_t slot = l->count < HOSTILE_HEARD_MAX ? l->count : kvt_rng_below(&l->rng, l->count + 1);
     int err;
 
     l->count++;
-    if (slot >= C8_HEARD_MAX)
+    if (slot >= HOSTILE_HEARD_MAX)
         return; /* so each message is kept with the same probability */
     l->heard[slot].from = from;
     l->heard[slot].to = to;
@@ -36,7 +36,7 @@ void c8_liar_tap(void *liar, unsigned from, unsigned to, kvi_slice message)
     KVI_ASSERT(err == KV_OK);
 }
 
-static void take(c8_liar *l, const c8_heard *h)
+static void take(hostile_liar *l, const hostile_heard *h)
 {
     int err = kvi_buf_set(&l->out, h->bytes.data, h->bytes.len);
 
@@ -44,7 +44,7 @@ static void take(c8_liar *l, const c8_heard *h)
 }
 
 /* Changes some bytes from this offset on. */
-static void change(c8_liar *l, size_t from)
+static void change(hostile_liar *l, size_t from)
 {
     unsigned changes = 1 + (unsigned)kvt_rng_below(&l->rng, CHANGES_MAX);
 
@@ -57,7 +57,7 @@ static void change(c8_liar *l, size_t from)
     }
 }
 
-static void garbage(c8_liar *l)
+static void garbage(hostile_liar *l)
 {
     uint8_t bytes[GARBAGE_MAX];
     size_t len = 1 + kvt_rng_below(&l->rng, GARBAGE_MAX);
@@ -70,7 +70,7 @@ static void garbage(c8_liar *l)
 }
 
 /* Writes a new header in front of the same messages. */
-static void with_header(c8_liar *l, const c8_heard *h, bool other_uuid, bool old_epoch)
+static void with_header(hostile_liar *l, const hostile_heard *h, bool other_uuid, bool old_epoch)
 {
     kvi_wire_header header;
     kvi_wire_reader reader;
@@ -89,7 +89,7 @@ static void with_header(c8_liar *l, const c8_heard *h, bool other_uuid, bool old
     kvi_wire_finish(&l->out);
 }
 
-static void join(c8_liar *l, const c8_heard *h)
+static void join(hostile_liar *l, const hostile_heard *h)
 {
     kvi_wire_header header;
     kvi_wire_reader reader;
@@ -97,12 +97,12 @@ static void join(c8_liar *l, const c8_heard *h)
     int err = kvi_wire_open(kvi_buf_slice(&h->bytes), &header, &reader);
 
     KVI_ASSERT(err == KV_OK);
-    if (c1_chance(&l->rng, 70))
+    if (swarm_chance(&l->rng, 70))
         memset(header.uuid, 0, sizeof header.uuid);
     header.to_session_id = 0;
-    if (c1_chance(&l->rng, 70))
+    if (swarm_chance(&l->rng, 70))
         header.from_node = kvt_rng_next(&l->rng);
-    m.u.join.node_id = c1_chance(&l->rng, 70) ? header.from_node : kvt_rng_next(&l->rng);
+    m.u.join.node_id = swarm_chance(&l->rng, 70) ? header.from_node : kvt_rng_next(&l->rng);
     m.u.join.weight = (uint16_t)kvt_rng_below(&l->rng, 1000);
     m.u.join.address = kvi_slice_of(STRANGER, strlen(STRANGER));
     err = kvi_wire_begin(&l->out, &header);
@@ -112,7 +112,7 @@ static void join(c8_liar *l, const c8_heard *h)
     kvi_wire_finish(&l->out);
 }
 
-static void cut(c8_liar *l)
+static void cut(hostile_liar *l)
 {
     size_t len = 1 + kvt_rng_below(&l->rng, l->out.len + 20);
     int err = kvi_buf_reserve(&l->out, 20);
@@ -121,14 +121,14 @@ static void cut(c8_liar *l)
     if (len > l->out.len)
         memset(l->out.data + l->out.len, 0, len - l->out.len);
     l->out.len = len;
-    if (len >= KVI_WIRE_HEADER_LEN && c1_chance(&l->rng, 70))
+    if (len >= KVI_WIRE_HEADER_LEN && swarm_chance(&l->rng, 70))
         kvi_wire_finish(&l->out);
 }
 
 /* Returns true if the changes have made a watermark from an unknown node with a newer ring. A
  * member that has joined while the receiver was away sends the same bytes, so the receiver must
  * believe them (identity/watermarks.h, 4). */
-static bool is_watermark_of_new_member(const c8_liar *l, unsigned to)
+static bool is_watermark_of_new_member(const hostile_liar *l, unsigned to)
 {
     const kvi_ring *ring = kvi_node_ring(l->cluster->machines[to].db->store->node);
     kvi_wire_header header;
@@ -144,79 +144,79 @@ static bool is_watermark_of_new_member(const c8_liar *l, unsigned to)
     return false;
 }
 
-void c8_liar_tell(c8_liar *l)
+void hostile_liar_tell(hostile_liar *l)
 {
-    enum c8_lie lie = (enum c8_lie)kvt_rng_below(&l->rng, C8_LIES);
-    uint64_t kept = l->count < C8_HEARD_MAX ? l->count : C8_HEARD_MAX;
-    const c8_heard *h = &l->heard[kvt_rng_below(&l->rng, kept)];
+    enum hostile_lie lie = (enum hostile_lie)kvt_rng_below(&l->rng, HOSTILE_LIES);
+    uint64_t kept = l->count < HOSTILE_HEARD_MAX ? l->count : HOSTILE_HEARD_MAX;
+    const hostile_heard *h = &l->heard[kvt_rng_below(&l->rng, kept)];
     unsigned to = (unsigned)kvt_rng_below(&l->rng, l->cluster->plan->machines);
     char from[16] = STRANGER;
     int err;
 
     take(l, h);
     switch (lie) {
-    case C8_GARBAGE:
+    case HOSTILE_GARBAGE:
         garbage(l);
         break;
-    case C8_CHANGED:
-        change(l, c1_chance(&l->rng, 50) ? KIND_AT : 0);
+    case HOSTILE_CHANGED:
+        change(l, swarm_chance(&l->rng, 50) ? KIND_AT : 0);
         kvi_wire_finish(&l->out);
         if (is_watermark_of_new_member(l, to))
             return;
         break;
-    case C8_OTHER_UUID:
-    case C8_OLD_EPOCH:
-        with_header(l, h, lie == C8_OTHER_UUID, lie == C8_OLD_EPOCH);
+    case HOSTILE_OTHER_UUID:
+    case HOSTILE_OLD_EPOCH:
+        with_header(l, h, lie == HOSTILE_OTHER_UUID, lie == HOSTILE_OLD_EPOCH);
         break;
-    case C8_REPLAY:
+    case HOSTILE_REPLAY:
         to = h->to;
         break;
-    case C8_DAMAGED:
+    case HOSTILE_DAMAGED:
         change(l, 0);
         to = h->to;
         break;
-    case C8_JOIN:
+    case HOSTILE_JOIN:
         join(l, h);
         break;
-    case C8_CUT:
+    case HOSTILE_CUT:
         cut(l);
         break;
-    case C8_IMPOSTOR:
-        if (c1_chance(&l->rng, 50)) { /* other contents, for the session that the header names */
+    case HOSTILE_IMPOSTOR:
+        if (swarm_chance(&l->rng, 50)) { /* other contents, for the session that the header names */
             change(l, KIND_AT + 1);
             kvi_wire_finish(&l->out);
             to = h->to;
         }
         break;
-    case C8_LIES:
+    case HOSTILE_LIES:
     default:
         break;
     }
-    if (lie == C8_OTHER_UUID || lie == C8_REPLAY || lie == C8_DAMAGED)
+    if (lie == HOSTILE_OTHER_UUID || lie == HOSTILE_REPLAY || lie == HOSTILE_DAMAGED)
         (void)snprintf(from, sizeof from, "m%u", h->from);
     err = kvi_sim_net_inject(&l->cluster->sim->net, from, to, l->out.data, l->out.len);
     KVI_ASSERT(err == KV_OK);
     l->sent[lie]++;
 }
 
-void c8_liar_init(c8_liar *l, c1_cluster *c, uint64_t seed)
+void hostile_liar_init(hostile_liar *l, swarm_cluster *c, uint64_t seed)
 {
     memset(l, 0, sizeof *l);
     l->cluster = c;
     kvt_rng_init(&l->rng, seed ^ 0xc8);
     kvi_buf_init(&l->out, &c->mem);
-    for (unsigned i = 0; i < C8_HEARD_MAX; i++)
+    for (unsigned i = 0; i < HOSTILE_HEARD_MAX; i++)
         kvi_buf_init(&l->heard[i].bytes, &c->mem);
 }
 
-void c8_liar_deinit(c8_liar *l)
+void hostile_liar_deinit(hostile_liar *l)
 {
     kvi_buf_deinit(&l->out);
-    for (unsigned i = 0; i < C8_HEARD_MAX; i++)
+    for (unsigned i = 0; i < HOSTILE_HEARD_MAX; i++)
         kvi_buf_deinit(&l->heard[i].bytes);
 }
 
-uint64_t c8_digest_of_engine(kvi_lsm *lsm)
+uint64_t hostile_digest_of_engine(kvi_lsm *lsm)
 {
     kvi_lsm_bounds all = {{NULL, 0}, {NULL, 0}};
     kvi_lsm_entry e;

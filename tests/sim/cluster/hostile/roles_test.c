@@ -1,5 +1,5 @@
 /*
- * C8, hostile holders of a credential: no role can do what only a stronger one may (KV_ROLE_…).
+ * Hostile holders of a credential: no role can do what only a stronger one may (KV_ROLE_…).
  *
  * The lists in this file say what each role may send. They are not made from the table of
  * wire/kinds.h. The effects are judged without any list, by digests of the ring documents, the
@@ -31,16 +31,16 @@
 #define WORTH    10u
 #define DRAWS    4u /* messages of each kind in each guise */
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[NODES + 1];
     uint32_t strong; /* the id of the strong keyspace, which an admin's message may have dropped */
     kvi_mem mem;
     kvt_messages draw;
     kvi_buf envelope, outer;
-} world;
+} fixture;
 
-static world w;
+static fixture w;
 
 /* --- the cluster ------------------------------------------------------------------------------ */
 
@@ -114,7 +114,7 @@ static uint64_t digest_for(int role)
                                (uint64_t)(kvi_ring_target(n->cluster.ring) != NULL) << 2);
         if (role == KV_ROLE_READER)
             digest = kvi_mix64(digest ^ kvi_node_digest(n) ^ n->cluster.ballots.highest) +
-                     c8_digest_of_engine(w.db[i]->store->lsm);
+                     hostile_digest_of_engine(w.db[i]->store->lsm);
     }
     return digest;
 }
@@ -285,7 +285,7 @@ static void try_all_kinds(uint64_t seed, int role)
     end();
 }
 
-Test(c8_roles, each_role_tries_each_kind)
+Test(hostile_roles, each_role_tries_each_kind)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 1);
 
@@ -294,7 +294,7 @@ Test(c8_roles, each_role_tries_each_kind)
             try_all_kinds(seed, role);
 }
 
-Test(c8_roles, a_reader_cannot_add_to_the_fragments_of_an_admin)
+Test(hostile_roles, a_reader_cannot_add_to_the_fragments_of_an_admin)
 {
     kvi_wire_message drop = {.kind = KVI_WIRE_CHANGE};
     kvi_wire_header h;
@@ -354,7 +354,7 @@ static void use_watch(kv *space, int role, bool honest, const char *name)
         OK(kv_close(written));
 }
 
-Test(c8_roles, a_reader_may_watch)
+Test(hostile_roles, a_reader_may_watch)
 {
     kv *space;
 
@@ -441,19 +441,19 @@ static void make_all_calls(int role, bool honest)
     end();
 }
 
-Test(c8_roles, a_client_refuses_what_its_role_does_not_allow)
+Test(hostile_roles, a_client_refuses_what_its_role_does_not_allow)
 {
     for (int role = KV_ROLE_ADMIN; role <= KV_ROLE_READER; role++)
         make_all_calls(role, true);
 }
 
-Test(c8_roles, the_nodes_refuse_a_client_that_ignores_its_role)
+Test(hostile_roles, the_nodes_refuse_a_client_that_ignores_its_role)
 {
     for (int role = KV_ROLE_ADMIN; role <= KV_ROLE_READER; role++)
         make_all_calls(role, false);
 }
 
-Test(c8_roles, a_reader_leaves_a_stale_replica_to_the_nodes)
+Test(hostile_roles, a_reader_leaves_a_stale_replica_to_the_nodes)
 {
     kv_result result = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
@@ -472,7 +472,7 @@ Test(c8_roles, a_reader_leaves_a_stale_replica_to_the_nodes)
     end();
 }
 
-Test(c8_roles, only_the_credential_of_a_node_makes_a_member)
+Test(hostile_roles, only_the_credential_of_a_node_makes_a_member)
 {
     uint64_t before;
 
@@ -492,7 +492,7 @@ Test(c8_roles, only_the_credential_of_a_node_makes_a_member)
 }
 
 /* Node 2 sends all that a member sends, but with an admin's role. That must not keep it alive. */
-Test(c8_roles, messages_in_the_name_of_a_member_are_no_sign_of_life)
+Test(hostile_roles, messages_in_the_name_of_a_member_are_no_sign_of_life)
 {
     begin(1);
     w.sim->net.endpoints[2].role = KV_ROLE_ADMIN;

@@ -19,21 +19,21 @@
 static const char *const ADDRESSES[2 * NODES_MAX] = {"m0", "m1", "m2", "m3", "m4", "m5", "m6",
                                                      "n0", "n1", "n2", "n3", "n4", "n5", "n6"};
 
-typedef struct world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
     unsigned count;
     kv *nodes[NODES_MAX];
     const char *addresses[2 * NODES_MAX]; /* the first are those of the nodes */
-} world;
+} fixture;
 
-static unsigned draw(world *w, unsigned below)
+static unsigned draw(fixture *w, unsigned below)
 {
     return (unsigned)kvt_rng_below(&w->rng, below);
 }
 
-static void start(world *w, unsigned i, const char *const *seeds, size_t seed_count)
+static void start(fixture *w, unsigned i, const char *const *seeds, size_t seed_count)
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -44,7 +44,7 @@ static void start(world *w, unsigned i, const char *const *seeds, size_t seed_co
     OK(kv_sim_open(w->sim, i, &o, &w->nodes[i]));
 }
 
-static bool have_met(const world *w)
+static bool have_met(const fixture *w)
 {
     kv_member members[NODES_MAX];
 
@@ -59,7 +59,7 @@ static bool have_met(const world *w)
 }
 
 /* Stops all nodes, and gives them `count` of the first `pool` addresses. */
-static void move_all(world *w, unsigned pool)
+static void move_all(fixture *w, unsigned pool)
 {
     for (unsigned i = 0; i < w->count; i++)
         OK(draw(w, 2) ? kv_sim_crash(w->sim, i, KV_SIM_POWER_LOSS) : kv_close(w->nodes[i]));
@@ -73,7 +73,7 @@ static void move_all(world *w, unsigned pool)
     }
 }
 
-static void restart_all(world *w)
+static void restart_all(fixture *w)
 {
     bool same_set = draw(w, 2);
     unsigned kind = draw(w, same_set ? 3 : 2), first = draw(w, w->count), one = draw(w, w->count);
@@ -92,7 +92,7 @@ static void restart_all(world *w)
 static void run(uint64_t seed)
 {
     const kv_op all = {.size = sizeof all, .w = KV_ALL, .durability = KV_DISK};
-    world w = {.seed = seed};
+    fixture w = {.seed = seed};
 
     kvt_rng_init(&w.rng, seed);
     w.count = 3 + draw(&w, NODES_MAX - 2);

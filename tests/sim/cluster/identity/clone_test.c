@@ -20,12 +20,12 @@
 
 enum { ORIGINAL = 1, CLONE = 3, MACHINES };
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[MACHINES];
-} world;
+} fixture;
 
-static void start(world *w, unsigned i)
+static void start(fixture *w, unsigned i)
 {
     static const char *const seeds[] = {"m0", "m2"};
     kv_options o = KV_OPTIONS_INIT;
@@ -40,7 +40,7 @@ static void start(world *w, unsigned i)
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
-static uint64_t tombstones(const world *w)
+static uint64_t tombstones(const fixture *w)
 {
     uint64_t sum = 0;
 
@@ -50,7 +50,7 @@ static uint64_t tombstones(const world *w)
 }
 
 /* Gives the clone a directory with the original's keys, which the cluster then forgets. */
-static void begin(world *w)
+static void begin(fixture *w)
 {
     w->sim = kvt_sim_new(1, MACHINES, 4);
     w->sim->workers = 1; /* so no step may use the disk */
@@ -69,12 +69,12 @@ static void begin(world *w)
     }
 }
 
-static void end(world *w)
+static void end(fixture *w)
 {
     kvt_sim_end(w->sim, w->db, MACHINES);
 }
 
-static void cut_clone_from_reporters(world *w, bool cut)
+static void cut_clone_from_reporters(fixture *w, bool cut)
 {
     for (unsigned i = 0; i < CLONE; i++)
         if (i != ORIGINAL)
@@ -84,7 +84,7 @@ static void cut_clone_from_reporters(world *w, bool cut)
 static void join_with_gap_at(uint64_t gap_at)
 {
     size_t members = 0;
-    world w = {0};
+    fixture w = {0};
 
     begin(&w);
     kvt_cut_link(w.sim, CLONE, ORIGINAL, true);

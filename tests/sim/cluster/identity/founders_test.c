@@ -33,7 +33,7 @@
 /* The machines. The members come first. */
 enum { MEMBERS_MAX = 4, CLIENT = MEMBERS_MAX, BACKUP, FOUNDER, MACHINES = FOUNDER + 2 };
 
-typedef struct world {
+typedef struct fixture {
     unsigned long long seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -43,25 +43,25 @@ typedef struct world {
     unsigned members;
     kv_policy policy;
     uint8_t uuid[KVI_WIRE_UUID_LEN];
-} world;
+} fixture;
 
-static unsigned below(world *w, unsigned n)
+static unsigned below(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
-static const kvi_ring *ring_of(const world *w, unsigned i)
+static const kvi_ring *ring_of(const fixture *w, unsigned i)
 {
     return kvi_node_ring(w->db[i]->store->node);
 }
 
-static bool is_in_cluster(const world *w, unsigned i)
+static bool is_in_cluster(const fixture *w, unsigned i)
 {
     return ring_of(w, i) && memcmp(kvi_ring_uuid(ring_of(w, i)), w->uuid, sizeof w->uuid) == 0;
 }
 
 /* seeds: a bit for each machine. */
-static void start(world *w, unsigned i, uint8_t how, uint32_t flags, unsigned seeds)
+static void start(fixture *w, unsigned i, uint8_t how, uint32_t flags, unsigned seeds)
 {
     static const char *const SPACES[] = {"", "", "", " ", "\t ", "\r\n"};
     kv_options o = KV_OPTIONS_INIT;
@@ -83,7 +83,7 @@ static void start(world *w, unsigned i, uint8_t how, uint32_t flags, unsigned se
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
-static void shut(world *w, unsigned i)
+static void shut(fixture *w, unsigned i)
 {
     if (w->paused[i])
         kv_sim_pause(w->sim, i, 0);
@@ -93,23 +93,23 @@ static void shut(world *w, unsigned i)
     w->db[i] = NULL;
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
-    *w = (world){.seed = seed, .policy = KV_POLICY_INIT};
+    *w = (fixture){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->sim = kvt_sim_new(seed, MACHINES, 6);
     w->members = 2 + below(w, MEMBERS_MAX - 1);
     w->policy.n = (uint8_t)(1 + below(w, w->members - 1));
 }
 
-static void end(world *w)
+static void end(fixture *w)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         shut(w, i);
     kv_sim_free(w->sim);
 }
 
-static void form_used_cluster(world *w)
+static void form_used_cluster(fixture *w)
 {
     for (unsigned i = 0; i < w->members; i++) {
         start(w, i, i == 0 ? KV_CREATE : KV_JOIN, 0, i == 0 ? 0 : 1);
@@ -123,7 +123,7 @@ static void form_used_cluster(world *w)
     memcpy(w->uuid, kvi_ring_uuid(ring_of(w, 0)), sizeof w->uuid);
 }
 
-static void leave(world *w, unsigned i)
+static void leave(fixture *w, unsigned i)
 {
     kv_op op = KV_OP_INIT;
 
@@ -132,10 +132,10 @@ static void leave(world *w, unsigned i)
     w->state[i] = "removed node";
 }
 
-static void for_seeds(void (*run)(world *w), uint64_t worth, uint64_t fallback)
+static void for_seeds(void (*run)(fixture *w), uint64_t worth, uint64_t fallback)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(worth, fallback);
-    world w;
+    fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         begin(&w, seed);
@@ -147,7 +147,7 @@ static void for_seeds(void (*run)(world *w), uint64_t worth, uint64_t fallback)
 /* --- founders beside a cluster ---------------------------------------------------------------- */
 
 /* Leaves stores of each kind, and often no voter. Machine 0 is the first voter. */
-static void disturb(world *w)
+static void disturb(fixture *w)
 {
     unsigned removed = below(w, 2 * w->members), original = below(w, w->members);
 
@@ -179,7 +179,7 @@ static void disturb(world *w)
 }
 
 /* Returns one of the seeds that has an open store, and if `runs` is not paused; or MACHINES. */
-static unsigned open_seed(const world *w, unsigned seeds, bool runs)
+static unsigned open_seed(const fixture *w, unsigned seeds, bool runs)
 {
     for (unsigned i = 0; i < FOUNDER; i++)
         if (seeds >> i & 1 && w->db[i] && !(runs && w->paused[i]))
@@ -187,7 +187,7 @@ static unsigned open_seed(const world *w, unsigned seeds, bool runs)
     return MACHINES;
 }
 
-static void expect_no_cluster_of_its_own(world *w, unsigned founder, unsigned seed,
+static void expect_no_cluster_of_its_own(fixture *w, unsigned founder, unsigned seed,
                                          const char *when)
 {
     if (seed == MACHINES)
@@ -198,7 +198,7 @@ static void expect_no_cluster_of_its_own(world *w, unsigned founder, unsigned se
               founder, when, seed, w->paused[seed] ? "paused " : "", w->state[seed]);
 }
 
-static void found_beside_cluster(world *w)
+static void found_beside_cluster(fixture *w)
 {
     unsigned seeds[MACHINES], told_by[MACHINES];
 
@@ -226,7 +226,7 @@ Test(founders, no_cluster_is_created_beside_a_seed_that_has_one)
     for_seeds(found_beside_cluster, 2, KVT_SCALED(100u));
 }
 
-static void ask_waiting_backup(world *w)
+static void ask_waiting_backup(fixture *w)
 {
     const kvi_identity *backup;
 
@@ -254,7 +254,7 @@ Test(founders, waiting_backup_names_the_step_to_clients)
 /* --- empty nodes ------------------------------------------------------------------------------ */
 
 /* Each seed of a founder is empty, or never starts. One founder is a seed of all. */
-static void start_together(world *w)
+static void start_together(fixture *w)
 {
     kv_sim_network network = KV_SIM_NETWORK_INIT;
     unsigned count = 2 + below(w, MACHINES - 2), founder = below(w, count);
@@ -282,7 +282,7 @@ Test(founders, empty_nodes_that_start_together_form_one_cluster)
 
 /* --- removed nodes ---------------------------------------------------------------------------- */
 
-static uint64_t tombstones(world *w)
+static uint64_t tombstones(fixture *w)
 {
     uint64_t sum = 0;
 
@@ -293,7 +293,7 @@ static uint64_t tombstones(world *w)
 }
 
 /* Deletes the even keys, and waits until no node remembers them. */
-static void delete_half(world *w, unsigned at)
+static void delete_half(fixture *w, unsigned at)
 {
     for (unsigned key = 0; key < KEYS; key += 2)
         OK(kv_delete(w->db[at], &key, sizeof key, NULL, NULL));
@@ -303,7 +303,7 @@ static void delete_half(world *w, unsigned at)
     }
 }
 
-static void return_after_removal(world *w)
+static void return_after_removal(fixture *w)
 {
     unsigned i = below(w, w->members), other = (i + 1) % w->members;
     bool deletes = below(w, 2) == 0;

@@ -28,27 +28,27 @@
 /* The machines. Each joins at most once, in this order. BACKUP only keeps a disk. */
 enum { VICTIM = 0, FOUNDERS = 3, STEPS_MAX = 4, BACKUP = FOUNDERS + STEPS_MAX + 3, MACHINES };
 
-typedef struct world {
+typedef struct fixture {
     unsigned long long seed;
     kvt_rng rng;
     kv_sim *sim;
     kv *db[MACHINES];
     unsigned joined, members; /* machines that have ever joined; those that have not left */
     unsigned editions[KEYS];  /* the last value of each key; 0: deleted */
-} world;
+} fixture;
 
-static unsigned below(world *w, unsigned n)
+static unsigned below(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
-static kvi_node *node_of(const world *w, unsigned i)
+static kvi_node *node_of(const fixture *w, unsigned i)
 {
     return w->db[i]->store->node;
 }
 
 /* Returns a machine other than VICTIM that runs. There is one. */
-static unsigned any_other(world *w)
+static unsigned any_other(fixture *w)
 {
     for (;;) {
         unsigned i = 1 + below(w, w->joined - 1);
@@ -59,7 +59,7 @@ static unsigned any_other(world *w)
 }
 
 /* The seeds are the machines that run. */
-static void start(world *w, unsigned i)
+static void start(fixture *w, unsigned i)
 {
     kv_options o = KV_OPTIONS_INIT;
     char texts[MACHINES][16];
@@ -76,7 +76,7 @@ static void start(world *w, unsigned i)
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
-static void shut(world *w, unsigned i)
+static void shut(fixture *w, unsigned i)
 {
     if (w->db[i])
         OK(kv_close(w->db[i]));
@@ -85,14 +85,14 @@ static void shut(world *w, unsigned i)
 
 /* --- the history ------------------------------------------------------------------------------ */
 
-static void join(world *w)
+static void join(fixture *w)
 {
     start(w, w->joined++);
     w->members++;
     kv_sim_run(w->sim, 20 * SECOND);
 }
 
-static void leave(world *w, unsigned i)
+static void leave(fixture *w, unsigned i)
 {
     kv_op op = KV_OP_INIT;
 
@@ -102,13 +102,13 @@ static void leave(world *w, unsigned i)
     w->members--;
 }
 
-static void put(world *w, unsigned key)
+static void put(fixture *w, unsigned key)
 {
     w->editions[key]++;
     OK(kv_put(w->db[VICTIM], &key, sizeof key, &w->editions[key], sizeof(unsigned), NULL, NULL));
 }
 
-static uint64_t tombstones(const world *w)
+static uint64_t tombstones(const fixture *w)
 {
     uint64_t sum = 0;
 
@@ -120,7 +120,7 @@ static uint64_t tombstones(const world *w)
 
 /* Deletes a third of the keys, and overwrites another. collect: waits until no node remembers the
  * deleted ones. */
-static void change_keys(world *w, bool collect)
+static void change_keys(fixture *w, bool collect)
 {
     for (unsigned key = 0; key < KEYS; key++) {
         unsigned fate = below(w, 3);
@@ -139,7 +139,7 @@ static void change_keys(world *w, bool collect)
 }
 
 /* Ends with at least three members besides VICTIM, so the cluster can decide without it. */
-static void make_history(world *w)
+static void make_history(fixture *w)
 {
     unsigned steps = 1 + below(w, STEPS_MAX), change_at = below(w, steps);
 
@@ -160,7 +160,7 @@ static void make_history(world *w)
 /* --- the return ------------------------------------------------------------------------------- */
 
 /* Keeps a get in progress for most of the time. */
-static void read_until_it_stops(world *w)
+static void read_until_it_stops(fixture *w)
 {
     uint64_t end_ns = kv_sim_now(w->sim) + 60 * SECOND;
 
@@ -174,7 +174,7 @@ static void read_until_it_stops(world *w)
     }
 }
 
-static void expect_last_editions(const world *w, unsigned at)
+static void expect_last_editions(const fixture *w, unsigned at)
 {
     kv_op op = KV_OP_INIT;
 
@@ -191,7 +191,7 @@ static void expect_last_editions(const world *w, unsigned at)
     }
 }
 
-static void come_back(world *w, uint64_t former, bool knows_that_it_is_a_copy)
+static void come_back(fixture *w, uint64_t former, bool knows_that_it_is_a_copy)
 {
     unsigned other = any_other(w);
     const kvi_ring_member *member;
@@ -221,7 +221,7 @@ static void come_back(world *w, uint64_t former, bool knows_that_it_is_a_copy)
 
 static void run(uint64_t seed)
 {
-    world w = {.seed = seed};
+    fixture w = {.seed = seed};
     bool checkpoint, alone;
     uint64_t former;
 

@@ -1,5 +1,5 @@
 /*
- * C6, one fault: a node crashes, closes, hangs or is cut off, its disk hangs, or one link fails in
+ * One fault: a node crashes, closes, hangs or is cut off, its disk hangs, or one link fails in
  * one direction or both, or drops large messages. Clients of the other nodes keep writing, and each
  * of their puts returns KV_OK within half a second.
  *
@@ -42,12 +42,12 @@ typedef struct figures {
 } figures;
 
 typedef struct put {
-    struct world *world;
+    struct fixture *fixture;
     unsigned machine;
     uint64_t begin_ns;
 } put;
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[MACHINES];
     kvt_rng rng;
@@ -58,14 +58,14 @@ typedef struct world {
     unsigned count, ended;
     figures figures[KINDS];
     char why[256]; /* describes the first error */
-} world;
+} fixture;
 
 /* --- puts ------------------------------------------------------------------------------------- */
 
 static void done(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     const put *p = user;
-    world *w = p->world;
+    fixture *w = p->fixture;
     uint64_t spent = kv_sim_now(w->sim) - p->begin_ns;
     figures *f = &w->figures[w->kind];
     bool late = spent > IN_TIME && w->kind != BLOCKED;
@@ -86,12 +86,12 @@ static void done(void *user, uint64_t ticket, int err, const kv_result *result)
 
 /* Returns whether the fault must not affect clients of this machine. Both ends of a link count as
  * healthy. */
-static bool is_other(const world *w, unsigned machine)
+static bool is_other(const fixture *w, unsigned machine)
 {
     return (w->kind >= ONE_WAY && w->kind != BLOCKED) || machine != w->one;
 }
 
-static void submit(world *w)
+static void submit(fixture *w)
 {
     static char value[3 * SMALL];
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, MACHINES);
@@ -115,7 +115,7 @@ static void submit(world *w)
     cr_assert_eq(err, KV_OK, "%s", kv_error_detail());
 }
 
-static void put_for(world *w, uint64_t ns)
+static void put_for(fixture *w, uint64_t ns)
 {
     uint64_t end = kv_sim_now(w->sim) + ns;
 
@@ -127,7 +127,7 @@ static void put_for(world *w, uint64_t ns)
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
-static void open_one(world *w, unsigned i)
+static void open_one(fixture *w, unsigned i)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -142,13 +142,13 @@ static void open_one(world *w, unsigned i)
 /* A connection repeats a large message that the network drops, and no later one passes it. */
 static void block_connection(void *user, unsigned from, unsigned to, kvi_slice message)
 {
-    world *w = user;
+    fixture *w = user;
 
     if (message.len > SMALL && (from == w->one || to == w->one))
         kv_sim_cut(w->sim, from, to, 1);
 }
 
-static void block_after_a_delay(world *w)
+static void block_after_a_delay(fixture *w)
 {
     kv_sim_pause(w->sim, w->one, 1);
     put_for(w, SECOND);
@@ -157,7 +157,7 @@ static void block_after_a_delay(world *w)
     kvi_sim_net_tap(&w->sim->net, block_connection, w);
 }
 
-static void disturb(world *w)
+static void disturb(fixture *w)
 {
     kv *db = w->db[w->one];
 
@@ -193,7 +193,7 @@ static void disturb(world *w)
     }
 }
 
-static void end_disturbance(world *w)
+static void end_disturbance(fixture *w)
 {
     kvi_sim_net_tap(&w->sim->net, NULL, NULL);
     kv_sim_heal(w->sim);
@@ -204,7 +204,7 @@ static void end_disturbance(world *w)
     kv_sim_run(w->sim, REST);
 }
 
-static void play(world *w, enum kind kind)
+static void play(fixture *w, enum kind kind)
 {
     w->kind = kind;
     w->one = (unsigned)kvt_rng_below(&w->rng, MACHINES);
@@ -222,7 +222,7 @@ static void play(world *w, enum kind kind)
 static void run_seed(uint64_t seed, figures *figures_of)
 {
     const char *only = getenv("KIND");
-    static world w;
+    static fixture w;
 
     memset(&w, 0, sizeof w);
     kvt_rng_init(&w.rng, seed);
@@ -241,11 +241,11 @@ static void run_seed(uint64_t seed, figures *figures_of)
         figures_of[k].failed += w.figures[k].failed;
     }
     if (*w.why)
-        fprintf(stderr, "c6: SEED=%llu: %s\n", (unsigned long long)seed, w.why);
+        fprintf(stderr, "liveness: SEED=%llu: %s\n", (unsigned long long)seed, w.why);
     kvt_sim_end(w.sim, w.db, MACHINES);
 }
 
-Test(c6, others_do_not_notice)
+Test(liveness, others_do_not_notice)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     unsigned noticed = 0, puts = 0;
@@ -256,7 +256,7 @@ Test(c6, others_do_not_notice)
     for (unsigned k = 0; k < KINDS; k++) {
         unsigned bad = of[k].failed + of[k].late;
 
-        fprintf(stderr, "c6: %-8s %6u puts, %4u failed, %4u late%s\n", NAMES[k], of[k].puts,
+        fprintf(stderr, "liveness: %-8s %6u puts, %4u failed, %4u late%s\n", NAMES[k], of[k].puts,
                 of[k].failed, of[k].late, bad ? ": noticed" : "");
         noticed += bad > 0;
         puts += of[k].puts;

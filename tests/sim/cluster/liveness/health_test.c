@@ -1,5 +1,5 @@
 /*
- * C6, health: kv_cluster_health() says what requests then do.
+ * Health: kv_cluster_health() says what requests then do.
  *
  * Each seed draws a cluster, the n, r and w of its keyspace, and up to three lasting faults. Half
  * of the seeds have no request before the client asks.
@@ -13,7 +13,7 @@
  *
  * SEED: the first seed. SEEDS / 4 seeds run (sim/scale.h).
  */
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 #include "sim/cluster/simulation.h"
 
 #define SEEDS     KVT_SCALED(10u)
@@ -29,13 +29,13 @@ static const char *const NAMES[FAULTS] = {"stop",       "disk hangs", "disk full
                                           "disk fails", "one way",    "link"};
 
 typedef struct trial {
-    ward w;
+    sick_cluster w;
     uint32_t sick;     /* a bit for each node that has a fault, or a broken link */
     uint32_t stopped;  /* likewise */
     uint32_t failed;   /* likewise, for a disk that returns errors */
     uint32_t expected; /* problems */
     /* For each node, a bit for the other end of each of its broken links. */
-    uint32_t cut[WARD_NODES_MAX];
+    uint32_t cut[SICK_NODES_MAX];
     bool hangs, is_full;
     unsigned next_key;
     kv_health health;
@@ -50,20 +50,20 @@ static void ask(trial *t)
 /* Returns the number of requests that fail. The gets ask for keys that no fallback replica has. */
 static unsigned try_requests(trial *t)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
 
     w->failed = 0;
     for (unsigned machine = 0; machine <= w->nodes && w->failed == 0; machine++) {
         for (unsigned i = 0; !(t->stopped >> machine & 1) && i < KEYS; i++) {
-            ward_submit(w, machine, KV_REQUEST_GET, t->next_key++, 0);
-            ward_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
+            sick_submit(w, machine, KV_REQUEST_GET, t->next_key++, 0);
+            sick_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
         }
-        ward_await(w);
+        sick_await(w);
     }
     return w->failed;
 }
 
-static void set_capacity(ward *w, unsigned node, uint64_t left)
+static void set_capacity(sick_cluster *w, unsigned node, uint64_t left)
 {
     kvi_sim_fs *fs = w->sim->machines[node].env.fs;
 
@@ -73,14 +73,14 @@ static void set_capacity(ward *w, unsigned node, uint64_t left)
 /* Faults meet different nodes, so that none hides another. */
 static void inflict(trial *t, enum fault fault)
 {
-    ward *w = &t->w;
-    unsigned one = ward_draw(w, w->nodes);
-    unsigned other = fault < ONE_WAY ? one : (one + 1 + ward_draw(w, w->nodes - 1)) % w->nodes;
+    sick_cluster *w = &t->w;
+    unsigned one = sick_draw(w, w->nodes);
+    unsigned other = fault < ONE_WAY ? one : (one + 1 + sick_draw(w, w->nodes - 1)) % w->nodes;
 
     if (t->sick & (1u << one | 1u << other))
         return;
     t->sick |= 1u << one | 1u << other;
-    ward_note(w, NAMES[fault], one, other);
+    sick_note(w, NAMES[fault], one, other);
     t->expected |= fault == STOP     ? KV_HEALTH_UNREACHABLE
                    : fault < ONE_WAY ? KV_HEALTH_DISK
                                      : KV_HEALTH_LINKS;
@@ -114,7 +114,7 @@ static void heal(trial *t)
         if (t->failed >> i & 1) {
             kv_sim_disk_errors(t->w.sim, i, 0);
             OK(kv_sim_crash(t->w.sim, i, KV_SIM_PROCESS_END));
-            ward_open(&t->w, i);
+            sick_open(&t->w, i);
         }
     }
     t->stopped = 0;
@@ -147,16 +147,16 @@ static bool lacks_relay(const trial *t)
  * only itself. So it may be too cautious then, but must never be too confident. */
 static void judge_requests(trial *t)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
     const kv_health *h = &t->health;
     bool misses_member = lacks_relay(t) && (h->answered < 2 || w->policy.w == 1);
     bool is_exact =
         !t->is_full && !t->failed && (!t->hangs || w->policy.mode == KV_STRONG) && !misses_member;
-    unsigned failed = try_requests(t), first = ward_draw(w, w->nodes);
+    unsigned failed = try_requests(t), first = sick_draw(w, w->nodes);
 
-    WARD_ASSERT(w, (h->tolerated_failures < 0) == ((h->problems & KV_HEALTH_REQUESTS) != 0), "%s",
+    SICK_ASSERT(w, (h->tolerated_failures < 0) == ((h->problems & KV_HEALTH_REQUESTS) != 0), "%s",
                 h->why);
-    WARD_ASSERT(w, h->tolerated_failures < 0 || failed == 0,
+    SICK_ASSERT(w, h->tolerated_failures < 0 || failed == 0,
                 "health hides that %u requests fail (%s): %s", failed, w->error, h->why);
     for (unsigned i = 0; h->tolerated_failures >= 0 && failed == 0 && i < w->nodes; i++) {
         unsigned node = (first + i) % w->nodes;
@@ -164,20 +164,20 @@ static void judge_requests(trial *t)
         if (!(t->stopped >> node & 1))
             failed = try_without(t, node);
     }
-    WARD_ASSERT(w, h->tolerated_failures <= 0 || failed == 0,
+    SICK_ASSERT(w, h->tolerated_failures <= 0 || failed == 0,
                 "health hides that one more failure stops %u requests (%s): %s", failed, w->error,
                 h->why);
-    WARD_ASSERT(w, h->tolerated_failures > 0 || failed > 0 || !is_exact,
+    SICK_ASSERT(w, h->tolerated_failures > 0 || failed > 0 || !is_exact,
                 "health warns in vain, with %d: %s", h->tolerated_failures, h->why);
 }
 
-static void draw_policy(ward *w)
+static void draw_policy(sick_cluster *w)
 {
-    if (w->nodes == 5 && ward_draw(w, 2))
+    if (w->nodes == 5 && sick_draw(w, 2))
         w->policy.n = 5;
-    if (w->policy.mode == KV_AP && ward_draw(w, 2)) {
-        w->policy.r = (uint8_t)(1 + ward_draw(w, 2));
-        w->policy.w = (uint8_t)(1 + ward_draw(w, 3));
+    if (w->policy.mode == KV_AP && sick_draw(w, 2)) {
+        w->policy.r = (uint8_t)(1 + sick_draw(w, 2));
+        w->policy.w = (uint8_t)(1 + sick_draw(w, 3));
     }
 }
 
@@ -186,7 +186,7 @@ static void expect_recovery(trial *t, int tolerated)
     heal(t);
     kv_sim_run(t->w.sim, 60 * SECOND);
     ask(t);
-    WARD_ASSERT(&t->w, t->health.problems == 0 && t->health.tolerated_failures == tolerated,
+    SICK_ASSERT(&t->w, t->health.problems == 0 && t->health.tolerated_failures == tolerated,
                 "health does not recover: %s", t->health.why);
 }
 
@@ -201,8 +201,8 @@ static uint32_t optional_problems(const trial *t)
 static void leave_tombstones(trial *t)
 {
     for (unsigned i = 0; i < 2 * KEYS; i++) {
-        ward_submit(&t->w, 0, i % 2 ? KV_REQUEST_DELETE : KV_REQUEST_PUT, t->next_key + i / 2, 20);
-        ward_await(&t->w);
+        sick_submit(&t->w, 0, i % 2 ? KV_REQUEST_DELETE : KV_REQUEST_PUT, t->next_key + i / 2, 20);
+        sick_await(&t->w);
     }
     t->next_key += KEYS;
 }
@@ -214,28 +214,28 @@ static int run_seed(uint64_t seed)
     int before, during;
     bool has_tombstones;
 
-    ward_init(&t.w, seed);
+    sick_init(&t.w, seed);
     draw_policy(&t.w);
-    ward_begin(&t.w);
+    sick_begin(&t.w);
     ask(&t);
-    WARD_ASSERT(&t.w, t.health.problems == 0, "a problem without a fault: %s", t.health.why);
+    SICK_ASSERT(&t.w, t.health.problems == 0, "a problem without a fault: %s", t.health.why);
     before = t.health.tolerated_failures;
-    has_tombstones = ward_draw(&t.w, 2);
+    has_tombstones = sick_draw(&t.w, 2);
     if (has_tombstones)
         leave_tombstones(&t);
-    for (unsigned faults = 1 + ward_draw(&t.w, 3); faults > 0; faults--)
-        inflict(&t, ward_draw(&t.w, FAULTS));
-    if (ward_draw(&t.w, 2) || t.failed) /* a node notices errors only when it uses its disk */
+    for (unsigned faults = 1 + sick_draw(&t.w, 3); faults > 0; faults--)
+        inflict(&t, sick_draw(&t.w, FAULTS));
+    if (sick_draw(&t.w, 2) || t.failed) /* a node notices errors only when it uses its disk */
         (void)try_requests(&t);
     kv_sim_run(t.w.sim, t.failed && has_tombstones ? COLLECTED : NOTICED);
     ask(&t);
-    WARD_ASSERT(&t.w, ((t.health.problems ^ t.expected) & ~optional_problems(&t)) == 0,
+    SICK_ASSERT(&t.w, ((t.health.problems ^ t.expected) & ~optional_problems(&t)) == 0,
                 "health names the problems %#x instead of %#x: %s", t.health.problems, t.expected,
                 t.health.why);
     during = t.health.tolerated_failures;
     judge_requests(&t);
     expect_recovery(&t, before);
-    ward_end(&t.w);
+    sick_end(&t.w);
     return during;
 }
 
@@ -250,16 +250,17 @@ static void run_seeds(unsigned parity)
 
         verdicts[tolerated > 0 ? 2 : tolerated + 1]++;
     }
-    fprintf(stderr, "c6: requests failed in %u seeds, had no reserve in %u, and had one in %u\n",
+    fprintf(stderr,
+            "liveness: requests failed in %u seeds, had no reserve in %u, and had one in %u\n",
             verdicts[0], verdicts[1], verdicts[2]);
 }
 
-Test(c6, health_says_what_requests_do_even)
+Test(liveness, health_says_what_requests_do_even)
 {
     run_seeds(0);
 }
 
-Test(c6, health_says_what_requests_do_odd)
+Test(liveness, health_says_what_requests_do_odd)
 {
     run_seeds(1);
 }
@@ -267,7 +268,7 @@ Test(c6, health_says_what_requests_do_odd)
 /* Few seeds put a hanging and a failed disk among the primaries of a key (1518, 3696), or two
  * failed ones (4213), or break the link between the only two members that run, with r and w 1
  * (1657). */
-Test(c6, health_is_right_about_rare_pairs_of_faults)
+Test(liveness, health_is_right_about_rare_pairs_of_faults)
 {
     (void)run_seed(1518);
     (void)run_seed(3696);
@@ -276,47 +277,47 @@ Test(c6, health_is_right_about_rare_pairs_of_faults)
 }
 
 /* Few seeds fill the disks of a key's first three primaries, and leave w others. */
-Test(c6, puts_need_only_w_disks_with_space)
+Test(liveness, puts_need_only_w_disks_with_space)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
 
-    ward_init(w, kvt_env_u64("SEED", 1));
+    sick_init(w, kvt_env_u64("SEED", 1));
     w->nodes = w->policy.n = 5;
     w->policy.mode = KV_AP;
-    w->policy.w = (uint8_t)(1 + ward_draw(w, 2));
-    ward_begin(w);
+    w->policy.w = (uint8_t)(1 + sick_draw(w, 2));
+    sick_begin(w);
     for (unsigned i = 0; i < 3; i++)
         set_capacity(w, i, 64 << 10);
     for (unsigned round = 0; round < 3; round++)
-        WARD_ASSERT(w, try_requests(&t) == 0, "%u requests fail: %s", w->failed, w->error);
+        SICK_ASSERT(w, try_requests(&t) == 0, "%u requests fail: %s", w->failed, w->error);
     heal(&t);
-    ward_end(w);
+    sick_end(w);
 }
 
 /* Health is too cautious here, so the other checks expect nothing. A key with a full and a stopped
  * primary needs the only fallback replica that has space. */
-Test(c6, puts_fail_only_beside_two_full_primaries)
+Test(liveness, puts_fail_only_beside_two_full_primaries)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
 
-    ward_init(w, kvt_env_u64("SEED", 1));
+    sick_init(w, kvt_env_u64("SEED", 1));
     w->nodes = 5;
     w->policy.mode = KV_AP;
-    ward_begin(w);
+    sick_begin(w);
     set_capacity(w, 0, 0);
     set_capacity(w, 1, 0);
     kv_sim_pause(w->sim, 2, 1);
     kv_sim_run(w->sim, NOTICED);
     for (unsigned i = 0; i < 4 * KEYS; i++) { /* in the first half, the nodes notice the disks */
         w->failed = 0;
-        ward_submit(w, w->nodes, KV_REQUEST_PUT, i, 4096);
-        ward_await(w);
-        WARD_ASSERT(w, i < 2 * KEYS || !w->failed || strstr(w->error, "full on 2"), "%s", w->error);
+        sick_submit(w, w->nodes, KV_REQUEST_PUT, i, 4096);
+        sick_await(w);
+        SICK_ASSERT(w, i < 2 * KEYS || !w->failed || strstr(w->error, "full on 2"), "%s", w->error);
     }
     heal(&t);
-    ward_end(w);
+    sick_end(w);
 }
 
 /* A node with a bad disk lacks the last value, so it must not make a version on its own. */
@@ -324,72 +325,72 @@ static void run_overwrites_seed(uint64_t seed)
 {
     static unsigned value[1024];
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
 
-    ward_init(w, seed);
+    sick_init(w, seed);
     w->nodes = 5;
     w->policy.mode = KV_AP;
-    ward_begin(w);
+    sick_begin(w);
     for (unsigned key = 0; seed % 2 && key < KEYS; key++)
         OK(kv_put(w->db[w->nodes], &key, sizeof key, value, sizeof value, NULL, NULL));
     for (unsigned i = 0; seed % 2 && i < w->nodes; i++)
         OK(kv_flush(w->db[i])); /* so that a node needs its disk to read the last value */
-    inflict(&t, DISK_HANGS + ward_draw(w, 3));
+    inflict(&t, DISK_HANGS + sick_draw(w, 3));
     for (uint32_t first = t.sick; t.sick == first;)
-        inflict(&t, DISK_FULL + ward_draw(w, 2));
+        inflict(&t, DISK_FULL + sick_draw(w, 2));
     for (value[0] = 0; value[0] < 6 * KEYS; value[0]++) {
         unsigned key = value[0] < 2 * KEYS ? KEYS + value[0] : value[0] % KEYS;
         int err = kv_put(w->db[w->nodes], &key, sizeof key, value, sizeof value, NULL, NULL);
 
         if (err != KV_EUNCERTAIN || !strstr(kv_error_detail(), "no space left"))
-            WARD_ASSERT(w, key >= KEYS || !err || err == KV_ENOSPC, "%s", kv_error_detail());
+            SICK_ASSERT(w, key >= KEYS || !err || err == KV_ENOSPC, "%s", kv_error_detail());
     }
     heal(&t);
-    ward_end(w);
+    sick_end(w);
 }
 
-Test(c6, sequential_puts_replace_each_other_beside_two_bad_disks)
+Test(liveness, sequential_puts_replace_each_other_beside_two_bad_disks)
 {
     kvt_each_seed(4 * WORTH, SEEDS, run_overwrites_seed);
 }
 
 /* A restarted witness cannot let the write move, so the full coordinator has to go on in time. */
-Test(c6, a_short_timeout_suffices_beside_a_full_and_a_restarted_node)
+Test(liveness, a_short_timeout_suffices_beside_a_full_and_a_restarted_node)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
 
-    ward_init(w, kvt_env_u64("SEED", 1));
+    sick_init(w, kvt_env_u64("SEED", 1));
     w->nodes = 3;
     w->policy.mode = KV_AP;
-    ward_begin(w);
+    sick_begin(w);
     set_capacity(w, 0, 0);
     for (unsigned i = 0; i < 2 * KEYS; i++) {
-        ward_submit(w, w->nodes, KV_REQUEST_PUT, i % KEYS, 4096);
-        ward_await(w);
+        sick_submit(w, w->nodes, KV_REQUEST_PUT, i % KEYS, 4096);
+        sick_await(w);
     }
     w->op = &(kv_op){.size = sizeof(kv_op), .timeout_ms = 350};
     OK(kv_sim_crash(w->sim, 1, KV_SIM_PROCESS_END));
     for (unsigned i = 0; i < KEYS; i++)
-        ward_submit(w, w->nodes, KV_REQUEST_PUT, i, 20);
+        sick_submit(w, w->nodes, KV_REQUEST_PUT, i, 20);
     kv_sim_run(w->sim, 50 * MS);
-    ward_open(w, 1);
-    ward_await(w);
-    WARD_ASSERT(w, w->failed == 0, "%u puts fail: %s", w->failed, w->error);
+    sick_open(w, 1);
+    sick_await(w);
+    SICK_ASSERT(w, w->failed == 0, "%u puts fail: %s", w->failed, w->error);
     heal(&t);
-    ward_end(w);
+    sick_end(w);
 }
 
-static void commit_plan(ward *w)
+static void commit_plan(sick_cluster *w)
 {
-    kv_member members[WARD_NODES_MAX];
+    kv_member members[SICK_NODES_MAX];
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_plan plan = KV_PLAN_INIT;
 
     (void)kvt_members(w->db[0], members, w->nodes);
     change.what = KV_RING_WEIGHT;
-    change.node = members[ward_draw(w, w->nodes)].node;
-    change.weight = w->nodes > w->policy.n && ward_draw(w, 2) ? 0 : 300;
+    change.node = members[sick_draw(w, w->nodes)].node;
+    change.weight = w->nodes > w->policy.n && sick_draw(w, 2) ? 0 : 300;
     plan.changes = &change;
     plan.change_count = 1;
     OK(kv_ring_plan(w->db[0], &plan, NULL));
@@ -399,45 +400,45 @@ static void commit_plan(ward *w)
 /* Single puts come first. In a burst, other answers would show that a coordinator is alive. */
 static void expect_no_hidden_failure(trial *t)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
 
     kv_sim_run(w->sim, 2 * NOTICED);
     ask(t);
     for (unsigned i = 0; t->health.tolerated_failures >= 0 && i < KEYS; i++) {
-        unsigned machine = ward_draw(w, w->nodes + 1);
+        unsigned machine = sick_draw(w, w->nodes + 1);
 
         if (!(t->stopped >> machine & 1))
-            ward_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
-        ward_await(w);
-        kv_sim_run(w->sim, ward_draw(w, 500) * MS);
+            sick_submit(w, machine, KV_REQUEST_PUT, t->next_key++, 20);
+        sick_await(w);
+        kv_sim_run(w->sim, sick_draw(w, 500) * MS);
     }
-    WARD_ASSERT(w, t->health.tolerated_failures < 0 || (w->failed == 0 && try_requests(t) == 0),
+    SICK_ASSERT(w, t->health.tolerated_failures < 0 || (w->failed == 0 && try_requests(t) == 0),
                 "health hides that %u requests fail (%s): %s", w->failed, w->error, t->health.why);
     heal(t);
-    ward_end(w);
+    sick_end(w);
 }
 
 static void run_plan_seed(uint64_t seed)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
     unsigned sick;
 
-    ward_init(w, seed);
+    sick_init(w, seed);
     if (w->policy.mode == KV_AP) {
-        w->policy.n = (uint8_t)(2 + ward_draw(w, 2));
+        w->policy.n = (uint8_t)(2 + sick_draw(w, 2));
         w->policy.r = 1;
         w->policy.w = KV_ALL;
     }
-    ward_begin(w);
+    sick_begin(w);
     commit_plan(w);
-    sick = ward_draw(w, w->nodes);
-    ward_note(w, "plan, disk hangs", sick, sick);
+    sick = sick_draw(w, w->nodes);
+    sick_note(w, "plan, disk hangs", sick, sick);
     kv_sim_disk_pause(w->sim, sick, 1);
     expect_no_hidden_failure(&t);
 }
 
-Test(c6, health_hides_nothing_in_a_plan)
+Test(liveness, health_hides_nothing_in_a_plan)
 {
     kvt_each_seed(WORTH, SEEDS, run_plan_seed);
 }
@@ -447,49 +448,49 @@ Test(c6, health_hides_nothing_in_a_plan)
 static void run_links_seed(uint64_t seed)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
     bool may_break_three;
 
-    ward_init(w, seed);
+    sick_init(w, seed);
     may_break_three = w->nodes != 4 || w->policy.mode == KV_STRONG;
-    w->policy.n = (uint8_t)(2 + ward_draw(w, w->nodes - 1));
+    w->policy.n = (uint8_t)(2 + sick_draw(w, w->nodes - 1));
     if (w->policy.mode == KV_AP) {
         w->policy.r = 1;
-        w->policy.w = (uint8_t)(1 + ward_draw(w, 2));
+        w->policy.w = (uint8_t)(1 + sick_draw(w, 2));
     }
-    ward_begin(w);
-    for (unsigned links = 2 + (may_break_three && ward_draw(w, 2)); links > 0; links--) {
+    sick_begin(w);
+    for (unsigned links = 2 + (may_break_three && sick_draw(w, 2)); links > 0; links--) {
         t.sick = 0;
-        inflict(&t, ONE_WAY + ward_draw(w, 2));
+        inflict(&t, ONE_WAY + sick_draw(w, 2));
     }
     for (unsigned i = 0; i < w->nodes; i++) /* a member without any link is declared dead */
         t.stopped |= (uint32_t)((t.cut[i] | 1u << i) == (1u << w->nodes) - 1) << i;
     expect_no_hidden_failure(&t);
 }
 
-Test(c6, health_hides_nothing_with_several_broken_links)
+Test(liveness, health_hides_nothing_with_several_broken_links)
 {
     kvt_each_seed(WORTH, 4 * SEEDS, run_links_seed);
 }
 
 /* Gossip passes a link that drops large messages, so only the hints show it. */
-Test(c6, health_names_hints_that_do_not_drain)
+Test(liveness, health_names_hints_that_do_not_drain)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
 
-    ward_init(w, kvt_env_u64("SEED", 1));
+    sick_init(w, kvt_env_u64("SEED", 1));
     w->policy.mode = KV_AP;
-    ward_begin(w);
+    sick_begin(w);
     for (unsigned i = 1; i < w->nodes; i++)
         kv_sim_narrow(w->sim, i, 0, SMALL);
     for (unsigned i = 0; i < KEYS; i++)
-        ward_submit(w, 1, KV_REQUEST_PUT, i, 3 * SMALL / 2);
-    ward_await(w);
+        sick_submit(w, 1, KV_REQUEST_PUT, i, 3 * SMALL / 2);
+    sick_await(w);
     kv_sim_run(w->sim, 60 * SECOND);
     ask(&t);
-    WARD_ASSERT(w, t.health.problems == KV_HEALTH_HINTS && strstr(t.health.why, "such as m0"),
+    SICK_ASSERT(w, t.health.problems == KV_HEALTH_HINTS && strstr(t.health.why, "such as m0"),
                 "health misses %llu hints: %s", (unsigned long long)t.health.hints, t.health.why);
     expect_recovery(&t, 1);
-    ward_end(w);
+    sick_end(w);
 }

@@ -1,5 +1,5 @@
 /*
- * C6, a sick node: it is alive, but starved of processor time, or its disk hangs. In most seeds,
+ * A sick node: it is alive, but starved of processor time, or its disk hangs. In most seeds,
  * the keys are then in tables that no cache has yet.
  *
  * 1. Gets at the other nodes and at a client do not wait for it, and few are even sent to it.
@@ -11,7 +11,7 @@
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "cluster/port/cluster.h"
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 
 #define SEEDS    KVT_SCALED(20u)
 #define WORTH    2u
@@ -22,7 +22,7 @@
 #define LATE_MAX (KEYS / 30)
 
 typedef struct trial {
-    ward w;
+    sick_cluster w;
     unsigned sick, asker;
     bool starves;
     unsigned ms;       /* time that has passed in run_ms() */
@@ -48,19 +48,19 @@ static void run_ms(trial *t, unsigned count)
 /* Makes one request for each key, one after the other. Returns how many were late. */
 static unsigned request_all(trial *t, unsigned machine, uint8_t call, size_t value_len)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
     unsigned late = 0;
 
     t->messages = 0;
     for (unsigned key = 0; key < KEYS; key++) {
         uint64_t began_ns = kv_sim_now(w->sim);
 
-        ward_submit(w, machine, call, key, value_len);
+        sick_submit(w, machine, call, key, value_len);
         while (w->running > 0)
             run_ms(t, 1);
-        WARD_ASSERT(w, w->failed == 0, "a request at %u fails: %s", machine, w->error);
+        SICK_ASSERT(w, w->failed == 0, "a request at %u fails: %s", machine, w->error);
         late += kv_sim_now(w->sim) - began_ns > LATE;
-        run_ms(t, ward_draw(w, 20));
+        run_ms(t, sick_draw(w, 20));
     }
     return late;
 }
@@ -69,20 +69,20 @@ static void move_keys_to_disk(trial *t)
 {
     OK(kv_flush(t->w.db[t->sick]));
     OK(kv_close(t->w.db[t->sick]));
-    ward_open(&t->w, t->sick);
+    sick_open(&t->w, t->sick);
     kv_sim_run(t->w.sim, 15 * SECOND);
 }
 
 /* The order of puts and gets decides whether the first puts wait for a read, or for a write. */
 static void use_own_disk(trial *t)
 {
-    bool puts_first = ward_draw(&t->w, 2);
+    bool puts_first = sick_draw(&t->w, 2);
 
     for (unsigned i = 0; i < 2; i++) {
         bool puts = puts_first == (i == 0);
         unsigned late = request_all(t, t->sick, puts ? KV_REQUEST_PUT : KV_REQUEST_GET, 4000);
 
-        WARD_ASSERT(&t->w, late <= LATE_MAX, "%u %s wait for the own disk", late,
+        SICK_ASSERT(&t->w, late <= LATE_MAX, "%u %s wait for the own disk", late,
                     puts ? "puts" : "gets");
     }
 }
@@ -90,7 +90,7 @@ static void use_own_disk(trial *t)
 /* The disk hangs again. The sick node still coordinates the first puts, and refuses the later. */
 static void need_fallback(trial *t)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
     kv_op op = KV_OP_INIT;
     unsigned late;
 
@@ -98,29 +98,29 @@ static void need_fallback(trial *t)
     w->op = &op;
     kv_sim_disk_pause(w->sim, t->sick, 1);
     for (unsigned i = 0; i < KEYS / 5; i++)
-        ward_submit(w, i % (w->nodes + 1), KV_REQUEST_PUT, i, 20);
-    ward_await(w);
-    WARD_ASSERT(w, w->failed == 0, "%u puts get no fallback replica: %s", w->failed, w->error);
+        sick_submit(w, i % (w->nodes + 1), KV_REQUEST_PUT, i, 20);
+    sick_await(w);
+    SICK_ASSERT(w, w->failed == 0, "%u puts get no fallback replica: %s", w->failed, w->error);
     kv_sim_run(w->sim, KVI_DISK_HANGS_NS);
     late = request_all(t, t->asker, KV_REQUEST_PUT, 20);
     kv_sim_disk_pause(w->sim, t->sick, 0);
     w->op = NULL;
-    WARD_ASSERT(w, late <= LATE_MAX, "%u puts are late to use a fallback replica", late);
+    SICK_ASSERT(w, late <= LATE_MAX, "%u puts are late to use a fallback replica", late);
 }
 
 /* New keys, every fourth twice. They fill the log before the node notices that its disk hangs. */
 static void put_burst(trial *t)
 {
-    ward *w = &t->w;
+    sick_cluster *w = &t->w;
 
     for (unsigned i = 0; i < BURST + BURST / 4; i++) {
-        ward_submit(w, t->sick, KV_REQUEST_PUT, KEYS + i - i / 5, 4000);
+        sick_submit(w, t->sick, KV_REQUEST_PUT, KEYS + i - i / 5, 4000);
         do
             kv_sim_run(w->sim, MS / 4);
         while (w->running >= BURST / 4);
     }
-    ward_await(w);
-    WARD_ASSERT(w, w->failed == 0, "%u puts in progress fail: %s", w->failed, w->error);
+    sick_await(w);
+    SICK_ASSERT(w, w->failed == 0, "%u puts in progress fail: %s", w->failed, w->error);
 }
 
 static void expect_burst(trial *t)
@@ -130,7 +130,7 @@ static void expect_burst(trial *t)
         int err = kv_get(t->w.db[t->sick], key, (size_t)snprintf(key, sizeof key, "%u", KEYS + i),
                          NULL, NULL);
 
-        WARD_ASSERT(&t->w, err == KV_OK || (err == KV_ESIBLINGS && i % 4 == 0),
+        SICK_ASSERT(&t->w, err == KV_OK || (err == KV_ESIBLINGS && i % 4 == 0),
                     "the put of key %s was not done once: %s", key, kv_strerror(err));
     }
 }
@@ -138,18 +138,18 @@ static void expect_burst(trial *t)
 static void run_seed(uint64_t seed)
 {
     trial t = {0};
-    ward *w = &t.w;
+    sick_cluster *w = &t.w;
     bool starves, is_cold, bursts;
     unsigned usual, late;
 
-    ward_init(w, seed);
-    ward_begin(w);
-    starves = ward_draw(w, 2);
-    is_cold = !starves && ward_draw(w, 4) > 0;
-    bursts = !starves && ward_draw(w, 2);
-    t.sick = ward_draw(w, w->nodes);
-    t.asker = (t.sick + 1 + ward_draw(w, w->nodes)) % (w->nodes + 1);
-    ward_note(w, starves ? "starved, asker" : "disk hangs, asker", t.sick, t.asker);
+    sick_init(w, seed);
+    sick_begin(w);
+    starves = sick_draw(w, 2);
+    is_cold = !starves && sick_draw(w, 4) > 0;
+    bursts = !starves && sick_draw(w, 2);
+    t.sick = sick_draw(w, w->nodes);
+    t.asker = (t.sick + 1 + sick_draw(w, w->nodes)) % (w->nodes + 1);
+    sick_note(w, starves ? "starved, asker" : "disk hangs, asker", t.sick, t.asker);
     kvi_sim_net_tap(&w->sim->net, count_message, &t);
     (void)request_all(&t, t.asker, KV_REQUEST_PUT, 2000);
     kv_sim_run(w->sim, 10 * SECOND);
@@ -162,11 +162,11 @@ static void run_seed(uint64_t seed)
     kv_sim_disk_pause(w->sim, t.sick, !starves);
     if (bursts)
         put_burst(&t);
-    run_ms(&t, starves ? ward_draw(w, 20000) : 0);
+    run_ms(&t, starves ? sick_draw(w, 20000) : 0);
     late = request_all(&t, t.asker, KV_REQUEST_GET, 0);
-    WARD_ASSERT(w, late <= LATE_MAX, "%u gets wait for the sick node", late);
+    SICK_ASSERT(w, late <= LATE_MAX, "%u gets wait for the sick node", late);
     /* After a burst, the asker may repeat the writes that the sick node has not confirmed. */
-    WARD_ASSERT(w, !(starves || is_cold) || bursts || t.messages <= KEYS / 6,
+    SICK_ASSERT(w, !(starves || is_cold) || bursts || t.messages <= KEYS / 6,
                 "gets still ask the sick node: %u messages", t.messages);
     if (!starves)
         use_own_disk(&t);
@@ -174,32 +174,32 @@ static void run_seed(uint64_t seed)
     t.starves = false;
     kv_sim_pause(w->sim, t.sick, 0);
     kv_sim_disk_pause(w->sim, t.sick, 0);
-    if (ward_draw(w, 2))
+    if (sick_draw(w, 2))
         (void)request_all(&t, t.asker, KV_REQUEST_GET, 0);
     kv_sim_run(w->sim, 30 * SECOND);
     (void)request_all(&t, t.asker, KV_REQUEST_GET, 0);
-    WARD_ASSERT(w, t.messages + KEYS / 15 >= usual * 3 / 4,
+    SICK_ASSERT(w, t.messages + KEYS / 15 >= usual * 3 / 4,
                 "gets still avoid a node that is well: %u messages instead of %u", t.messages,
                 usual);
     if (bursts)
         expect_burst(&t);
     if (!starves && w->policy.mode == KV_AP && w->nodes > w->policy.n)
         need_fallback(&t);
-    ward_end(w);
+    sick_end(w);
 }
 
-Test(c6, one_sick_node_stays_one)
+Test(liveness, one_sick_node_stays_one)
 {
     kvt_each_seed(WORTH, SEEDS, run_seed);
 }
 
-static void expect_disk_is_named(ward *w, const char *call, int err)
+static void expect_disk_is_named(sick_cluster *w, const char *call, int err)
 {
-    WARD_ASSERT(w, err == KV_OK || err == KV_ENOTFOUND || strstr(kv_error_detail(), "disk"),
+    SICK_ASSERT(w, err == KV_OK || err == KV_ENOTFOUND || strstr(kv_error_detail(), "disk"),
                 "%s is %s: %s", call, kv_strerror(err), kv_error_detail());
 }
 
-static void use_old_ring(ward *w, kv *db)
+static void use_old_ring(sick_cluster *w, kv *db)
 {
     kv_iter *iter = NULL;
     kv *space = NULL;
@@ -218,7 +218,7 @@ static void use_old_ring(ward *w, kv *db)
     cr_assert_null(space);
 }
 
-static void create_space(ward *w, const char *name)
+static void create_space(sick_cluster *w, const char *name)
 {
     kv *space = NULL;
 
@@ -228,16 +228,16 @@ static void create_space(ward *w, const char *name)
 }
 
 /* The node cannot store the new ring document, and the other nodes may refuse its old one. */
-Test(c6, calls_name_the_disk_that_keeps_their_node_on_an_old_ring)
+Test(liveness, calls_name_the_disk_that_keeps_their_node_on_an_old_ring)
 {
     for (unsigned i = 0; i < 4; i++) {
         bool hangs = i % 2;
-        ward w;
+        sick_cluster w;
 
-        ward_init(&w, kvt_env_u64("SEED", 1));
+        sick_init(&w, kvt_env_u64("SEED", 1));
         w.policy.mode = i / 2 ? KV_STRONG : KV_AP;
-        ward_begin(&w);
-        ward_note(&w, hangs ? "disk hangs" : "disk fails", 1, 0);
+        sick_begin(&w);
+        sick_note(&w, hangs ? "disk hangs" : "disk fails", 1, 0);
         create_space(&w, "doomed");
         OK(kv_put(w.db[1], "0", 1, "", 0, NULL, NULL)); /* so the next put is proposed at once */
         kv_sim_disk_pause(w.sim, 1, hangs);
@@ -248,9 +248,9 @@ Test(c6, calls_name_the_disk_that_keeps_their_node_on_an_old_ring)
         kv_sim_disk_errors(w.sim, 1, 0);
         if (!hangs) {
             OK(kv_sim_crash(w.sim, 1, KV_SIM_PROCESS_END));
-            ward_open(&w, 1);
+            sick_open(&w, 1);
         }
         OK(kv_put(w.db[1], "2", 1, "", 0, NULL, NULL));
-        ward_end(&w);
+        sick_end(&w);
     }
 }

@@ -34,14 +34,14 @@
 #define RIPE_S  900u /* after this time tombstones may be collected */
 #define DELETED 1u
 
-typedef struct world {
+typedef struct fixture {
     kvt_rng rng;
     kv_sim *sim;
     kv *db[NODES + PLACES];
     bool there[CLIENTS][KEYS]; /* acknowledged, and not deleted */
-} world;
+} fixture;
 
-static world *w;
+static fixture *w;
 
 static void open_at(unsigned i, uint32_t flags)
 {

@@ -6,80 +6,80 @@
 
 #include "sim/cluster/load/load.h"
 
-#define RUN_STEP_NS   (100 * C1_MS)
-#define DRAIN_STEP_NS (5 * C1_MS)
+#define RUN_STEP_NS   (100 * SWARM_MS)
+#define DRAIN_STEP_NS (5 * SWARM_MS)
 #define FORM_STEPS    600u
 
-static bool is_about_throughput(enum c1_rule rule)
+static bool is_about_throughput(enum load_rule rule)
 {
-    return rule == C1_RULE_GOODPUT || rule == C1_RULE_RESENT || rule == C1_RULE_COPIES ||
-           rule == C1_RULE_TAG || rule == C1_RULE_SCAN || rule == C1_RULE_MOVE;
+    return rule == LOAD_RULE_GOODPUT || rule == LOAD_RULE_RESENT || rule == LOAD_RULE_COPIES ||
+           rule == LOAD_RULE_TAG || rule == LOAD_RULE_SCAN || rule == LOAD_RULE_MOVE;
 }
 
-bool c1_load_judge(c1_load *l, enum c1_rule rule, bool holds, const char *format, ...)
+bool load_judge(load_cluster *l, enum load_rule rule, bool holds, const char *format, ...)
 {
     char *why = l->why[rule];
     va_list args;
     size_t at;
 
-    if (is_about_throughput(rule) && !c1_load_is_within_limits(&l->plan))
+    if (is_about_throughput(rule) && !load_is_within_limits(&l->plan))
         return holds;
     l->judged[rule]++;
     if (holds || why[0])
         return holds;
-    at = (size_t)snprintf(why, sizeof l->why[rule], "at %.3f s: ", c1_load_seconds(c1_load_now(l)));
+    at = (size_t)snprintf(why, sizeof l->why[rule], "at %.3f s: ", load_seconds(load_now(l)));
     va_start(args, format);
     (void)vsnprintf(why + at, sizeof l->why[rule] - at, format, args);
     va_end(args);
     return false;
 }
 
-bool c1_load_succeeds(c1_load *l, int err, const char *call)
+bool load_succeeds(load_cluster *l, int err, const char *call)
 {
-    return c1_load_judge(l, C1_RULE_CALLS, err == KV_OK, "%s is %s: %s", call, kv_strerror(err),
-                         kv_error_detail());
+    return load_judge(l, LOAD_RULE_CALLS, err == KV_OK, "%s is %s: %s", call, kv_strerror(err),
+                      kv_error_detail());
 }
 
 /* --- machines --------------------------------------------------------------------------------- */
 
-bool c1_load_is_client(const c1_load *l, unsigned machine)
+bool load_is_client(const load_cluster *l, unsigned machine)
 {
     return machine >= l->plan.nodes && machine < l->plan.nodes + l->plan.clients;
 }
 
-bool c1_load_is_node(const c1_load *l, unsigned machine)
+bool load_is_node(const load_cluster *l, unsigned machine)
 {
-    return l->db[machine][0] && !c1_load_is_client(l, machine);
+    return l->db[machine][0] && !load_is_client(l, machine);
 }
 
-unsigned c1_load_site(const c1_load *l, unsigned machine)
+unsigned load_site(const load_cluster *l, unsigned machine)
 {
     return l->plan.zones ? machine % l->plan.zones : machine;
 }
 
-unsigned c1_load_any(c1_load *l, unsigned machines)
+unsigned load_any(load_cluster *l, unsigned machines)
 {
-    unsigned ready[C1_LOAD_MACHINES], count = 0;
+    unsigned ready[LOAD_MACHINES], count = 0;
 
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
+    for (unsigned i = 0; i < LOAD_MACHINES; i++)
         if (machines >> i & 1 && l->db[i][l->plan.spaces - 1])
             ready[count++] = i;
-    return count ? ready[c1_load_draw(l, count)] : C1_LOAD_MACHINES;
+    return count ? ready[load_draw(l, count)] : LOAD_MACHINES;
 }
 
-static kv_policy policy_of(const c1_load *l, unsigned space)
+static kv_policy policy_of(const load_cluster *l, unsigned space)
 {
     kv_policy policy = KV_POLICY_INIT;
 
     policy.n = (uint8_t)l->plan.n;
-    if (l->plan.kinds[space] == C1_LOAD_STRONG)
+    if (l->plan.kinds[space] == LOAD_STRONG)
         policy.mode = KV_STRONG;
-    if (l->plan.kinds[space] == C1_LOAD_LWW)
+    if (l->plan.kinds[space] == LOAD_LWW)
         policy.conflict = KV_LAST_WRITE_WINS;
     return policy;
 }
 
-bool c1_load_open(c1_load *l, unsigned machine)
+bool load_open(load_cluster *l, unsigned machine)
 {
     static const char *const SEEDS[] = {"m0"}, *const ZONES[] = {"east", "west", "north"};
     static const kvi_lsm_sizes REAL = {0};
@@ -92,41 +92,41 @@ bool c1_load_open(c1_load *l, unsigned machine)
     o.seed_count = 1;
     o.policy = &policy;
     o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.flags = c1_load_is_client(l, machine) ? KV_CLIENT : 0;
-    o.zone = l->plan.zones ? ZONES[c1_load_site(l, machine)] : NULL;
+    o.flags = load_is_client(l, machine) ? KV_CLIENT : 0;
+    o.zone = l->plan.zones ? ZONES[load_site(l, machine)] : NULL;
     o.memory = l->plan.memory;
     o.transfer_rate = l->plan.transfer_rate;
     o.timeout_ms = l->plan.timeout_ms;
     o.disk = machine < l->plan.nodes ? l->plan.disk_option : 0;
-    return c1_load_succeeds(l, kvi_sim_open_sized(l->sim, machine, &o, sizes, &l->db[machine][0]),
-                            "kv_open()");
+    return load_succeeds(l, kvi_sim_open_sized(l->sim, machine, &o, sizes, &l->db[machine][0]),
+                         "kv_open()");
 }
 
-bool c1_load_open_spaces(c1_load *l, unsigned machine)
+bool load_open_spaces(load_cluster *l, unsigned machine)
 {
     for (unsigned space = 1; space < l->plan.spaces; space++) {
         kv_policy policy = policy_of(l, space);
         char name[16];
 
         (void)snprintf(name, sizeof name, "s%u", space);
-        if (!c1_load_succeeds(l, kv_space(l->db[machine][0], name, &policy, &l->db[machine][space]),
-                              "kv_space()"))
+        if (!load_succeeds(l, kv_space(l->db[machine][0], name, &policy, &l->db[machine][space]),
+                           "kv_space()"))
             return false;
     }
     return true;
 }
 
-void c1_load_close(c1_load *l, unsigned machine)
+void load_close(load_cluster *l, unsigned machine)
 {
     for (unsigned space = l->plan.spaces; space-- > 0;) {
         kv *db = l->db[machine][space];
 
         l->db[machine][space] = NULL;
-        (void)c1_load_succeeds(l, kv_close(db), "kv_close()");
+        (void)load_succeeds(l, kv_close(db), "kv_close()");
     }
 }
 
-static bool is_formed(c1_load *l)
+static bool is_formed(load_cluster *l)
 {
     for (unsigned i = 0; i < l->plan.nodes; i++) {
         size_t count = 0;
@@ -137,86 +137,85 @@ static bool is_formed(c1_load *l)
     return true;
 }
 
-bool c1_load_form(c1_load *l)
+bool load_form(load_cluster *l)
 {
     unsigned machines = l->plan.nodes + l->plan.clients;
 
     for (unsigned i = 0; i < l->plan.nodes; i++)
-        if (!c1_load_open(l, i))
+        if (!load_open(l, i))
             return false;
     for (unsigned i = 0; i < FORM_STEPS && !is_formed(l); i++)
-        c1_load_run(l, RUN_STEP_NS);
-    if (!c1_load_judge(l, C1_RULE_CALLS, is_formed(l), "the cluster does not form"))
+        load_run(l, RUN_STEP_NS);
+    if (!load_judge(l, LOAD_RULE_CALLS, is_formed(l), "the cluster does not form"))
         return false;
-    c1_load_run(l, 3 * C1_S);
-    if (c1_load_put_now(l, 0, (c1_load_put){.len = C1_LOAD_VALUE_MIN}))
+    load_run(l, 3 * SWARM_S);
+    if (load_put_now(l, 0, (load_put){.len = LOAD_VALUE_MIN}))
         return false;
     for (unsigned i = l->plan.nodes; i < machines; i++)
-        if (!c1_load_open(l, i))
+        if (!load_open(l, i))
             return false;
-    c1_load_run(l, 3 * C1_S);
+    load_run(l, 3 * SWARM_S);
     for (unsigned i = 0; i < machines; i++)
-        if (!c1_load_open_spaces(l, i))
+        if (!load_open_spaces(l, i))
             return false;
     return true;
 }
 
 /* --- time and memory -------------------------------------------------------------------------- */
 
-static void judge_allocated(c1_load *l, enum c1_rule rule, size_t limit)
+static void judge_allocated(load_cluster *l, enum load_rule rule, size_t limit)
 {
     for (unsigned i = 0; i < l->sim->count; i++) {
         size_t bytes = atomic_load(&l->sim->machines[i].env.alloc.bytes);
 
-        (void)c1_load_judge(l, rule, bytes <= limit,
-                            "machine %u has allocated %zu KiB with a budget of %zu KiB", i,
-                            bytes >> 10, l->plan.memory >> 10);
+        (void)load_judge(l, rule, bytes <= limit,
+                         "machine %u has allocated %zu KiB with a budget of %zu KiB", i,
+                         bytes >> 10, l->plan.memory >> 10);
     }
 }
 
-void c1_load_judge_memory(c1_load *l)
+void load_judge_memory(load_cluster *l)
 {
     /* The fixed structs of a store, its ring, its log buffer and its table of tickets. */
     size_t unshown = (256u << 10) + l->plan.memory / 128;
 
-    judge_allocated(l, C1_RULE_MEMORY, l->plan.memory);
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
+    judge_allocated(l, LOAD_RULE_MEMORY, l->plan.memory);
+    for (unsigned i = 0; i < LOAD_MACHINES; i++) {
         kv_statistics s = KV_STATISTICS_INIT;
         uint64_t bytes;
 
-        if (!l->db[i][0] || !c1_load_succeeds(l, kv_stats(l->db[i][0], &s), "kv_stats()"))
+        if (!l->db[i][0] || !load_succeeds(l, kv_stats(l->db[i][0], &s), "kv_stats()"))
             continue;
         bytes = atomic_load(&l->sim->machines[i].env.alloc.bytes);
-        (void)c1_load_judge(l, C1_RULE_MEMORY, bytes <= s.memory_used + unshown,
-                            "machine %u has allocated %llu KiB, but kv_stats() shows %llu KiB", i,
-                            (unsigned long long)bytes >> 10,
-                            (unsigned long long)s.memory_used >> 10);
+        (void)load_judge(l, LOAD_RULE_MEMORY, bytes <= s.memory_used + unshown,
+                         "machine %u has allocated %llu KiB, but kv_stats() shows %llu KiB", i,
+                         (unsigned long long)bytes >> 10, (unsigned long long)s.memory_used >> 10);
     }
 }
 
-void c1_load_run(c1_load *l, uint64_t ns)
+void load_run(load_cluster *l, uint64_t ns)
 {
-    uint64_t end_ns = c1_load_now(l) + ns;
+    uint64_t end_ns = load_now(l) + ns;
 
-    while (c1_load_now(l) < end_ns) {
-        kv_sim_run(l->sim, kvi_min_u64(end_ns - c1_load_now(l), l->running ? RUN_STEP_NS : C1_S));
-        judge_allocated(l, C1_RULE_PEAK, l->plan.memory + l->plan.memory / 4 + l->peak_extra);
+    while (load_now(l) < end_ns) {
+        kv_sim_run(l->sim, kvi_min_u64(end_ns - load_now(l), l->running ? RUN_STEP_NS : SWARM_S));
+        judge_allocated(l, LOAD_RULE_PEAK, l->plan.memory + l->plan.memory / 4 + l->peak_extra);
     }
 }
 
-void c1_load_drain(c1_load *l)
+void load_drain(load_cluster *l)
 {
     uint64_t answers = UINT64_MAX, end_ns = 0;
 
     while (l->running > 0) {
         if (answers != l->good + l->failed)
-            end_ns = c1_load_now(l) + 2 * C1_MS * l->plan.timeout_ms;
+            end_ns = load_now(l) + 2 * SWARM_MS * l->plan.timeout_ms;
         answers = l->good + l->failed;
-        if (!c1_load_judge(l, C1_RULE_CALLS, c1_load_now(l) <= end_ns,
-                           "%u requests have not ended after twice their timeout", l->running))
+        if (!load_judge(l, LOAD_RULE_CALLS, load_now(l) <= end_ns,
+                        "%u requests have not ended after twice their timeout", l->running))
             return;
-        c1_load_run(l, DRAIN_STEP_NS);
+        load_run(l, DRAIN_STEP_NS);
     }
-    if (l->wire.values_end_ns > c1_load_now(l))
-        c1_load_run(l, l->wire.values_end_ns - c1_load_now(l));
+    if (l->wire.values_end_ns > load_now(l))
+        load_run(l, l->wire.values_end_ns - load_now(l));
 }

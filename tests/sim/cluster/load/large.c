@@ -6,7 +6,7 @@
 #include "system/base/check.h"
 
 #define BUDGETS     3u /* the large values take this multiple of the memory budget */
-#define STALL_NS    (100 * C1_MS)
+#define STALL_NS    (100 * SWARM_MS)
 #define STALL_TRIPS 30u
 #define TICKS_MAX   5000u
 #define FIRST_GETS  5u
@@ -14,35 +14,35 @@
 #define COPIES      16u /* of one value, that the manual allows beyond the budget */
 
 typedef struct press {
-    c1_load *load;
-    c1_load_put large;
+    load_cluster *load;
+    load_put large;
     enum load { PUTS, GETS, MIXED } kind;
-    unsigned left;     /* large puts, or gets if there are no others */
-    c1_load_key *read; /* by the gets */
-    unsigned accepted[C1_LOAD_MACHINES];
+    unsigned left;  /* large puts, or gets if there are no others */
+    load_key *read; /* by the gets */
+    unsigned accepted[LOAD_MACHINES];
 } press;
 
 /* machines: a bit for each disk that stalls. */
-static void pause_disks(c1_load *l, unsigned machines)
+static void pause_disks(load_cluster *l, unsigned machines)
 {
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
-        if (c1_load_is_node(l, i))
+    for (unsigned i = 0; i < LOAD_MACHINES; i++)
+        if (load_is_node(l, i))
             kv_sim_disk_pause(l->sim, i, (int)(machines >> i & 1));
 }
 
 /* A machine repeats a request that was refused. Otherwise small ones would crowd out the others. */
 static void ask(press *p, unsigned machine)
 {
-    c1_load *l = p->load;
-    c1_load_put put = p->large;
+    load_cluster *l = p->load;
+    load_put put = p->large;
     unsigned kind = p->kind == MIXED ? p->accepted[machine] % MIX : p->kind, running = l->running;
 
     if (kind > GETS)
-        put.len = C1_LOAD_VALUE_MIN;
+        put.len = LOAD_VALUE_MIN;
     if (kind == GETS)
-        c1_load_submit(p->read, machine, KV_REQUEST_GET, 0);
+        load_submit(p->read, machine, KV_REQUEST_GET, 0);
     else
-        c1_load_submit_put(l, machine, put);
+        load_submit_put(l, machine, put);
     p->accepted[machine] += l->running - running;
     if (kind == PUTS || p->kind == GETS)
         p->left -= l->running - running;
@@ -51,12 +51,12 @@ static void ask(press *p, unsigned machine)
 /* The machines take turns, until none accepts a request. */
 static void submit_all(press *p)
 {
-    c1_load *l = p->load;
+    load_cluster *l = p->load;
     unsigned before;
 
     do {
         before = l->running;
-        for (unsigned i = 0; i < C1_LOAD_MACHINES && p->left > 0; i++)
+        for (unsigned i = 0; i < LOAD_MACHINES && p->left > 0; i++)
             if (l->db[i][p->large.space])
                 ask(p, i);
     } while (l->running > before);
@@ -67,57 +67,57 @@ static void submit_all(press *p)
 static void read_gently(press *p)
 {
     for (unsigned round = 0; round < FIRST_GETS; round++) {
-        for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
+        for (unsigned i = 0; i < LOAD_MACHINES; i++)
             if (p->load->db[i][p->large.space])
-                c1_load_submit(p->read, i, KV_REQUEST_GET, 0);
-        c1_load_drain(p->load);
+                load_submit(p->read, i, KV_REQUEST_GET, 0);
+        load_drain(p->load);
     }
 }
 
 /* Most of these seeds have only a strong keyspace, whose writes take another way. */
-static bool add_available_space(c1_load *l)
+static bool add_available_space(load_cluster *l)
 {
     l->plan.spaces = 2;
-    l->plan.kinds[1] = c1_load_draw(l, 2) ? C1_LOAD_SIBLINGS : C1_LOAD_LWW;
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
-        if (l->db[i][0] && !c1_load_open_spaces(l, i))
+    l->plan.kinds[1] = load_draw(l, 2) ? LOAD_SIBLINGS : LOAD_LWW;
+    for (unsigned i = 0; i < LOAD_MACHINES; i++)
+        if (l->db[i][0] && !load_open_spaces(l, i))
             return false;
     return true;
 }
 
-void c1_load_press_large(c1_load *l)
+void load_press_large(load_cluster *l)
 {
-    static const uint32_t LENGTHS[] = {20000, C1_LOAD_VALUE_MAX, 200000, C1_LOAD_VALUE_HUGE};
+    static const uint32_t LENGTHS[] = {20000, LOAD_VALUE_MAX, 200000, LOAD_VALUE_HUGE};
     static const enum load KINDS[] = {PUTS, PUTS, MIXED, MIXED, GETS};
-    uint64_t stall_ns = STALL_NS + STALL_TRIPS * c1_load_trip_ns(l);
+    uint64_t stall_ns = STALL_NS + STALL_TRIPS * load_trip_ns(l);
     uint64_t resume_ns;
     press p = {.load = l};
 
     KVI_ASSERT(l->plan.spaces == 1);
     if (!add_available_space(l))
         return;
-    p.large.space = c1_load_draw(l, 4) > 0;
-    p.large.len = LENGTHS[c1_load_draw(l, sizeof LENGTHS / sizeof LENGTHS[0])];
-    p.large.tagged = c1_load_draw(l, 2);
-    p.kind = KINDS[c1_load_draw(l, sizeof KINDS / sizeof KINDS[0])];
+    p.large.space = load_draw(l, 4) > 0;
+    p.large.len = LENGTHS[load_draw(l, sizeof LENGTHS / sizeof LENGTHS[0])];
+    p.large.tagged = load_draw(l, 2);
+    p.kind = KINDS[load_draw(l, sizeof KINDS / sizeof KINDS[0])];
     p.left = (unsigned)(BUDGETS * l->plan.memory / p.large.len);
     p.read = &l->keys[l->count];
     l->plan.key_pad = 0;
     l->peak_extra = l->plan.memory / 4 + (size_t)COPIES * p.large.len;
     l->flooded = l->faulty = true;
-    (void)c1_load_put_now(l, 0, p.large);
-    c1_load_drain(l);
+    (void)load_put_now(l, 0, p.large);
+    load_drain(l);
     if (p.kind != PUTS)
         read_gently(&p);
-    resume_ns = c1_load_now(l) + kvi_min_u64(stall_ns, l->plan.timeout_ms * C1_MS / 2);
-    pause_disks(l, c1_load_draw(l, 4) ? 1u << c1_load_draw(l, l->plan.nodes) : UINT32_MAX);
-    for (unsigned i = 0; i < TICKS_MAX && (p.left > 0 || c1_load_now(l) < resume_ns); i++) {
+    resume_ns = load_now(l) + kvi_min_u64(stall_ns, l->plan.timeout_ms * SWARM_MS / 2);
+    pause_disks(l, load_draw(l, 4) ? 1u << load_draw(l, l->plan.nodes) : UINT32_MAX);
+    for (unsigned i = 0; i < TICKS_MAX && (p.left > 0 || load_now(l) < resume_ns); i++) {
         submit_all(&p);
-        c1_load_run(l, c1_load_trip_ns(l));
-        if (c1_load_now(l) >= resume_ns)
+        load_run(l, load_trip_ns(l));
+        if (load_now(l) >= resume_ns)
             pause_disks(l, 0);
     }
     pause_disks(l, 0);
-    c1_load_drain(l);
+    load_drain(l);
     l->flooded = false;
 }

@@ -8,12 +8,12 @@
 
 #include "sim/cluster/load/load.h"
 
-Test(c1_load, even)
+Test(load, even)
 {
-    c1_load_swarm(0);
+    load_run_seeds(0);
 }
 
-Test(c1_load, odd)
+Test(load, odd)
 {
-    c1_load_swarm(1);
+    load_run_seeds(1);
 }

@@ -7,29 +7,29 @@
 #include "sim/cluster/load/load.h"
 #include "system/base/check.h"
 
-#define HEAD_LEN   (C1_LOAD_MARK_LEN + C1_LOAD_DIGITS)
+#define HEAD_LEN   (LOAD_MARK_LEN + LOAD_DIGITS)
 #define WINDOW_MAX 32u
 
 /* --- keys and values -------------------------------------------------------------------------- */
 
-static unsigned number_of(const c1_load_key *k)
+static unsigned number_of(const load_key *k)
 {
     return (unsigned)(k - k->run->keys);
 }
 
-kv_slice c1_load_name(const c1_load_key *k, char out[C1_LOAD_KEY_MAX])
+kv_slice load_name(const load_key *k, char out[LOAD_KEY_MAX])
 {
-    int len = snprintf(out, C1_LOAD_KEY_MAX, "%s%*s" C1_LOAD_KEY_MARK "%06u",
-                       k->tagged ? C1_LOAD_TAG : "", (int)k->run->plan.key_pad, "", number_of(k));
+    int len = snprintf(out, LOAD_KEY_MAX, "%s%*s" LOAD_KEY_MARK "%06u", k->tagged ? LOAD_TAG : "",
+                       (int)k->run->plan.key_pad, "", number_of(k));
 
     return (kv_slice){out, (size_t)len};
 }
 
-c1_load_key *c1_load_key_at(c1_load *l, const uint8_t *digits)
+load_key *load_key_at(load_cluster *l, const uint8_t *digits)
 {
     unsigned number = 0;
 
-    for (unsigned i = 0; i < C1_LOAD_DIGITS; i++) {
+    for (unsigned i = 0; i < LOAD_DIGITS; i++) {
         if (digits[i] < '0' || digits[i] > '9')
             return NULL;
         number = number * 10 + (unsigned)(digits[i] - '0');
@@ -38,97 +38,96 @@ c1_load_key *c1_load_key_at(c1_load *l, const uint8_t *digits)
 }
 
 /* Returns the value of a key, which is valid until the next call. It cannot be compressed. */
-static kv_slice value_of(const c1_load_key *k)
+static kv_slice value_of(const load_key *k)
 {
-    c1_load *l = k->run;
+    load_cluster *l = k->run;
 
-    (void)snprintf((char *)l->value, sizeof l->value, C1_LOAD_VALUE_MARK "%06u", number_of(k));
-    memcpy(l->value + HEAD_LEN, l->noise + kvi_mix64(number_of(k)) % C1_LOAD_NOISE,
-           k->len - HEAD_LEN);
+    (void)snprintf((char *)l->value, sizeof l->value, LOAD_VALUE_MARK "%06u", number_of(k));
+    memcpy(l->value + HEAD_LEN, l->noise + kvi_mix64(number_of(k)) % LOAD_NOISE, k->len - HEAD_LEN);
     return (kv_slice){l->value, k->len};
 }
 
-static c1_load_key *add_key(c1_load *l, c1_load_put put)
+static load_key *add_key(load_cluster *l, load_put put)
 {
-    c1_load_key *k = &l->keys[l->count];
+    load_key *k = &l->keys[l->count];
 
-    KVI_ASSERT(l->count < C1_LOAD_KEYS);
+    KVI_ASSERT(l->count < LOAD_KEYS);
     l->count++;
-    *k = (c1_load_key){.run = l, .len = put.len, .tagged = put.tagged, .expires = put.expires};
-    k->space = put.space < C1_LOAD_SPACES ? put.space : c1_load_draw(l, l->plan.spaces);
-    k->put_ns = c1_load_now(l);
+    *k = (load_key){.run = l, .len = put.len, .tagged = put.tagged, .expires = put.expires};
+    k->space = put.space < LOAD_SPACES ? put.space : load_draw(l, l->plan.spaces);
+    k->put_ns = load_now(l);
     return k;
 }
 
-uint64_t c1_load_live_bytes(const c1_load *l, unsigned space)
+uint64_t load_live_bytes(const load_cluster *l, unsigned space)
 {
     uint64_t bytes = 0;
 
-    for (const c1_load_key *k = l->keys; k < l->keys + l->count; k++)
-        if ((k->state == C1_LOAD_STORED || k->state == C1_LOAD_UNKNOWN) &&
-            (space == C1_LOAD_SPACES || k->space == space))
-            bytes += k->len + l->plan.key_pad + C1_LOAD_OVERHEAD;
+    for (const load_key *k = l->keys; k < l->keys + l->count; k++)
+        if ((k->state == LOAD_STORED || k->state == LOAD_UNKNOWN) &&
+            (space == LOAD_SPACES || k->space == space))
+            bytes += k->len + l->plan.key_pad + LOAD_OVERHEAD;
     return bytes;
 }
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
 /* Returns true for a put that "Overload" in kv_cluster(7) leaves out of its promise (load.h, 5). */
-static bool may_be_uncertain(const c1_load_key *k)
+static bool may_be_uncertain(const load_key *k)
 {
-    const c1_load *l = k->run;
+    const load_cluster *l = k->run;
 
-    return l->flooded && c1_load_sending_ns(l, k->len) >= C1_S / 5;
+    return l->flooded && load_sending_ns(l, k->len) >= SWARM_S / 5;
 }
 
-static void judge_error(c1_load_key *k, const char *call, int err)
+static void judge_error(load_key *k, const char *call, int err)
 {
     static const char *const KINDS[] = {"siblings", "last-write-wins", "strong"};
-    c1_load *l = k->run;
-    enum c1_rule rule = l->flooded ? C1_RULE_REFUSAL : C1_RULE_CALLS;
+    load_cluster *l = k->run;
+    enum load_rule rule = l->flooded ? LOAD_RULE_REFUSAL : LOAD_RULE_CALLS;
 
     l->good += err == KV_OK;
     l->failed += err != KV_OK;
-    if (c1_load_may_be_late(l) || (err == KV_EUNCERTAIN && may_be_uncertain(k)))
+    if (load_may_be_late(l) || (err == KV_EUNCERTAIN && may_be_uncertain(k)))
         return;
-    if (c1_load_judge(l, C1_RULE_UNCERTAIN, err != KV_EUNCERTAIN,
-                      "the %s of key %u (%s) %s a flood is KV_EUNCERTAIN: %s", call, number_of(k),
-                      KINDS[l->plan.kinds[k->space]], l->flooded ? "in" : "without",
-                      kv_error_detail()))
-        (void)c1_load_judge(l, rule, err == KV_OK || (l->flooded && err == KV_EBUSY),
-                            "the %s of key %u (%s) is %s: %s", call, number_of(k),
-                            KINDS[l->plan.kinds[k->space]], kv_strerror(err), kv_error_detail());
+    if (load_judge(l, LOAD_RULE_UNCERTAIN, err != KV_EUNCERTAIN,
+                   "the %s of key %u (%s) %s a flood is KV_EUNCERTAIN: %s", call, number_of(k),
+                   KINDS[l->plan.kinds[k->space]], l->flooded ? "in" : "without",
+                   kv_error_detail()))
+        (void)load_judge(l, rule, err == KV_OK || (l->flooded && err == KV_EBUSY),
+                         "the %s of key %u (%s) is %s: %s", call, number_of(k),
+                         KINDS[l->plan.kinds[k->space]], kv_strerror(err), kv_error_detail());
 }
 
-static void end_put(c1_load_key *k, const char *call, int err)
+static void end_put(load_key *k, const char *call, int err)
 {
     judge_error(k, call, err);
-    k->state = !err ? C1_LOAD_STORED : err == KV_EUNCERTAIN ? C1_LOAD_UNKNOWN : C1_LOAD_REFUSED;
+    k->state = !err ? LOAD_STORED : err == KV_EUNCERTAIN ? LOAD_UNKNOWN : LOAD_REFUSED;
     k->busy = err == KV_EBUSY;
     if (k->busy && !k->run->faulty)
-        (void)c1_load_judge(k->run, C1_RULE_REFUSAL, !k->sent,
-                            "the %s of key %u is KV_EBUSY after its value was sent: %s", call,
-                            number_of(k), kv_error_detail());
+        (void)load_judge(k->run, LOAD_RULE_REFUSAL, !k->sent,
+                         "the %s of key %u is KV_EBUSY after its value was sent: %s", call,
+                         number_of(k), kv_error_detail());
 }
 
-void c1_load_judge_value(c1_load_key *k, const kv_value *value)
+void load_judge_value(load_key *k, const kv_value *value)
 {
-    c1_load *l = k->run;
-    bool may_have = k->state != C1_LOAD_REFUSED && k->state != C1_LOAD_DEAD;
+    load_cluster *l = k->run;
+    bool may_have = k->state != LOAD_REFUSED && k->state != LOAD_DEAD;
 
     if (!value) {
-        (void)c1_load_judge(l, C1_RULE_DATA, k->state != C1_LOAD_STORED || k->expires,
-                            "the acknowledged key %u has no value", number_of(k));
+        (void)load_judge(l, LOAD_RULE_DATA, k->state != LOAD_STORED || k->expires,
+                         "the acknowledged key %u has no value", number_of(k));
         return;
     }
-    (void)c1_load_judge(l, C1_RULE_DATA, may_have, "the %s key %u has a value",
-                        k->state == C1_LOAD_DEAD ? "dead" : "refused", number_of(k));
-    (void)c1_load_judge(l, C1_RULE_DATA,
-                        value->len == k->len && memcmp(value->data, value_of(k).data, k->len) == 0,
-                        "key %u has a value that was not put", number_of(k));
+    (void)load_judge(l, LOAD_RULE_DATA, may_have, "the %s key %u has a value",
+                     k->state == LOAD_DEAD ? "dead" : "refused", number_of(k));
+    (void)load_judge(l, LOAD_RULE_DATA,
+                     value->len == k->len && memcmp(value->data, value_of(k).data, k->len) == 0,
+                     "key %u has a value that was not put", number_of(k));
 }
 
-static void ask_next(c1_load *l)
+static void ask_next(load_cluster *l)
 {
     unsigned running = l->running;
 
@@ -140,7 +139,7 @@ static void ask_next(c1_load *l)
 
 static void put_answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_load_key *k = user;
+    load_key *k = user;
 
     (void)ticket;
     (void)result;
@@ -151,38 +150,38 @@ static void put_answered(void *user, uint64_t ticket, int err, const kv_result *
 
 static void get_answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_load_key *k = user;
+    load_key *k = user;
 
     (void)ticket;
     judge_error(k, "get", err == KV_ENOTFOUND ? KV_OK : err);
     if (err == KV_OK || err == KV_ENOTFOUND)
-        c1_load_judge_value(k, err ? NULL : result->values);
+        load_judge_value(k, err ? NULL : result->values);
     k->run->running--;
     ask_next(k->run);
 }
 
 static void delete_answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_load_key *k = user;
+    load_key *k = user;
 
     (void)ticket;
     (void)result;
     judge_error(k, "delete", err);
-    k->state = err ? C1_LOAD_UNKNOWN : C1_LOAD_DEAD;
+    k->state = err ? LOAD_UNKNOWN : LOAD_DEAD;
     k->run->running--;
     ask_next(k->run);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-static int submit(c1_load_key *k, unsigned machine, uint8_t call, const kv_op *op, kv_done_fn *done)
+static int submit(load_key *k, unsigned machine, uint8_t call, const kv_op *op, kv_done_fn *done)
 {
     kv_request q = KV_REQUEST_INIT;
-    char name[C1_LOAD_KEY_MAX];
+    char name[LOAD_KEY_MAX];
     int err;
 
     q.call = call;
-    q.key = c1_load_name(k, name);
+    q.key = load_name(k, name);
     q.op = op;
     if (call == KV_REQUEST_PUT)
         q.value = value_of(k);
@@ -194,16 +193,16 @@ static int submit(c1_load_key *k, unsigned machine, uint8_t call, const kv_op *o
     return err;
 }
 
-static kv_op op_of(c1_load_put put)
+static kv_op op_of(load_put put)
 {
     kv_op op = KV_OP_INIT;
 
     op.flags = put.flags;
-    op.ttl_ms = put.expires ? C1_LOAD_TTL_MS : 0;
+    op.ttl_ms = put.expires ? LOAD_TTL_MS : 0;
     return op;
 }
 
-void c1_load_submit_put(c1_load *l, unsigned machine, c1_load_put put)
+void load_submit_put(load_cluster *l, unsigned machine, load_put put)
 {
     kv_op op = op_of(put);
 
@@ -211,20 +210,20 @@ void c1_load_submit_put(c1_load *l, unsigned machine, c1_load_put put)
         l->count--;
 }
 
-void c1_load_submit(c1_load_key *k, unsigned machine, uint8_t call, uint8_t r)
+void load_submit(load_key *k, unsigned machine, uint8_t call, uint8_t r)
 {
     kv_op op = KV_OP_INIT;
 
     op.r = r;
-    k->read_ns = c1_load_now(k->run); /* a delete reads, too */
+    k->read_ns = load_now(k->run); /* a delete reads, too */
     (void)submit(k, machine, call, &op, call == KV_REQUEST_GET ? get_answered : delete_answered);
 }
 
-int c1_load_put_now(c1_load *l, unsigned machine, c1_load_put put)
+int load_put_now(load_cluster *l, unsigned machine, load_put put)
 {
-    c1_load_key *k = add_key(l, put);
-    char buffer[C1_LOAD_KEY_MAX];
-    kv_slice name = c1_load_name(k, buffer), value = value_of(k);
+    load_key *k = add_key(l, put);
+    char buffer[LOAD_KEY_MAX];
+    kv_slice name = load_name(k, buffer), value = value_of(k);
     kv_op op = op_of(put);
     int err;
 
@@ -234,23 +233,23 @@ int c1_load_put_now(c1_load *l, unsigned machine, c1_load_put put)
     return err;
 }
 
-void c1_load_batch(c1_load *l, unsigned machine, unsigned space, unsigned keys)
+void load_batch(load_cluster *l, unsigned machine, unsigned space, unsigned keys)
 {
-    c1_load_key *first = &l->keys[l->count];
+    load_key *first = &l->keys[l->count];
     kv_batch *batch = NULL;
     int err;
 
-    if (l->plan.kinds[space] == C1_LOAD_STRONG ||
-        !c1_load_succeeds(l, kv_batch_new(l->db[machine][space], &batch), "kv_batch_new()"))
+    if (l->plan.kinds[space] == LOAD_STRONG ||
+        !load_succeeds(l, kv_batch_new(l->db[machine][space], &batch), "kv_batch_new()"))
         return;
     for (unsigned i = 0; i < keys; i++) {
-        const c1_load_key *k = add_key(l, (c1_load_put){space, l->plan.value_len, true, false, 0});
-        char buffer[C1_LOAD_KEY_MAX];
-        kv_slice name = c1_load_name(k, buffer), value = value_of(k);
+        const load_key *k = add_key(l, (load_put){space, l->plan.value_len, true, false, 0});
+        char buffer[LOAD_KEY_MAX];
+        kv_slice name = load_name(k, buffer), value = value_of(k);
 
-        (void)c1_load_succeeds(
-            l, kv_batch_put(batch, name.data, name.len, value.data, value.len, NULL),
-            "kv_batch_put()");
+        (void)load_succeeds(l,
+                            kv_batch_put(batch, name.data, name.len, value.data, value.len, NULL),
+                            "kv_batch_put()");
     }
     err = kv_batch_commit(batch, NULL, NULL);
     for (unsigned i = 0; i < keys; i++)
@@ -260,33 +259,33 @@ void c1_load_batch(c1_load *l, unsigned machine, unsigned space, unsigned keys)
 
 /* --- closed loops ----------------------------------------------------------------------------- */
 
-void c1_load_loop(c1_load *l, void (*ask)(c1_load *l), unsigned count, unsigned window)
+void load_loop(load_cluster *l, void (*ask)(load_cluster *l), unsigned count, unsigned window)
 {
     l->ask = ask;
     l->left = count;
     for (unsigned i = 0; i < window; i++)
         ask_next(l);
-    c1_load_drain(l);
+    load_drain(l);
     l->left = 0;
 }
 
-unsigned c1_load_gentle_window(const c1_load *l, uint32_t len)
+unsigned load_gentle_window(const load_cluster *l, uint32_t len)
 {
     uint64_t bytes = (uint64_t)len + l->plan.key_pad;
-    uint64_t one_ns = c1_load_sending_ns(l, l->plan.n * (bytes + C1_LOAD_OVERHEAD));
-    uint64_t window = l->plan.timeout_ms * C1_MS / 10 / (one_ns + 1);
+    uint64_t one_ns = load_sending_ns(l, l->plan.n * (bytes + LOAD_OVERHEAD));
+    uint64_t window = l->plan.timeout_ms * SWARM_MS / 10 / (one_ns + 1);
 
     window = kvi_min_u64(window, l->plan.memory / 32 / bytes);
     return (unsigned)kvi_max_u64(kvi_min_u64(window, WINDOW_MAX), 1);
 }
 
-static void ask_put(c1_load *l)
+static void ask_put(load_cluster *l)
 {
-    c1_load_submit_put(l, c1_load_any(l, l->plan.origins), l->put);
+    load_submit_put(l, load_any(l, l->plan.origins), l->put);
 }
 
-void c1_load_put_many(c1_load *l, c1_load_put put, unsigned count)
+void load_put_many(load_cluster *l, load_put put, unsigned count)
 {
     l->put = put;
-    c1_load_loop(l, ask_put, count, c1_load_gentle_window(l, put.len));
+    load_loop(l, ask_put, count, load_gentle_window(l, put.len));
 }

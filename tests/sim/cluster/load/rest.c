@@ -4,23 +4,23 @@
  */
 #include "sim/cluster/load/load.h"
 
-#define GRACE_NS     (600 * C1_S) /* of a tombstone: kv_statistics.tombstones */
-#define REST_NS      (900 * C1_S) /* after that */
-#define POLL_NS      (20 * C1_S)
-#define ABSENCE_NS   (20 * C1_S) /* until the others know that a node is away */
-#define COMPARE_NS   (60 * C1_S)
+#define GRACE_NS     (600 * SWARM_S) /* of a tombstone: kv_statistics.tombstones */
+#define REST_NS      (900 * SWARM_S) /* after that */
+#define POLL_NS      (20 * SWARM_S)
+#define ABSENCE_NS   (20 * SWARM_S) /* until the others know that a node is away */
+#define COMPARE_NS   (60 * SWARM_S)
 #define LOG_BYTES    (192u << 10) /* that a node may keep for its log */
 #define SAMPLES      40u
 #define MISSED_KEYS  12u /* of each keyspace, that stay alive */
 #define REPLICAS_MAX (2 * KV_REPLICAS_MAX)
 
-static uint64_t disk_bytes(const c1_load *l, unsigned *nodes)
+static uint64_t disk_bytes(const load_cluster *l, unsigned *nodes)
 {
     uint64_t bytes = 0;
 
     *nodes = 0;
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++)
-        if (c1_load_is_node(l, i)) {
+    for (unsigned i = 0; i < LOAD_MACHINES; i++)
+        if (load_is_node(l, i)) {
             bytes += kvi_sim_fs_used(l->sim->machines[i].env.fs);
             ++*nodes;
         }
@@ -29,76 +29,76 @@ static uint64_t disk_bytes(const c1_load *l, unsigned *nodes)
 
 /* --- data that dies --------------------------------------------------------------------------- */
 
-static void ask_mortal(c1_load *l)
+static void ask_mortal(load_cluster *l)
 {
-    const c1_load_plan *p = &l->plan;
-    c1_load_put put = {C1_LOAD_SPACES, p->dead_len, p->tagged, false, 0};
+    const load_plan *p = &l->plan;
+    load_put put = {LOAD_SPACES, p->dead_len, p->tagged, false, 0};
 
-    put.expires = c1_load_draw(l, 100) < p->expiring_percent;
-    c1_load_submit_put(l, c1_load_any(l, p->origins), put);
+    put.expires = load_draw(l, 100) < p->expiring_percent;
+    load_submit_put(l, load_any(l, p->origins), put);
 }
 
-static void ask_delete(c1_load *l)
+static void ask_delete(load_cluster *l)
 {
-    c1_load_key *k = &l->keys[l->cursor++];
+    load_key *k = &l->keys[l->cursor++];
 
-    if (!k->expires && k->state != C1_LOAD_REFUSED)
-        c1_load_submit(k, c1_load_any(l, l->plan.origins), KV_REQUEST_DELETE, 0);
+    if (!k->expires && k->state != LOAD_REFUSED)
+        load_submit(k, load_any(l, l->plan.origins), KV_REQUEST_DELETE, 0);
 }
 
 /* Writes keys, and returns when all are deleted or have expired. */
-static void write_and_kill(c1_load *l)
+static void write_and_kill(load_cluster *l)
 {
-    unsigned first = l->count, window = c1_load_gentle_window(l, l->plan.dead_len);
+    unsigned first = l->count, window = load_gentle_window(l, l->plan.dead_len);
 
-    c1_load_loop(l, ask_mortal, l->plan.dead, window);
+    load_loop(l, ask_mortal, l->plan.dead, window);
     l->cursor = first;
-    c1_load_loop(l, ask_delete, l->count - first, window);
-    c1_load_run(l, (l->plan.expiring_percent ? C1_LOAD_TTL_MS * C1_MS : 0) + POLL_NS);
-    for (c1_load_key *k = l->keys + first; k < l->keys + l->count; k++)
-        if (k->expires && k->state != C1_LOAD_REFUSED) {
-            k->state = C1_LOAD_DEAD;
-            k->undecided = l->plan.kinds[k->space] == C1_LOAD_STRONG;
+    load_loop(l, ask_delete, l->count - first, window);
+    load_run(l, (l->plan.expiring_percent ? LOAD_TTL_MS * SWARM_MS : 0) + POLL_NS);
+    for (load_key *k = l->keys + first; k < l->keys + l->count; k++)
+        if (k->expires && k->state != LOAD_REFUSED) {
+            k->state = LOAD_DEAD;
+            k->undecided = l->plan.kinds[k->space] == LOAD_STRONG;
         }
 }
 
 /* A quarter of the dead values may remain, because a compaction must be worth its cost. */
-static void await_free_disks(c1_load *l, uint64_t before, uint64_t end_ns)
+static void await_free_disks(load_cluster *l, uint64_t before, uint64_t end_ns)
 {
     uint64_t dead = 0, limit, used;
     unsigned nodes;
 
-    for (const c1_load_key *k = l->keys; k < l->keys + l->count; k++)
-        dead += k->state == C1_LOAD_DEAD ? k->len : 0;
+    for (const load_key *k = l->keys; k < l->keys + l->count; k++)
+        dead += k->state == LOAD_DEAD ? k->len : 0;
     (void)disk_bytes(l, &nodes);
     limit = before + (uint64_t)nodes * LOG_BYTES + l->plan.n * (dead / 4);
-    limit += (uint64_t)l->plan.n * l->plan.dead * C1_LOAD_OVERHEAD;
-    while ((used = disk_bytes(l, &nodes)) > limit && c1_load_now(l) < end_ns)
-        c1_load_run(l, POLL_NS);
-    (void)c1_load_judge(l, C1_RULE_VALUES, used <= limit,
-                        "%u disks hold %llu KiB; they held %llu KiB before %llu KiB were put and "
-                        "have died",
-                        nodes, (unsigned long long)used >> 10, (unsigned long long)before >> 10,
-                        (unsigned long long)dead >> 10);
+    limit += (uint64_t)l->plan.n * l->plan.dead * LOAD_OVERHEAD;
+    while ((used = disk_bytes(l, &nodes)) > limit && load_now(l) < end_ns)
+        load_run(l, POLL_NS);
+    (void)load_judge(l, LOAD_RULE_VALUES, used <= limit,
+                     "%u disks hold %llu KiB; they held %llu KiB before %llu KiB were put and "
+                     "have died",
+                     nodes, (unsigned long long)used >> 10, (unsigned long long)before >> 10,
+                     (unsigned long long)dead >> 10);
 }
 
 /* Asks the nodes that may store the key for their versions. Returns their number. */
-static size_t explain(c1_load *l, c1_load_key *k, kv_replica out[REPLICAS_MAX])
+static size_t explain(load_cluster *l, load_key *k, kv_replica out[REPLICAS_MAX])
 {
-    char buffer[C1_LOAD_KEY_MAX];
-    kv_slice name = c1_load_name(k, buffer);
+    char buffer[LOAD_KEY_MAX];
+    kv_slice name = load_name(k, buffer);
     size_t count = REPLICAS_MAX;
     int err;
 
     for (size_t i = 0; i < count; i++)
         out[i] = (kv_replica)KV_REPLICA_INIT;
-    k->read_ns = c1_load_now(l);
+    k->read_ns = load_now(l);
     err = kv_explain(l->db[0][k->space], name.data, name.len, NULL, out, &count);
-    return c1_load_succeeds(l, err, "kv_explain()") ? count : 0;
+    return load_succeeds(l, err, "kv_explain()") ? count : 0;
 }
 
 /* Returns the number of nodes that keep anything of the key. */
-static unsigned count_keepers(c1_load *l, c1_load_key *k)
+static unsigned count_keepers(load_cluster *l, load_key *k)
 {
     kv_replica replicas[REPLICAS_MAX];
     size_t count = explain(l, k, replicas);
@@ -109,41 +109,40 @@ static unsigned count_keepers(c1_load *l, c1_load_key *k)
     return keepers;
 }
 
-static void await_removal(c1_load *l, unsigned first, uint64_t end_ns)
+static void await_removal(load_cluster *l, unsigned first, uint64_t end_ns)
 {
     unsigned stride = 1 + (l->count - first) / SAMPLES;
 
     for (unsigned i = first; i < l->count; i += stride) {
         unsigned keepers;
 
-        if (l->keys[i].state != C1_LOAD_DEAD)
+        if (l->keys[i].state != LOAD_DEAD)
             continue;
-        while ((keepers = count_keepers(l, &l->keys[i])) > 0 && c1_load_now(l) < end_ns)
-            c1_load_run(l, POLL_NS);
-        if (!c1_load_judge(l, C1_RULE_TOMBSTONES, keepers == 0,
-                           "%u nodes still keep the %s key %u of keyspace %u", keepers,
-                           l->keys[i].expires ? "expired" : "deleted", i, l->keys[i].space))
+        while ((keepers = count_keepers(l, &l->keys[i])) > 0 && load_now(l) < end_ns)
+            load_run(l, POLL_NS);
+        if (!load_judge(l, LOAD_RULE_TOMBSTONES, keepers == 0,
+                        "%u nodes still keep the %s key %u of keyspace %u", keepers,
+                        l->keys[i].expires ? "expired" : "deleted", i, l->keys[i].space))
             return;
     }
 }
 
 /* The node misses writes for which no hints are kept, too. */
-static void send_away(c1_load *l, unsigned machine)
+static void send_away(load_cluster *l, unsigned machine)
 {
     unsigned first = l->count;
 
     l->faulty = true;
     l->plan.origins &= ~(1u << machine);
-    c1_load_close(l, machine);
-    c1_load_run(l, ABSENCE_NS);
+    load_close(l, machine);
+    load_run(l, ABSENCE_NS);
     for (unsigned space = 0; space < l->plan.spaces; space++)
-        c1_load_put_many(l, (c1_load_put){space, 100, false, false, KV_PRIMARIES_ONLY},
-                         MISSED_KEYS);
+        load_put_many(l, (load_put){space, 100, false, false, KV_PRIMARIES_ONLY}, MISSED_KEYS);
     for (unsigned i = first; i < l->count; i++)
         l->keys[i].missed = true;
 }
 
-bool c1_load_let_data_die(c1_load *l)
+bool load_let_data_die(load_cluster *l)
 {
     const unsigned away = 1;
     uint64_t before, died_ns;
@@ -154,63 +153,62 @@ bool c1_load_let_data_die(c1_load *l)
     before = disk_bytes(l, &nodes);
     first = l->count;
     write_and_kill(l);
-    died_ns = c1_load_now(l);
+    died_ns = load_now(l);
     for (unsigned i = 0; i < 2 && !l->plan.away; i++) { /* the first may end expired keys */
-        c1_load_scan(l);
-        c1_load_run(l, COMPARE_NS);
+        load_scan(l);
+        load_run(l, COMPARE_NS);
     }
     await_free_disks(l, before, died_ns + GRACE_NS + REST_NS);
     if (l->plan.away) {
-        if (!c1_load_open(l, away))
+        if (!load_open(l, away))
             return false;
-        c1_load_run(l, COMPARE_NS);
-        if (!c1_load_open_spaces(l, away))
+        load_run(l, COMPARE_NS);
+        if (!load_open_spaces(l, away))
             return false;
         l->faulty = false;
     }
-    await_removal(l, first, kvi_max_u64(died_ns + GRACE_NS, c1_load_now(l)) + REST_NS);
+    await_removal(l, first, kvi_max_u64(died_ns + GRACE_NS, load_now(l)) + REST_NS);
     return true;
 }
 
 /* --- comparison ------------------------------------------------------------------------------- */
 
-static void judge_versions(c1_load *l, c1_load_key *k)
+static void judge_versions(load_cluster *l, load_key *k)
 {
     kv_replica replicas[REPLICAS_MAX];
     size_t count = explain(l, k, replicas);
 
     for (size_t i = 0; i < count && replicas[i].role == KV_PRIMARY; i++)
-        (void)c1_load_judge(l, C1_RULE_COMPARED,
-                            replicas[i].answer == KV_OK &&
-                                replicas[i].version == replicas[0].version,
-                            "the replicas of key %u in keyspace %u differ, or %s lacks it",
-                            (unsigned)(k - l->keys), k->space, replicas[i].address);
+        (void)load_judge(l, LOAD_RULE_COMPARED,
+                         replicas[i].answer == KV_OK && replicas[i].version == replicas[0].version,
+                         "the replicas of key %u in keyspace %u differ, or %s lacks it",
+                         (unsigned)(k - l->keys), k->space, replicas[i].address);
 }
 
 /* If the nodes have compared all keyspaces by themselves, a repair finds no difference. A repair
  * could share a blind spot with them, so some keys are looked at first. */
-void c1_load_judge_compared(c1_load *l)
+void load_judge_compared(load_cluster *l)
 {
     kv_op op = KV_OP_INIT;
 
-    op.timeout_ms = (uint32_t)(COMPARE_NS / C1_MS);
-    c1_load_run(l, COMPARE_NS);
+    op.timeout_ms = (uint32_t)(COMPARE_NS / SWARM_MS);
+    load_run(l, COMPARE_NS);
     for (unsigned i = 0; i < l->count; i++) {
-        c1_load_key *k = &l->keys[i];
+        load_key *k = &l->keys[i];
 
-        if (k->state == C1_LOAD_STORED && (k->missed || i % (1 + l->count / SAMPLES) == 0))
+        if (k->state == LOAD_STORED && (k->missed || i % (1 + l->count / SAMPLES) == 0))
             judge_versions(l, k);
     }
-    for (unsigned i = 0; i < C1_LOAD_MACHINES; i++) {
+    for (unsigned i = 0; i < LOAD_MACHINES; i++) {
         kv_repair_report report = KV_REPAIR_REPORT_INIT;
         int err;
 
-        if (!c1_load_is_node(l, i))
+        if (!load_is_node(l, i))
             continue;
         err = kv_repair(l->db[i][0], &op, &report);
-        (void)c1_load_judge(l, C1_RULE_COMPARED, err == KV_OK && report.keys_different == 0,
-                            "kv_repair() at node %u finds %llu differences, and is %s: %s", i,
-                            (unsigned long long)report.keys_different, kv_strerror(err),
-                            err ? kv_error_detail() : "");
+        (void)load_judge(l, LOAD_RULE_COMPARED, err == KV_OK && report.keys_different == 0,
+                         "kv_repair() at node %u finds %llu differences, and is %s: %s", i,
+                         (unsigned long long)report.keys_different, kv_strerror(err),
+                         err ? kv_error_detail() : "");
     }
 }

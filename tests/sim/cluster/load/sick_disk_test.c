@@ -9,7 +9,7 @@
  * SEED: the seed.
  */
 #include "cluster/port/cluster.h"
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 
 #define SICK      1u
 #define VALUE_LEN 1000u
@@ -23,33 +23,33 @@
 static void put_beside(bool hangs, uint8_t durability, bool at_client)
 {
     kv_op op = KV_OP_INIT;
-    ward w;
+    sick_cluster w;
 
-    ward_init(&w, kvt_env_u64("SEED", 1));
-    w.nodes = WARD_NODES_MAX;
+    sick_init(&w, kvt_env_u64("SEED", 1));
+    w.nodes = SICK_NODES_MAX;
     w.policy.mode = KV_AP;
     w.memory = 64u << 20;
-    ward_begin(&w);
-    ward_note(&w, "durability, client", durability, at_client);
+    sick_begin(&w);
+    sick_note(&w, "durability, client", durability, at_client);
     op.w = KV_ALL;
     op.durability = durability;
     w.op = &op;
     kv_sim_disk_pause(w.sim, SICK, hangs);
     kv_sim_disk_errors(w.sim, SICK, hangs ? 0 : 1000000);
     for (unsigned ms = 0; ms < RUN_MS; ms++) {
-        ward_submit(&w, at_client ? w.nodes : 0, KV_REQUEST_PUT, ms, VALUE_LEN);
+        sick_submit(&w, at_client ? w.nodes : 0, KV_REQUEST_PUT, ms, VALUE_LEN);
         kv_sim_run(w.sim, MS);
         if (w.failed > 0 || (ms * MS > KVI_DISK_HANGS_NS && w.running > FEW))
-            WARD_ASSERT(&w, false, "after %u ms, %u puts wait and %u have failed: %s", ms,
+            SICK_ASSERT(&w, false, "after %u ms, %u puts wait and %u have failed: %s", ms,
                         w.running, w.failed, w.error);
     }
-    ward_await(&w);
-    WARD_ASSERT(&w, w.failed == 0, "%u puts fail: %s", w.failed, w.error);
+    sick_await(&w);
+    SICK_ASSERT(&w, w.failed == 0, "%u puts fail: %s", w.failed, w.error);
     kv_sim_disk_pause(w.sim, SICK, 0);
     kv_sim_disk_errors(w.sim, SICK, 0);
     OK(kv_sim_crash(w.sim, SICK, KV_SIM_PROCESS_END)); /* a failed store cannot close cleanly */
-    ward_open(&w, SICK);
-    ward_end(&w);
+    sick_open(&w, SICK);
+    sick_end(&w);
 }
 
 Test(sick_disk, hanging_disk_makes_no_synced_put_fail)
@@ -71,7 +71,7 @@ Test(sick_disk, failed_disk_makes_no_put_fail)
 }
 
 /* The keys below `deleted` must be absent. */
-static void expect_gets(ward *w, unsigned machine, unsigned deleted, size_t value_len)
+static void expect_gets(sick_cluster *w, unsigned machine, unsigned deleted, size_t value_len)
 {
     kv_result r = KV_RESULT_INIT;
 
@@ -80,14 +80,15 @@ static void expect_gets(ward *w, unsigned machine, unsigned deleted, size_t valu
         int err =
             kv_get(w->db[machine], key, (size_t)snprintf(key, sizeof key, "k%u", i), NULL, &r);
 
-        WARD_ASSERT(w, i < deleted ? err == KV_ENOTFOUND : !err && r.values->len == value_len,
+        SICK_ASSERT(w, i < deleted ? err == KV_ENOTFOUND : !err && r.values->len == value_len,
                     "a get of %s at %u is stale: %s", key, machine, kv_strerror(err));
     }
     kv_result_free(&r);
 }
 
 /* A scan needs the disks of its replicas, so it may fail while they hang. */
-static void expect_scan(ward *w, unsigned machine, bool hangs, unsigned count, size_t value_len)
+static void expect_scan(sick_cluster *w, unsigned machine, bool hangs, unsigned count,
+                        size_t value_len)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry entry = KV_ENTRY_INIT;
@@ -99,13 +100,13 @@ static void expect_scan(ward *w, unsigned machine, bool hangs, unsigned count, s
     OK(kv_iter_open(w->db[machine], &range, &iter));
     while ((err = kv_iter_next(iter, &entry)) == KV_OK && entry.value.len == value_len)
         found++;
-    WARD_ASSERT(w, err == KV_ENOTFOUND ? found == count : hangs && err == KV_EUNAVAILABLE,
+    SICK_ASSERT(w, err == KV_ENOTFOUND ? found == count : hangs && err == KV_EUNAVAILABLE,
                 "a scan at %u ends after %u keys: %s", machine, found, kv_strerror(err));
     kv_iter_close(iter);
 }
 
 /* The scans go first, because gets repair the replicas. */
-static void expect_keys(ward *w, bool hangs, unsigned deleted, size_t value_len)
+static void expect_keys(sick_cluster *w, bool hangs, unsigned deleted, size_t value_len)
 {
     for (unsigned machine = 0; machine <= w->nodes; machine++)
         expect_scan(w, machine, hangs, KEYS - deleted, value_len);
@@ -114,7 +115,7 @@ static void expect_keys(ward *w, bool hangs, unsigned deleted, size_t value_len)
 }
 
 /* value_len: 0 deletes the keys. */
-static void write_keys(ward *w, unsigned count, size_t value_len)
+static void write_keys(sick_cluster *w, unsigned count, size_t value_len)
 {
     for (unsigned i = 0; i < count; i++) {
         char key[16];
@@ -126,14 +127,14 @@ static void write_keys(ward *w, unsigned count, size_t value_len)
 }
 
 /* Lets the first disks hang, and writes other keys until their nodes refuse writes. */
-static void hang_disks(ward *w, unsigned count)
+static void hang_disks(sick_cluster *w, unsigned count)
 {
     for (unsigned i = 0; i < count; i++)
         kv_sim_disk_pause(w->sim, i, 1);
     for (unsigned key = 0; key < 1500; key++) {
-        ward_submit(w, w->nodes, KV_REQUEST_PUT, key, 4000);
+        sick_submit(w, w->nodes, KV_REQUEST_PUT, key, 4000);
         if (key % 100 == 99)
-            ward_await(w);
+            sick_await(w);
     }
     kv_sim_run(w->sim, KVI_DISK_HANGS_NS);
 }
@@ -141,18 +142,18 @@ static void hang_disks(ward *w, unsigned count)
 /* meanwhile: keys are read and deleted while the disks hang, which may also repair replicas. */
 static void read_beside(unsigned hanging, uint8_t durability, bool meanwhile)
 {
-    bool writable = hanging < WARD_NODES_MAX;
+    bool writable = hanging < SICK_NODES_MAX;
     unsigned deleted = writable && meanwhile ? KEYS / 2 : 0;
     size_t value_len = writable ? NEW_LEN : OLD_LEN;
     kv_op op = KV_OP_INIT;
-    ward w;
+    sick_cluster w;
 
-    ward_init(&w, kvt_env_u64("SEED", 1));
-    w.nodes = WARD_NODES_MAX;
+    sick_init(&w, kvt_env_u64("SEED", 1));
+    w.nodes = SICK_NODES_MAX;
     w.policy.mode = KV_AP;
     w.memory = 8u << 20;
-    ward_begin(&w);
-    ward_note(&w, "hanging disks, durability", hanging, durability);
+    sick_begin(&w);
+    sick_note(&w, "hanging disks, durability", hanging, durability);
     op.durability = durability;
     w.op = &op;
     write_keys(&w, KEYS, OLD_LEN);
@@ -169,7 +170,7 @@ static void read_beside(unsigned hanging, uint8_t durability, bool meanwhile)
         kv_sim_run(w.sim, (20 * MS) << 2 * i);
         expect_keys(&w, false, deleted, value_len);
     }
-    ward_end(&w);
+    sick_end(&w);
 }
 
 Test(sick_disk, two_hanging_disks_hide_no_synced_write)
@@ -186,5 +187,5 @@ Test(sick_disk, two_hanging_disks_hide_no_unsynced_write)
 
 Test(sick_disk, keys_stay_readable_if_all_disks_hang)
 {
-    read_beside(WARD_NODES_MAX, KV_DISK, true);
+    read_beside(SICK_NODES_MAX, KV_DISK, true);
 }

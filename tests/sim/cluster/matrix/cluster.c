@@ -11,8 +11,8 @@
 #include "support/check.h"
 
 #define RING_BITS     6u
-#define FORM_NS       (4 * C11_S)
-#define SETTLE_NS     (70 * C11_S)
+#define FORM_NS       (4 * MATRIX_S)
+#define SETTLE_NS     (70 * MATRIX_S)
 #define MEMORY        (64u << 20) /* the default of kv_open(); that of the simulator is smaller */
 #define QUOTA         (384u << 10)
 #define FILLER_LEN    8192u
@@ -27,49 +27,50 @@
 
 /* --- calls ------------------------------------------------------------------------------------ */
 
-static bool is_active(const c11_run *r, unsigned fault)
+static bool is_active(const matrix_run *r, unsigned fault)
 {
-    return r->spans[fault].from_ns != C11_NEVER && r->spans[fault].until_ns == C11_NEVER;
+    return r->spans[fault].from_ns != MATRIX_NEVER && r->spans[fault].until_ns == MATRIX_NEVER;
 }
 
-bool c11_is_running(const c11_run *r, unsigned machine)
+bool matrix_is_running(const matrix_run *r, unsigned machine)
 {
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
-        const c11_fault *f = &r->cell.faults[i];
+        const matrix_fault *f = &r->cell.faults[i];
 
-        if (f->kind == C11_FROZEN && r->machine_at[f->place] == machine && is_active(r, i))
+        if (f->kind == MATRIX_FROZEN && r->machine_at[f->place] == machine && is_active(r, i))
             return false;
     }
     return r->db[machine] != NULL;
 }
 
-unsigned c11_draw_machine(c11_run *r)
+unsigned matrix_draw_machine(matrix_run *r)
 {
-    unsigned machine = c11_draw(&r->rng, r->cell.nodes + 1);
+    unsigned machine = matrix_draw(&r->rng, r->cell.nodes + 1);
 
-    return c11_is_running(r, machine) ? machine : r->cell.nodes;
+    return matrix_is_running(r, machine) ? machine : r->cell.nodes;
 }
 
-kv *c11_space(const c11_run *r, const c11_call *call)
+kv *matrix_space(const matrix_run *r, const matrix_call *call)
 {
-    return (c11_is_lww(r->cell.styles[call->group]) ? r->lww : r->db)[call->machine];
+    return (matrix_is_lww(r->cell.styles[call->group]) ? r->lww : r->db)[call->machine];
 }
 
-kv_slice c11_key(unsigned group, unsigned key, char out[C11_KEY_MAX])
+kv_slice matrix_key(unsigned group, unsigned key, char out[MATRIX_KEY_MAX])
 {
-    int len = snprintf(out, C11_KEY_MAX, C11_TAG "%c/%c", (int)('a' + group), (int)('0' + key));
+    int len =
+        snprintf(out, MATRIX_KEY_MAX, MATRIX_TAG "%c/%c", (int)('a' + group), (int)('0' + key));
 
-    return (kv_slice){out, (size_t)len - (key == C11_KEYS)};
+    return (kv_slice){out, (size_t)len - (key == MATRIX_KEYS)};
 }
 
-c11_call c11_begin(const c11_run *r, unsigned group, unsigned machine)
+matrix_call matrix_begin(const matrix_run *r, unsigned group, unsigned machine)
 {
-    return (c11_call){group, machine, c11_now(r), C11_NEVER, KV_EUNCERTAIN, false};
+    return (matrix_call){group, machine, matrix_now(r), MATRIX_NEVER, KV_EUNCERTAIN, false};
 }
 
-void c11_end(const c11_run *r, c11_call *call, int err)
+void matrix_end(const matrix_run *r, matrix_call *call, int err)
 {
-    call->ended_ns = c11_now(r);
+    call->ended_ns = matrix_now(r);
     call->err = err;
     call->abandoned = !r->db[call->machine];
 }
@@ -78,13 +79,13 @@ void c11_end(const c11_run *r, c11_call *call, int err)
 
 static void print_event(void *user, int level, const char *line)
 {
-    const c11_run *r = user;
+    const matrix_run *r = user;
 
     if (level <= KV_LOG_INFO || kvt_env_u64("LOG", 0) > 1)
-        fprintf(stderr, "%.3f %s\n", (double)c11_now(r) / (double)C11_S, line);
+        fprintf(stderr, "%.3f %s\n", (double)matrix_now(r) / (double)MATRIX_S, line);
 }
 
-static void open_store(c11_run *r, unsigned machine, uint8_t start, uint64_t quota)
+static void open_store(matrix_run *r, unsigned machine, uint8_t start, uint64_t quota)
 {
     static const char *const SEEDS[] = {"m0", "m1", "m2"};
     bool is_node = machine < r->cell.nodes;
@@ -101,49 +102,49 @@ static void open_store(c11_run *r, unsigned machine, uint8_t start, uint64_t quo
     MUST(r, kv_sim_open(r->sim, machine, &o, &r->db[machine]));
 }
 
-static void attach(c11_run *r, unsigned machine)
+static void attach(matrix_run *r, unsigned machine)
 {
     kv_policy policy = KV_POLICY_INIT;
 
     policy.conflict = KV_LAST_WRITE_WINS;
     MUST(r, kv_space(r->db[machine], "lww", &policy, &r->lww[machine]));
-    c11_watch_open(r, machine);
+    matrix_watch_open(r, machine);
 }
 
 /* Closes all but the store itself, and returns that. */
-static kv *detach(c11_run *r, unsigned machine)
+static kv *detach(matrix_run *r, unsigned machine)
 {
     kv *db = r->db[machine], *lww = r->lww[machine];
 
     r->db[machine] = r->lww[machine] = NULL;
-    c11_readers_close(r, machine);
+    matrix_readers_close(r, machine);
     MUST(r, kv_close(lww));
     return db;
 }
 
-static void crash(c11_run *r, unsigned machine, int how)
+static void crash(matrix_run *r, unsigned machine, int how)
 {
     (void)detach(r, machine);
     MUST(r, kv_sim_crash(r->sim, machine, how));
 }
 
-static void find_places(c11_run *r)
+static void find_places(matrix_run *r)
 {
-    kv_replica list[C11_NODES_MAX];
-    size_t count = C11_NODES_MAX;
+    kv_replica list[MATRIX_NODES_MAX];
+    size_t count = MATRIX_NODES_MAX;
 
     for (size_t i = 0; i < count; i++)
         list[i] = (kv_replica)KV_REPLICA_INIT;
-    MUST(r, kv_explain(r->db[0], C11_TAG, strlen(C11_TAG), NULL, list, &count));
+    MUST(r, kv_explain(r->db[0], MATRIX_TAG, strlen(MATRIX_TAG), NULL, list, &count));
     cr_assert_eq(count, r->cell.nodes);
     for (size_t i = 0; i < count; i++)
         r->machine_at[i] = (unsigned)strtoul(list[i].address + 1, NULL, 10);
-    r->machine_at[C11_AT_CLIENT] = r->cell.nodes;
+    r->machine_at[MATRIX_AT_CLIENT] = r->cell.nodes;
 }
 
-void c11_form(c11_run *r)
+void matrix_form(matrix_run *r)
 {
-    const c11_cell *c = &r->cell;
+    const matrix_cell *c = &r->cell;
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
     o.seed = c->seed;
@@ -152,15 +153,15 @@ void c11_form(c11_run *r)
     o.log = kvt_env_u64("LOG", 0) ? print_event : NULL;
     o.user = r;
     OK(kv_sim_new(&o, &r->sim));
-    for (unsigned i = 0; i < C11_FAULTS_MAX; i++)
-        r->spans[i] = (c11_span){C11_NEVER, C11_NEVER};
+    for (unsigned i = 0; i < MATRIX_FAULTS_MAX; i++)
+        r->spans[i] = (matrix_span){MATRIX_NEVER, MATRIX_NEVER};
     for (unsigned i = 0; i < c->nodes; i++)
         open_store(r, i, i == 0 ? KV_CREATE : KV_JOIN, 0);
     kv_sim_run(r->sim, FORM_NS);
     MUST(r, kv_put(r->db[0], "first", 5, "", 0, NULL, NULL));
     find_places(r);
-    for (const c11_fault *f = c->faults; f < c->faults + c->fault_count; f++)
-        if (f->kind == C11_FULL) {
+    for (const matrix_fault *f = c->faults; f < c->faults + c->fault_count; f++)
+        if (f->kind == MATRIX_FULL) {
             MUST(r, kv_close(r->db[r->machine_at[f->place]]));
             open_store(r, r->machine_at[f->place], KV_JOIN, QUOTA);
         }
@@ -171,7 +172,7 @@ void c11_form(c11_run *r)
     r->start_ns = kv_sim_now(r->sim);
 }
 
-void c11_dissolve(c11_run *r)
+void matrix_dissolve(matrix_run *r)
 {
     for (unsigned i = r->cell.nodes + 1; i-- > 0;)
         crash(r, i, KV_SIM_PROCESS_END);
@@ -183,15 +184,15 @@ void c11_dissolve(c11_run *r)
 
 static void on_filled(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c11_run *r = user;
+    matrix_run *r = user;
 
     (void)ticket, (void)result;
     r->is_filling = false;
     r->fillers += err == KV_OK;
 }
 
-/* Puts one incompressible value. Only the nodes of C11_FULL have a quota. */
-static void put_filler(c11_run *r)
+/* Puts one incompressible value. Only the nodes of MATRIX_FULL have a quota. */
+static void put_filler(matrix_run *r)
 {
     uint8_t noise[FILLER_LEN];
     char key[32];
@@ -202,7 +203,7 @@ static void put_filler(c11_run *r)
     op.flags = KV_OVERWRITE;
     q.op = &op;
     q.call = KV_REQUEST_PUT;
-    q.key = (kv_slice){key, (size_t)snprintf(key, sizeof key, C11_TAG "~%u", r->fillers)};
+    q.key = (kv_slice){key, (size_t)snprintf(key, sizeof key, MATRIX_TAG "~%u", r->fillers)};
     q.value = (kv_slice){noise, r->fillers < LARGE_FILLERS ? FILLER_LEN : FILLER_LEN / 16};
     for (size_t i = 0; i < q.value.len; i++)
         noise[i] = (uint8_t)kvt_rng_next(&r->rng);
@@ -210,46 +211,47 @@ static void put_filler(c11_run *r)
     r->is_filling = true;
 }
 
-static void cut_off(c11_run *r, unsigned machine, bool cut)
+static void cut_off(matrix_run *r, unsigned machine, bool cut)
 {
     for (unsigned i = 0; i <= r->cell.nodes; i++)
         if (i != machine)
             kvt_cut_link(r->sim, machine, i, cut);
 }
 
-static void inflict(c11_run *r, enum c11_fault_kind kind, unsigned machine)
+static void inflict(matrix_run *r, enum matrix_fault_kind kind, unsigned machine)
 {
-    if (kind == C11_STOPPED || kind == C11_RESTARTED)
+    if (kind == MATRIX_STOPPED || kind == MATRIX_RESTARTED)
         MUST(r, kv_close(detach(r, machine)));
-    else if (kind == C11_CRASHED)
+    else if (kind == MATRIX_CRASHED)
         crash(r, machine, KV_SIM_POWER_LOSS);
-    else if (kind == C11_FROZEN)
+    else if (kind == MATRIX_FROZEN)
         kv_sim_pause(r->sim, machine, true);
-    else if (kind == C11_CUT_OFF)
+    else if (kind == MATRIX_CUT_OFF)
         cut_off(r, machine, true);
-    else if (kind == C11_FAILED)
+    else if (kind == MATRIX_FAILED)
         kv_sim_disk_errors(r->sim, machine, 1000000);
-    else if (kind == C11_HANGING)
+    else if (kind == MATRIX_HANGING)
         kv_sim_disk_pause(r->sim, machine, true);
 }
 
-static void sustain(c11_run *r, enum c11_fault_kind kind, unsigned machine)
+static void sustain(matrix_run *r, enum matrix_fault_kind kind, unsigned machine)
 {
-    if (kind == C11_SLOW)
-        kv_sim_disk_pause(r->sim, machine, c11_now(r) / C11_MS % SLOW_SYNC_MS >= SLOW_OPEN_MS);
-    if (kind == C11_FULL && !r->is_filling && r->fillers < FILLERS)
+    if (kind == MATRIX_SLOW)
+        kv_sim_disk_pause(r->sim, machine,
+                          matrix_now(r) / MATRIX_MS % SLOW_SYNC_MS >= SLOW_OPEN_MS);
+    if (kind == MATRIX_FULL && !r->is_filling && r->fillers < FILLERS)
         put_filler(r);
 }
 
-static void repair(c11_run *r, enum c11_fault_kind kind, unsigned machine)
+static void repair(matrix_run *r, enum matrix_fault_kind kind, unsigned machine)
 {
-    if (kind == C11_FROZEN)
+    if (kind == MATRIX_FROZEN)
         kv_sim_pause(r->sim, machine, false);
-    else if (kind == C11_CUT_OFF)
+    else if (kind == MATRIX_CUT_OFF)
         cut_off(r, machine, false);
-    else if (kind == C11_HANGING || kind == C11_SLOW)
+    else if (kind == MATRIX_HANGING || kind == MATRIX_SLOW)
         kv_sim_disk_pause(r->sim, machine, false);
-    else if (kind == C11_FULL || kind == C11_FAILED)
+    else if (kind == MATRIX_FULL || kind == MATRIX_FAILED)
         crash(r, machine, KV_SIM_PROCESS_END);
     if (r->db[machine])
         return;
@@ -258,21 +260,21 @@ static void repair(c11_run *r, enum c11_fault_kind kind, unsigned machine)
     attach(r, machine);
 }
 
-void c11_step_faults(c11_run *r)
+void matrix_step_faults(matrix_run *r)
 {
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
-        const c11_fault *f = &r->cell.faults[i];
+        const matrix_fault *f = &r->cell.faults[i];
         unsigned machine = r->machine_at[f->place];
 
         /* The same puts fill both disks, so both are full from the first filler on. */
-        if (r->spans[i].from_ns == C11_NEVER &&
-            (c11_now(r) >= f->begin_ns || (f->kind == C11_FULL && r->fillers > 0))) {
-            r->spans[i].from_ns = c11_now(r);
+        if (r->spans[i].from_ns == MATRIX_NEVER &&
+            (matrix_now(r) >= f->begin_ns || (f->kind == MATRIX_FULL && r->fillers > 0))) {
+            r->spans[i].from_ns = matrix_now(r);
             inflict(r, f->kind, machine);
         }
-        if (is_active(r, i) && c11_now(r) >= f->end_ns) {
+        if (is_active(r, i) && matrix_now(r) >= f->end_ns) {
             repair(r, f->kind, machine);
-            r->spans[i].until_ns = c11_now(r);
+            r->spans[i].until_ns = matrix_now(r);
         }
         if (is_active(r, i))
             sustain(r, f->kind, machine);

@@ -7,25 +7,25 @@
  */
 #include "sim/cluster/matrix/matrix.h"
 
-#define UNNOTICED_NS (2500 * C11_MS) /* a node notices only a longer silence of the members */
-#define HANDOFF_NS   (500 * C11_MS)  /* for the hints of such a short absence */
-#define STUCK_NS     (2500 * C11_MS) /* half of the default timeout, for which a call may wait */
-#define NEWS_NS      (5 * C11_S)     /* until all machines have noticed a fault or a repair */
+#define UNNOTICED_NS (2500 * MATRIX_MS) /* a node notices only a longer silence of the members */
+#define HANDOFF_NS   (500 * MATRIX_MS)  /* for the hints of such a short absence */
+#define STUCK_NS     (2500 * MATRIX_MS) /* half of the default timeout, for which a call may wait */
+#define NEWS_NS      (5 * MATRIX_S)     /* until all machines have noticed a fault or a repair */
 
-static bool overlaps(const c11_call *call, uint64_t from_ns, uint64_t until_ns)
+static bool overlaps(const matrix_call *call, uint64_t from_ns, uint64_t until_ns)
 {
     return call->ended_ns >= from_ns && call->begun_ns <= until_ns;
 }
 
 /* Returns whether a fault was in effect during a call, or its repair was still news. */
-static bool affects(const c11_run *r, unsigned fault, const c11_call *call)
+static bool affects(const matrix_run *r, unsigned fault, const matrix_call *call)
 {
     return overlaps(call, r->spans[fault].from_ns, r->spans[fault].until_ns + NEWS_NS);
 }
 
 /* An uncertain write may be on a single replica, which later writes need not ask. So its value may
  * appear beside theirs, or after a delete. It still must not replace a later write. */
-bool c11_is_uncertain(const c11_write *w)
+bool matrix_is_uncertain(const matrix_write *w)
 {
     return w->call.err == KV_EUNCERTAIN || w->call.err == KV_EIO;
 }
@@ -33,14 +33,14 @@ bool c11_is_uncertain(const c11_write *w)
 /* An absence too short to notice. Fallback replicas have replaced two primaries, and one of these
  * does not know that it was cut off. The two form a quorum until their hints arrive. A write that
  * reads from them leaves the value that they lack. */
-bool c11_may_miss(const c11_run *r, const c11_call *call)
+bool matrix_may_miss(const matrix_run *r, const matrix_call *call)
 {
-    if (r->cell.fault_count < 2 || r->cell.nodes == C11_PRIMARIES)
+    if (r->cell.fault_count < 2 || r->cell.nodes == MATRIX_PRIMARIES)
         return false;
     for (unsigned i = 0; i < 2; i++) {
-        const c11_span *s = &r->spans[i];
+        const matrix_span *s = &r->spans[i];
 
-        if (r->cell.faults[i].kind == C11_CUT_OFF && s->until_ns - s->from_ns < UNNOTICED_NS &&
+        if (r->cell.faults[i].kind == MATRIX_CUT_OFF && s->until_ns - s->from_ns < UNNOTICED_NS &&
             overlaps(call, s->until_ns, s->until_ns + HANDOFF_NS))
             return true;
     }
@@ -48,19 +48,20 @@ bool c11_may_miss(const c11_run *r, const c11_call *call)
 }
 
 /* Returns whether a fault separates its machine from all others. */
-static bool isolates(const c11_run *r, unsigned fault, unsigned machine)
+static bool isolates(const matrix_run *r, unsigned fault, unsigned machine)
 {
-    const c11_fault *f = &r->cell.faults[fault];
+    const matrix_fault *f = &r->cell.faults[fault];
 
-    return r->machine_at[f->place] == machine && (f->kind == C11_CUT_OFF || f->kind == C11_FROZEN);
+    return r->machine_at[f->place] == machine &&
+           (f->kind == MATRIX_CUT_OFF || f->kind == MATRIX_FROZEN);
 }
 
 /* Returns whether the first primary that answers the origin may change during a call. To an origin
  * that is isolated, its own fault looks like one of the first primary. */
-static bool is_order_in_doubt(const c11_run *r, const c11_call *call)
+static bool is_order_in_doubt(const matrix_run *r, const matrix_call *call)
 {
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
-        const c11_span *s = &r->spans[i];
+        const matrix_span *s = &r->spans[i];
         unsigned place = r->cell.faults[i].place, other = 1 - i;
         bool is_first = place == 0 || (place == 1 && r->cell.fault_count == 2 &&
                                        r->cell.faults[other].place == 0 && affects(r, other, call));
@@ -75,30 +76,30 @@ static bool is_order_in_doubt(const c11_run *r, const c11_call *call)
 
 /* The first primary that answers orders overlapping plain puts. When a fault of it begins or ends,
  * two origins can take different nodes for that one, and only consensus could prevent it. */
-bool c11_may_race(const c11_run *r, const c11_write *a, const c11_write *b)
+bool matrix_may_race(const matrix_run *r, const matrix_write *a, const matrix_write *b)
 {
-    return c11_is_uncertain(a) || c11_is_uncertain(b) || is_order_in_doubt(r, &a->call) ||
+    return matrix_is_uncertain(a) || matrix_is_uncertain(b) || is_order_in_doubt(r, &a->call) ||
            is_order_in_doubt(r, &b->call);
 }
 
 /* Returns whether the origin ran, and was connected to w healthy nodes, during the whole call. A
  * slow disk is healthy, and the origin needs no disk of its own. */
-static bool has_quorum(const c11_run *r, const c11_call *call)
+static bool has_quorum(const matrix_run *r, const matrix_call *call)
 {
     unsigned healthy = r->cell.nodes;
 
     for (unsigned i = 0; i < r->cell.fault_count; i++) {
-        if (r->cell.faults[i].kind == C11_SLOW || !affects(r, i, call))
+        if (r->cell.faults[i].kind == MATRIX_SLOW || !affects(r, i, call))
             continue;
         if (isolates(r, i, call->machine))
             return false;
         healthy--;
     }
-    return !call->abandoned && healthy >= C11_W;
+    return !call->abandoned && healthy >= MATRIX_W;
 }
 
 /* Returns whether `earlier` reads, and has kept a later call of its machine and group waiting. */
-static bool is_in_the_way(const c11_call *earlier, bool reads, const c11_call *call)
+static bool is_in_the_way(const matrix_call *earlier, bool reads, const matrix_call *call)
 {
     return earlier != call && earlier->machine == call->machine && earlier->group == call->group &&
            earlier->begun_ns <= call->begun_ns && earlier->ended_ns > call->begun_ns &&
@@ -107,13 +108,13 @@ static bool is_in_the_way(const c11_call *earlier, bool reads, const c11_call *c
 
 /* Calls on one key take effect in their order. So while a read waits for two primaries, either it
  * or the calls that follow it must give up. A get gives way to a write that need not read. */
-static bool follows_stuck_read(const c11_run *r, const c11_call *call, bool reads)
+static bool follows_stuck_read(const matrix_run *r, const matrix_call *call, bool reads)
 {
-    for (const c11_read *read = r->reads; read < r->reads + r->read_count; read++)
-        if (read->source <= C11_ITERATOR &&
-            is_in_the_way(&read->call, reads || read->source == C11_ITERATOR, call))
+    for (const matrix_read *read = r->reads; read < r->reads + r->read_count; read++)
+        if (read->source <= MATRIX_ITERATOR &&
+            is_in_the_way(&read->call, reads || read->source == MATRIX_ITERATOR, call))
             return true;
-    for (const c11_write *w = r->writes; w < r->writes + r->write_count; w++)
+    for (const matrix_write *w = r->writes; w < r->writes + r->write_count; w++)
         if (is_in_the_way(&w->call, w->deletes != 0, call))
             return true;
     return false;
@@ -122,7 +123,7 @@ static bool follows_stuck_read(const c11_run *r, const c11_call *call, bool read
 /* Without a quorum, any call may fail. With one, a call that reads may still fail after two
  * primaries were away: if only replicas that may have missed writes answer for the key, the
  * alternative to KV_EUNAVAILABLE, or to the error of a failed disk, is a stale value. */
-bool c11_may_fail(const c11_run *r, const c11_call *call, bool reads)
+bool matrix_may_fail(const matrix_run *r, const matrix_call *call, bool reads)
 {
     if (!has_quorum(r, call))
         return true;

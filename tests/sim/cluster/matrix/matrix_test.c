@@ -13,64 +13,65 @@
 #include "sim/scale.h"
 
 #define SEEDS        KVT_SCALED(40)
-#define STEP_NS      (10 * C11_MS)
-#define EAGER_NS     C11_S /* after a repair, reads are more frequent for this time */
+#define STEP_NS      (10 * MATRIX_MS)
+#define EAGER_NS     MATRIX_S /* after a repair, reads are more frequent for this time */
 #define EAGER_READS  5u
-#define REST_NS      (45 * C11_S)
+#define REST_NS      (45 * MATRIX_S)
 #define ENOUGH_CELLS 10u /* from this number on, the minimums are checked */
 
 /* The least number of cases that the average cell must judge. */
-static const unsigned MINIMUM[C11_RULES] = {
-    [C11_STALE] = 1000, [C11_WATCH] = 100,    [C11_SIBLINGS] = 1000,
-    [C11_RACE] = 5,     [C11_LOST] = 40,      [C11_PHANTOM] = 1000,
-    [C11_MIXED] = 4,    [C11_REFUSED] = 1000, [C11_UNREAD] = 1000,
+static const unsigned MINIMUM[MATRIX_RULES] = {
+    [MATRIX_STALE] = 1000, [MATRIX_WATCH] = 100,    [MATRIX_SIBLINGS] = 1000,
+    [MATRIX_RACE] = 5,     [MATRIX_LOST] = 40,      [MATRIX_PHANTOM] = 1000,
+    [MATRIX_MIXED] = 4,    [MATRIX_REFUSED] = 1000, [MATRIX_UNREAD] = 1000,
 };
 
 typedef struct summary {
-    unsigned cells[C11_FAULTS_MAX + 1], wrong[C11_FAULTS_MAX + 1]; /* by the number of faults */
+    unsigned cells[MATRIX_FAULTS_MAX + 1],
+        wrong[MATRIX_FAULTS_MAX + 1]; /* by the number of faults */
     unsigned all_cells, all_wrong;
-    c11_tally tally;
+    matrix_tally tally;
 } summary;
 
-static unsigned reads_per_step(const c11_run *r)
+static unsigned reads_per_step(const matrix_run *r)
 {
-    for (const c11_span *s = r->spans; s < r->spans + r->cell.fault_count; s++)
-        if (c11_now(r) >= s->until_ns && c11_now(r) - s->until_ns < EAGER_NS)
+    for (const matrix_span *s = r->spans; s < r->spans + r->cell.fault_count; s++)
+        if (matrix_now(r) >= s->until_ns && matrix_now(r) - s->until_ns < EAGER_NS)
             return EAGER_READS;
     return 1;
 }
 
-static void play(c11_run *r)
+static void play(matrix_run *r)
 {
-    c11_form(r);
-    c11_writers_init(r);
-    while (c11_now(r) < r->cell.end_ns) {
-        c11_step_faults(r);
-        if (c11_now(r) < r->cell.pause_ns || c11_now(r) >= r->cell.resume_ns) {
-            c11_step_writers(r);
+    matrix_form(r);
+    matrix_writers_init(r);
+    while (matrix_now(r) < r->cell.end_ns) {
+        matrix_step_faults(r);
+        if (matrix_now(r) < r->cell.pause_ns || matrix_now(r) >= r->cell.resume_ns) {
+            matrix_step_writers(r);
             for (unsigned i = reads_per_step(r); i > 0; i--)
-                c11_start_read(r);
+                matrix_start_read(r);
         }
         /* Faults also begin while requests are in flight. */
-        kv_sim_run(r->sim, c11_draw(&r->rng, 4) ? STEP_NS : kvt_rng_below(&r->rng, STEP_NS / 4));
+        kv_sim_run(r->sim, matrix_draw(&r->rng, 4) ? STEP_NS : kvt_rng_below(&r->rng, STEP_NS / 4));
     }
-    c11_step_faults(r);
+    matrix_step_faults(r);
     kv_sim_run(r->sim, REST_NS);
-    c11_read_last(r);
-    c11_dissolve(r);
+    matrix_read_last(r);
+    matrix_dissolve(r);
 }
 
 static void run_cell(uint64_t seed, summary *s)
 {
-    c11_run *r = calloc(1, sizeof *r);
+    matrix_run *r = calloc(1, sizeof *r);
     bool wrong = false;
 
     cr_assert_not_null(r);
     kvt_rng_init(&r->rng, seed);
-    c11_cell_draw(&r->cell, seed, &r->rng);
+    matrix_cell_draw(&r->cell, seed, &r->rng);
     play(r);
-    c11_judge(r);
-    for (unsigned rule = 0; rule < C11_RULES; rule++) {
+    matrix_judge(r);
+    for (unsigned rule = 0; rule < MATRIX_RULES; rule++) {
         s->tally.judged[rule] += r->tally.judged[rule];
         s->tally.excused[rule] += r->tally.excused[rule];
         s->tally.found[rule] += r->tally.found[rule];
@@ -88,12 +89,12 @@ static void run_cell(uint64_t seed, summary *s)
 
 static void print_summary(const summary *s)
 {
-    fprintf(stderr, "c11: %u of %u cells are wrong", s->all_wrong, s->all_cells);
-    for (unsigned faults = 0; faults <= C11_FAULTS_MAX; faults++)
+    fprintf(stderr, "fault_matrix: %u of %u cells are wrong", s->all_wrong, s->all_cells);
+    for (unsigned faults = 0; faults <= MATRIX_FAULTS_MAX; faults++)
         fprintf(stderr, "; with %u faults %u of %u", faults, s->wrong[faults], s->cells[faults]);
-    fprintf(stderr, "\nc11: %-8s %9s %9s %9s\n", "rule", "judged", "excused", "found");
-    for (enum c11_rule rule = 0; rule < C11_RULES; rule++)
-        fprintf(stderr, "c11: %-8s %9llu %9llu %9llu\n", c11_rule_name(rule),
+    fprintf(stderr, "\nfault_matrix: %-8s %9s %9s %9s\n", "rule", "judged", "excused", "found");
+    for (enum matrix_rule rule = 0; rule < MATRIX_RULES; rule++)
+        fprintf(stderr, "fault_matrix: %-8s %9llu %9llu %9llu\n", matrix_rule_name(rule),
                 (unsigned long long)s->tally.judged[rule],
                 (unsigned long long)s->tally.excused[rule],
                 (unsigned long long)s->tally.found[rule]);
@@ -111,18 +112,18 @@ static void run_cells(uint64_t half)
     if (s.all_cells > 0)
         print_summary(&s);
     cr_assert_eq(s.all_wrong, 0, "%u cells are wrong", s.all_wrong);
-    for (enum c11_rule rule = 0; rule < C11_RULES && s.all_cells >= ENOUGH_CELLS; rule++)
+    for (enum matrix_rule rule = 0; rule < MATRIX_RULES && s.all_cells >= ENOUGH_CELLS; rule++)
         cr_assert_geq(s.tally.judged[rule],
                       s.tally.excused[rule] + (uint64_t)MINIMUM[rule] * s.all_cells,
-                      "too few cases of the rule \"%s\" were judged", c11_rule_name(rule));
+                      "too few cases of the rule \"%s\" were judged", matrix_rule_name(rule));
 }
 
-Test(c11, even)
+Test(fault_matrix, even)
 {
     run_cells(0);
 }
 
-Test(c11, odd)
+Test(fault_matrix, odd)
 {
     run_cells(1);
 }

@@ -9,82 +9,83 @@
 #include "sim/cluster/matrix/matrix.h"
 #include "support/check.h"
 
-#define BEAT_NS (60 * C11_MS)
+#define BEAT_NS (60 * MATRIX_MS)
 
-void c11_writers_init(c11_run *r)
+void matrix_writers_init(matrix_run *r)
 {
-    for (unsigned i = 0; i < C11_WRITERS; i++) {
-        unsigned group =
-            i < C11_SOLE_GROUPS ? i : C11_SOLE_GROUPS + (i - C11_SOLE_GROUPS) / C11_SHARERS;
+    for (unsigned i = 0; i < MATRIX_WRITERS; i++) {
+        unsigned group = i < MATRIX_SOLE_GROUPS
+                             ? i
+                             : MATRIX_SOLE_GROUPS + (i - MATRIX_SOLE_GROUPS) / MATRIX_SHARERS;
 
-        r->writers[i] = (c11_writer){.run = r, .group = group, .home = r->cell.homes[i]};
+        r->writers[i] = (matrix_writer){.run = r, .group = group, .home = r->cell.homes[i]};
     }
 }
 
-static void rest(c11_writer *w)
+static void rest(matrix_writer *w)
 {
-    uint64_t now_ns = c11_now(w->run);
+    uint64_t now_ns = matrix_now(w->run);
 
-    if (w->group < C11_SOLE_GROUPS)
-        w->due_ns = now_ns + c11_draw(&w->run->rng, 4) * BEAT_NS;
+    if (w->group < MATRIX_SOLE_GROUPS)
+        w->due_ns = now_ns + matrix_draw(&w->run->rng, 4) * BEAT_NS;
     else
-        w->due_ns = (now_ns / BEAT_NS + 1 + c11_draw(&w->run->rng, 3)) * BEAT_NS;
+        w->due_ns = (now_ns / BEAT_NS + 1 + matrix_draw(&w->run->rng, 3)) * BEAT_NS;
 }
 
 static void on_written(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c11_writer *w = user;
-    c11_write *write = w->write;
+    matrix_writer *w = user;
+    matrix_write *write = w->write;
 
     (void)ticket;
-    c11_end(w->run, &write->call, err);
+    matrix_end(w->run, &write->call, err);
     if (err)
         (void)snprintf(write->detail, sizeof write->detail, "%s", kv_error_detail());
     if (err == KV_ESIBLINGS)
         w->run->has_siblings[w->group] = true;
     if (err == KV_ESIBLINGS && !write->batch)
-        (void)c11_record(w->run, &write->call, C11_REFUSAL, w->key, result);
+        (void)matrix_record(w->run, &write->call, MATRIX_REFUSAL, w->key, result);
     rest(w);
 }
 
 /* Draws the keys that a write puts and deletes. */
-static void draw_write(c11_writer *w, c11_write *write)
+static void draw_write(matrix_writer *w, matrix_write *write)
 {
     kvt_rng *rng = &w->run->rng;
-    enum c11_style style = w->run->cell.styles[w->group];
-    unsigned share = c11_draw(rng, 20);
-    bool mixed = style == C11_PLAIN || style == C11_LWW;
+    enum matrix_style style = w->run->cell.styles[w->group];
+    unsigned share = matrix_draw(rng, 20);
+    bool mixed = style == MATRIX_PLAIN || style == MATRIX_LWW;
 
-    if (style == C11_LWW_BATCHES) {
+    if (style == MATRIX_LWW_BATCHES) {
         write->batch = true;
-        write->puts = C11_ALL_KEYS;
+        write->puts = MATRIX_ALL_KEYS;
     } else if (mixed && share == 0) {
         write->batch = write->range = true;
-        write->deletes = C11_ALL_KEYS;
+        write->deletes = MATRIX_ALL_KEYS;
     } else if (mixed && share < 5) {
         write->batch = true;
-        write->puts = (uint8_t)(1 + c11_draw(rng, C11_ALL_KEYS));
-        write->deletes = share == 1 ? C11_ALL_KEYS & ~write->puts : 0;
-    } else if (style != C11_PLAIN_PUTS && share >= 17)
+        write->puts = (uint8_t)(1 + matrix_draw(rng, MATRIX_ALL_KEYS));
+        write->deletes = share == 1 ? MATRIX_ALL_KEYS & ~write->puts : 0;
+    } else if (style != MATRIX_PLAIN_PUTS && share >= 17)
         write->deletes = (uint8_t)(1u << w->key);
     else
         write->puts = (uint8_t)(1u << w->key);
 }
 
-static kv_batch *make_batch(kv *space, const c11_write *write, kv_slice value)
+static kv_batch *make_batch(kv *space, const matrix_write *write, kv_slice value)
 {
     kv_range range = KV_RANGE_INIT;
-    char name[C11_KEY_MAX];
+    char name[MATRIX_KEY_MAX];
     kv_batch *batch;
 
     OK(kv_batch_new(space, &batch));
     if (write->range) {
-        range.prefix = c11_key(write->call.group, C11_KEYS, name);
+        range.prefix = matrix_key(write->call.group, MATRIX_KEYS, name);
         OK(kv_batch_delete_range(batch, &range));
         return batch;
     }
-    for (unsigned i = 0; i < C11_KEYS; i++) {
-        kv_slice key = c11_key(write->call.group, i, name);
+    for (unsigned i = 0; i < MATRIX_KEYS; i++) {
+        kv_slice key = matrix_key(write->call.group, i, name);
 
         if (write->puts >> i & 1)
             OK(kv_batch_put(batch, key.data, key.len, value.data, value.len, NULL));
@@ -94,17 +95,17 @@ static kv_batch *make_batch(kv *space, const c11_write *write, kv_slice value)
     return batch;
 }
 
-static void submit_write(c11_writer *w, kv_slice context)
+static void submit_write(matrix_writer *w, kv_slice context)
 {
-    c11_run *r = w->run;
-    kv *space = c11_space(r, &w->call);
+    matrix_run *r = w->run;
+    kv *space = matrix_space(r, &w->call);
     uint8_t value[2] = {(uint8_t)(r->write_count >> 8), (uint8_t)r->write_count};
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
-    char name[C11_KEY_MAX];
+    char name[MATRIX_KEY_MAX];
     int err;
 
-    cr_assert_lt(r->write_count, C11_WRITES_MAX);
+    cr_assert_lt(r->write_count, MATRIX_WRITES_MAX);
     w->write = &r->writes[r->write_count++];
     w->write->call = w->call;
     draw_write(w, w->write);
@@ -119,7 +120,7 @@ static void submit_write(c11_writer *w, kv_slice context)
         q.batch = make_batch(space, w->write, (kv_slice){value, sizeof value});
     } else {
         q.call = w->write->puts ? KV_REQUEST_PUT : KV_REQUEST_DELETE;
-        q.key = c11_key(w->group, w->key, name);
+        q.key = matrix_key(w->group, w->key, name);
         q.value = w->write->puts ? (kv_slice){value, sizeof value} : (kv_slice){};
     }
     err = kv_submit(space, &q, on_written, w, NULL);
@@ -130,13 +131,13 @@ static void submit_write(c11_writer *w, kv_slice context)
 
 static void on_context(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c11_writer *w = user;
-    c11_call get = w->call;
-    const c11_read *read;
+    matrix_writer *w = user;
+    matrix_call get = w->call;
+    const matrix_read *read;
 
     (void)ticket;
-    c11_end(w->run, &get, err);
-    read = c11_record(w->run, &get, C11_GET, w->key, result);
+    matrix_end(w->run, &get, err);
+    read = matrix_record(w->run, &get, MATRIX_GET, w->key, result);
     if (read->call.err || get.abandoned) {
         rest(w);
         return;
@@ -146,33 +147,33 @@ static void on_context(void *user, uint64_t ticket, int err, const kv_result *re
     submit_write(w, result->context);
 }
 
-static void submit_get(c11_writer *w)
+static void submit_get(matrix_writer *w)
 {
     kv_request q = KV_REQUEST_INIT;
-    char name[C11_KEY_MAX];
+    char name[MATRIX_KEY_MAX];
     int err;
 
     q.call = KV_REQUEST_GET;
-    q.key = c11_key(w->group, w->key, name);
-    err = kv_submit(c11_space(w->run, &w->call), &q, on_context, w, NULL);
+    q.key = matrix_key(w->group, w->key, name);
+    err = kv_submit(matrix_space(w->run, &w->call), &q, on_context, w, NULL);
     if (err)
         on_context(w, 0, err, NULL);
 }
 
-void c11_step_writers(c11_run *r)
+void matrix_step_writers(matrix_run *r)
 {
-    for (c11_writer *w = r->writers; w < r->writers + C11_WRITERS; w++) {
+    for (matrix_writer *w = r->writers; w < r->writers + MATRIX_WRITERS; w++) {
         unsigned machine;
 
-        if (c11_now(r) < w->due_ns)
+        if (matrix_now(r) < w->due_ns)
             continue;
-        machine = w->home == C11_MOVING ? c11_draw_machine(r) : r->machine_at[w->home];
-        if (!c11_is_running(r, machine))
+        machine = w->home == MATRIX_MOVING ? matrix_draw_machine(r) : r->machine_at[w->home];
+        if (!matrix_is_running(r, machine))
             continue;
-        w->due_ns = C11_NEVER;
-        w->call = c11_begin(r, w->group, machine);
-        w->key = c11_draw(&r->rng, 2) ? 0 : c11_draw(&r->rng, C11_KEYS);
-        if (r->cell.styles[w->group] == C11_CONTEXT)
+        w->due_ns = MATRIX_NEVER;
+        w->call = matrix_begin(r, w->group, machine);
+        w->key = matrix_draw(&r->rng, 2) ? 0 : matrix_draw(&r->rng, MATRIX_KEYS);
+        if (r->cell.styles[w->group] == MATRIX_CONTEXT)
             submit_get(w);
         else
             submit_write(w, (kv_slice){});

@@ -8,20 +8,20 @@
 #include "sim/cluster/recovery/recovery.h"
 
 #define RING_BITS 6u
-#define FORM_NS   (4 * C10_S)
+#define FORM_NS   (4 * RECOVERY_S)
 
 static void print_event(void *user, int level, const char *line)
 {
     if (level <= KV_LOG_INFO)
-        fprintf(stderr, "%.3f %s\n", (double)c10_now(user) / (double)C10_S, line);
+        fprintf(stderr, "%.3f %s\n", (double)recovery_now(user) / (double)RECOVERY_S, line);
 }
 
-static bool open_as(c10_run *r, unsigned machine, uint8_t start)
+static bool open_as(recovery_run *r, unsigned machine, uint8_t start)
 {
     static const char *const SEEDS[] = {"m0", "m1", "m2"}, *const ZONES[] = {"a", "b", "c"};
     static const kvi_lsm_sizes REAL = {0};
-    const c10_plan *p = &r->plan;
-    bool large = p->act == C10_CATCH_UP || p->act == C10_BUSY_WATCH;
+    const recovery_plan *p = &r->plan;
+    bool large = p->act == RECOVERY_CATCH_UP || p->act == RECOVERY_BUSY_WATCH;
     kv_policy policy = KV_POLICY_INIT;
     kv_options o = KV_OPTIONS_INIT;
 
@@ -35,67 +35,70 @@ static bool open_as(c10_run *r, unsigned machine, uint8_t start)
     o.zone = p->zones ? ZONES[p->sites[machine]] : NULL;
     o.memory = p->memory;
     o.compression = KV_COMPRESS_NONE;
-    return c10_succeeds(
+    return recovery_succeeds(
         r, kvi_sim_open_sized(r->sim, machine, &o, large ? &REAL : NULL, r->db[machine]),
         "kv_open()");
 }
 
-bool c10_open(c10_run *r, unsigned machine)
+bool recovery_open(recovery_run *r, unsigned machine)
 {
-    return r->db[machine][C10_AVAILABLE] || open_as(r, machine, KV_JOIN);
+    return r->db[machine][RECOVERY_AVAILABLE] || open_as(r, machine, KV_JOIN);
 }
 
-int c10_attach(c10_run *r, unsigned machine)
+int recovery_attach(recovery_run *r, unsigned machine)
 {
     kv_policy strong = KV_POLICY_INIT;
     kv **db = r->db[machine];
     int err;
 
     strong.mode = KV_STRONG;
-    err = db[C10_STRONG] ? KV_OK : kv_space(db[C10_AVAILABLE], "strong", &strong, &db[C10_STRONG]);
-    for (c10_watcher *w = r->watchers; !err && w < r->watchers + r->plan.watchers; w++)
+    err = db[RECOVERY_STRONG]
+              ? KV_OK
+              : kv_space(db[RECOVERY_AVAILABLE], "strong", &strong, &db[RECOVERY_STRONG]);
+    for (recovery_watcher *w = r->watchers; !err && w < r->watchers + r->plan.watchers; w++)
         if (w->machine == machine && !w->watch)
-            err = c10_watch_open(w);
+            err = recovery_watch_open(w);
     return err;
 }
 
-void c10_stop(c10_run *r, unsigned machine, enum c10_stop how)
+void recovery_stop(recovery_run *r, unsigned machine, enum recovery_stop how)
 {
-    kv *store = r->db[machine][C10_AVAILABLE], *strong = r->db[machine][C10_STRONG];
+    kv *store = r->db[machine][RECOVERY_AVAILABLE], *strong = r->db[machine][RECOVERY_STRONG];
     int err;
 
-    r->db[machine][C10_AVAILABLE] = r->db[machine][C10_STRONG] = NULL;
-    for (c10_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
+    r->db[machine][RECOVERY_AVAILABLE] = r->db[machine][RECOVERY_STRONG] = NULL;
+    for (recovery_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
         if (w->machine == machine)
-            c10_watch_close(w);
-    (void)c10_succeeds(r, kv_close(strong), "kv_close() of a keyspace");
-    if (how == C10_CLOSE)
+            recovery_watch_close(w);
+    (void)recovery_succeeds(r, kv_close(strong), "kv_close() of a keyspace");
+    if (how == RECOVERY_CLOSE)
         err = kv_close(store);
     else
         err = kv_sim_crash(r->sim, machine,
-                           how == C10_POWER_LOSS ? KV_SIM_POWER_LOSS : KV_SIM_PROCESS_END);
-    (void)c10_succeeds(r, err, "the stop of a store");
+                           how == RECOVERY_POWER_LOSS ? KV_SIM_POWER_LOSS : KV_SIM_PROCESS_END);
+    (void)recovery_succeeds(r, err, "the stop of a store");
 }
 
-uint64_t c10_member_at(c10_run *r, unsigned asker, unsigned machine)
+uint64_t recovery_member_at(recovery_run *r, unsigned asker, unsigned machine)
 {
-    kv_member members[C10_MACHINES];
-    size_t count = C10_MACHINES;
+    kv_member members[RECOVERY_MACHINES];
+    size_t count = RECOVERY_MACHINES;
     char address[16];
 
     (void)snprintf(address, sizeof address, "m%u", machine);
     for (size_t i = 0; i < count; i++)
         members[i] = (kv_member)KV_MEMBER_INIT;
-    if (!c10_succeeds(r, kv_members(r->db[asker][C10_AVAILABLE], members, &count), "kv_members()"))
+    if (!recovery_succeeds(r, kv_members(r->db[asker][RECOVERY_AVAILABLE], members, &count),
+                           "kv_members()"))
         return 0;
-    for (size_t i = 0; i < count && i < C10_MACHINES; i++)
+    for (size_t i = 0; i < count && i < RECOVERY_MACHINES; i++)
         if (strcmp(members[i].address, address) == 0 && members[i].partitions > 0 &&
             members[i].node != r->lost)
             return members[i].node;
     return 0;
 }
 
-static void create_simulation(c10_run *r)
+static void create_simulation(recovery_run *r)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
@@ -111,29 +114,30 @@ static void create_simulation(c10_run *r)
     r->network = (kv_sim_network)KV_SIM_NETWORK_INIT;
 }
 
-bool c10_form(c10_run *r)
+bool recovery_form(recovery_run *r)
 {
-    const c10_plan *p = &r->plan;
+    const recovery_plan *p = &r->plan;
 
     create_simulation(r);
     for (unsigned i = 0; i < p->watchers; i++)
-        r->watchers[i] = (c10_watcher){.run = r, .machine = p->watcher_at[i]};
+        r->watchers[i] = (recovery_watcher){.run = r, .machine = p->watcher_at[i]};
     for (unsigned i = 0; i < p->nodes; i++)
         if (!open_as(r, i, i == 0 ? KV_CREATE : KV_JOIN))
             return false;
-    kv_sim_run(r->sim, FORM_NS + 20 * c10_trip_ns(p));
-    if (!c10_succeeds(r, kv_put(r->db[0][C10_AVAILABLE], "first", 5, "", 0, NULL, NULL),
-                      "kv_put()"))
+    kv_sim_run(r->sim, FORM_NS + 20 * recovery_trip_ns(p));
+    if (!recovery_succeeds(r, kv_put(r->db[0][RECOVERY_AVAILABLE], "first", 5, "", 0, NULL, NULL),
+                           "kv_put()"))
         return false;
     for (unsigned i = 0; i < p->machines; i++)
-        if (!c10_open(r, i) || !c10_succeeds(r, c10_attach(r, i), "kv_space() or kv_watch_open()"))
+        if (!recovery_open(r, i) ||
+            !recovery_succeeds(r, recovery_attach(r, i), "kv_space() or kv_watch_open()"))
             return false;
     return true;
 }
 
-void c10_dissolve(c10_run *r)
+void recovery_dissolve(recovery_run *r)
 {
     for (unsigned i = r->plan.machines; i-- > 0;)
-        c10_stop(r, i, C10_PROCESS_END);
+        recovery_stop(r, i, RECOVERY_PROCESS_END);
     kv_sim_free(r->sim);
 }

@@ -3,218 +3,220 @@
  */
 #include "sim/cluster/recovery/recovery.h"
 
-#define TICK_NS       (50 * C10_MS)
-#define TURN_NS       (2 * C10_MS) /* how long a slow node runs in each period */
-#define CLOCK_MID_MS  20000        /* the c10_fault.amount that means no clock jump */
-#define FLOOD_NS      (4 * C10_S)  /* length of a flood; the narrow links outlast it */
-#define FLOOD_PUTS    4u           /* in a tick */
-#define QUEUE_SECONDS 20u          /* time to drain the full queue of a narrow link */
+#define TICK_NS       (50 * RECOVERY_MS)
+#define TURN_NS       (2 * RECOVERY_MS) /* how long a slow node runs in each period */
+#define CLOCK_MID_MS  20000             /* the recovery_fault.amount that means no clock jump */
+#define FLOOD_NS      (4 * RECOVERY_S)  /* length of a flood; the narrow links outlast it */
+#define FLOOD_PUTS    4u                /* in a tick */
+#define QUEUE_SECONDS 20u               /* time to drain the full queue of a narrow link */
 #define OTHER_KEYS    32u
-#define NOTICE_NS     (10 * C10_S) /* time for all stores to notice a slow node */
-#define RETURN_NS     (3 * C10_S)  /* time for all to notice that a node is gone or back */
-#define COMPARE_NS    (10 * C10_S) /* until a repair begins */
+#define NOTICE_NS     (10 * RECOVERY_S) /* time for all stores to notice a slow node */
+#define RETURN_NS     (3 * RECOVERY_S)  /* time for all to notice that a node is gone or back */
+#define COMPARE_NS    (10 * RECOVERY_S) /* until a repair begins */
 
-static kvi_sim_fs *disk_of(c10_run *r, unsigned machine)
+static kvi_sim_fs *disk_of(recovery_run *r, unsigned machine)
 {
     return r->sim->machines[machine].env.fs;
 }
 
-static void set_paused(c10_run *r, unsigned machine, bool paused)
+static void set_paused(recovery_run *r, unsigned machine, bool paused)
 {
     r->paused[machine] = paused;
     kv_sim_pause(r->sim, machine, paused);
 }
 
 /* The keyspace and the watches may have to wait until the other faults have ended. */
-static void restart(c10_run *r, unsigned machine)
+static void restart(recovery_run *r, unsigned machine)
 {
-    if (c10_open(r, machine))
-        (void)c10_attach(r, machine);
+    if (recovery_open(r, machine))
+        (void)recovery_attach(r, machine);
 }
 
 /* --- the network ------------------------------------------------------------------------------ */
 
-static void set_paths(c10_run *r, const c10_fault *f, bool on)
+static void set_paths(recovery_run *r, const recovery_fault *f, bool on)
 {
     uint64_t side = f->amount | 1u << f->machine;
 
-    if (f->kind == C10_PARTITION && (~side & ((1u << r->plan.nodes) - 1)) == 0)
+    if (f->kind == RECOVERY_PARTITION && (~side & ((1u << r->plan.nodes) - 1)) == 0)
         side = 1u << f->machine;
     for (unsigned a = 0; a < r->plan.machines; a++)
         for (unsigned b = 0; b < r->plan.machines; b++) {
             bool out = a == f->machine && a != b, in = b == f->machine && a != b;
 
-            if (f->kind == C10_SMALL_MTU && (out || in))
+            if (f->kind == RECOVERY_SMALL_MTU && (out || in))
                 kv_sim_narrow(r->sim, a, b, on ? (uint32_t)f->amount : 0);
-            if (f->kind == C10_PARTITION && (side >> a ^ side >> b) & 1)
+            if (f->kind == RECOVERY_PARTITION && (side >> a ^ side >> b) & 1)
                 kv_sim_cut(r->sim, a, b, on);
-            if (f->kind == C10_ONE_WAY &&
-                ((out && f->amount >> b & 1) || (in && f->amount >> (C10_MACHINES + a) & 1)))
+            if (f->kind == RECOVERY_ONE_WAY &&
+                ((out && f->amount >> b & 1) || (in && f->amount >> (RECOVERY_MACHINES + a) & 1)))
                 kv_sim_cut(r->sim, a, b, on);
         }
 }
 
 /* Congestion and loss hit all links. */
-static void set_network(c10_run *r, const c10_fault *f, bool on)
+static void set_network(recovery_run *r, const recovery_fault *f, bool on)
 {
     kv_sim_network *n = &r->network;
     uint64_t amount = on ? f->amount : 0;
 
-    if (f->kind == C10_CONGESTION) {
-        n->delay_max_ns = amount * C10_MS;
+    if (f->kind == RECOVERY_CONGESTION) {
+        n->delay_max_ns = amount * RECOVERY_MS;
         n->delay_min_ns = n->delay_max_ns / 2;
     } else {
         n->loss_ppm = n->duplicate_ppm = n->slow_ppm = (uint32_t)amount;
-        n->slow_ns = C10_S;
+        n->slow_ns = RECOVERY_S;
     }
-    (void)c10_succeeds(r, kv_sim_set_network(r->sim, n), "kv_sim_set_network()");
+    (void)recovery_succeeds(r, kv_sim_set_network(r->sim, n), "kv_sim_set_network()");
 }
 
-static void set_rate(c10_run *r, const c10_fault *f, bool on)
+static void set_rate(recovery_run *r, const recovery_fault *f, bool on)
 {
     kvi_sim_link_shape links = r->plan.links;
 
     links.rate = on ? f->amount : 0;
     links.queue_bytes = kvi_min_u64(links.queue_bytes, QUEUE_SECONDS * f->amount);
-    (void)c10_succeeds(r, kvi_sim_links_shape(&r->sim->net.links, &links), "a change of the links");
+    (void)recovery_succeeds(r, kvi_sim_links_shape(&r->sim->net.links, &links),
+                            "a change of the links");
 }
 
 /* Messages keep their times when a link becomes fast, and later ones wait behind them. */
-static void empty_queues(c10_run *r)
+static void empty_queues(recovery_run *r)
 {
     const kvi_sim_links *l = &r->sim->net.links;
-    uint64_t end_ns = c10_now(r);
+    uint64_t end_ns = recovery_now(r);
 
     for (unsigned i = 0; i < l->count * l->count; i++)
         end_ns = kvi_max_u64(end_ns, l->links[i].arrival_ns);
-    c10_work(r, end_ns - c10_now(r));
+    recovery_work(r, end_ns - recovery_now(r));
 }
 
 /* --- disks ------------------------------------------------------------------------------------ */
 
 /* Reads do not fail, because a node takes a block that it cannot read for lost. */
-static void set_disk(c10_run *r, const c10_fault *f, bool on)
+static void set_disk(recovery_run *r, const recovery_fault *f, bool on)
 {
     kvi_sim_fs *disk = disk_of(r, f->machine);
     kvi_sim_fs_faults faults = {0};
 
-    if (f->kind == C10_DISK_FULL)
+    if (f->kind == RECOVERY_DISK_FULL)
         faults.capacity = kvi_sim_fs_used(disk) + f->amount;
     for (unsigned call = KVI_SIM_CALL_ANY + 1; call < KVI_SIM_CALLS; call++)
-        if (f->kind == C10_DISK_FAILS && call != KVI_SIM_CALL_READ)
+        if (f->kind == RECOVERY_DISK_FAILS && call != KVI_SIM_CALL_READ)
             faults.error_ppm[call] = (uint32_t)f->amount;
     kvi_sim_fs_set_faults(disk, on ? &faults : NULL);
-    if (f->kind == C10_DISK_FAILS && !on) {
-        c10_stop(r, f->machine, C10_PROCESS_END);
+    if (f->kind == RECOVERY_DISK_FAILS && !on) {
+        recovery_stop(r, f->machine, RECOVERY_PROCESS_END);
         restart(r, f->machine);
     }
 }
 
 /* --- load ------------------------------------------------------------------------------------- */
 
-static void burst(c10_run *r, const c10_fault *f)
+static void burst(recovery_run *r, const recovery_fault *f)
 {
-    enum c10_kind kind = (enum c10_kind)kvt_rng_below(&r->rng, C10_SCAN);
+    enum recovery_kind kind = (enum recovery_kind)kvt_rng_below(&r->rng, RECOVERY_SCAN);
 
     for (unsigned i = 0; i < f->amount; i++)
-        c10_submit(r, kind, f->machine, i);
+        recovery_submit(r, kind, f->machine, i);
 }
 
 /* Offers about ten times the rate of the links. */
-static void flood(c10_run *r, const c10_fault *f)
+static void flood(recovery_run *r, const recovery_fault *f)
 {
-    size_t len = (size_t)(f->amount * 5 * TICK_NS / C10_S / FLOOD_PUTS);
+    size_t len = (size_t)(f->amount * 5 * TICK_NS / RECOVERY_S / FLOOD_PUTS);
 
     for (unsigned i = 0; i < FLOOD_PUTS; i++)
-        c10_submit_other(r, (enum c10_space)(f->amount % C10_SPACES), f->machine,
-                         (unsigned)kvt_rng_below(&r->rng, OTHER_KEYS), len);
+        recovery_submit_other(r, (enum recovery_space)(f->amount % RECOVERY_SPACES), f->machine,
+                              (unsigned)kvt_rng_below(&r->rng, OTHER_KEYS), len);
 }
 
 /* --- a node that misses much data ------------------------------------------------------------- */
 
 /* The simulated link would carry messages to a node that is down, which no connection does. */
-static void set_absent(c10_run *r, unsigned machine, bool absent)
+static void set_absent(recovery_run *r, unsigned machine, bool absent)
 {
     for (unsigned i = 0; i < r->plan.machines; i++)
         kv_sim_cut(r->sim, i, machine, absent && i != machine);
 }
 
 /* Strong keyspaces have no hints. */
-static void leave(c10_run *r, const c10_fault *f)
+static void leave(recovery_run *r, const recovery_fault *f)
 {
     unsigned writer = (f->machine + 1) % r->plan.nodes;
-    uint64_t id = c10_member_at(r, writer, f->machine);
+    uint64_t id = recovery_member_at(r, writer, f->machine);
 
-    c10_stop(r, f->machine, C10_CLOSE);
+    recovery_stop(r, f->machine, RECOVERY_CLOSE);
     set_absent(r, f->machine, true);
-    c10_work(r, RETURN_NS);
+    recovery_work(r, RETURN_NS);
     for (unsigned key = 0; key < f->amount / r->plan.missed_len; key++) {
-        c10_submit_other(r, f->kind == C10_REPAIR ? C10_STRONG : C10_AVAILABLE, writer, key,
-                         r->plan.missed_len);
-        c10_work(r, 5 * C10_MS + (uint64_t)r->plan.missed_len * 100);
+        recovery_submit_other(r, f->kind == RECOVERY_REPAIR ? RECOVERY_STRONG : RECOVERY_AVAILABLE,
+                              writer, key, r->plan.missed_len);
+        recovery_work(r, 5 * RECOVERY_MS + (uint64_t)r->plan.missed_len * 100);
     }
 
-    if (f->kind != C10_MOVES)
+    if (f->kind != RECOVERY_MOVES)
         return;
     r->lost = id;
-    (void)c10_succeeds(r, kv_sim_wipe(r->sim, f->machine), "kv_sim_wipe()");
-    (void)c10_succeeds(r, kv_ring_lose(r->db[writer][C10_AVAILABLE], id, NULL), "kv_ring_lose()");
+    (void)recovery_succeeds(r, kv_sim_wipe(r->sim, f->machine), "kv_sim_wipe()");
+    (void)recovery_succeeds(r, kv_ring_lose(r->db[writer][RECOVERY_AVAILABLE], id, NULL),
+                            "kv_ring_lose()");
 }
 
-static void come_back(c10_run *r, const c10_fault *f)
+static void come_back(recovery_run *r, const recovery_fault *f)
 {
-    for (unsigned i = 0; f->kind == C10_HINTS && i < r->plan.nodes; i++) {
+    for (unsigned i = 0; f->kind == RECOVERY_HINTS && i < r->plan.nodes; i++) {
         kv_statistics s = KV_STATISTICS_INIT;
 
-        if (i != f->machine && kv_stats(r->db[i][C10_AVAILABLE], &s) == KV_OK)
+        if (i != f->machine && kv_stats(r->db[i][RECOVERY_AVAILABLE], &s) == KV_OK)
             r->hinted += s.hint_bytes;
     }
-    r->returned_ns = c10_now(r);
+    r->returned_ns = recovery_now(r);
     set_absent(r, f->machine, false);
     restart(r, f->machine);
 }
 
 /* --- the phase -------------------------------------------------------------------------------- */
 
-static void set_fault(c10_run *r, const c10_fault *f, bool on)
+static void set_fault(recovery_run *r, const recovery_fault *f, bool on)
 {
     int64_t jump_ms = (int64_t)f->amount - CLOCK_MID_MS;
 
     switch (f->kind) {
-    case C10_PARTITION:
-    case C10_ONE_WAY:
-    case C10_SMALL_MTU:
+    case RECOVERY_PARTITION:
+    case RECOVERY_ONE_WAY:
+    case RECOVERY_SMALL_MTU:
         set_paths(r, f, on);
         break;
-    case C10_PAUSE:
-    case C10_SLOW:
+    case RECOVERY_PAUSE:
+    case RECOVERY_SLOW:
         set_paused(r, f->machine, on);
         break;
-    case C10_DISK_HANGS:
+    case RECOVERY_DISK_HANGS:
         kv_sim_disk_pause(r->sim, f->machine, on);
         break;
-    case C10_DISK_FULL:
-    case C10_DISK_FAILS:
+    case RECOVERY_DISK_FULL:
+    case RECOVERY_DISK_FAILS:
         set_disk(r, f, on);
         break;
-    case C10_CLOCK:
+    case RECOVERY_CLOCK:
         kv_sim_clock_jump(r->sim, f->machine, on ? jump_ms : -jump_ms);
         break;
-    case C10_CONGESTION:
-    case C10_LOSS:
+    case RECOVERY_CONGESTION:
+    case RECOVERY_LOSS:
         set_network(r, f, on);
         break;
-    case C10_NARROW:
-    case C10_FLOOD:
+    case RECOVERY_NARROW:
+    case RECOVERY_FLOOD:
         set_rate(r, f, on);
         break;
-    case C10_BURST:
+    case RECOVERY_BURST:
         if (on)
             burst(r, f);
         break;
-    case C10_RESTART:
+    case RECOVERY_RESTART:
         if (on)
-            c10_stop(r, f->machine, (enum c10_stop)f->amount);
+            recovery_stop(r, f->machine, (enum recovery_stop)f->amount);
         else
             restart(r, f->machine);
         break;
@@ -227,7 +229,7 @@ static void set_fault(c10_run *r, const c10_fault *f, bool on)
 }
 
 /* at_ns: the time of the tick in the phase. A blocking call makes a tick longer. */
-static void tick_fault(c10_run *r, const c10_fault *f, uint64_t at_ns)
+static void tick_fault(recovery_run *r, const recovery_fault *f, uint64_t at_ns)
 {
     uint64_t first = f->begin_ns / TICK_NS, last = f->end_ns / TICK_NS, tick = at_ns / TICK_NS;
 
@@ -235,41 +237,42 @@ static void tick_fault(c10_run *r, const c10_fault *f, uint64_t at_ns)
         set_fault(r, f, tick == first);
     if (tick < first || tick >= last)
         return;
-    if (f->kind == C10_FLOOD && at_ns < f->begin_ns + FLOOD_NS)
+    if (f->kind == RECOVERY_FLOOD && at_ns < f->begin_ns + FLOOD_NS)
         flood(r, f);
-    if (f->kind == C10_SLOW && tick % (f->amount * C10_MS / TICK_NS) == 0) {
+    if (f->kind == RECOVERY_SLOW && tick % (f->amount * RECOVERY_MS / TICK_NS) == 0) {
         set_paused(r, f->machine, false);
-        c10_work(r, TURN_NS);
+        recovery_work(r, TURN_NS);
         set_paused(r, f->machine, true);
     }
 }
 
-bool c10_inflict(c10_run *r)
+bool recovery_inflict(recovery_run *r)
 {
-    const c10_plan *p = &r->plan;
+    const recovery_plan *p = &r->plan;
     unsigned scanner = (unsigned)kvt_rng_below(&r->rng, p->machines);
     uint64_t end_ns = 0, scan_ns = p->faults[0].begin_ns / TICK_NS * TICK_NS;
 
     for (unsigned i = 0; i < p->fault_count; i++)
         end_ns = kvi_max_u64(end_ns, p->faults[i].end_ns);
     for (uint64_t at_ns = 0; at_ns <= end_ns; at_ns += TICK_NS) {
-        r->current = p->act == C10_SICK && at_ns >= NOTICE_NS && at_ns < end_ns ? &r->during : NULL;
+        r->current =
+            p->act == RECOVERY_SICK && at_ns >= NOTICE_NS && at_ns < end_ns ? &r->during : NULL;
         for (unsigned i = 0; i < p->fault_count; i++)
             tick_fault(r, &p->faults[i], at_ns);
-        if (p->act == C10_MIXED && at_ns == scan_ns && !r->paused[scanner])
-            c10_scan(r, scanner);
-        c10_work(r, TICK_NS);
+        if (p->act == RECOVERY_MIXED && at_ns == scan_ns && !r->paused[scanner])
+            recovery_scan(r, scanner);
+        recovery_work(r, TICK_NS);
     }
-    if (p->act != C10_CATCH_UP) {
+    if (p->act != RECOVERY_CATCH_UP) {
         empty_queues(r);
     } else {
-        c10_work(r, RETURN_NS);
+        recovery_work(r, RETURN_NS);
         r->current = &r->during;
-        c10_work(r, COMPARE_NS + c10_catch_up_ns(p));
+        recovery_work(r, COMPARE_NS + recovery_catch_up_ns(p));
         r->current = NULL;
     }
     for (unsigned i = 0; i < p->nodes; i++)
-        if (!r->db[i][C10_AVAILABLE])
+        if (!r->db[i][RECOVERY_AVAILABLE])
             return false;
     return true;
 }

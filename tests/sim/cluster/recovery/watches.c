@@ -7,25 +7,25 @@
 #include "sim/cluster/recovery/recovery.h"
 
 #define DIGITS      4u
-#define PATIENCE_NS (10 * C10_S)
-#define STEP_NS     (20 * C10_MS)
+#define PATIENCE_NS (10 * RECOVERY_S)
+#define STEP_NS     (20 * RECOVERY_MS)
 
-static const char *prefix_of(const c10_plan *p)
+static const char *prefix_of(const recovery_plan *p)
 {
     return p->feed_tagged ? "{feed}/" : "feed/";
 }
 
-kv_slice c10_feed_key(const c10_plan *p, unsigned key, char out[C10_KEY_MAX])
+kv_slice recovery_feed_key(const recovery_plan *p, unsigned key, char out[RECOVERY_KEY_MAX])
 {
-    int len = snprintf(out, C10_KEY_MAX, "%s%0*u", prefix_of(p), (int)DIGITS, key);
+    int len = snprintf(out, RECOVERY_KEY_MAX, "%s%0*u", prefix_of(p), (int)DIGITS, key);
 
     memset(out + len, '.', p->feed_key_len - (size_t)len);
     return (kv_slice){out, p->feed_key_len};
 }
 
-static void note_value(c10_watcher *w, const kv_result *event)
+static void note_value(recovery_watcher *w, const kv_result *event)
 {
-    c10_run *r = w->run;
+    recovery_run *r = w->run;
     const char *digits = (const char *)event->key.data + strlen(prefix_of(&r->plan));
     unsigned key = (unsigned)strtoul(digits, NULL, 10); /* a dot follows the digits */
     uint64_t newest_ns = 0;
@@ -38,29 +38,30 @@ static void note_value(c10_watcher *w, const kv_result *event)
     }
     if (w->unseen_ns[key] == 0 || newest_ns < w->unseen_ns[key])
         return;
-    c10_count(r, r->current, C10_EVENT, w->machine, w->unseen_ns[key], KV_OK);
+    recovery_count(r, r->current, RECOVERY_EVENT, w->machine, w->unseen_ns[key], KV_OK);
     w->unseen_ns[key] = r->fed_ns[key] > newest_ns ? r->fed_ns[key] : 0;
 }
 
-static int ask(c10_watcher *w);
+static int ask(recovery_watcher *w);
 
 static void on_event(void *user, uint64_t ticket, int err, const kv_result *event)
 {
-    c10_watcher *w = user;
+    recovery_watcher *w = user;
 
     (void)ticket;
     if (!w->watch)
         return;
     if (err)
-        c10_count(w->run, w->run->current, C10_EVENT, w->machine, c10_now(w->run), err);
+        recovery_count(w->run, w->run->current, RECOVERY_EVENT, w->machine, recovery_now(w->run),
+                       err);
     else if (event->event == KV_EVENT_VALUE)
         note_value(w, event);
     if (err != KV_ETOOBIG && err != KV_ENOENT) /* these end the watch */
         err = ask(w);
-    (void)c10_succeeds(w->run, err, "the request for an event");
+    (void)recovery_succeeds(w->run, err, "the request for an event");
 }
 
-static int ask(c10_watcher *w)
+static int ask(recovery_watcher *w)
 {
     kv_request q = KV_REQUEST_INIT;
 
@@ -69,9 +70,9 @@ static int ask(c10_watcher *w)
     return kv_submit(w->run->db[w->machine][w->run->plan.feed_space], &q, on_event, w, NULL);
 }
 
-int c10_watch_open(c10_watcher *w)
+int recovery_watch_open(recovery_watcher *w)
 {
-    const c10_plan *p = &w->run->plan;
+    const recovery_plan *p = &w->run->plan;
     kv_watch_options o = KV_WATCH_OPTIONS_INIT;
     int err;
 
@@ -81,7 +82,7 @@ int c10_watch_open(c10_watcher *w)
     return err ? err : ask(w);
 }
 
-void c10_watch_close(c10_watcher *w)
+void recovery_watch_close(recovery_watcher *w)
 {
     kv_watch *watch = w->watch;
 
@@ -89,27 +90,27 @@ void c10_watch_close(c10_watcher *w)
     kv_watch_close(watch);
 }
 
-void c10_watches_expect(c10_run *r, unsigned key)
+void recovery_watches_expect(recovery_run *r, unsigned key)
 {
-    r->fed_ns[key] = c10_now(r);
+    r->fed_ns[key] = recovery_now(r);
     if (r->current != &r->before && r->current != &r->after)
         return;
-    for (c10_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
+    for (recovery_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
         if (w->unseen_ns[key] == 0)
-            w->unseen_ns[key] = c10_now(r);
+            w->unseen_ns[key] = recovery_now(r);
 }
 
-void c10_watches_finish(c10_run *r)
+void recovery_watches_finish(recovery_run *r)
 {
-    uint64_t end_ns = c10_now(r) + PATIENCE_NS;
+    uint64_t end_ns = recovery_now(r) + PATIENCE_NS;
 
-    for (c10_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
+    for (recovery_watcher *w = r->watchers; w < r->watchers + r->plan.watchers; w++)
         for (unsigned key = 0; key < r->plan.feed_keys; key++) {
-            while (w->unseen_ns[key] != 0 && c10_now(r) < end_ns)
+            while (w->unseen_ns[key] != 0 && recovery_now(r) < end_ns)
                 kv_sim_run(r->sim, STEP_NS);
             if (w->unseen_ns[key] != 0)
-                c10_count(r, r->current, C10_EVENT, w->machine, w->unseen_ns[key],
-                          kv_fail(KV_ENOTFOUND, "the watch has not reported a put"));
+                recovery_count(r, r->current, RECOVERY_EVENT, w->machine, w->unseen_ns[key],
+                               kv_fail(KV_ENOTFOUND, "the watch has not reported a put"));
             w->unseen_ns[key] = 0;
         }
 }

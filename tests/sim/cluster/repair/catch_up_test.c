@@ -1,7 +1,7 @@
 /*
- * C4, a node that returns after it has missed more than a period of anti-entropy can deliver. A
- * seed draws the nodes, the size of the values, and the moment of the return. Every node has all
- * keys.
+ * Convergence of a node that returns after it has missed more than a period of anti-entropy can
+ * deliver. A seed draws the nodes, the size of the values, and the moment of the return. Every node
+ * has all keys.
  *
  * 1. The node receives what it has missed about once.
  * 2. If the holder of its hints stops, is cut off or loses its disk meanwhile, the node gets the
@@ -14,7 +14,7 @@
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "sim/cluster/simulation.h"
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -41,7 +41,7 @@ typedef struct limits {
 
 static const limits LIMITED_RATE = {.rate = RATE};
 
-static void start(c9_world *w, unsigned node, limits l)
+static void start(space_cluster *w, unsigned node, limits l)
 {
     static const char *const SEED_NODES[] = {"m0"};
     kv_options o = KV_OPTIONS_INIT;
@@ -56,36 +56,36 @@ static void start(c9_world *w, unsigned node, limits l)
     OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
 }
 
-static void begin(c9_world *w, uint64_t seed, limits l)
+static void begin(space_cluster *w, uint64_t seed, limits l)
 {
-    *w = (c9_world){.seed = seed, .policy = KV_POLICY_INIT};
+    *w = (space_cluster){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
-    w->nodes = 3 + c9_draw(w, 2);
+    w->nodes = 3 + space_draw(w, 2);
     w->policy.n = (uint8_t)w->nodes;
     w->sim = kvt_sim_new(seed, w->nodes, 4);
     for (unsigned i = 0; i < w->nodes; i++)
         start(w, i, l);
-    kv_sim_run(w->sim, 5 * C9_S);
+    kv_sim_run(w->sim, 5 * SPACE_S);
     OK(kv_put(w->db[0], "first", 5, "", 0, NULL, NULL));
 }
 
 /* The last node is away while the first `holders` nodes write values of len bytes. */
-static void miss(c9_world *w, unsigned holders, unsigned keys, unsigned len)
+static void miss(space_cluster *w, unsigned holders, unsigned keys, unsigned len)
 {
     static uint64_t value[VALUE_MAX / 8];
 
-    c9_close(w, w->nodes - 1);
-    kv_sim_run(w->sim, 10 * C9_S);
+    space_close(w, w->nodes - 1);
+    kv_sim_run(w->sim, 10 * SPACE_S);
     for (unsigned key = 0; key < keys; key++) {
         for (unsigned i = 0; i < len / 8; i++)
             value[i] = kvt_rng_next(&w->rng);
         OK(kv_put(w->db[key % holders], &key, sizeof key, value, len, NULL, NULL));
     }
-    kv_sim_run(w->sim, (10000 + c9_draw(w, 1000 * PERIOD_S)) * KVI_MS_NS);
+    kv_sim_run(w->sim, (10000 + space_draw(w, 1000 * PERIOD_S)) * KVI_MS_NS);
 }
 
 /* The node is cut off first, so that no other replica answers for it. */
-static void expect_keys(c9_world *w, unsigned node, unsigned keys)
+static void expect_keys(space_cluster *w, unsigned node, unsigned keys)
 {
     kv_op op = KV_OP_INIT;
 
@@ -93,25 +93,25 @@ static void expect_keys(c9_world *w, unsigned node, unsigned keys)
     for (unsigned i = 0; i < node; i++)
         kvt_cut_link(w->sim, i, node, true);
     for (unsigned key = 0; key < keys; key++)
-        C9_REQUIRE(w, kv_get(w->db[node], &key, sizeof key, &op, NULL) == KV_OK,
-                   "the node lacks key %u of %u", key, keys);
+        SPACE_REQUIRE(w, kv_get(w->db[node], &key, sizeof key, &op, NULL) == KV_OK,
+                      "the node lacks key %u of %u", key, keys);
 }
 
 static void run_seed(uint64_t seed)
 {
-    static c9_world world;
+    static space_cluster fixture;
     enum holder_fate fate = (enum holder_fate)(seed % FATES);
-    c9_world *w = &world;
+    space_cluster *w = &fixture;
     unsigned node, len, keys;
     double times;
 
     begin(w, seed, LIMITED_RATE);
     node = w->nodes - 1;
-    len = VALUE_MAX >> c9_draw(w, 4);
+    len = VALUE_MAX >> space_draw(w, 4);
     keys = MISSED / len;
     miss(w, fate == STAYS_TOO ? 2 : 1, keys, len);
     start(w, node, LIMITED_RATE);
-    kv_sim_run(w->sim, (2 + c9_draw(w, MISSED_S / 2)) * C9_S);
+    kv_sim_run(w->sim, (2 + space_draw(w, MISSED_S / 2)) * SPACE_S);
     if (fate == CRASHES) {
         OK(kv_sim_crash(w->sim, 0, KV_SIM_POWER_LOSS));
         w->db[0] = NULL;
@@ -120,19 +120,19 @@ static void run_seed(uint64_t seed)
     } else if (fate == LOSES_DISK) {
         kv_sim_disk_errors(w->sim, 0, 1000000);
     }
-    kv_sim_run(w->sim, (STUCK_S + 2 * PERIOD_S + MISSED_S) * C9_S);
-    times = (double)c9_stats(w, node).bytes_received / MISSED;
-    C9_REQUIRE(w, fate > STAYS_TOO || times < 1.2,
-               "the node has received %.2f times what it had missed", times);
+    kv_sim_run(w->sim, (STUCK_S + 2 * PERIOD_S + MISSED_S) * SPACE_S);
+    times = (double)space_stats(w, node).bytes_received / MISSED;
+    SPACE_REQUIRE(w, fate > STAYS_TOO || times < 1.2,
+                  "the node has received %.2f times what it had missed", times);
     expect_keys(w, node, keys);
     if (fate == LOSES_DISK) {
         OK(kv_sim_crash(w->sim, 0, KV_SIM_PROCESS_END));
         w->db[0] = NULL;
     }
-    c9_end(w);
+    space_end(w);
 }
 
-Test(c4, returning_node_receives_what_it_missed_once)
+Test(convergence, returning_node_receives_what_it_missed_once)
 {
     kvt_each_seed(WORTH, SEEDS, run_seed);
 }
@@ -144,7 +144,7 @@ typedef struct far_case {
     kvi_sim_disk_speed disk; /* of the node; zeros: no limit */
 } far_case;
 
-static far_case draw_far_case(c9_world *w)
+static far_case draw_far_case(space_cluster *w)
 {
     far_case small = {.keys = 12000, .trips = 100, .times = 1.2};
 
@@ -154,15 +154,15 @@ static far_case draw_far_case(c9_world *w)
     if (w->seed % 5 == 0)
         return (far_case){
             .keys = 4000, .len = 1000, .trips = 5000, .times = 4, .disk = {300000, 20 * KVI_MS_NS}};
-    small.len = 400u >> c9_draw(w, 4);
-    small.jitter_percent = c9_draw(w, 10);
+    small.len = 400u >> space_draw(w, 4);
+    small.jitter_percent = space_draw(w, 10);
     return small;
 }
 
 static void run_far_seed(uint64_t seed)
 {
-    static c9_world world;
-    c9_world *w = &world;
+    static space_cluster fixture;
+    space_cluster *w = &fixture;
     kv_sim_network far = KV_SIM_NETWORK_INIT;
     unsigned node, trips = 0;
     far_case f;
@@ -172,24 +172,25 @@ static void run_far_seed(uint64_t seed)
     node = w->nodes - 1;
     f = draw_far_case(w);
     miss(w, 1, f.keys, f.len);
-    far.delay_min_ns = (50 + c9_draw(w, 150)) * KVI_MS_NS;
+    far.delay_min_ns = (50 + space_draw(w, 150)) * KVI_MS_NS;
     far.delay_max_ns = far.delay_min_ns + far.delay_min_ns * f.jitter_percent / 100;
     OK(kv_sim_set_network(w->sim, &far));
     kvi_sim_machine_set_disk_speed(&w->sim->machines[node], f.disk);
     start(w, node, (limits){0});
-    while (c9_stats(w, 0).hints > 0) {
+    while (space_stats(w, 0).hints > 0) {
         kv_sim_run(w->sim, far.delay_min_ns + far.delay_max_ns);
-        trips += c9_stats(w, 0).hints < f.keys;
-        C9_REQUIRE(w, trips <= f.trips && kv_sim_now(w->sim) < KVI_HOUR_NS,
-                   "%u hints are left after %u round trips", (unsigned)c9_stats(w, 0).hints, trips);
+        trips += space_stats(w, 0).hints < f.keys;
+        SPACE_REQUIRE(w, trips <= f.trips && kv_sim_now(w->sim) < KVI_HOUR_NS,
+                      "%u hints are left after %u round trips", (unsigned)space_stats(w, 0).hints,
+                      trips);
     }
-    times = (double)c9_stats(w, node).bytes_received / (f.keys * (f.len + HEADER_BYTES));
-    C9_REQUIRE(w, times < f.times, "the node has received %.2f times what it had missed", times);
+    times = (double)space_stats(w, node).bytes_received / (f.keys * (f.len + HEADER_BYTES));
+    SPACE_REQUIRE(w, times < f.times, "the node has received %.2f times what it had missed", times);
     expect_keys(w, node, f.keys);
-    c9_end(w);
+    space_end(w);
 }
 
-Test(c4, distant_node_catches_up_in_few_round_trips)
+Test(convergence, distant_node_catches_up_in_few_round_trips)
 {
     kvt_each_seed(WORTH, SEEDS, run_far_seed);
 }

@@ -16,23 +16,23 @@
 #define SEEDS     KVT_SCALED(6u)
 #define WORTH     24u
 #define KEYS      150u
-#define SPLIT_NS  (20 * C1_S) /* long enough for each half to declare the other dead */
-#define HEAL_STEP (5 * C1_S)
+#define SPLIT_NS  (20 * SWARM_S) /* long enough for each half to declare the other dead */
+#define HEAL_STEP (5 * SWARM_S)
 #define HEAL_MAX  24u /* maximum number of steps until the cluster has recovered */
 
-typedef struct world {
-    c1_plan plan;
-    c1_cluster cluster;
+typedef struct fixture {
+    swarm_plan plan;
+    swarm_cluster cluster;
     kvt_rng rng;
     uint32_t side; /* bit set of the machines on side 1 */
-} world;
+} fixture;
 
-static unsigned side_of(const world *w, unsigned machine)
+static unsigned side_of(const fixture *w, unsigned machine)
 {
     return w->side >> machine & 1;
 }
 
-static unsigned machines_of(const world *w, unsigned side)
+static unsigned machines_of(const fixture *w, unsigned side)
 {
     unsigned count = 0;
 
@@ -42,7 +42,7 @@ static unsigned machines_of(const world *w, unsigned side)
 }
 
 /* Returns a random machine of the side. */
-static unsigned draw(world *w, unsigned side)
+static unsigned draw(fixture *w, unsigned side)
 {
     unsigned machine;
 
@@ -52,22 +52,22 @@ static unsigned draw(world *w, unsigned side)
     return machine;
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     memset(w, 0, sizeof *w);
-    c1_plan_draw(&w->plan, seed);
+    swarm_plan_draw(&w->plan, seed);
     w->plan.machines = 5 + (unsigned)(seed % 3);
     w->plan.n = 3;
     w->plan.durability = KV_DISK;
     w->plan.lww = w->plan.large = false;
     kvt_rng_init(&w->rng, seed ^ 0x5b);
-    cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
-    cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_form(&w->cluster), "%s", w->cluster.why);
     while (machines_of(w, 1) < w->plan.machines / 2)
         w->side |= 1u << kvt_rng_below(&w->rng, w->plan.machines);
 }
 
-static void put_all(world *w, const char *what, unsigned side, bool anywhere)
+static void put_all(fixture *w, const char *what, unsigned side, bool anywhere)
 {
     for (unsigned i = 0; i < KEYS; i++) {
         unsigned machine = draw(w, anywhere ? i % 2 : side);
@@ -83,7 +83,7 @@ static void put_all(world *w, const char *what, unsigned side, bool anywhere)
     }
 }
 
-static void split(world *w)
+static void split(fixture *w)
 {
     for (unsigned a = 0; a < w->plan.machines; a++)
         for (unsigned b = 0; b < w->plan.machines; b++)
@@ -93,9 +93,9 @@ static void split(world *w)
 }
 
 /* Returns the side that has a majority of the voters, and so can change the ring. */
-static unsigned deciding_side(const world *w)
+static unsigned deciding_side(const fixture *w)
 {
-    const kvi_ring *ring = c1_cluster_ring(&w->cluster);
+    const kvi_ring *ring = swarm_cluster_ring(&w->cluster);
     uint32_t count;
     unsigned there = 0;
 
@@ -105,7 +105,7 @@ static unsigned deciding_side(const world *w)
     return there > count / 2;
 }
 
-static int add_space(world *w, unsigned machine, const char *name)
+static int add_space(fixture *w, unsigned machine, const char *name)
 {
     kv *space;
     int err = kv_space(w->cluster.machines[machine].db, name, NULL, &space);
@@ -125,7 +125,7 @@ static bool has_value(const kv_result *r, const char *what, unsigned i)
     return false;
 }
 
-static void check_all(world *w)
+static void check_all(fixture *w)
 {
     for (unsigned i = 0; i < KEYS; i++) {
         kv_result r = KV_RESULT_INIT;
@@ -143,9 +143,9 @@ static void check_all(world *w)
     }
 }
 
-static bool one_ring(const world *w)
+static bool one_ring(const fixture *w)
 {
-    uint64_t epoch = kvi_ring_epoch(c1_cluster_ring(&w->cluster));
+    uint64_t epoch = kvi_ring_epoch(swarm_cluster_ring(&w->cluster));
 
     for (unsigned i = 0; i < w->plan.machines; i++)
         if (kvi_ring_epoch(kvi_node_ring(w->cluster.machines[i].db->store->node)) != epoch)
@@ -153,7 +153,7 @@ static bool one_ring(const world *w)
     return true;
 }
 
-static void heal(world *w)
+static void heal(fixture *w)
 {
     char why[256] = "";
     unsigned steps = 0;
@@ -161,19 +161,20 @@ static void heal(world *w)
     kv_sim_heal(w->cluster.sim);
     do
         kv_sim_run(w->cluster.sim, HEAL_STEP);
-    while (++steps < HEAL_MAX && !(one_ring(w) && c4_equal(&w->cluster, why, sizeof why)));
+    while (++steps < HEAL_MAX &&
+           !(one_ring(w) && replicas_are_equal(&w->cluster, why, sizeof why)));
     cr_assert(one_ring(w), "SEED=%llu: two rings", (unsigned long long)w->plan.seed);
     cr_assert_lt(steps, HEAL_MAX, "SEED=%llu: %s", (unsigned long long)w->plan.seed, why);
 }
 
 static void run_seed(uint64_t seed)
 {
-    static world w;
+    static fixture w;
     unsigned decides;
 
     begin(&w, seed);
     put_all(&w, "both", 0, true);
-    kv_sim_run(w.cluster.sim, C1_S);
+    kv_sim_run(w.cluster.sim, SWARM_S);
     split(&w);
     decides = deciding_side(&w);
     put_all(&w, "one", 0, false);
@@ -184,7 +185,7 @@ static void run_seed(uint64_t seed)
     check_all(&w);
     for (unsigned i = 0; i < w.plan.machines; i++)
         cr_assert_eq(add_space(&w, i, "new"), KV_OK, "%s", kv_error_detail());
-    c1_cluster_deinit(&w.cluster);
+    swarm_cluster_deinit(&w.cluster);
 }
 
 Test(halves, heal_by_themselves)

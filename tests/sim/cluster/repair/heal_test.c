@@ -1,5 +1,5 @@
 /*
- * C4, convergence: replicas that differ, and whose hints are lost, are equal three rounds of
+ * Convergence: replicas that differ, and whose hints are lost, are equal three rounds of
  * anti-entropy after the faults have ended, without any reads; or at once after kv_repair().
  * Every fourth seed also writes long keys. A request that contains such a key exceeds the link's
  * window, so its sender must split it into fragments.
@@ -27,15 +27,15 @@
 #define OUTAGES 6u
 #define OPS     250u /* in each round */
 
-typedef struct world {
-    c1_plan plan;
-    c1_cluster cluster;
+typedef struct fixture {
+    swarm_plan plan;
+    swarm_cluster cluster;
     kvt_rng rng;
     bool long_keys;
     unsigned failed; /* number of failed requests */
-} world;
+} fixture;
 
-static void write_one(world *w)
+static void write_one(fixture *w)
 {
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
     kv *db = w->cluster.machines[machine].db;
@@ -79,7 +79,7 @@ static void deleted(kvi_lsm_waiter *waiter, int err)
     d->err = err;
 }
 
-static void delete_key(world *w, kvi_lsm *lsm, kvi_slice key)
+static void delete_key(fixture *w, kvi_lsm *lsm, kvi_slice key)
 {
     deletion d = {.err = KVI_AGAIN};
 
@@ -91,14 +91,14 @@ static void delete_key(world *w, kvi_lsm *lsm, kvi_slice key)
         kvi_list_init(&d.waiter.link);
         d.err = kvi_lsm_write_ops(lsm, &write);
         while (d.err == KVI_PENDING && !d.done)
-            kv_sim_run(w->cluster.sim, C1_MS);
+            kv_sim_run(w->cluster.sim, SWARM_MS);
     }
     cr_assert_eq(d.err, KV_OK);
 }
 
 /* Deletes the hints of one machine directly in its engine. Then restarts it, so that it counts
  * none. */
-static void lose_hints(world *w, unsigned machine)
+static void lose_hints(fixture *w, unsigned machine)
 {
     kvi_lsm *lsm = w->cluster.machines[machine].db->store->lsm;
     uint8_t from = KVI_KEYSPACE_HINTS, to = KVI_KEYSPACE_HINTS + 1;
@@ -115,12 +115,12 @@ static void lose_hints(world *w, unsigned machine)
     }
     kvi_lsm_iter_close(it);
     kvi_buf_deinit(&key);
-    c1_cluster_kill(&w->cluster, machine, true);
-    cr_assert(c1_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
+    swarm_cluster_kill(&w->cluster, machine, true);
+    cr_assert(swarm_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
 }
 
 /* Makes one machine miss some writes. */
-static void differ(world *w, unsigned ops)
+static void differ(fixture *w, unsigned ops)
 {
     unsigned machine = 1 + (unsigned)kvt_rng_below(&w->rng, w->plan.machines - 1);
 
@@ -132,39 +132,40 @@ static void differ(world *w, unsigned ops)
     kv_sim_heal(w->cluster.sim);
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     memset(w, 0, sizeof *w);
-    c1_plan_draw(&w->plan, seed);
+    swarm_plan_draw(&w->plan, seed);
     w->plan.durability = KV_DISK;
     w->long_keys = seed % 4 == 3;
     kvt_rng_init(&w->rng, seed ^ 0xc4);
-    cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
-    cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_form(&w->cluster), "%s", w->cluster.why);
     write_one(w);
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     for (unsigned i = 0; i < OUTAGES; i++)
         differ(w, OPS);
 }
 
-static void restart(world *w)
+static void restart(fixture *w)
 {
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
 
-    c1_cluster_kill(&w->cluster, machine, kvt_rng_below(&w->rng, 2));
-    cr_assert(c1_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
+    swarm_cluster_kill(&w->cluster, machine, kvt_rng_below(&w->rng, 2));
+    cr_assert(swarm_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
 }
 
-static void print(const char *what, uint64_t seed, const world *w, unsigned before)
+static void print(const char *what, uint64_t seed, const fixture *w, unsigned before)
 {
-    fprintf(stderr, "c4: SEED=%llu: %s: %u machines, n %u, %u differences, %u requests failed\n",
+    fprintf(stderr,
+            "convergence: SEED=%llu: %s: %u machines, n %u, %u differences, %u requests failed\n",
             (unsigned long long)seed, what, w->plan.machines, w->plan.n, before, w->failed);
 }
 
-Test(c4, replicas_converge_by_themselves)
+Test(convergence, replicas_converge_by_themselves)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    static world w;
+    static fixture w;
     char why[256];
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
@@ -172,39 +173,39 @@ Test(c4, replicas_converge_by_themselves)
 
         begin(&w, seed);
         /* Anti-entropy mends the earlier outages, and the last one may have met no write. */
-        for (unsigned i = 0; i < OUTAGES && c4_differences(&w.cluster) == 0; i++)
+        for (unsigned i = 0; i < OUTAGES && replicas_count_differences(&w.cluster) == 0; i++)
             differ(&w, OPS);
-        before = c4_differences(&w.cluster);
+        before = replicas_count_differences(&w.cluster);
         cr_assert_gt(before, 0, "SEED=%llu: nothing to mend", (unsigned long long)seed);
         if (seed % 2)
             restart(&w);
-        kv_sim_run(w.cluster.sim, C4_ROUNDS_NS);
+        kv_sim_run(w.cluster.sim, REPAIR_ROUNDS_NS);
         print("by itself", seed, &w, before);
-        cr_assert(c4_equal(&w.cluster, why, sizeof why), "SEED=%llu: %s", (unsigned long long)seed,
-                  why);
-        c1_cluster_deinit(&w.cluster);
+        cr_assert(replicas_are_equal(&w.cluster, why, sizeof why), "SEED=%llu: %s",
+                  (unsigned long long)seed, why);
+        swarm_cluster_deinit(&w.cluster);
     }
 }
 
 /* Retries, because some node may still be declared dead, or be building its Merkle trees. */
-static int repair(world *w, unsigned machine, kv_repair_report *report)
+static int repair(fixture *w, unsigned machine, kv_repair_report *report)
 {
     int err = KV_EUNAVAILABLE;
 
     for (unsigned tries = 0; tries < 10 && err == KV_EUNAVAILABLE; tries++) {
         err = kv_repair(w->cluster.machines[machine].db, NULL, report);
         if (err)
-            kv_sim_run(w->cluster.sim, C1_S / 2);
+            kv_sim_run(w->cluster.sim, SWARM_S / 2);
     }
     return err;
 }
 
 /* Repairs each node in turn. Later repairs also complete the earlier ones. */
-Test(c4, requested_repair_converges_at_once)
+Test(convergence, requested_repair_converges_at_once)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     uint64_t repaired = 0;
-    static world w;
+    static fixture w;
     char why[256];
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
@@ -212,9 +213,9 @@ Test(c4, requested_repair_converges_at_once)
         unsigned before;
 
         begin(&w, seed);
-        kv_sim_run(w.cluster.sim, C4_ROUNDS_NS);
+        kv_sim_run(w.cluster.sim, REPAIR_ROUNDS_NS);
         differ(&w, 20); /* too short for any node to be declared dead */
-        before = c4_differences(&w.cluster);
+        before = replicas_count_differences(&w.cluster);
         for (unsigned i = 0; i < w.plan.machines; i++) {
             int err = repair(&w, i, &report);
 
@@ -224,13 +225,14 @@ Test(c4, requested_repair_converges_at_once)
             repaired += report.keys_received + report.keys_sent;
         }
         print("by repair", seed, &w, before);
-        cr_assert_eq(c4_differences(&w.cluster), 0, "SEED=%llu", (unsigned long long)seed);
-        kv_sim_run(w.cluster.sim, C1_S); /* delivers hints that are no longer needed */
-        cr_assert(c4_equal(&w.cluster, why, sizeof why), "SEED=%llu: %s", (unsigned long long)seed,
-                  why);
+        cr_assert_eq(replicas_count_differences(&w.cluster), 0, "SEED=%llu",
+                     (unsigned long long)seed);
+        kv_sim_run(w.cluster.sim, SWARM_S); /* delivers hints that are no longer needed */
+        cr_assert(replicas_are_equal(&w.cluster, why, sizeof why), "SEED=%llu: %s",
+                  (unsigned long long)seed, why);
         cr_assert_eq(kv_repair(w.cluster.machines[0].db, NULL, &report), KV_OK);
         cr_assert(report.keys_compared == 0 && report.keys_different == 0);
-        c1_cluster_deinit(&w.cluster);
+        swarm_cluster_deinit(&w.cluster);
     }
     cr_assert_gt(repaired, 0);
 }

@@ -10,7 +10,7 @@
 #include "engine/lsm/engine.h"
 #include "engine/manifest/file_names.h"
 #include "sim/cluster/simulation.h"
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -26,7 +26,7 @@
 
 enum stop { CLOSE, POWER_LOSS };
 
-static c9_world world, *const w = &world;
+static space_cluster fixture, *const w = &fixture;
 
 static void start(unsigned node)
 {
@@ -49,17 +49,17 @@ static void begin(unsigned nodes, unsigned bytes, uint64_t rate)
 {
     kv *space = NULL;
 
-    *w = (c9_world){.seed = kvt_env_u64("SEED", 1), .nodes = nodes, .policy = KV_POLICY_INIT};
+    *w = (space_cluster){.seed = kvt_env_u64("SEED", 1), .nodes = nodes, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, w->seed);
     w->policy.n = (uint8_t)nodes;
     w->sim = kvt_sim_new(w->seed, nodes, PARTITION_BITS);
     w->begun_ns = kv_sim_now(w->sim);
     for (unsigned i = 0; i < nodes; i++)
         start(i);
-    kv_sim_run(w->sim, 5 * C9_S);
+    kv_sim_run(w->sim, 5 * SPACE_S);
     OK(kv_space(w->db[0], "named", NULL, &space));
     for (uint32_t key = 0; key < bytes / VALUE_LEN; key++)
-        OK(kv_put(space, &key, sizeof key, c9_value(w, VALUE_LEN).data, VALUE_LEN, NULL, NULL));
+        OK(kv_put(space, &key, sizeof key, space_value(w, VALUE_LEN).data, VALUE_LEN, NULL, NULL));
     OK(kv_close(space));
     OK(kv_compact(w->db[0], NULL, NULL, NULL, NULL));
     kv_sim_run(w->sim, 2 * KVI_MINUTE_NS);
@@ -69,11 +69,11 @@ static void begin(unsigned nodes, unsigned bytes, uint64_t rate)
 static void run_session(enum stop previous, unsigned seconds)
 {
     if (previous == CLOSE)
-        c9_close(w, 0);
+        space_close(w, 0);
     else
         OK(kv_sim_crash(w->sim, 0, KV_SIM_POWER_LOSS));
     start(0);
-    kv_sim_run(w->sim, seconds * C9_S);
+    kv_sim_run(w->sim, seconds * SPACE_S);
 }
 
 /* --- tables ----------------------------------------------------------------------------------- */
@@ -107,12 +107,12 @@ static void scrub_in_sessions(enum stop stop)
 
     begin(1, BYTES, BYTES / 6 / seconds * VERIFY_FRACTION);
     damage_the_end();
-    for (; sessions < most && c9_stats(w, 0).damaged_tables == 0; sessions++)
+    for (; sessions < most && space_stats(w, 0).damaged_tables == 0; sessions++)
         run_session(stop, FIRST_PASS_S + seconds);
-    C9_REQUIRE(w, c9_stats(w, 0).damaged_tables == 1 && sessions > 2,
-               "%u damaged tables are found in %u sessions",
-               (unsigned)c9_stats(w, 0).damaged_tables, sessions);
-    c9_end(w);
+    SPACE_REQUIRE(w, space_stats(w, 0).damaged_tables == 1 && sessions > 2,
+                  "%u damaged tables are found in %u sessions",
+                  (unsigned)space_stats(w, 0).damaged_tables, sessions);
+    space_end(w);
 }
 
 Test(short_sessions, scrubbing_continues_after_a_close)
@@ -151,9 +151,9 @@ static void build_in_sessions(enum stop stop, uint64_t rate, unsigned seconds, u
         run_session(stop, seconds);
         built |= built_trees();
     }
-    C9_REQUIRE(w, built == ALL_PARTITIONS && sessions > 2, "%u sessions build the trees 0x%x",
-               sessions, (unsigned)built);
-    c9_end(w);
+    SPACE_REQUIRE(w, built == ALL_PARTITIONS && sessions > 2, "%u sessions build the trees 0x%x",
+                  sessions, (unsigned)built);
+    space_end(w);
 }
 
 /* A session has the time for an eighth of the trees, beside the scrubbing. */
@@ -177,9 +177,9 @@ static uint64_t idle_syncs(unsigned seconds)
     uint64_t syncs;
 
     run_session(CLOSE, FIRST_PASS_S / 2);
-    syncs = c9_stats(w, 0).log_syncs;
-    kv_sim_run(w->sim, seconds * C9_S);
-    return c9_stats(w, 0).log_syncs - syncs;
+    syncs = space_stats(w, 0).log_syncs;
+    kv_sim_run(w->sim, seconds * SPACE_S);
+    return space_stats(w, 0).log_syncs - syncs;
 }
 
 Test(short_sessions, idle_node_rarely_writes_its_position)
@@ -190,5 +190,5 @@ Test(short_sessions, idle_node_rarely_writes_its_position)
     cr_assert_eq(idle_syncs(hour), 0, "a short pass needs no position");
     kvi_sim_machine_set_disk_speed(&w->sim->machines[0], (kvi_sim_disk_speed){20000, 0});
     cr_assert_leq(idle_syncs(hour), 8, "the pass takes ten minutes");
-    c9_end(w);
+    space_end(w);
 }

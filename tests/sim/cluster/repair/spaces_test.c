@@ -1,5 +1,5 @@
 /*
- * C4 for any number of keyspaces (truth 12): all background work reaches every keyspace, whatever
+ * Convergence in any number of keyspaces: all background work reaches every keyspace, whatever
  * the memory budget, and an empty keyspace costs next to nothing.
  *
  * A seed draws the number of keyspaces up to the limit, their policies and sizes, the ring and the
@@ -34,7 +34,7 @@
 #define TTL_MS      (4 * HINT_AGE_MS)
 #define OK(call)    cr_assert_eq(call, KV_OK, "%s", kv_error_detail())
 
-typedef struct world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -45,9 +45,9 @@ typedef struct world {
     unsigned keys[KVI_RING_SPACES_MAX]; /* 0 is the default keyspace */
     kv_policy policies[KVI_RING_SPACES_MAX];
     char value; /* of all keys; 0: they have expired */
-} world;
+} fixture;
 
-static void open_machine(world *w, unsigned machine)
+static void open_machine(fixture *w, unsigned machine)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -63,7 +63,7 @@ static void open_machine(world *w, unsigned machine)
     OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
 }
 
-static kv *open_space(world *w, unsigned space)
+static kv *open_space(fixture *w, unsigned space)
 {
     char name[16];
     kv *handle;
@@ -75,11 +75,11 @@ static kv *open_space(world *w, unsigned space)
     return handle;
 }
 
-static void begin(world *w, uint64_t seed, unsigned machines, unsigned bits, size_t memory)
+static void begin(fixture *w, uint64_t seed, unsigned machines, unsigned bits, size_t memory)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
-    *w = (world){.seed = seed, .machines = machines, .memory = memory};
+    *w = (fixture){.seed = seed, .machines = machines, .memory = memory};
     kvt_rng_init(&w->rng, seed ^ 0x5ace);
     for (unsigned i = 0; i <= SPACES_MAX; i++) {
         w->policies[i] = (kv_policy)KV_POLICY_INIT;
@@ -91,18 +91,18 @@ static void begin(world *w, uint64_t seed, unsigned machines, unsigned bits, siz
     OK(kv_sim_new(&o, &w->sim));
     for (unsigned i = 0; i < machines; i++)
         open_machine(w, i);
-    kv_sim_run(w->sim, 20 * C1_S);
+    kv_sim_run(w->sim, 20 * SWARM_S);
     cr_assert_eq(kvi_ring_weighted(kvi_node_ring(w->db[0]->store->node)), machines);
 }
 
-static void end(world *w)
+static void end(fixture *w)
 {
     for (unsigned i = 0; i < w->machines; i++)
         OK(kv_close(w->db[i]));
     kv_sim_free(w->sim);
 }
 
-static void create_spaces(world *w, unsigned count)
+static void create_spaces(fixture *w, unsigned count)
 {
     while (w->spaces < count)
         OK(kv_close(open_space(w, ++w->spaces)));
@@ -110,13 +110,13 @@ static void create_spaces(world *w, unsigned count)
 
 /* Most keyspaces are empty or nearly so. The last one has a key, and a few have more than a summary
  * is meant for. */
-static void draw_spaces(world *w, unsigned count)
+static void draw_spaces(fixture *w, unsigned count)
 {
     for (unsigned i = 0; i <= count; i++) {
-        w->keys[i] = c1_chance(&w->rng, 50) ? 0 : (unsigned)c1_between(&w->rng, 1, 2);
-        if (i > 0 && c1_chance(&w->rng, 25))
+        w->keys[i] = swarm_chance(&w->rng, 50) ? 0 : (unsigned)swarm_between(&w->rng, 1, 2);
+        if (i > 0 && swarm_chance(&w->rng, 25))
             w->policies[i].mode = KV_STRONG;
-        else if (i > 0 && c1_chance(&w->rng, 25))
+        else if (i > 0 && swarm_chance(&w->rng, 25))
             w->policies[i].n = 2;
     }
     w->keys[count] = 1;
@@ -130,13 +130,13 @@ static void draw_spaces(world *w, unsigned count)
         if (space == w->tagged)
             continue;
         w->policies[space].mode = w->policies[0].mode;
-        w->keys[space] =
-            (unsigned)c1_between(&w->rng, KVI_TREES_SUMMARY_KEYS / 2, 2 * KVI_TREES_SUMMARY_KEYS);
+        w->keys[space] = (unsigned)swarm_between(&w->rng, KVI_TREES_SUMMARY_KEYS / 2,
+                                                 2 * KVI_TREES_SUMMARY_KEYS);
     }
     create_spaces(w, count);
 }
 
-static void write_all(world *w)
+static void write_all(fixture *w)
 {
     w->value++;
     for (unsigned i = 0; i <= w->spaces; i++) {
@@ -157,7 +157,7 @@ static void write_all(world *w)
     }
 }
 
-static void age(world *w, int64_t ms)
+static void age(fixture *w, int64_t ms)
 {
     for (unsigned i = 0; i < MACHINES; i++)
         kv_sim_clock_jump(w->sim, i, ms);
@@ -165,7 +165,7 @@ static void age(world *w, int64_t ms)
 
 /* --- the oracle ------------------------------------------------------------------------------- */
 
-static bool has_last_value(const world *w, const kvi_mem *mem, kvi_slice encoded)
+static bool has_last_value(const fixture *w, const kvi_mem *mem, kvi_slice encoded)
 {
     kvi_object object;
     bool has = false;
@@ -179,7 +179,7 @@ static bool has_last_value(const world *w, const kvi_mem *mem, kvi_slice encoded
 }
 
 /* Adds the objects of a machine to *right or *wrong. Hints and damaged places count as wrong. */
-static void count_objects(const world *w, kv *db, uint64_t *right, uint64_t *wrong)
+static void count_objects(const fixture *w, kv *db, uint64_t *right, uint64_t *wrong)
 {
     const kvi_ring *ring = kvi_node_ring(db->store->node);
     kvi_lsm_bounds all = {0};
@@ -212,7 +212,7 @@ static void count_objects(const world *w, kv *db, uint64_t *right, uint64_t *wro
 
 /* Requires that each key gets to its primaries, and leaves all other nodes. at_once: the primaries
  * have it already. */
-static void await(world *w, bool at_once, const char *after)
+static void await(fixture *w, bool at_once, const char *after)
 {
     uint64_t right, wrong, expected = 0;
     unsigned waited = 0;
@@ -225,11 +225,11 @@ static void await(world *w, bool at_once, const char *after)
             count_objects(w, w->db[i], &right, &wrong);
         if ((right == expected && wrong == 0) || waited >= WAIT_S || (at_once && right != expected))
             break;
-        kv_sim_run(w->sim, 5 * C1_S);
+        kv_sim_run(w->sim, 5 * SWARM_S);
     }
     fprintf(stderr, " %s %u s;", after, waited);
     cr_assert(right == expected && wrong == 0,
-              "SEED=%llu: truth 12: after %s, %llu of %llu replicas are right, and %llu objects "
+              "SEED=%llu: after %s, %llu of %llu replicas are right, and %llu objects "
               "are left over",
               (unsigned long long)w->seed, after, (unsigned long long)right,
               (unsigned long long)expected, (unsigned long long)wrong);
@@ -238,33 +238,33 @@ static void await(world *w, bool at_once, const char *after)
 /* --- the life of a cluster -------------------------------------------------------------------- */
 
 /* Lets a machine miss a write of each key. With keeps_hints false, the hints expire meanwhile. */
-static unsigned miss_writes(world *w, bool keeps_hints)
+static unsigned miss_writes(fixture *w, bool keeps_hints)
 {
-    unsigned machine = (unsigned)c1_between(&w->rng, 1, w->machines - 1);
+    unsigned machine = (unsigned)swarm_between(&w->rng, 1, w->machines - 1);
 
-    if (c1_chance(&w->rng, 50))
+    if (swarm_chance(&w->rng, 50))
         OK(kv_close(w->db[machine]));
     else
         OK(kv_sim_crash(w->sim, machine, KV_SIM_PROCESS_END));
-    kv_sim_run(w->sim, 10 * C1_S);
+    kv_sim_run(w->sim, 10 * SWARM_S);
     write_all(w);
-    kv_sim_run(w->sim, 5 * C1_S);
+    kv_sim_run(w->sim, 5 * SWARM_S);
     if (!keeps_hints) {
         age(w, HINT_AGE_MS);
-        kv_sim_run(w->sim, 30 * C1_S);
+        kv_sim_run(w->sim, 30 * SWARM_S);
     }
     open_machine(w, machine);
     return machine;
 }
 
-static void repair(world *w, unsigned machine)
+static void repair(fixture *w, unsigned machine)
 {
     uint64_t right = 0, wrong = 0;
     kv_op op = KV_OP_INIT;
 
     op.timeout_ms = WAIT_S * 1000;
-    kv_sim_run(w->sim, 2 * C1_S);
-    cr_assert_eq(kv_repair(w->db[machine], &op, NULL), KV_OK, "SEED=%llu: truth 12: kv_repair: %s",
+    kv_sim_run(w->sim, 2 * SWARM_S);
+    cr_assert_eq(kv_repair(w->db[machine], &op, NULL), KV_OK, "SEED=%llu: kv_repair: %s",
                  (unsigned long long)w->seed, kv_error_detail());
     count_objects(w, w->db[machine], &right, &wrong);
     cr_assert_eq(wrong, 0, "SEED=%llu: after kv_repair, the node has %llu old or foreign objects",
@@ -272,7 +272,7 @@ static void repair(world *w, unsigned machine)
 }
 
 /* Flips bits in tables until the store has lost keys. One block has keys of many keyspaces. */
-static void damage(world *w, unsigned machine)
+static void damage(fixture *w, unsigned machine)
 {
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kv_statistics s = KV_STATISTICS_INIT;
@@ -283,12 +283,12 @@ static void damage(world *w, unsigned machine)
                      (unsigned long long)w->seed);
         if (ms % 100 == 0 && kvt_rot_any(w->sim->machines[machine].env.fs, "store", &w->rng))
             (void)kv_verify(w->db[machine], &report);
-        kv_sim_run(w->sim, C1_MS);
+        kv_sim_run(w->sim, SWARM_MS);
         OK(kv_stats(w->db[machine], &s));
     }
 }
 
-static void join(world *w)
+static void join(fixture *w)
 {
     open_machine(w, w->machines++);
     for (unsigned i = 0; i < WAIT_S; i++) {
@@ -296,18 +296,17 @@ static void join(world *w)
 
         if (kvi_ring_weighted(ring) == w->machines && !kvi_ring_target(ring))
             return;
-        kv_sim_run(w->sim, C1_S);
+        kv_sim_run(w->sim, SWARM_S);
     }
-    cr_assert_fail("SEED=%llu: truth 12: the new node gets no partitions",
-                   (unsigned long long)w->seed);
+    cr_assert_fail("SEED=%llu: the new node gets no partitions", (unsigned long long)w->seed);
 }
 
-static void expire(world *w)
+static void expire(fixture *w)
 {
     kv_sim_network far = KV_SIM_NETWORK_INIT;
 
     /* The scans outrun the requests that they start. */
-    far.delay_min_ns = far.delay_max_ns = 20 * C1_MS;
+    far.delay_min_ns = far.delay_max_ns = 20 * SWARM_MS;
     OK(kv_sim_set_network(w->sim, &far));
     w->value = 0;
     age(w, 2 * TTL_MS);
@@ -318,23 +317,23 @@ static void expire(world *w)
 
 static void live(uint64_t seed)
 {
-    static world w;
+    static fixture w;
     unsigned machine, bits;
     kvt_rng r;
 
     kvt_rng_init(&r, seed);
-    bits = seed % 4 < 2 ? 7 : (unsigned)c1_between(&r, 8, 10);
-    begin(&w, seed, (unsigned)c1_between(&r, 3, MACHINES - 1), bits,
+    bits = seed % 4 < 2 ? 7 : (unsigned)swarm_between(&r, 8, 10);
+    begin(&w, seed, (unsigned)swarm_between(&r, 3, MACHINES - 1), bits,
           seed % 2 ? KVI_API_MEMORY_DEFAULT : KVI_API_MEMORY_MIN);
     draw_spaces(&w, seed % 3 != 0
                         ? SPACES_MAX
-                        : (unsigned)c1_between(&r, 1, SPACES_MAX >> kvt_rng_below(&r, 8)));
-    fprintf(stderr, "c4: SEED=%llu: %u keyspaces, %u machines, 2^%u partitions, %zu MiB:",
+                        : (unsigned)swarm_between(&r, 1, SPACES_MAX >> kvt_rng_below(&r, 8)));
+    fprintf(stderr, "convergence: SEED=%llu: %u keyspaces, %u machines, 2^%u partitions, %zu MiB:",
             (unsigned long long)seed, w.spaces, w.machines, bits, w.memory >> 20);
     (void)miss_writes(&w, true);
     await(&w, false, "handoff");
     machine = miss_writes(&w, false);
-    if (c1_chance(&r, 50)) {
+    if (swarm_chance(&r, 50)) {
         repair(&w, machine);
         await(&w, true, "kv_repair");
     } else {
@@ -351,7 +350,7 @@ static void live(uint64_t seed)
     end(&w);
 }
 
-Test(c4_spaces, every_keyspace_is_reached)
+Test(many_keyspaces, every_keyspace_is_reached)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
 
@@ -359,7 +358,7 @@ Test(c4_spaces, every_keyspace_is_reached)
         live(seed);
 }
 
-static bool has_slots(const world *w, unsigned space)
+static bool has_slots(const fixture *w, unsigned space)
 {
     const kvi_trees *trees = &kvi_node_replication(w->db[0]->store->node)->trees;
 
@@ -367,10 +366,10 @@ static bool has_slots(const world *w, unsigned space)
 }
 
 /* The smallest budget has slots for five keyspaces of this ring. */
-Test(c4_spaces, large_keyspaces_without_memory_are_compared)
+Test(many_keyspaces, large_keyspaces_without_memory_are_compared)
 {
     enum { LAST = 6 };
-    static world w;
+    static fixture w;
 
     begin(&w, kvt_env_u64("SEED", 1), 3, 10, KVI_API_MEMORY_MIN);
     create_spaces(&w, LAST);
@@ -396,15 +395,15 @@ typedef struct cost {
 } cost;
 
 /* Returns what an idle cluster costs in two minutes, which include all periodic scans. */
-static cost idle_cost(world *w)
+static cost idle_cost(fixture *w)
 {
     kv_statistics before = KV_STATISTICS_INIT, after = KV_STATISTICS_INIT;
     uint64_t events;
 
-    kv_sim_run(w->sim, 10 * C1_S);
+    kv_sim_run(w->sim, 10 * SWARM_S);
     events = kv_sim_events(w->sim);
     OK(kv_stats(w->db[0], &before));
-    kv_sim_run(w->sim, 120 * C1_S);
+    kv_sim_run(w->sim, 120 * SWARM_S);
     OK(kv_stats(w->db[0], &after));
     return (cost){kv_sim_events(w->sim) - events, after.bytes_sent - before.bytes_sent,
                   kvi_budget_held(&w->db[0]->store->budget, KVI_BUDGET_TREE)};
@@ -412,7 +411,7 @@ static cost idle_cost(world *w)
 
 static void judge_empty_keyspaces(uint64_t seed)
 {
-    static world w;
+    static fixture w;
     cost none, all;
     uint64_t took_ns;
 
@@ -425,27 +424,28 @@ static void judge_empty_keyspaces(uint64_t seed)
     took_ns = kv_sim_now(w.sim) - took_ns;
     all = idle_cost(&w);
     fprintf(stderr,
-            "c4: %u keyspaces created in %.1f s; idle without and with them: %llu and %llu events, "
+            "convergence: %u keyspaces created in %.1f s; idle without and with them: %llu and "
+            "%llu events, "
             "%llu and %llu bytes sent, %llu and %llu bytes of trees\n",
             SPACES_MAX, (double)took_ns / 1e9, (unsigned long long)none.events,
             (unsigned long long)all.events, (unsigned long long)none.bytes,
             (unsigned long long)all.bytes, (unsigned long long)none.memory,
             (unsigned long long)all.memory);
-    cr_assert_lt(took_ns, 30 * C1_S, "creating keyspaces is slow");
+    cr_assert_lt(took_ns, 30 * SWARM_S, "creating keyspaces is slow");
     cr_assert_leq(all.events, none.events * 5 / 4, "empty keyspaces cause work");
     cr_assert_leq(all.bytes, none.bytes * 5 / 4, "empty keyspaces cause traffic");
     cr_assert_leq(all.memory, none.memory, "empty keyspaces take memory");
     end(&w);
 }
 
-Test(c4_spaces, empty_keyspaces_cost_next_to_nothing)
+Test(many_keyspaces, empty_keyspaces_cost_next_to_nothing)
 {
     judge_empty_keyspaces(kvt_env_u64("SEED", 1));
 }
 
 /* The node that creates the keyspaces is the first voter. So its next proposal overtakes the last
  * ring document (decisions/vote.c, 3). */
-Test(c4_spaces, first_voter_creates_keyspaces_as_fast)
+Test(many_keyspaces, first_voter_creates_keyspaces_as_fast)
 {
     judge_empty_keyspaces(5);
 }

@@ -27,7 +27,7 @@
 /* When the other replicas of the first victim's key fail, and are declared lost. */
 enum others { OTHERS_STAY, OTHERS_BEFORE, OTHERS_DURING_PLAN, OTHERS_KINDS };
 
-typedef struct disks_world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -36,9 +36,9 @@ typedef struct disks_world {
     uint64_t ids[NODES];
     unsigned holders[KEYS]; /* a bit for each machine */
     unsigned lost;          /* the same */
-} disks_world;
+} fixture;
 
-static void open_at(disks_world *w, unsigned machine, const char *address)
+static void open_at(fixture *w, unsigned machine, const char *address)
 {
     static const char *const SEED_NODES[] = {"m0", "m1", "m2", "m3"};
     kv_options o = KV_OPTIONS_INIT;
@@ -53,14 +53,14 @@ static void open_at(disks_world *w, unsigned machine, const char *address)
     OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
 }
 
-static void crash(disks_world *w, unsigned machine)
+static void crash(fixture *w, unsigned machine)
 {
     OK(kv_sim_crash(w->sim, machine, KV_SIM_PROCESS_END));
     w->db[machine] = NULL;
 }
 
 /* Returns a machine that runs, and is not the heir. */
-static kv *survivor(const disks_world *w)
+static kv *survivor(const fixture *w)
 {
     unsigned i = 0;
 
@@ -69,12 +69,12 @@ static kv *survivor(const disks_world *w)
     return w->db[i];
 }
 
-static const kvi_ring *ring_of(const disks_world *w)
+static const kvi_ring *ring_of(const fixture *w)
 {
     return kvi_node_ring(survivor(w)->store->node);
 }
 
-static void write_key(disks_world *w, uint8_t key)
+static void write_key(fixture *w, uint8_t key)
 {
     const kvi_ring *ring;
     uint32_t partition;
@@ -89,9 +89,9 @@ static void write_key(disks_world *w, uint8_t key)
             w->holders[key] |= 1u << i;
 }
 
-static void begin_world(disks_world *w, uint64_t seed)
+static void begin_fixture(fixture *w, uint64_t seed)
 {
-    *w = (disks_world){.seed = seed, .policy = KV_POLICY_INIT};
+    *w = (fixture){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->policy.n = (uint8_t)(1 + seed % 3);
     w->policy.r = 1;
@@ -109,12 +109,12 @@ static void begin_world(disks_world *w, uint64_t seed)
 
 /* --- the reads -------------------------------------------------------------------------------- */
 
-static bool must_exist(const disks_world *w, unsigned key)
+static bool must_exist(const fixture *w, unsigned key)
 {
     return (w->holders[key] & ~w->lost) != 0;
 }
 
-static bool check_dump(const disks_world *w, kv *db)
+static bool check_dump(const fixture *w, kv *db)
 {
     kv_dump_report report = KV_DUMP_REPORT_INIT;
     unsigned wanted = 0;
@@ -128,7 +128,7 @@ static bool check_dump(const disks_world *w, kv *db)
     return true;
 }
 
-static bool check_iterator(const disks_world *w, kv *db)
+static bool check_iterator(const fixture *w, kv *db)
 {
     kv_entry entry = KV_ENTRY_INIT;
     bool listed[KEYS] = {false};
@@ -146,7 +146,7 @@ static bool check_iterator(const disks_world *w, kv *db)
     return err == KV_ENOTFOUND;
 }
 
-static bool check_gets(const disks_world *w, kv *db)
+static bool check_gets(const fixture *w, kv *db)
 {
     kv_op op = KV_OP_INIT;
     bool answered = true;
@@ -164,7 +164,7 @@ static bool check_gets(const disks_world *w, kv *db)
 }
 
 /* Reads at random nodes for this time. Returns true if all the last reads have succeeded. */
-static bool watch(disks_world *w, uint64_t ns)
+static bool watch(fixture *w, uint64_t ns)
 {
     uint64_t end = kv_sim_now(w->sim) + ns;
     bool dumped = false, listed = false, got = false;
@@ -183,7 +183,7 @@ static bool watch(disks_world *w, uint64_t ns)
 
 /* --- the operator ----------------------------------------------------------------------------- */
 
-static void lose(disks_world *w, unsigned machine)
+static void lose(fixture *w, unsigned machine)
 {
     int err = KV_EUNAVAILABLE;
 
@@ -195,7 +195,7 @@ static void lose(disks_world *w, unsigned machine)
     OK(err);
 }
 
-static void lose_all(disks_world *w, unsigned machines)
+static void lose_all(fixture *w, unsigned machines)
 {
     for (unsigned i = 0; i < NODES; i++)
         if (machines >> i & 1)
@@ -206,7 +206,7 @@ static void lose_all(disks_world *w, unsigned machines)
 }
 
 /* Removes the lost members that no node has replaced. */
-static void remove_all(disks_world *w, unsigned machines)
+static void remove_all(fixture *w, unsigned machines)
 {
     kv_ring_change changes[NODES];
     kv_plan plan = KV_PLAN_INIT;
@@ -227,7 +227,7 @@ static void remove_all(disks_world *w, unsigned machines)
 }
 
 /* While reads fail, the cluster names the member that the operator has to start or declare lost. */
-static void check_advice(const disks_world *w, unsigned victim)
+static void check_advice(const fixture *w, unsigned victim)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
 
@@ -241,9 +241,9 @@ static void run_seed(uint64_t seed)
     enum others when = (enum others)(seed / 3 % OTHERS_KINDS);
     unsigned victim = 0, others;
     char address[8];
-    disks_world w;
+    fixture w;
 
-    begin_world(&w, seed);
+    begin_fixture(&w, seed);
     while (!(w.holders[0] >> victim & 1))
         victim++;
     others = when == OTHERS_STAY ? 0 : w.holders[0] & ~(1u << victim);

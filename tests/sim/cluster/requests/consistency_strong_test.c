@@ -5,7 +5,7 @@
 
 /* Requires that a write at this place fails, either without an effect or with an unknown
  * outcome. */
-static void put_that_fails(row_world *w, unsigned place)
+static void put_that_fails(row_cluster *w, unsigned place)
 {
     int err = row_try_put(w, place, &STRONG, "vain");
 
@@ -14,14 +14,14 @@ static void put_that_fails(row_world *w, unsigned place)
 }
 
 /* All nodes that are connected to two replicas return the latest value, and the others none. */
-static void serve(row_world *w, unsigned writer, unsigned connected)
+static void serve(row_cluster *w, unsigned writer, unsigned connected)
 {
     row_put(w, writer, &STRONG, "new", KV_OK);
     for (unsigned i = 0; i < w->plan.machines; i++)
         row_get(w, i, &STRONG, connected >> i & 1 ? "new" : NULL);
 }
 
-static void heal(row_world *w, const char *expected)
+static void heal(row_cluster *w, const char *expected)
 {
     w->shown = &STRONG;
     row_heal(w, expected);
@@ -93,7 +93,7 @@ ROW(sudden_strong, 3, false)
  * for such a refresh is never sent, so the partition begins after it. */
 ROW(sudden_strong_writer, 3, false)
 {
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     row_part(w, FIRST);
     row_put(w, 0, &STRONG, "new", KV_EUNCERTAIN);
     row_get(w, 0, &STRONG, NULL);
@@ -103,10 +103,10 @@ ROW(sudden_strong_writer, 3, false)
 
 ROW(back_strong, 3, false)
 {
-    c1_cluster_kill(&w->cluster, w->machines[2], false);
+    swarm_cluster_kill(&w->cluster, w->machines[2], false);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
     row_put(w, 0, &STRONG, "new", KV_OK);
-    cr_assert(c1_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
     row_get(w, 2, &STRONG, "new");
     heal(w, "new");
 }

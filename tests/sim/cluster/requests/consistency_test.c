@@ -15,7 +15,7 @@ ROW(whole_one, 3, false)
 }
 
 /* Each node writes, and every node reads the value at once. */
-static void all_see_all(row_world *w, const row_setting *s)
+static void all_see_all(row_cluster *w, const row_setting *s)
 {
     static const char *const VALUES[] = {"a", "b", "c"};
 
@@ -42,17 +42,17 @@ ROW(whole_all, 3, false)
 
 /* --- one of three nodes is cut off ------------------------------------------------------------ */
 
-static void both_go_on(row_world *w)
+static void both_go_on(row_cluster *w)
 {
     row_put(w, 0, &ONE, "a", KV_OK);
     row_put(w, 2, &ONE, "b", KV_OK);
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     row_get(w, 1, &ONE, "a");
     row_get(w, 2, &ONE, "b");
     row_heal(w, "a+b");
 }
 
-static void two_go_on(row_world *w, const row_setting *s, const char *value)
+static void two_go_on(row_cluster *w, const row_setting *s, const char *value)
 {
     row_put(w, 2, s, "lost", KV_EUNAVAILABLE);
     row_put(w, 1, s, value, KV_OK);
@@ -61,7 +61,7 @@ static void two_go_on(row_world *w, const row_setting *s, const char *value)
     row_get(w, 2, s, NULL);
 }
 
-static void none_goes_on(row_world *w, const row_setting *s)
+static void none_goes_on(row_cluster *w, const row_setting *s)
 {
     for (unsigned i = 0; i < w->plan.machines; i++) {
         row_put(w, i, s, "lost", KV_EUNAVAILABLE);
@@ -93,13 +93,13 @@ ROW(cut_off_all, 3, false)
 
 /* --- one of three nodes cannot receive, or cannot send ---------------------------------------- */
 
-static void deafen(row_world *w)
+static void deafen(row_cluster *w)
 {
     row_cut(w, OTHERS(LAST), LAST);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
 }
 
-static void mute(row_world *w)
+static void mute(row_cluster *w)
 {
     row_cut(w, LAST, OTHERS(LAST));
     kv_sim_run(w->cluster.sim, KNOWN_NS);
@@ -153,13 +153,13 @@ ROW(mute_all, 3, false)
 
 /* --- more nodes than replicas, in two separate halves ----------------------------------------- */
 
-static void write_in_both_halves(row_world *w, const row_setting *s)
+static void write_in_both_halves(row_cluster *w, const row_setting *s)
 {
     row_part_known(w, LEFT);
     row_put(w, 0, s, "a", KV_OK);
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     row_put(w, 1, s, "b", KV_OK);
-    kv_sim_run(w->cluster.sim, C1_S);
+    kv_sim_run(w->cluster.sim, SWARM_S);
     for (unsigned i = 0; i < w->plan.machines; i++)
         row_get(w, i, s, LEFT >> i & 1 ? "a" : "b");
 }
@@ -238,7 +238,7 @@ ROW(sudden_all, 3, false)
 /* A primary takes the dot of a put with a context from itself, so it stores the version before it
  * misses the others. A get reads the value there while the network is whole for a moment, too short
  * for the other replicas to receive it. */
-static void glimpse(row_world *w, const row_setting *s)
+static void glimpse(row_cluster *w, const row_setting *s)
 {
     row_get(w, 0, s, "old");
     row_part(w, FIRST);
@@ -279,13 +279,13 @@ ROW(sudden_unanimous, 3, false)
 
 /* --- a node returns after it was down --------------------------------------------------------- */
 
-static void miss_a_write(row_world *w)
+static void miss_a_write(row_cluster *w)
 {
-    c1_cluster_kill(&w->cluster, w->machines[2], false);
+    swarm_cluster_kill(&w->cluster, w->machines[2], false);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
     row_put(w, 0, &QUORUM, "new", KV_OK);
-    kv_sim_run(w->cluster.sim, C1_S);
-    cr_assert(c1_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
+    kv_sim_run(w->cluster.sim, SWARM_S);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
 }
 
 ROW(back_one, 3, false)
@@ -317,22 +317,22 @@ ROW(back_all, 3, false)
  * a fallback replica (jobs/certainty.h, 5). */
 ROW(back_two, 5, false)
 {
-    c1_cluster_kill(&w->cluster, w->machines[1], false);
-    c1_cluster_kill(&w->cluster, w->machines[2], false);
+    swarm_cluster_kill(&w->cluster, w->machines[1], false);
+    swarm_cluster_kill(&w->cluster, w->machines[2], false);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
     row_put(w, 0, &MAJORITY, "lost", KV_EUNAVAILABLE);
     row_put(w, 0, &QUORUM, "new", KV_OK);
-    kv_sim_run(w->cluster.sim, C1_S);
-    c1_cluster_kill(&w->cluster, w->machines[0], false);
-    c1_cluster_pause(&w->cluster, w->machines[3], true);
-    c1_cluster_pause(&w->cluster, w->machines[4], true);
-    cr_assert(c1_cluster_open(&w->cluster, w->machines[1]), "%s", w->cluster.why);
-    cr_assert(c1_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
+    kv_sim_run(w->cluster.sim, SWARM_S);
+    swarm_cluster_kill(&w->cluster, w->machines[0], false);
+    swarm_cluster_pause(&w->cluster, w->machines[3], true);
+    swarm_cluster_pause(&w->cluster, w->machines[4], true);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[1]), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[2]), "%s", w->cluster.why);
     row_get(w, 1, &QUORUM, NULL);
-    c1_cluster_pause(&w->cluster, w->machines[3], false);
-    c1_cluster_pause(&w->cluster, w->machines[4], false);
+    swarm_cluster_pause(&w->cluster, w->machines[3], false);
+    swarm_cluster_pause(&w->cluster, w->machines[4], false);
     row_get(w, 1, &QUORUM, "new");
-    cr_assert(c1_cluster_open(&w->cluster, w->machines[0]), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[0]), "%s", w->cluster.why);
     row_heal(w, "new");
 }
 

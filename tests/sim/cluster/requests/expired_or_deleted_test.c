@@ -2,7 +2,7 @@
  * kv_explain() tells an expired key from a deleted one in each kind of keyspace, for as long as a
  * replica has anything of it. The replicas replace an expired value by a tombstone after a while.
  */
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 
 /* Returns false if the first replica has nothing of the key any more. */
 static bool is_explained(kv *db, const char *key, uint32_t values, bool expired)
@@ -23,13 +23,13 @@ static void check_keyspace(uint8_t mode, uint8_t conflict)
 {
     kv_op op = KV_OP_INIT;
     kv_result result = KV_RESULT_INIT;
-    ward w;
+    sick_cluster w;
     kv *db;
 
-    ward_init(&w, kvt_env_u64("SEED", 1));
+    sick_init(&w, kvt_env_u64("SEED", 1));
     w.policy.mode = mode;
     w.policy.conflict = conflict;
-    ward_begin(&w);
+    sick_begin(&w);
     db = w.db[0];
     op.ttl_ms = 5000;
     OK(kv_put(db, "expires", 7, "value", 5, &op, NULL));
@@ -49,7 +49,7 @@ static void check_keyspace(uint8_t mode, uint8_t conflict)
         (void)is_explained(db, "deleted", 0, false);
         kv_sim_run(w.sim, 5 * SECOND);
     }
-    ward_end(&w);
+    sick_end(&w);
 }
 
 Test(requests_expired_or_deleted, with_siblings)

@@ -4,7 +4,7 @@
  *
  * SEED: the first seed. SEEDS / 20 seeds run (sim/scale.h).
  */
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 
 #define SEEDS  KVT_SCALED(5u)
 #define WORTH  20u
@@ -12,9 +12,9 @@
 #define PUTS   12u /* of each key */
 #define NOBODY UINT32_MAX
 
-static void put_in_turn(ward *w, unsigned key, bool hangs)
+static void put_in_turn(sick_cluster *w, unsigned key, bool hangs)
 {
-    unsigned hung = NOBODY, machine = 0, hangs_at = hangs ? 1 + ward_draw(w, PUTS - 1) : PUTS;
+    unsigned hung = NOBODY, machine = 0, hangs_at = hangs ? 1 + sick_draw(w, PUTS - 1) : PUTS;
     kv_result r = KV_RESULT_INIT;
     kv_op all = KV_OP_INIT;
     const unsigned last = PUTS - 1;
@@ -22,21 +22,21 @@ static void put_in_turn(ward *w, unsigned key, bool hangs)
 
     for (unsigned i = 0; i < PUTS; i++) {
         if (i == hangs_at) {
-            hung = ward_draw(w, w->nodes);
+            hung = sick_draw(w, w->nodes);
             kv_sim_pause(w->sim, hung, 1);
         }
         do
-            machine = (machine + 1 + ward_draw(w, w->nodes)) % (w->nodes + 1);
+            machine = (machine + 1 + sick_draw(w, w->nodes)) % (w->nodes + 1);
         while (machine == hung);
         err = kv_put(w->db[machine], &key, sizeof key, &i, sizeof i, w->op, NULL);
-        WARD_ASSERT(w, err == KV_OK, "put %u of key %u: %s", i, key, kv_error_detail());
+        SICK_ASSERT(w, err == KV_OK, "put %u of key %u: %s", i, key, kv_error_detail());
     }
     if (hangs)
         kv_sim_pause(w->sim, hung, 0);
     kv_sim_run(w->sim, hangs ? 10 * SECOND : 0);
     all.r = KV_ALL;
     err = kv_get(w->db[0], &key, sizeof key, &all, &r);
-    WARD_ASSERT(w, err == KV_OK && memcmp(r.values[0].data, &last, sizeof last) == 0,
+    SICK_ASSERT(w, err == KV_OK && memcmp(r.values[0].data, &last, sizeof last) == 0,
                 "key %u has %u values, and not just the last one", key, r.count);
     kv_result_free(&r);
 }
@@ -48,19 +48,19 @@ static void run_seeds(bool hangs)
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         kv_sim_network network = KV_SIM_NETWORK_INIT;
         kv_op op = KV_OP_INIT;
-        ward w;
+        sick_cluster w;
 
-        ward_init(&w, seed);
+        sick_init(&w, seed);
         w.policy.mode = KV_AP;
         w.op = &op;
-        op.durability = ward_draw(&w, 2) ? KV_OS : KV_DISK;
-        ward_begin(&w);
+        op.durability = sick_draw(&w, 2) ? KV_OS : KV_DISK;
+        sick_begin(&w);
         network.slow_ppm = hangs ? 0 : 10000;
-        network.slow_ns = ward_draw(&w, 2) ? SECOND : SECOND / 4;
+        network.slow_ns = sick_draw(&w, 2) ? SECOND : SECOND / 4;
         OK(kv_sim_set_network(w.sim, &network));
         for (unsigned key = 0; key < (hangs ? KEYS : 5 * KEYS); key++)
             put_in_turn(&w, key, hangs);
-        ward_end(&w);
+        sick_end(&w);
     }
 }
 

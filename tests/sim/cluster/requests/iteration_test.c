@@ -31,7 +31,7 @@
 
 enum event { JOIN, LEAVE, HANG, DAMAGE, EVENTS };
 
-typedef struct world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -41,14 +41,14 @@ typedef struct world {
     enum event event;
     uint8_t editions[KEYS]; /* of the values; 0: none */
     bool listed[KEYS];
-} world;
+} fixture;
 
-static unsigned draw(world *w, unsigned n)
+static unsigned draw(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
-static void open_machine(world *w, unsigned i)
+static void open_machine(fixture *w, unsigned i)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -66,7 +66,7 @@ static void open_machine(world *w, unsigned i)
 
 /* --- the data --------------------------------------------------------------------------------- */
 
-static void write_key(world *w, unsigned key, uint8_t edition)
+static void write_key(fixture *w, unsigned key, uint8_t edition)
 {
     uint8_t value[600];
     kv_op op = KV_OP_INIT;
@@ -89,7 +89,7 @@ static void write_key(world *w, unsigned key, uint8_t edition)
     kv_result_free(&old);
 }
 
-static void delete_queue(world *w)
+static void delete_queue(fixture *w)
 {
     for (unsigned first = 0; first < 2 * QUEUE; first += BATCH) {
         kv_batch *batch;
@@ -107,9 +107,9 @@ static void delete_queue(world *w)
     }
 }
 
-static void begin_world(world *w, uint64_t seed)
+static void begin_fixture(fixture *w, uint64_t seed)
 {
-    *w = (world){.seed = seed, .policy = KV_POLICY_INIT, .event = seed % EVENTS};
+    *w = (fixture){.seed = seed, .policy = KV_POLICY_INIT, .event = seed % EVENTS};
     kvt_rng_init(&w->rng, seed);
     w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
     w->policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : 0;
@@ -133,7 +133,7 @@ static void begin_world(world *w, uint64_t seed)
 
 /* --- iterations ------------------------------------------------------------------------------- */
 
-static void begin_event(world *w)
+static void begin_event(fixture *w)
 {
     kv_op op = KV_OP_INIT;
 
@@ -150,7 +150,7 @@ static void begin_event(world *w)
     }
 }
 
-static void judge_entry(world *w, const kv_entry *e)
+static void judge_entry(fixture *w, const kv_entry *e)
 {
     const char *name = e->key.data;
     unsigned key = (unsigned)atoi(memcpy((char[4]){0}, name + e->key.len - 3, 3));
@@ -163,7 +163,7 @@ static void judge_entry(world *w, const kv_entry *e)
 }
 
 /* Opens an iterator at any store that the event leaves alone, after the key `last`. */
-static kv_iter *open_iterator(world *w, const kv_range *range, kv_slice last)
+static kv_iter *open_iterator(fixture *w, const kv_range *range, kv_slice last)
 {
     const unsigned machines[] = {0, w->stale, w->stale, CLIENT};
     kv_iter *it;
@@ -173,7 +173,7 @@ static kv_iter *open_iterator(world *w, const kv_range *range, kv_slice last)
     return it;
 }
 
-static void iterate(world *w, bool by_tag, bool reverse)
+static void iterate(fixture *w, bool by_tag, bool reverse)
 {
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
@@ -209,10 +209,10 @@ static void iterate(world *w, bool by_tag, bool reverse)
 
 static void run_seed(uint64_t seed)
 {
-    world w;
+    fixture w;
     unsigned calm;
 
-    begin_world(&w, seed);
+    begin_fixture(&w, seed);
     calm = draw(&w, 2);
     for (unsigned round = 0; round < 6; round++) {
         if (round == calm)
@@ -243,7 +243,7 @@ static int count_values(void *user, const void *data, size_t len)
 Test(iteration, dump_needs_no_round_trip_for_a_key_with_siblings)
 {
     const unsigned machines = 3;
-    world w = {.policy = KV_POLICY_INIT};
+    fixture w = {.policy = KV_POLICY_INIT};
     kv_sim_network far = KV_SIM_NETWORK_INIT;
     unsigned values = 0;
     uint64_t begin_ns;
@@ -281,7 +281,7 @@ Test(iteration, a_page_fits_the_link_after_fast_local_pages)
     static const uint8_t value[4000];
     const unsigned tags = 6, keys = 40 * tags;
     const unsigned machines = 2;
-    world w = {.policy = KV_POLICY_INIT};
+    fixture w = {.policy = KV_POLICY_INIT};
     kv_entry e = KV_ENTRY_INIT;
     kv_iter *it;
 
@@ -317,7 +317,7 @@ static void count_dead_keys(void *user, const kvi_sim_flight *f)
 /* The client has not heard of most nodes yet, so it does not know that they answer surveys. */
 Test(iteration, a_new_client_is_sent_no_tombstones)
 {
-    world w = {.policy = KV_POLICY_INIT};
+    fixture w = {.policy = KV_POLICY_INIT};
     unsigned dead = 0;
     kv_iter *it;
 

@@ -19,7 +19,7 @@
 #define ROUNDS     3u
 #define PUTS       6u
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[CLIENT + 1];
     size_t memory[CLIENT + 1];
@@ -28,14 +28,14 @@ typedef struct world {
     unsigned long long seed;
     uint8_t *value;
     size_t len; /* of the key's value */
-} world;
+} fixture;
 
-static unsigned below(world *w, unsigned n)
+static unsigned below(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
-static void open_machine(world *w, unsigned i)
+static void open_machine(fixture *w, unsigned i)
 {
     static const char *const seeds[] = {"m0", "m1", "m2"};
     static const kvi_lsm_sizes real = {0};
@@ -53,7 +53,7 @@ static void open_machine(world *w, unsigned i)
 }
 
 /** Returns the size of the largest value that `at` and all nodes take. */
-static size_t limit_at(const world *w, unsigned at)
+static size_t limit_at(const fixture *w, unsigned at)
 {
     size_t least = w->memory[at];
 
@@ -63,13 +63,13 @@ static size_t limit_at(const world *w, unsigned at)
 }
 
 /** Returns whether err says that the value of the key is too large for the client. */
-static bool exceeds_client(const world *w, unsigned at, int err)
+static bool exceeds_client(const fixture *w, unsigned at, int err)
 {
     return at == CLIENT && w->len > w->memory[CLIENT] / 8 && err == KV_ETOOBIG &&
            strstr(kv_error_detail(), "kv_options.memory");
 }
 
-static void check_readers(const world *w)
+static void check_readers(const fixture *w)
 {
     kv_result r = KV_RESULT_INIT;
 
@@ -84,7 +84,7 @@ static void check_readers(const world *w)
 }
 
 /* The keys of the batch are as long as one key may be, so it has the limit of its value. */
-static int put_in_batch(const world *w, unsigned at, size_t len)
+static int put_in_batch(const fixture *w, unsigned at, size_t len)
 {
     static const char other[65535 - 5] = "{key}";
     kv_batch *batch;
@@ -99,7 +99,7 @@ static int put_in_batch(const world *w, unsigned at, size_t len)
     return err;
 }
 
-static void put(world *w, unsigned at, size_t len)
+static void put(fixture *w, unsigned at, size_t len)
 {
     int err = w->policy.mode == KV_AP && below(w, 3) == 0
                   ? put_in_batch(w, at, len)
@@ -115,7 +115,7 @@ static void put(world *w, unsigned at, size_t len)
 }
 
 /* A member that has just stopped, and that no store suspects yet, holds up no put. */
-static void put_beside_stopped_node(world *w)
+static void put_beside_stopped_node(fixture *w)
 {
     unsigned stopped = below(w, NODES);
 
@@ -130,7 +130,7 @@ static void put_beside_stopped_node(world *w)
 
 static void run(uint64_t seed)
 {
-    world w = {.seed = seed, .policy = KV_POLICY_INIT, .value = calloc(1, MEMORY_MAX / 8 + 1)};
+    fixture w = {.seed = seed, .policy = KV_POLICY_INIT, .value = calloc(1, MEMORY_MAX / 8 + 1)};
 
     cr_assert(w.value);
     kvt_rng_init(&w.rng, seed);

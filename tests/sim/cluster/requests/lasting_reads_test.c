@@ -38,7 +38,7 @@ enum reader {
 
 static const kv_slice NAMES[KEYS] = {{"{t}0", 4}, {"{t}1", 4}};
 
-typedef struct world {
+typedef struct fixture {
     kvt_rng rng;
     enum kind kind;
     kv_sim *sim;
@@ -46,14 +46,14 @@ typedef struct world {
     unsigned count;
     long written[KEYS], seen[KEYS];
     bool answered;
-} world;
+} fixture;
 
-static unsigned draw(world *w, unsigned below)
+static unsigned draw(fixture *w, unsigned below)
 {
     return (unsigned)kvt_rng_below(&w->rng, below);
 }
 
-static void open_all(world *w, bool is_new)
+static void open_all(fixture *w, bool is_new)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
     kv_policy policy = KV_POLICY_INIT;
@@ -91,7 +91,7 @@ static void ignore(void *user, uint64_t ticket, int err, const kv_result *r)
 }
 
 /** Submits a write that raises the number of a key by one. */
-static void raise_number(world *w, unsigned key)
+static void raise_number(fixture *w, unsigned key)
 {
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_PUT, .key = NAMES[key]};
     kv_op op = KV_OP_INIT;
@@ -118,7 +118,7 @@ static void raise_number(world *w, unsigned key)
 static void take_answer(void *user, uint64_t ticket, int err, const kv_result *r)
 {
     kv_entry e = KV_ENTRY_INIT;
-    world *w = user;
+    fixture *w = user;
     uint32_t i = 0;
 
     (void)ticket, (void)err;
@@ -129,7 +129,7 @@ static void take_answer(void *user, uint64_t ticket, int err, const kv_result *r
     w->answered = true;
 }
 
-static void await(world *w, kv *db, const kv_request *q)
+static void await(fixture *w, kv *db, const kv_request *q)
 {
     w->answered = false;
     OK(kv_submit(db, q, take_answer, w, NULL));
@@ -137,7 +137,7 @@ static void await(world *w, kv *db, const kv_request *q)
         kv_sim_run(w->sim, 20 * KVI_US_NS * (1 + tries));
 }
 
-static void iterate(world *w, kv *db, bool submits)
+static void iterate(fixture *w, kv *db, bool submits)
 {
     const kv_range tag = {.size = sizeof tag, .prefix = {"{t}", 3}};
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_NEXT};
@@ -151,7 +151,7 @@ static void iterate(world *w, kv *db, bool submits)
     kv_iter_close(q.iter);
 }
 
-static void watch(world *w, kv *db, bool submits, kv_result *r)
+static void watch(fixture *w, kv *db, bool submits, kv_result *r)
 {
     const kv_watch_options o = {.size = sizeof o, .key = NAMES[0]};
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_WATCH};
@@ -164,7 +164,7 @@ static void watch(world *w, kv *db, bool submits, kv_result *r)
     kv_watch_close(q.watch);
 }
 
-static void read_once(world *w, enum reader reader, kv *db)
+static void read_once(fixture *w, enum reader reader, kv *db)
 {
     kv_op op = KV_OP_INIT;
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_GET, .key = NAMES[0], .op = &op};
@@ -204,7 +204,7 @@ static void read_once(world *w, enum reader reader, kv *db)
 
 static void run(enum kind kind, enum reader reader, uint64_t seed)
 {
-    world w = {.kind = kind, .count = kind == STANDALONE ? 1 : NODES};
+    fixture w = {.kind = kind, .count = kind == STANDALONE ? 1 : NODES};
     const kv_op all = {.size = sizeof all,
                        .r = kind == SIBLINGS || kind == LAST_WRITE_WINS ? NODES : 0};
     long found[KEYS] = {0};

@@ -14,13 +14,13 @@
 #define NODES        3u
 #define SIBLINGS_MAX 64u
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     unsigned nodes;
     kv *db[NODES];
-} world;
+} fixture;
 
-static kv *open_at(const world *w, unsigned machine)
+static kv *open_at(const fixture *w, unsigned machine)
 {
     static const char *const SEEDS[] = {"m0", "m1", "m2"};
     kv_policy policy = KV_POLICY_INIT;
@@ -39,9 +39,9 @@ static kv *open_at(const world *w, unsigned machine)
 }
 
 /* The machine after the nodes is for clients. */
-static world form(unsigned nodes)
+static fixture form(unsigned nodes)
 {
-    world w = {.sim = kvt_sim_new(kvt_env_u64("SEED", 1), nodes + 1, 4), .nodes = nodes};
+    fixture w = {.sim = kvt_sim_new(kvt_env_u64("SEED", 1), nodes + 1, 4), .nodes = nodes};
 
     for (unsigned i = 0; i < nodes; i++)
         w.db[i] = open_at(&w, i);
@@ -50,7 +50,7 @@ static world form(unsigned nodes)
     return w;
 }
 
-static void restart(world *w, unsigned node)
+static void restart(fixture *w, unsigned node)
 {
     OK(kv_close(w->db[node]));
     w->db[node] = open_at(w, node);
@@ -60,7 +60,7 @@ static void restart(world *w, unsigned node)
 /* --- clients ---------------------------------------------------------------------------------- */
 
 /* Each client opens, puts one key, and closes. */
-static void serve_clients(const world *w, unsigned count)
+static void serve_clients(const fixture *w, unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
         kv *client = open_at(w, w->nodes);
@@ -73,7 +73,7 @@ static void serve_clients(const world *w, unsigned count)
 }
 
 /* Returns the nodes' memory after a rest, without that for data. */
-static uint64_t memory_at_rest(const world *w)
+static uint64_t memory_at_rest(const fixture *w)
 {
     uint64_t bytes = 0;
 
@@ -90,7 +90,7 @@ static uint64_t memory_at_rest(const world *w)
 Test(write_leftovers, memory_does_not_grow_with_clients_that_have_gone)
 {
     enum { CLIENTS = 500, BYTES_PER_CLIENT = 64 };
-    world w = form(NODES);
+    fixture w = form(NODES);
     uint64_t before, after;
 
     serve_clients(&w, CLIENTS / 5);
@@ -105,7 +105,7 @@ Test(write_leftovers, memory_does_not_grow_with_clients_that_have_gone)
 
 Test(write_leftovers, new_clients_write_after_thousands_of_sessions)
 {
-    world w = form(1);
+    fixture w = form(1);
 
     serve_clients(&w, KVT_SCALED(8500));
     kvt_sim_end(w.sim, w.db, w.nodes);
@@ -127,7 +127,7 @@ Test(write_leftovers, contexts_that_are_passed_from_put_to_put_stay_short)
 {
     enum { WRITERS = 4, RESTARTS = 90, ACTORS_MAX = 16 + 2 };
     kv_result last[WRITERS], all = KV_RESULT_INIT;
-    world w = form(NODES);
+    fixture w = form(NODES);
 
     for (unsigned i = 0; i < WRITERS; i++) {
         last[i] = (kv_result)KV_RESULT_INIT;
@@ -156,7 +156,7 @@ Test(write_leftovers, contexts_that_are_passed_from_put_to_put_stay_short)
 Test(write_leftovers, context_of_a_key_that_never_rests_stays_bounded)
 {
     enum { RESTARTS = 1000, ACTORS_MAX = 256 + 32 };
-    world w = form(NODES);
+    fixture w = form(NODES);
 
     for (unsigned round = 0; round < KVT_SCALED(RESTARTS); round++) {
         kv_result r = KV_RESULT_INIT;
@@ -183,7 +183,7 @@ Test(write_leftovers, expired_values_do_not_count_as_siblings)
 {
     kv_result absent = KV_RESULT_INIT, r = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
-    world w = form(NODES);
+    fixture w = form(NODES);
 
     cr_assert_eq(kv_get(w.db[0], "k", 1, NULL, &absent), KV_ENOTFOUND);
     op.context = absent.context;

@@ -4,7 +4,7 @@
  */
 #include "cluster/remote/outcomes.h"
 #include "cluster/wire/remote_format.h"
-#include "sim/cluster/liveness/ward.h"
+#include "sim/cluster/liveness/sick_cluster.h"
 
 #define SEEDS    KVT_SCALED(5u)
 #define WORTH    4u
@@ -19,7 +19,7 @@ static kv_statistics stats_of(kv *db)
 }
 
 /* Returns the sums over the first count nodes. */
-static kvi_outcomes reported_to(ward *w, unsigned count)
+static kvi_outcomes reported_to(sick_cluster *w, unsigned count)
 {
     kvi_outcomes sum = {0};
 
@@ -37,24 +37,24 @@ static kvi_outcomes reported_to(ward *w, unsigned count)
     return sum;
 }
 
-static void make_requests(ward *w)
+static void make_requests(sick_cluster *w)
 {
     for (unsigned i = 0; i < REQUESTS; i++) {
-        ward_submit(w, w->nodes, KV_REQUEST_PUT, i, 20);
-        ward_submit(w, w->nodes, KV_REQUEST_GET, REQUESTS + i, 0);
+        sick_submit(w, w->nodes, KV_REQUEST_PUT, i, 20);
+        sick_submit(w, w->nodes, KV_REQUEST_GET, REQUESTS + i, 0);
         kv_sim_run(w->sim, 50 * MS);
     }
-    ward_await(w);
+    sick_await(w);
 }
 
 static void check_successes(uint64_t seed)
 {
     kv_statistics own;
     kvi_outcomes sum;
-    ward w;
+    sick_cluster w;
 
-    ward_init(&w, seed);
-    ward_begin(&w);
+    sick_init(&w, seed);
+    sick_begin(&w);
     make_requests(&w);
     OK(kv_put(w.db[w.nodes], "last", 4, "", 0, NULL, NULL));
     own = stats_of(w.db[w.nodes]);
@@ -62,24 +62,24 @@ static void check_successes(uint64_t seed)
     w.db[w.nodes] = NULL;
     kv_sim_run(w.sim, SECOND);
     sum = reported_to(&w, w.nodes);
-    WARD_ASSERT(&w, sum.writes == REQUESTS + 2, "%u writes", (unsigned)sum.writes);
-    WARD_ASSERT(&w, sum.gets == REQUESTS, "%u gets", (unsigned)sum.gets);
+    SICK_ASSERT(&w, sum.writes == REQUESTS + 2, "%u writes", (unsigned)sum.writes);
+    SICK_ASSERT(&w, sum.gets == REQUESTS, "%u gets", (unsigned)sum.gets);
     cr_assert_eq(sum.failures, 0);
     cr_assert_eq(sum.get_latency.count, REQUESTS);
     cr_assert_eq(sum.write_latency.sum_ns, own.put_latency.sum_ns);
     cr_assert_eq(
         memcmp(sum.write_latency.buckets, own.put_latency.buckets, sizeof own.put_latency.buckets),
         0);
-    ward_end(&w);
+    sick_end(&w);
 }
 
 static void check_outage(uint64_t seed)
 {
     kvi_outcomes before, after;
-    ward w;
+    sick_cluster w;
 
-    ward_init(&w, seed);
-    ward_begin(&w);
+    sick_init(&w, seed);
+    sick_begin(&w);
     for (unsigned i = 1; i < w.nodes; i++) {
         OK(kv_sim_crash(w.sim, i, KV_SIM_POWER_LOSS));
         w.db[i] = NULL;
@@ -89,11 +89,11 @@ static void check_outage(uint64_t seed)
     make_requests(&w);
     kv_sim_run(w.sim, 2 * SECOND);
     after = reported_to(&w, 1);
-    WARD_ASSERT(&w, w.failed == 2 * REQUESTS, "%u requests have failed", w.failed);
-    WARD_ASSERT(&w, after.failures == w.failed, "%u are reported", (unsigned)after.failures);
+    SICK_ASSERT(&w, w.failed == 2 * REQUESTS, "%u requests have failed", w.failed);
+    SICK_ASSERT(&w, after.failures == w.failed, "%u are reported", (unsigned)after.failures);
     cr_assert_eq(after.writes, before.writes);
     cr_assert_eq(after.gets, 0);
-    ward_end(&w);
+    sick_end(&w);
 }
 
 Test(requests_outcomes, each_success_is_counted_once)

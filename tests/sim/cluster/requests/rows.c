@@ -22,15 +22,15 @@ const row_setting STRONG = {"strong", 0, 0, true};
 
 /* --- clients ---------------------------------------------------------------------------------- */
 
-static kv *db_of(row_world *w, unsigned place, const row_setting *s)
+static kv *db_of(row_cluster *w, unsigned place, const row_setting *s)
 {
-    const c1_machine *m = &w->cluster.machines[w->machines[place]];
+    const swarm_machine *m = &w->cluster.machines[w->machines[place]];
 
-    c1_cluster_open_strong(&w->cluster);
+    swarm_cluster_open_strong(&w->cluster);
     return s->strong ? m->strong : m->db;
 }
 
-static kv_op op_of(const row_world *w, const row_setting *s)
+static kv_op op_of(const row_cluster *w, const row_setting *s)
 {
     kv_op op = KV_OP_INIT;
 
@@ -39,7 +39,7 @@ static kv_op op_of(const row_world *w, const row_setting *s)
     return op;
 }
 
-int row_try_put(row_world *w, unsigned place, const row_setting *s, const char *value)
+int row_try_put(row_cluster *w, unsigned place, const row_setting *s, const char *value)
 {
     kv *db = db_of(w, place, s);
     kv_op op = op_of(w, s);
@@ -50,7 +50,7 @@ int row_try_put(row_world *w, unsigned place, const row_setting *s, const char *
     return kv_put(db, KEY, strlen(KEY), value, strlen(value), &op, NULL);
 }
 
-void row_put(row_world *w, unsigned place, const row_setting *s, const char *value, int expected)
+void row_put(row_cluster *w, unsigned place, const row_setting *s, const char *value, int expected)
 {
     int err = row_try_put(w, place, s, value);
 
@@ -77,7 +77,7 @@ static void name_values(const kv_result *r, char text[32])
                    (const char *)b->data);
 }
 
-void row_get(row_world *w, unsigned place, const row_setting *s, const char *expected)
+void row_get(row_cluster *w, unsigned place, const row_setting *s, const char *expected)
 {
     kv *db = db_of(w, place, s);
     kv_result r = KV_RESULT_INIT;
@@ -101,16 +101,16 @@ void row_get(row_world *w, unsigned place, const row_setting *s, const char *exp
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
-void row_slow_down(row_world *w)
+void row_slow_down(row_cluster *w)
 {
     kv_sim_network slow = KV_SIM_NETWORK_INIT;
 
-    slow.delay_min_ns = 20 * C1_MS;
-    slow.delay_max_ns = 40 * C1_MS;
+    slow.delay_min_ns = 20 * SWARM_MS;
+    slow.delay_max_ns = 40 * SWARM_MS;
     cr_assert_eq(kv_sim_set_network(w->cluster.sim, &slow), KV_OK);
 }
 
-void row_cut(row_world *w, unsigned from, unsigned to)
+void row_cut(row_cluster *w, unsigned from, unsigned to)
 {
     for (unsigned i = 0; i < w->plan.machines; i++)
         for (unsigned k = 0; k < w->plan.machines; k++)
@@ -118,36 +118,36 @@ void row_cut(row_world *w, unsigned from, unsigned to)
                 kv_sim_cut(w->cluster.sim, w->machines[i], w->machines[k], 1);
 }
 
-void row_part(row_world *w, unsigned places)
+void row_part(row_cluster *w, unsigned places)
 {
     row_cut(w, places, OTHERS(places));
     row_cut(w, OTHERS(places), places);
 }
 
-void row_part_known(row_world *w, unsigned places)
+void row_part_known(row_cluster *w, unsigned places)
 {
     row_part(w, places);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
 }
 
-void row_heal_to_any(row_world *w)
+void row_heal_to_any(row_cluster *w)
 {
     char why[256];
 
     kv_sim_heal(w->cluster.sim);
-    kv_sim_run(w->cluster.sim, KNOWN_NS + C4_ROUNDS_NS);
-    cr_assert(c4_equal(&w->cluster, why, sizeof why), "SEED=%llu: %s",
+    kv_sim_run(w->cluster.sim, KNOWN_NS + REPAIR_ROUNDS_NS);
+    cr_assert(replicas_are_equal(&w->cluster, why, sizeof why), "SEED=%llu: %s",
               (unsigned long long)w->plan.seed, why);
 }
 
-void row_heal(row_world *w, const char *expected)
+void row_heal(row_cluster *w, const char *expected)
 {
     row_heal_to_any(w);
     for (unsigned i = 0; i < w->plan.machines; i++)
         row_get(w, i, w->shown ? w->shown : &ONE, expected);
 }
 
-static void begin(row_world *w, uint64_t seed, unsigned machines, bool lww)
+static void begin(row_cluster *w, uint64_t seed, unsigned machines, bool lww)
 {
     unsigned primaries;
 
@@ -159,25 +159,25 @@ static void begin(row_world *w, uint64_t seed, unsigned machines, bool lww)
     w->plan.ring_bits = 7;
     w->plan.durability = KV_DISK;
     w->plan.lww = lww;
-    cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
-    cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_form(&w->cluster), "%s", w->cluster.why);
     kv_sim_run(w->cluster.sim, KNOWN_NS);
-    cr_assert_eq(
-        c1_cluster_preflist(&w->cluster, kvi_slice_of(KEY, strlen(KEY)), w->machines, &primaries),
-        machines);
+    cr_assert_eq(swarm_cluster_preflist(&w->cluster, kvi_slice_of(KEY, strlen(KEY)), w->machines,
+                                        &primaries),
+                 machines);
     cr_assert_eq(primaries, 3);
     row_put(w, 0, &UNANIMOUS, "old", KV_OK);
     row_put(w, 0, &STRONG, "old", KV_OK);
 }
 
-void row_play(void (*row)(row_world *), unsigned machines, bool lww)
+void row_play(void (*row)(row_cluster *), unsigned machines, bool lww)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    static row_world w;
+    static row_cluster w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         begin(&w, seed, machines, lww);
         row(&w);
-        c1_cluster_deinit(&w.cluster);
+        swarm_cluster_deinit(&w.cluster);
     }
 }

@@ -16,7 +16,7 @@
 
 #include "sim/cluster/swarm/cluster.h"
 
-#define KNOWN_NS (20 * C1_S) /* by then all nodes know which others they can reach */
+#define KNOWN_NS (20 * SWARM_S) /* by then all nodes know which others they can reach */
 
 /* Sets of places, one bit for each. */
 #define FIRST          (1u << 0)
@@ -26,16 +26,16 @@
 #define LEFT           (1u << 0 | 1u << 3 | 1u << 4)
 #define OTHERS(places) (~(places))
 
-typedef struct row_world {
-    c1_plan plan;
-    c1_cluster cluster;
-    uint32_t timeout_ms;                /* timeout of requests */
-    unsigned machines[C1_MACHINES_MAX]; /* [place]: machine */
-    const struct row_setting *shown;    /* reads the value after row_heal(); NULL: ONE */
-    uint8_t context[128];               /* that of the last get */
+typedef struct row_cluster {
+    swarm_plan plan;
+    swarm_cluster cluster;
+    uint32_t timeout_ms;                   /* timeout of requests */
+    unsigned machines[SWARM_MACHINES_MAX]; /* [place]: machine */
+    const struct row_setting *shown;       /* reads the value after row_heal(); NULL: ONE */
+    uint8_t context[128];                  /* that of the last get */
     size_t context_len;
     bool with_context; /* puts pass it */
-} row_world;
+} row_cluster;
 
 /** A column of the manual. */
 typedef struct row_setting {
@@ -47,34 +47,34 @@ typedef struct row_setting {
 
 extern const row_setting ONE, QUORUM, ALL, MAJORITY, UNANIMOUS, STRONG;
 
-int row_try_put(row_world *w, unsigned place, const row_setting *s, const char *value);
-void row_put(row_world *w, unsigned place, const row_setting *s, const char *value, int expected);
+int row_try_put(row_cluster *w, unsigned place, const row_setting *s, const char *value);
+void row_put(row_cluster *w, unsigned place, const row_setting *s, const char *value, int expected);
 /** Requires that a get returns this. expected: the value, or two siblings as "a+b"; NULL:
  *  KV_EUNAVAILABLE. */
-void row_get(row_world *w, unsigned place, const row_setting *s, const char *expected);
+void row_get(row_cluster *w, unsigned place, const row_setting *s, const char *expected);
 
 /** Makes messages slow. */
-void row_slow_down(row_world *w);
+void row_slow_down(row_cluster *w);
 /** Drops all messages from any place of the first set to any of the second. */
-void row_cut(row_world *w, unsigned from, unsigned to);
+void row_cut(row_cluster *w, unsigned from, unsigned to);
 /** Separates these places from the others. */
-void row_part(row_world *w, unsigned places);
+void row_part(row_cluster *w, unsigned places);
 /** Does the same, and waits until all nodes know it. */
-void row_part_known(row_world *w, unsigned places);
+void row_part_known(row_cluster *w, unsigned places);
 /** Heals the network. Requires that all replicas become equal without any reads. */
-void row_heal_to_any(row_world *w);
+void row_heal_to_any(row_cluster *w);
 /** Does the same, and requires that every client gets this value. */
-void row_heal(row_world *w, const char *expected);
+void row_heal(row_cluster *w, const char *expected);
 
 /** Runs a row for each seed, in a cluster of this many machines. */
-void row_play(void (*row)(row_world *), unsigned machines, bool lww);
+void row_play(void (*row)(row_cluster *), unsigned machines, bool lww);
 
 #define ROW(name, machines, lww)             \
-    static void run_##name(row_world *w);    \
+    static void run_##name(row_cluster *w);  \
     Test(consistency, name)                  \
     {                                        \
         row_play(run_##name, machines, lww); \
     }                                        \
-    static void run_##name(row_world *w)
+    static void run_##name(row_cluster *w)
 
 #endif

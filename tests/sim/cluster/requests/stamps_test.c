@@ -16,12 +16,12 @@
 #define NODES   5u
 #define PENDING 1 /* is no error code */
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[NODES];
-} world;
+} fixture;
 
-static void open_node(world *w, unsigned node)
+static void open_node(fixture *w, unsigned node)
 {
     static const char *const SEEDS[] = {"m0"};
     kv_policy policy = KV_POLICY_INIT;
@@ -37,9 +37,9 @@ static void open_node(world *w, unsigned node)
     OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
 }
 
-static world form(uint64_t seed)
+static fixture form(uint64_t seed)
 {
-    world w = {.sim = kvt_sim_new(seed, NODES, 6)};
+    fixture w = {.sim = kvt_sim_new(seed, NODES, 6)};
 
     for (unsigned i = 0; i < NODES; i++)
         open_node(&w, i);
@@ -71,7 +71,7 @@ static void write_after_a_restart(uint64_t seed)
 {
     int first[KEYS], earlier[KEYS], later[KEYS];
     kv_result r = KV_RESULT_INIT;
-    world w = form(seed);
+    fixture w = form(seed);
     unsigned judged = 0;
 
     submit_puts(w.db[1], "first", first);
@@ -115,7 +115,7 @@ static kv_slice name_of(unsigned tag, unsigned key, char out[NAME_MAX_LEN])
 }
 
 /* The value is the number of the node. Each node begins with another key. */
-static void submit_batch(const world *w, uint8_t node, unsigned tag, int *code)
+static void submit_batch(const fixture *w, uint8_t node, unsigned tag, int *code)
 {
     kv_request q = KV_REQUEST_INIT;
     char name[NAME_MAX_LEN];
@@ -133,7 +133,7 @@ static void submit_batch(const world *w, uint8_t node, unsigned tag, int *code)
 }
 
 /* Returns the node whose batch has won a key. NODES: the key has no value. */
-static unsigned winner_of(const world *w, unsigned tag, unsigned index)
+static unsigned winner_of(const fixture *w, unsigned tag, unsigned index)
 {
     kv_result r = KV_RESULT_INIT;
     kv_op op = KV_OP_INIT;
@@ -155,7 +155,7 @@ static void race_batches(uint64_t seed)
 {
     kv_sim_network lossy = KV_SIM_NETWORK_INIT, sound = KV_SIM_NETWORK_INIT;
     int codes[HASH_TAGS][NODES];
-    world w = form(seed);
+    fixture w = form(seed);
     unsigned acknowledged = 0;
 
     lossy.loss_ppm = 200000;

@@ -33,14 +33,14 @@
     cr_assert(holds, "SEED=%llu: not %s; %s", (unsigned long long)(w)->seed, #holds, \
               kv_error_detail())
 
-typedef struct world {
+typedef struct fixture {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
     kv *db[NODES + 1];
     kv_policy policy;
     uint8_t editions[KEYS]; /* of the values; 0: none */
-} world;
+} fixture;
 
 static const kv_range TAG = {.size = sizeof TAG, .prefix = {"{t}", 3}};
 
@@ -60,7 +60,7 @@ typedef struct cursor {
     int next, previous;
 } cursor;
 
-static int draw(world *w, int n)
+static int draw(fixture *w, int n)
 {
     return (int)kvt_rng_below(&w->rng, (uint64_t)n);
 }
@@ -72,7 +72,7 @@ static kv_slice name_of(char name[NAME_BYTES], int key)
 
 /* --- the cluster and its data ----------------------------------------------------------------- */
 
-static void open_machine(world *w, unsigned i)
+static void open_machine(fixture *w, unsigned i)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -86,7 +86,7 @@ static void open_machine(world *w, unsigned i)
     OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
-static void write_key(world *w, int key, uint8_t edition)
+static void write_key(fixture *w, int key, uint8_t edition)
 {
     const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY};
     char name[NAME_BYTES];
@@ -102,11 +102,11 @@ static void write_key(world *w, int key, uint8_t edition)
     w->editions[key] = edition;
 }
 
-static void begin_world(world *w, uint64_t seed)
+static void begin_fixture(fixture *w, uint64_t seed)
 {
     int run;
 
-    *w = (world){.seed = seed, .policy = KV_POLICY_INIT};
+    *w = (fixture){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
     w->policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : 0;
@@ -131,7 +131,7 @@ static void begin_world(world *w, uint64_t seed)
     open_machine(w, STALE);
 }
 
-static void end_world(world *w)
+static void end_fixture(fixture *w)
 {
     for (unsigned i = 0; i <= CLIENT; i++)
         OK(kv_sim_crash(w->sim, i, KV_SIM_PROCESS_END));
@@ -151,7 +151,7 @@ static int key_at(kv_slice position)
 
 /* Draws a key to seek or a bound, and returns key_at() of it. It is before, inside or after the tag
  * and the prefix of b. Many other tags occur, because the order of tokens is not that of keys. */
-static int draw_position(world *w, const bounds *b, char name[NAME_BYTES], kv_slice *out)
+static int draw_position(fixture *w, const bounds *b, char name[NAME_BYTES], kv_slice *out)
 {
     static const char *const EDGES[] = {"a", "{t", "{t}", "{t}/", "{t}9", "{t~", "~"};
     int kind = draw(w, 12);
@@ -174,7 +174,7 @@ static int draw_position(world *w, const bounds *b, char name[NAME_BYTES], kv_sl
     return key_at(*out);
 }
 
-static void draw_bounds(world *w, bounds *b)
+static void draw_bounds(fixture *w, bounds *b)
 {
     int key = draw(w, KEYS), open = draw(w, 3) ? 4 : draw(w, 4), width = 1, at;
 
@@ -198,7 +198,7 @@ static void draw_bounds(world *w, bounds *b)
 /* --- iterators -------------------------------------------------------------------------------- */
 
 /* Moves the model, and requires that the iterator has returned the same. e: NULL at the end. */
-static void judge_move(world *w, cursor *c, bool reverse, const kv_entry *e)
+static void judge_move(fixture *w, cursor *c, bool reverse, const kv_entry *e)
 {
     int key = reverse ? (c->previous < c->b.to ? c->previous : c->b.to - 1)
                       : (c->next > c->b.from ? c->next : c->b.from);
@@ -217,7 +217,7 @@ static void judge_move(world *w, cursor *c, bool reverse, const kv_entry *e)
     c->previous = key - 1;
 }
 
-static void move(world *w, cursor *c, bool reverse, int count)
+static void move(fixture *w, cursor *c, bool reverse, int count)
 {
     kv_entry e = KV_ENTRY_INIT;
     int err = KV_OK;
@@ -229,9 +229,9 @@ static void move(world *w, cursor *c, bool reverse, int count)
     }
 }
 
-static void fetch_page(world *w, cursor *c, bool reverse)
+static void fetch_page(fixture *w, cursor *c, bool reverse)
 {
-    kvt_awaited a = c1_awaited(w->sim, c->db, 1 + 2 * (uint64_t)draw(w, 4));
+    kvt_awaited a = swarm_awaited(w->sim, c->db, 1 + 2 * (uint64_t)draw(w, 4));
     kv_entry e = KV_ENTRY_INIT;
     uint32_t taken = 0;
     int err;
@@ -244,7 +244,7 @@ static void fetch_page(world *w, cursor *c, bool reverse)
     kvt_awaited_clear(&a);
 }
 
-static void step_cursor(world *w, cursor *c)
+static void step_cursor(fixture *w, cursor *c)
 {
     int kind = draw(w, 16);
     char name[NAME_BYTES];
@@ -265,7 +265,7 @@ static void step_cursor(world *w, cursor *c)
     }
 }
 
-static void run_cursor(world *w, unsigned steps)
+static void run_cursor(fixture *w, unsigned steps)
 {
     cursor c = {.db = w->db[draw(w, CLIENT + 1)], .previous = KEYS};
 
@@ -278,10 +278,10 @@ static void run_cursor(world *w, unsigned steps)
 
 /* --- range deletes ---------------------------------------------------------------------------- */
 
-static void delete_range(world *w)
+static void delete_range(fixture *w)
 {
     kv *db = w->db[draw(w, CLIENT + 1)];
-    kvt_awaited a = c1_awaited(w->sim, db, (uint64_t)draw(w, 2));
+    kvt_awaited a = swarm_awaited(w->sim, db, (uint64_t)draw(w, 2));
     cursor all = {.b = {.range = TAG, .to = KEYS}, .previous = KEYS};
     bool any = false;
     kv_batch *batch;
@@ -290,7 +290,7 @@ static void delete_range(world *w)
     draw_bounds(w, &b);
     OK(kv_batch_new(db, &batch));
     OK(kv_batch_delete_range(batch, &b.range));
-    EXPECT(w, (draw(w, 3) ? c1_commit_batch(&a, batch, NULL)
+    EXPECT(w, (draw(w, 3) ? swarm_commit_batch(&a, batch, NULL)
                           : kv_delete_range(db, &b.range, NULL, &a.result)) == KV_OK);
     kv_batch_free(batch);
     for (int key = b.from; key < b.to; key++) {
@@ -312,9 +312,9 @@ Test(tag_model, iterators_and_range_deletes_agree_with_a_sorted_array)
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(3, KVT_STRIDE > 1 ? 1 : 3);
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        world w;
+        fixture w;
 
-        begin_world(&w, seed);
+        begin_fixture(&w, seed);
         for (unsigned i = 0; i < ITERATORS; i++) {
             run_cursor(&w, STEPS);
             for (unsigned k = 0; k < BRIEF; k++)
@@ -322,12 +322,12 @@ Test(tag_model, iterators_and_range_deletes_agree_with_a_sorted_array)
             if (i >= ITERATORS / 2 || seed % 2)
                 delete_range(&w);
         }
-        end_world(&w);
+        end_fixture(&w);
     }
 }
 
 /* Submits a delete of the whole tag at the client, and runs until the first key is gone. */
-static uint64_t begin_delete(world *w, int *code)
+static uint64_t begin_delete(fixture *w, int *code)
 {
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_BATCH};
     kv_sim_network far = KV_SIM_NETWORK_INIT;
@@ -347,7 +347,7 @@ static uint64_t begin_delete(world *w, int *code)
     return ticket;
 }
 
-static int await_code(world *w, const int *code)
+static int await_code(fixture *w, const int *code)
 {
     while (*code == RUNNING)
         kv_sim_run(w->sim, KVI_MS_NS);
@@ -360,9 +360,9 @@ Test(tag_model, a_range_delete_keeps_a_version_that_it_has_not_seen)
     for (uint64_t seed = 2; seed <= 3; seed++) { /* with siblings, and strong */
         kv_result result = KV_RESULT_INIT;
         int code;
-        world w;
+        fixture w;
 
-        begin_world(&w, seed);
+        begin_fixture(&w, seed);
         (void)begin_delete(&w, &code);
         kv_sim_pause(w.sim, CLIENT, 1);
         OK(kv_get(w.db[0], "{t}0199", 7, NULL, NULL));
@@ -373,7 +373,7 @@ Test(tag_model, a_range_delete_keeps_a_version_that_it_has_not_seen)
         cr_assert_eq(result.values[0].len, 3);
         cr_assert_eq(kv_get(w.db[1], "{t}0200", 7, NULL, NULL), KV_ENOTFOUND);
         kv_result_free(&result);
-        end_world(&w);
+        end_fixture(&w);
     }
 }
 
@@ -386,9 +386,9 @@ Test(tag_model, a_range_delete_does_not_follow_an_appender)
         char name[NAME_BYTES];
         int code, appended = 0;
         kv_iter *it;
-        world w;
+        fixture w;
 
-        begin_world(&w, seed);
+        begin_fixture(&w, seed);
         (void)begin_delete(&w, &code);
         far.delay_min_ns = far.delay_max_ns = 20 * KVI_MS_NS;
         while (code == RUNNING) {
@@ -408,11 +408,11 @@ Test(tag_model, a_range_delete_does_not_follow_an_appender)
         OK(kv_iter_open(w.db[0], &old, &it));
         cr_assert_eq(kv_iter_next(it, NULL), KV_ENOTFOUND);
         kv_iter_close(it);
-        end_world(&w);
+        end_fixture(&w);
     }
 }
 
-static void cut_client(world *w, int cut)
+static void cut_client(fixture *w, int cut)
 {
     for (unsigned i = 0; i < NODES; i++)
         kv_sim_cut(w->sim, CLIENT, i, cut);
@@ -424,9 +424,9 @@ Test(tag_model, an_interrupted_range_delete_is_uncertain_and_can_be_repeated)
         uint64_t ticket;
         kv_iter *it;
         int code;
-        world w;
+        fixture w;
 
-        begin_world(&w, seed);
+        begin_fixture(&w, seed);
         ticket = begin_delete(&w, &code);
         OK(kv_cancel(w.db[CLIENT], ticket));
         cr_assert_eq(await_code(&w, &code), KV_EUNCERTAIN);
@@ -442,11 +442,11 @@ Test(tag_model, an_interrupted_range_delete_is_uncertain_and_can_be_repeated)
         OK(kv_iter_open(w.db[0], &TAG, &it));
         cr_assert_eq(kv_iter_next(it, NULL), KV_ENOTFOUND);
         kv_iter_close(it);
-        end_world(&w);
+        end_fixture(&w);
     }
 }
 
-static void expect_refusals(world *w, kv *db)
+static void expect_refusals(fixture *w, kv *db)
 {
     const kv_range ranges[] = {TAG,
                                {.size = sizeof TAG, .prefix = {"{empty}", 7}},
@@ -466,9 +466,9 @@ static void expect_refusals(world *w, kv *db)
 Test(tag_model, a_range_delete_refuses_the_quorums_that_a_delete_refuses)
 {
     for (uint64_t seed = 2; seed <= 3; seed++) { /* with siblings, and strong */
-        world w;
+        fixture w;
 
-        begin_world(&w, seed);
+        begin_fixture(&w, seed);
         expect_refusals(&w, w.db[CLIENT]);
         for (unsigned i = 1; i < NODES; i++)
             OK(kv_sim_crash(w.sim, i, KV_SIM_POWER_LOSS));
@@ -479,7 +479,7 @@ Test(tag_model, a_range_delete_refuses_the_quorums_that_a_delete_refuses)
         OK(kv_close(w.db[CLIENT]));
         open_machine(&w, CLIENT);
         expect_refusals(&w, w.db[CLIENT]); /* it has no ring document yet */
-        end_world(&w);
+        end_fixture(&w);
     }
 }
 
@@ -491,7 +491,7 @@ static void count_bytes(void *user, const kvi_sim_flight *f)
 }
 
 /* Reads 20 keys through a client that has just started. Returns the time that this takes. */
-static uint64_t read_twenty(world *w, bool reverse, uint64_t *bytes)
+static uint64_t read_twenty(fixture *w, bool reverse, uint64_t *bytes)
 {
     cursor c = {.b = {.range = TAG, .to = KEYS}, .previous = KEYS};
     uint64_t begin_ns;
@@ -512,9 +512,9 @@ Test(tag_model, the_last_keys_cost_what_the_first_ones_cost)
 {
     kv_sim_network far = KV_SIM_NETWORK_INIT;
     uint64_t bytes[2] = {0}, took_ns[2];
-    world w;
+    fixture w;
 
-    begin_world(&w, 2);
+    begin_fixture(&w, 2);
     for (int key = 0; key < 300; key++) {
         write_key(&w, key, 3);
         write_key(&w, KEYS - 1 - key, 3);
@@ -527,5 +527,5 @@ Test(tag_model, the_last_keys_cost_what_the_first_ones_cost)
     cr_assert_lt(took_ns[1], took_ns[0] + far.delay_min_ns, "it takes more round trips");
     cr_assert_lt(bytes[1], bytes[0] * 5 / 4, "%llu bytes, against %llu forwards",
                  (unsigned long long)bytes[1], (unsigned long long)bytes[0]);
-    end_world(&w);
+    end_fixture(&w);
 }

@@ -55,15 +55,15 @@ __attribute__((format(printf, 2, 3))) static unsigned count(int author, const ch
 static void begin(void)
 {
     static const char *const seeds[] = {"m0"};
-    kv_sim_options world = KV_SIM_OPTIONS_INIT;
+    kv_sim_options sim_options = KV_SIM_OPTIONS_INIT;
     kv_member members[NODES];
 
     line_count = 0;
-    world.seed = 1;
-    world.machines = NODES + 1;
-    world.partitions_log2 = 7;
-    world.log = keep;
-    OK(kv_sim_new(&world, &sim));
+    sim_options.seed = 1;
+    sim_options.machines = NODES + 1;
+    sim_options.partitions_log2 = 7;
+    sim_options.log = keep;
+    OK(kv_sim_new(&sim_options, &sim));
     for (unsigned i = 0; i <= NODES; i++) {
         kv_options o = KV_OPTIONS_INIT;
 

@@ -19,7 +19,7 @@
 #define STANDALONE (NODES + 1)
 #define SPACES     8u
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *db[STANDALONE + 1];
     kvt_rng rng;
@@ -27,7 +27,7 @@ typedef struct world {
     kv_policy first; /* of the default keyspace */
     kvi_buf dump;
     size_t loaded; /* bytes of the dump */
-} world;
+} fixture;
 
 static unsigned ignored; /* events that report a policy which was not applied */
 
@@ -37,13 +37,13 @@ static void on_log(void *user, int level, const char *message)
     ignored += strstr(message, "policy-ignored") || strstr(message, "policy-differs");
 }
 
-static uint8_t below(world *w, unsigned n)
+static uint8_t below(fixture *w, unsigned n)
 {
     return (uint8_t)kvt_rng_below(&w->rng, n);
 }
 
 /** Draws a policy. n_max: the n that it gets if it names none. */
-static kv_policy draw_policy(world *w, uint8_t n_max)
+static kv_policy draw_policy(fixture *w, uint8_t n_max)
 {
     kv_policy p = KV_POLICY_INIT;
 
@@ -69,7 +69,7 @@ static kv_policy completed(const kv_policy *given, uint8_t n)
 }
 
 /** Opens a keyspace at any node or at the client, and compares its policy. */
-static void expect(world *w, const char *name, const kv_policy *given, const kv_policy *p)
+static void expect(fixture *w, const char *name, const kv_policy *given, const kv_policy *p)
 {
     kv *db = w->db[below(w, CLIENT + 1)], *space = db;
     kv_policy has = KV_POLICY_INIT;
@@ -86,7 +86,7 @@ static void expect(world *w, const char *name, const kv_policy *given, const kv_
     kv_sim_run(w->sim, KVI_SECOND_NS); /* every store learns of the keyspace */
 }
 
-static void settle(world *w)
+static void settle(fixture *w)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
 
@@ -99,7 +99,7 @@ static void settle(world *w)
 
 /* Only the first session names n. The later ones pass the rest of the policy, if that is valid for
  * a new store. */
-static void begin_cluster(world *w)
+static void begin_cluster(fixture *w)
 {
     static const char *const seeds[] = {"m0"};
     kv_policy given = draw_policy(w, 3), later = given;
@@ -128,7 +128,7 @@ static void begin_cluster(world *w)
     expect(w, "", NULL, &w->first);
 }
 
-static void try_keyspace(world *w, const char *name)
+static void try_keyspace(fixture *w, const char *name)
 {
     kv_policy drawn = draw_policy(w, w->first.n);
     const kv_policy *given = below(w, 3) ? &drawn : NULL;
@@ -144,7 +144,7 @@ static void try_keyspace(world *w, const char *name)
     FAILS(kv_space(w->db[0], "none", &again, &space), KV_EINVAL, "kv_policy.r");
 }
 
-static void try_plan(world *w)
+static void try_plan(fixture *w)
 {
     kv_policy given = {.size = sizeof given, .n = 1 + below(w, NODES)}, has = completed(&given, 0);
     const kv_ring_change change = {
@@ -162,12 +162,12 @@ static void try_plan(world *w)
 
 static int write_dump(void *user, const void *data, size_t len)
 {
-    return kvi_buf_append(&((world *)user)->dump, data, len);
+    return kvi_buf_append(&((fixture *)user)->dump, data, len);
 }
 
 static int read_dump(void *user, void *out, size_t capacity, size_t *len)
 {
-    world *w = user;
+    fixture *w = user;
 
     *len = kvi_min_size(capacity, w->dump.len - w->loaded);
     memcpy(out, w->dump.data + w->loaded, *len);
@@ -176,7 +176,7 @@ static int read_dump(void *user, void *out, size_t capacity, size_t *len)
 }
 
 /* The keyspace takes nothing from the default one of the standalone store, either. */
-static void try_load(world *w)
+static void try_load(fixture *w)
 {
     const kv_policy expiring = {.size = sizeof expiring, .ttl_ms = 1000};
     const kv_options o = {.size = sizeof o, .policy = &expiring};
@@ -203,7 +203,7 @@ static void run(uint64_t seed)
                                     .machines = STANDALONE + 1,
                                     .partitions_log2 = 6,
                                     .log = on_log};
-    world w = {.seed = seed};
+    fixture w = {.seed = seed};
     char name[16];
 
     kvt_rng_init(&w.rng, seed);

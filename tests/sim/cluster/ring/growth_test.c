@@ -188,7 +188,7 @@ static bool all_own_data(const cluster *c)
 static bool no_orphans(const cluster *c)
 {
     for (unsigned i = 0; i < c->count; i++)
-        if (c1_has_orphans(node_of(c, i)))
+        if (swarm_has_orphans(node_of(c, i)))
             return false;
     return true;
 }

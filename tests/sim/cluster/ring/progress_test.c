@@ -21,7 +21,7 @@
 #include "cluster/decisions/impl.h"
 #include "cluster/node/impl.h"
 #include "cluster/wire/envelope.h"
-#include "sim/cluster/ring/plan_world.h"
+#include "sim/cluster/ring/plan_cluster.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 
@@ -39,11 +39,11 @@ typedef struct sample {
     double total, moved, carried;
 } sample;
 
-static plan_world world, *const w = &world;
+static plan_cluster fixture, *const w = &fixture;
 static sample samples[SAMPLES_MAX];
 static unsigned keys;
-static double truth;                /* to_move() of the plan */
-static double carried[PW_MACHINES]; /* bytes of the messages with values that each was sent */
+static double truth;                  /* to_move() of the plan */
+static double carried[PLAN_MACHINES]; /* bytes of the messages with values that each was sent */
 
 static void fill(bool compressible)
 {
@@ -51,11 +51,11 @@ static void fill(bool compressible)
 
     for (unsigned key = 0; key < keys; key++) {
         for (unsigned i = 0; i < (compressible ? VALUE_LEN / 16 : VALUE_LEN); i++)
-            value[i] = (uint8_t)pw_draw(w, 256);
-        PW_OK(w, kv_put(pw_space(w, 0, w->spaces - 1), &key, sizeof key, value, sizeof value, NULL,
-                        NULL));
+            value[i] = (uint8_t)plan_draw(w, 256);
+        PLAN_OK(w, kv_put(plan_space(w, 0, w->spaces - 1), &key, sizeof key, value, sizeof value,
+                          NULL, NULL));
         for (unsigned i = 0; i < w->old && compressible && (key + 1) % (keys / FLUSHES) == 0; i++)
-            PW_OK(w, kv_flush(w->db[i][0]));
+            PLAN_OK(w, kv_flush(w->db[i][0]));
     }
 }
 
@@ -82,7 +82,7 @@ static uint64_t partitions_to_move(const kvi_ring *ring)
     uint32_t count;
     uint64_t sum = 0;
 
-    PW_OK(w, kvi_ring_compare(ring, kvi_ring_target(ring), &moves, &count));
+    PLAN_OK(w, kvi_ring_compare(ring, kvi_ring_target(ring), &moves, &count));
     for (uint32_t i = 0; i < count; i++)
         sum += moves[i].partitions;
     kvi_mem_free(w->db[0][0]->store->env.mem, moves);
@@ -100,7 +100,7 @@ static double stored(const kvi_ring *ring)
         for (unsigned i = 0; i < 4; i++)
             if (!kvi_ring_is_primary(ring, p, 3, w->node[i]) &&
                 kvi_ring_is_primary(kvi_ring_target(ring), p, 3, w->node[i]) &&
-                pw_has_copy(w, i, w->spaces - 1, key, NULL))
+                plan_has_copy(w, i, w->spaces - 1, key, NULL))
                 bytes += (double)(sizeof key + VALUE_LEN);
     }
     return bytes;
@@ -124,7 +124,7 @@ static void count_data(void *user, unsigned from, unsigned to, kvi_slice envelop
 
     (void)user;
     (void)from;
-    PW_OK(w, kvi_wire_open(envelope, &header, &reader));
+    PLAN_OK(w, kvi_wire_open(envelope, &header, &reader));
     while (kvi_wire_next(&reader, &m) == KV_OK) {
         size_t len = kvi_wire_message_len(&m);
 
@@ -149,18 +149,18 @@ static unsigned follow(unsigned first, unsigned end)
     unsigned count = 0;
 
     for (unsigned i = 0; i < SAMPLES_MAX - 1; i++) {
-        pw_look(w);
+        plan_look(w);
         if (w->status.stage == KV_RING_SETTLED && count > 0)
             break;
-        if (count == 0 && kvi_ring_target(pw_ring(w, 0)))
-            truth = to_move(pw_ring(w, 0));
+        if (count == 0 && kvi_ring_target(plan_ring(w, 0)))
+            truth = to_move(plan_ring(w, 0));
         if (w->status.stage == KV_RING_MOVING && (count > 0 || w->status.bytes_moved > 0))
             samples[count++] = (sample){.total = (double)w->status.bytes,
                                         .moved = (double)w->status.bytes_moved,
                                         .carried = carried_to(first, end)};
         kv_sim_run(w->sim, 100 * KVI_MS_NS);
     }
-    PW_MUST(w, w->status.stage == KV_RING_SETTLED, "the plan does not end: %s", w->status.why);
+    PLAN_MUST(w, w->status.stage == KV_RING_SETTLED, "the plan does not end: %s", w->status.why);
     samples[count] = (sample){.carried = carried_to(first, end)};
     return count + 1;
 }
@@ -187,30 +187,30 @@ static void judge(unsigned count, uint64_t planned, double all)
     for (unsigned i = 0; i < count && kvt_env_u64("LOG", 0); i++)
         fprintf(stderr, "%.0f of %.0f; carried %.0f; planned %llu\n", samples[i].moved,
                 samples[i].total, samples[i].carried, (unsigned long long)planned);
-    PW_MUST(w, count > 5 && data >= truth && all >= data && all <= truth * OVERHEAD_MAX,
-            "%.0f bytes were received for %.0f, %.0f of them with data, in %u samples", all, truth,
-            data, count);
-    PW_MUST(w, planned == 0 || is_close((double)planned / truth, 1, SIZE_ERROR),
-            "wrong estimate: %.0f bytes were planned, %.0f moved", (double)planned, truth);
+    PLAN_MUST(w, count > 5 && data >= truth && all >= data && all <= truth * OVERHEAD_MAX,
+              "%.0f bytes were received for %.0f, %.0f of them with data, in %u samples", all,
+              truth, data, count);
+    PLAN_MUST(w, planned == 0 || is_close((double)planned / truth, 1, SIZE_ERROR),
+              "wrong estimate: %.0f bytes were planned, %.0f moved", (double)planned, truth);
     for (const sample *s = samples; s < samples + count - 1; s++) {
-        PW_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
-                "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
-        PW_MUST(w,
-                is_close(s->moved / s->total, s->carried / data, SHARE_ERROR) ||
-                    is_recent(s, s->moved / s->total, data),
-                "wrong share: %.2f is shown, %.2f was carried", s->moved / s->total,
-                s->carried / data);
+        PLAN_MUST(w, is_close(s->total / truth, 1, SIZE_ERROR),
+                  "wrong estimate: the total is %.0f bytes, %.0f were moved", s->total, truth);
+        PLAN_MUST(w,
+                  is_close(s->moved / s->total, s->carried / data, SHARE_ERROR) ||
+                      is_recent(s, s->moved / s->total, data),
+                  "wrong share: %.2f is shown, %.2f was carried", s->moved / s->total,
+                  s->carried / data);
         late += s->moved / s->total > 0.9;
     }
-    PW_MUST(w, late <= POLL_SAMPLES + count / 3, "%u of %u samples show more than 90 %%", late,
-            count);
+    PLAN_MUST(w, late <= POLL_SAMPLES + count / 3, "%u of %u samples show more than 90 %%", late,
+              count);
 }
 
 static void restart_all(void)
 {
     for (unsigned i = 0; i < w->old; i++) {
-        pw_close(w, i);
-        pw_open(w, i, 0);
+        plan_close(w, i);
+        plan_open(w, i, 0);
     }
     kv_sim_run(w->sim, 70 * KVI_SECOND_NS);
 }
@@ -223,35 +223,35 @@ static void run_seed(uint64_t seed)
     uint64_t begun_ns, seconds;
     double before;
 
-    pw_init(w, seed);
+    plan_init(w, seed);
     w->rate = RATE;
-    pw_form(w, leaves ? 4 : 3, seed / 2 % 2);
-    keys = pw_draw(w, 4) == 0 ? 1200 : 400; /* above KVI_TREES_SUMMARY_KEYS, or below */
+    plan_form(w, leaves ? 4 : 3, seed / 2 % 2);
+    keys = plan_draw(w, 4) == 0 ? 1200 : 400; /* above KVI_TREES_SUMMARY_KEYS, or below */
     compressible = seed % 3 != 0;
-    for (unsigned rounds = keys > 400 ? 1 : 1 + pw_draw(w, 2); rounds > 0; rounds--)
+    for (unsigned rounds = keys > 400 ? 1 : 1 + plan_draw(w, 2); rounds > 0; rounds--)
         fill(compressible);
-    if (pw_draw(w, 3) == 0)
+    if (plan_draw(w, 3) == 0)
         restart_all();
     kv_sim_run(w->sim, KVI_SECOND_NS);
     before = leaves ? received(first, end) : 0;
     memset(carried, 0, sizeof carried);
     kvi_sim_net_tap(&w->sim->net, count_data, NULL);
     if (leaves)
-        pw_remove(w, 3, &plan);
+        plan_remove(w, 3, &plan);
     else
-        pw_open(w, 3, 0);
+        plan_open(w, 3, 0);
     begun_ns = kv_sim_now(w->sim);
     count = follow(first, end);
     judge(count, plan.bytes, received(first, end) - before);
     seconds = (kv_sim_now(w->sim) - begun_ns) / KVI_SECOND_NS;
-    PW_MUST(w, !leaves || (seconds <= 2 * plan.seconds && plan.seconds <= 2 * seconds + 2),
-            "wrong estimate: %u s were planned, %u passed", (unsigned)plan.seconds,
-            (unsigned)seconds);
+    PLAN_MUST(w, !leaves || (seconds <= 2 * plan.seconds && plan.seconds <= 2 * seconds + 2),
+              "wrong estimate: %u s were planned, %u passed", (unsigned)plan.seconds,
+              (unsigned)seconds);
     kv_sim_run(w->sim, 15 * KVI_SECOND_NS);
     for (unsigned i = 0; i < 3 && leaves; i++)
-        PW_MUST(w, w->db[i][0]->store->node->local.counters.strangers == 0,
-                "machine %u takes the node that has left for a stranger", i);
-    pw_deinit(w);
+        PLAN_MUST(w, w->db[i][0]->store->node->local.counters.strangers == 0,
+                  "machine %u takes the node that has left for a stranger", i);
+    plan_deinit(w);
 }
 
 Test(progress, estimate_and_share_are_close_to_the_bytes_received)
@@ -270,23 +270,23 @@ static void judge_stored(void)
     const kvi_ring *ring;
     double bytes;
 
-    pw_look(w);
-    ring = pw_ring(w, 0);
+    plan_look(w);
+    ring = plan_ring(w, 0);
     if (!kvi_ring_target(ring))
         return;
     bytes = stored(ring);
-    PW_MUST(w, is_close((double)w->status.bytes / truth, 1, SIZE_ERROR),
-            "wrong estimate: the total is %.0f bytes, not %.0f", (double)w->status.bytes, truth);
-    PW_MUST(w, is_close((double)w->status.bytes_moved, bytes, SHARE_ERROR * truth + RATE),
-            "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
-            bytes);
+    PLAN_MUST(w, is_close((double)w->status.bytes / truth, 1, SIZE_ERROR),
+              "wrong estimate: the total is %.0f bytes, not %.0f", (double)w->status.bytes, truth);
+    PLAN_MUST(w, is_close((double)w->status.bytes_moved, bytes, SHARE_ERROR * truth + RATE),
+              "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
+              bytes);
 }
 
 static void fill_disks(unsigned machines)
 {
     for (unsigned i = 0; i < 4; i++)
         if (machines >> i & 1 && w->db[i][0])
-            pw_fill_disk(w, i);
+            plan_fill_disk(w, i);
 }
 
 /* The disks of one old member, of all, or of the machine that comes or goes are full. They are so
@@ -298,34 +298,34 @@ static void run_full_disk(uint64_t seed)
     unsigned full = sets[seed / 2 % 4];
     kv_plan plan;
 
-    pw_init(w, seed);
+    plan_init(w, seed);
     w->rate = RATE;
-    pw_form(w, leaves ? 4 : 3, pw_draw(w, 2));
-    keys = pw_draw(w, 4) == 0 ? 1200 : 400;
+    plan_form(w, leaves ? 4 : 3, plan_draw(w, 2));
+    keys = plan_draw(w, 4) == 0 ? 1200 : 400;
     if (!leaves && full >> 1 & 1 && full != 7u) /* so the replicas differ */
         fill_disks(1u << 1);
     fill(false);
-    fill_disks(pw_draw(w, 2) ? full : 0);
+    fill_disks(plan_draw(w, 2) ? full : 0);
     kv_sim_run(w->sim, KVI_SECOND_NS);
     if (leaves)
-        pw_remove(w, 3, &plan);
+        plan_remove(w, 3, &plan);
     else
-        pw_open(w, 3, 0);
-    for (unsigned ms = 0; !kvi_ring_target(pw_ring(w, 0)); ms++) {
-        PW_MUST(w, ms < 60000, "the plan does not begin");
+        plan_open(w, 3, 0);
+    for (unsigned ms = 0; !kvi_ring_target(plan_ring(w, 0)); ms++) {
+        PLAN_MUST(w, ms < 60000, "the plan does not begin");
         kv_sim_run(w->sim, KVI_MS_NS);
     }
-    truth = to_move(pw_ring(w, 0));
-    kv_sim_run(w->sim, pw_draw(w, 3) * (600 * KVI_MS_NS));
+    truth = to_move(plan_ring(w, 0));
+    kv_sim_run(w->sim, plan_draw(w, 3) * (600 * KVI_MS_NS));
     fill_disks(full);
     for (unsigned i = 0; i < 10; i++) {
         kv_sim_run(w->sim, 2 * KVI_SECOND_NS);
         judge_stored();
     }
     for (unsigned i = 0; i < 4; i++)
-        pw_set_capacity(w, i, 0);
-    pw_settle(w, 90);
-    pw_deinit(w);
+        plan_set_capacity(w, i, 0);
+    plan_settle(w, 90);
+    plan_deinit(w);
 }
 
 Test(progress, a_full_disk_changes_neither_total_nor_share)
@@ -340,16 +340,16 @@ Test(progress, a_full_disk_changes_neither_total_nor_share)
 
 static void begin_slow_join(unsigned members, unsigned count)
 {
-    pw_init(w, kvt_env_u64("SEED", 1));
+    plan_init(w, kvt_env_u64("SEED", 1));
     w->rate = RATE_LEAST;
-    pw_form(w, members, true); /* the default keyspace never has a summary */
+    plan_form(w, members, true); /* the default keyspace never has a summary */
     keys = count;
     fill(false);
-    pw_open(w, members, 0);
+    plan_open(w, members, 0);
     for (unsigned i = 0; w->status.stage != KV_RING_MOVING || w->status.bytes_moved == 0; i++) {
-        PW_MUST(w, i < 600, "the plan does not begin");
+        PLAN_MUST(w, i < 600, "the plan does not begin");
         kv_sim_run(w->sim, 100 * KVI_MS_NS);
-        pw_look(w);
+        plan_look(w);
     }
 }
 
@@ -359,14 +359,14 @@ Test(progress, keys_that_a_newcomer_is_sent_count_as_moved)
     begin_slow_join(3, 200);
     keys = 400;
     fill(false);
-    pw_look(w);
+    plan_look(w);
     kv_sim_run(w->sim, 700 * KVI_MS_NS); /* until the next report */
-    pw_look(w);
-    PW_MUST(w, w->status.stage == KV_RING_MOVING, "the plan has ended too early");
-    PW_MUST(w, (double)w->status.bytes_moved >= (1 - SHARE_ERROR) * stored(pw_ring(w, 0)),
-            "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
-            stored(pw_ring(w, 0)));
-    pw_deinit(w);
+    plan_look(w);
+    PLAN_MUST(w, w->status.stage == KV_RING_MOVING, "the plan has ended too early");
+    PLAN_MUST(w, (double)w->status.bytes_moved >= (1 - SHARE_ERROR) * stored(plan_ring(w, 0)),
+              "wrong share: %.0f bytes are shown, %.0f are stored", (double)w->status.bytes_moved,
+              stored(plan_ring(w, 0)));
+    plan_deinit(w);
 }
 
 /* The one key of the default keyspace has no known size, and the stores have old versions. */
@@ -374,21 +374,21 @@ Test(progress, the_estimate_is_right_soon_after_a_restart)
 {
     kv_plan plan = KV_PLAN_INIT;
 
-    pw_init(w, kvt_env_u64("SEED", 1));
-    pw_form(w, 4, true);
+    plan_init(w, kvt_env_u64("SEED", 1));
+    plan_form(w, 4, true);
     keys = 200;
     for (unsigned i = 0; i < 2; i++)
         fill(false);
     for (unsigned i = 0; i < w->old; i++) {
-        pw_close(w, i);
-        pw_open(w, i, 0);
+        plan_close(w, i);
+        plan_open(w, i, 0);
     }
     kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
-    pw_remove(w, 3, &plan);
-    truth = to_move(pw_ring(w, 0));
-    PW_MUST(w, is_close((double)plan.bytes / truth, 1, SIZE_ERROR),
-            "wrong estimate: %.0f bytes were planned for %.0f", (double)plan.bytes, truth);
-    pw_deinit(w);
+    plan_remove(w, 3, &plan);
+    truth = to_move(plan_ring(w, 0));
+    PLAN_MUST(w, is_close((double)plan.bytes / truth, 1, SIZE_ERROR),
+              "wrong estimate: %.0f bytes were planned for %.0f", (double)plan.bytes, truth);
+    plan_deinit(w);
 }
 
 /* The newcomer reports that it has the next document, which the node that is asked lacks. */
@@ -403,36 +403,37 @@ Test(progress, the_share_stays_while_others_have_a_newer_document)
     cr_assert(kvi_advance_receive_progress(d, w->node[3],
                                            &(kvi_wire_progress){.epoch = before.epoch + 1}));
     kvi_progress_state(d, &after);
-    PW_MUST(w, before.bytes_done > 0 && after.bytes_done == before.bytes_done,
-            "wrong share: it goes from %.0f to %.0f bytes", (double)before.bytes_done,
-            (double)after.bytes_done);
-    pw_deinit(w);
+    PLAN_MUST(w, before.bytes_done > 0 && after.bytes_done == before.bytes_done,
+              "wrong share: it goes from %.0f to %.0f bytes", (double)before.bytes_done,
+              (double)after.bytes_done);
+    plan_deinit(w);
 }
 
 static void judge_partitions(unsigned machine, uint64_t partitions)
 {
-    const kvi_ring *ring = pw_ring(w, machine);
+    const kvi_ring *ring = plan_ring(w, machine);
     kvi_plan_state state;
 
     kvi_progress_state(&w->db[machine][0]->store->node->decisions, &state);
-    PW_MUST(w, !kvi_ring_target(ring) || state.partitions == partitions,
-            "wrong count: %u partitions, not %u", (unsigned)state.partitions, (unsigned)partitions);
-    PW_MUST(w, !kvi_ring_is_turned(ring) || state.partitions_done == partitions,
-            "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
+    PLAN_MUST(w, !kvi_ring_target(ring) || state.partitions == partitions,
+              "wrong count: %u partitions, not %u", (unsigned)state.partitions,
+              (unsigned)partitions);
+    PLAN_MUST(w, !kvi_ring_is_turned(ring) || state.partitions_done == partitions,
+              "wrong count: %u partitions have moved", (unsigned)state.partitions_done);
 }
 
 /* The bytes that have arrived can hide a missing share in the total, so this checks each report. */
 static void judge_donors(unsigned machine)
 {
     const kvi_decisions *d = &w->db[machine][0]->store->node->decisions;
-    const kvi_ring *ring = pw_ring(w, machine);
+    const kvi_ring *ring = plan_ring(w, machine);
 
     for (unsigned i = 0; i < w->old && kvi_ring_target(ring); i++) {
         kvi_report report;
 
         kvi_progress_report_of(d, w->node[i], &report);
-        PW_MUST(w, report.progress.epoch != kvi_ring_epoch(ring) || report.progress.bytes > 0,
-                "wrong estimate: machine %u reports no bytes to machine %u", i, machine);
+        PLAN_MUST(w, report.progress.epoch != kvi_ring_epoch(ring) || report.progress.bytes > 0,
+                  "wrong estimate: machine %u reports no bytes to machine %u", i, machine);
     }
 }
 
@@ -443,24 +444,24 @@ Test(progress, the_total_stays_while_others_have_an_older_document)
     bool turned = false;
 
     begin_slow_join(4, 200);
-    partitions = partitions_to_move(pw_ring(w, 0));
+    partitions = partitions_to_move(plan_ring(w, 0));
     /* A summary counts as evenly spread (rebalance/volume.h, 3), which so few keys are not. */
     truth = 3.0 * keys * (sizeof keys + VALUE_LEN) * (double)partitions /
-            (double)kvi_ring_replicas(pw_ring(w, 0));
-    for (unsigned ms = 0; kvi_ring_target(pw_ring(w, 0)); ms++) {
+            (double)kvi_ring_replicas(plan_ring(w, 0));
+    for (unsigned ms = 0; kvi_ring_target(plan_ring(w, 0)); ms++) {
         kvi_plan_state state;
 
         kvi_progress_state(&w->db[0][0]->store->node->decisions, &state);
-        PW_MUST(w, ms < 60000, "the plan does not end");
-        PW_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
-                "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
+        PLAN_MUST(w, ms < 60000, "the plan does not end");
+        PLAN_MUST(w, is_close((double)state.bytes / truth, 1, SIZE_ERROR),
+                  "wrong estimate: the total is %.0f bytes, not %.0f", (double)state.bytes, truth);
         for (unsigned i = 0; i <= w->old; i++) {
             judge_partitions(i, partitions);
             judge_donors(i);
         }
-        turned = turned || kvi_ring_is_turned(pw_ring(w, 0));
+        turned = turned || kvi_ring_is_turned(plan_ring(w, 0));
         kv_sim_run(w->sim, KVI_MS_NS);
     }
-    PW_MUST(w, turned && partitions > 0, "no sample shows a turned plan that moves partitions");
-    pw_deinit(w);
+    PLAN_MUST(w, turned && partitions > 0, "no sample shows a turned plan that moves partitions");
+    plan_deinit(w);
 }

@@ -11,7 +11,7 @@
  */
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "sim/cluster/ring/plan_world.h"
+#include "sim/cluster/ring/plan_cluster.h"
 #include "sim/scale.h"
 
 #define MEMBERS    5u
@@ -24,7 +24,7 @@
 #define STEP_NS    (2 * KVI_MS_NS)
 #define PLAN_NS    (60 * KVI_SECOND_NS)
 
-static plan_world world, *const w = &world;
+static plan_cluster fixture, *const w = &fixture;
 static unsigned turns; /* plans that were seen turned, and have moved partitions */
 
 static void fill(void)
@@ -33,8 +33,8 @@ static void fill(void)
 
     for (unsigned key = 0; key < KEYS; key++) {
         for (unsigned i = 0; i < VALUE_LEN; i++)
-            value[i] = (uint8_t)pw_draw(w, 256);
-        PW_OK(w, kv_put(w->db[0][0], &key, sizeof key, value, sizeof value, NULL, NULL));
+            value[i] = (uint8_t)plan_draw(w, 256);
+        PLAN_OK(w, kv_put(w->db[0][0], &key, sizeof key, value, sizeof value, NULL, NULL));
     }
 }
 
@@ -60,7 +60,7 @@ static uint64_t stored_at_new_owners(const kvi_ring *ring)
 
         for (unsigned k = old; k < count; k++)
             for (unsigned i = 0; i < MEMBERS; i++)
-                if (w->node[i] == nodes[k] && pw_has_copy(w, i, 0, key, NULL))
+                if (w->node[i] == nodes[k] && plan_has_copy(w, i, 0, key, NULL))
                     bytes += VALUE_LEN;
     }
     return bytes;
@@ -73,14 +73,14 @@ static void commit_any(kv_plan *plan)
     static const uint8_t kinds[] = {KV_RING_WEIGHT, KV_RING_WEIGHT, KV_RING_ZONE, KV_RING_POLICY};
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_policy policy = KV_POLICY_INIT;
-    unsigned machine = pw_draw(w, MEMBERS);
+    unsigned machine = plan_draw(w, MEMBERS);
 
-    change.what = kinds[pw_draw(w, sizeof kinds / sizeof *kinds)];
+    change.what = kinds[plan_draw(w, sizeof kinds / sizeof *kinds)];
     if (change.what == KV_RING_POLICY) {
-        unsigned space = pw_draw(w, w->spaces);
+        unsigned space = plan_draw(w, w->spaces);
 
-        PW_OK(w, kv_space_policy(pw_space(w, 0, space), &policy));
-        policy.n = (uint8_t)(2 + pw_draw(w, 4));
+        PLAN_OK(w, kv_space_policy(plan_space(w, 0, space), &policy));
+        policy.n = (uint8_t)(2 + plan_draw(w, 4));
         policy.r = policy.w = 0;
         change.space = space ? "strong" : "";
         change.policy = &policy;
@@ -88,63 +88,64 @@ static void commit_any(kv_plan *plan)
         change.node = w->node[machine];
     }
     if (change.what == KV_RING_WEIGHT)
-        change.weight = (uint16_t)(100 * (pw_draw(w, 4) + (machine < 3)));
+        change.weight = (uint16_t)(100 * (plan_draw(w, 4) + (machine < 3)));
     if (change.what == KV_RING_ZONE)
-        change.zone = zones[pw_draw(w, sizeof zones / sizeof *zones)];
+        change.zone = zones[plan_draw(w, sizeof zones / sizeof *zones)];
     *plan = (kv_plan)KV_PLAN_INIT;
     plan->changes = &change;
     plan->change_count = 1;
-    PW_OK(w, kv_ring_plan(w->db[0][0], plan, NULL));
-    PW_OK(w, kv_ring_commit(w->db[0][0], plan, NULL));
+    PLAN_OK(w, kv_ring_plan(w->db[0][0], plan, NULL));
+    PLAN_OK(w, kv_ring_commit(w->db[0][0], plan, NULL));
     plan->changes = NULL;
 }
 
 /* Returns true if the member has the plan turned. most: the bytes that can have moved. */
 static bool judge(unsigned machine, const kv_plan *plan, uint64_t most)
 {
-    const kvi_ring *ring = pw_ring(w, machine);
+    const kvi_ring *ring = plan_ring(w, machine);
     bool turned = kvi_ring_is_turned(ring);
     kvi_plan_state s;
 
     kvi_progress_state(&w->db[machine][0]->store->node->decisions, &s);
     if (!kvi_ring_target(ring))
-        PW_MUST(w, s.bytes == 0 && s.partitions == 0, "machine %u shows an earlier plan", machine);
+        PLAN_MUST(w, s.bytes == 0 && s.partitions == 0, "machine %u shows an earlier plan",
+                  machine);
     if (!kvi_ring_target(ring) || s.plan != plan->id)
         return false;
-    PW_MUST(w, s.partitions == plan->partitions, "wrong count: %u partitions, not %u",
-            (unsigned)s.partitions, (unsigned)plan->partitions);
-    PW_MUST(w, !turned || s.partitions_done == s.partitions,
-            "wrong count: %u partitions of %u have moved", (unsigned)s.partitions_done,
-            (unsigned)s.partitions);
-    PW_MUST(w, turned || (double)s.bytes_done <= (double)most * (1 + SIZE_ERROR),
-            "wrong share: %u bytes have moved, of at most %u", (unsigned)s.bytes_done,
-            (unsigned)most);
+    PLAN_MUST(w, s.partitions == plan->partitions, "wrong count: %u partitions, not %u",
+              (unsigned)s.partitions, (unsigned)plan->partitions);
+    PLAN_MUST(w, !turned || s.partitions_done == s.partitions,
+              "wrong count: %u partitions of %u have moved", (unsigned)s.partitions_done,
+              (unsigned)s.partitions);
+    PLAN_MUST(w, turned || (double)s.bytes_done <= (double)most * (1 + SIZE_ERROR),
+              "wrong share: %u bytes have moved, of at most %u", (unsigned)s.bytes_done,
+              (unsigned)most);
     return turned;
 }
 
 static void run_plan(void)
 {
     uint64_t before = received(), had = 0, end_ns = kv_sim_now(w->sim) + PLAN_NS;
-    unsigned abort_at = pw_draw(w, 4) == 0 ? 1 + pw_draw(w, 500) : 0;
+    unsigned abort_at = plan_draw(w, 4) == 0 ? 1 + plan_draw(w, 500) : 0;
     bool turned = false;
     kv_plan plan;
 
     commit_any(&plan);
-    if (kvi_ring_target(pw_ring(w, 0)))
-        had = stored_at_new_owners(pw_ring(w, 0));
-    for (unsigned step = 1; kvi_ring_target(pw_ring(w, 0)); step++) {
+    if (kvi_ring_target(plan_ring(w, 0)))
+        had = stored_at_new_owners(plan_ring(w, 0));
+    for (unsigned step = 1; kvi_ring_target(plan_ring(w, 0)); step++) {
         kv_ring_status status = KV_RING_STATUS_INIT;
 
-        PW_MUST(w, kv_sim_now(w->sim) < end_ns, "the plan does not end");
+        PLAN_MUST(w, kv_sim_now(w->sim) < end_ns, "the plan does not end");
         for (unsigned i = 0; i < MEMBERS; i++)
             turned |= judge(i, &plan, had + received() - before);
         if (step == abort_at) {
             int err = kv_ring_abort(w->db[0][0], plan.id, NULL);
 
-            PW_MUST(w, !err || err == KV_EBUSY, "the abort fails: %s", kv_error_detail());
+            PLAN_MUST(w, !err || err == KV_EBUSY, "the abort fails: %s", kv_error_detail());
         }
-        if (pw_draw(w, 100) == 0)
-            PW_OK(w, kv_ring_progress(w->db[pw_draw(w, MEMBERS)][0], NULL, &status));
+        if (plan_draw(w, 100) == 0)
+            PLAN_OK(w, kv_ring_progress(w->db[plan_draw(w, MEMBERS)][0], NULL, &status));
         kv_sim_run(w->sim, STEP_NS);
     }
     turns += turned && plan.partitions > 0;
@@ -155,16 +156,16 @@ Test(series, each_plan_shows_its_own_progress)
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(100, 3);
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        pw_init(w, seed);
+        plan_init(w, seed);
         w->rate = RATE;
-        pw_form(w, MEMBERS, seed % 2);
+        plan_form(w, MEMBERS, seed % 2);
         fill();
         turns = 0;
         /* The first plans of a seed may all be aborted, or move nothing. */
         for (unsigned i = 0; i < PLANS || turns == 0; i++) {
-            PW_MUST(w, i < PLANS_MAX, "no sample shows a turned plan that moves partitions");
+            PLAN_MUST(w, i < PLANS_MAX, "no sample shows a turned plan that moves partitions");
             run_plan();
         }
-        pw_deinit(w);
+        plan_deinit(w);
     }
 }

@@ -22,16 +22,16 @@
 #define LIMIT_NS   (20 * SECOND)
 #define LATENCIES  200u
 
-typedef struct world {
+typedef struct fixture {
     unsigned long long seed;
     kvt_rng rng;
     kv_sim *sim;
     kv *db[VOTERS_MAX + 1];
     unsigned voters, slow;
     uint64_t latency_ns, begun_ns;
-} world;
+} fixture;
 
-static void start(world *w, unsigned machine)
+static void start(fixture *w, unsigned machine)
 {
     static const char *const SEED_NODES[] = {"m0"};
     kv_options o = KV_OPTIONS_INIT;
@@ -43,11 +43,11 @@ static void start(world *w, unsigned machine)
     OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     unsigned first;
 
-    *w = (world){.seed = seed};
+    *w = (fixture){.seed = seed};
     kvt_rng_init(&w->rng, seed);
     w->voters = 3 + 2 * (unsigned)kvt_rng_below(&w->rng, 3);
     w->slow = seed % 2 ? w->voters : w->voters / 2 + 1;
@@ -66,7 +66,7 @@ static void begin(world *w, uint64_t seed)
 }
 
 /* Fails if a change has taken too long. Returns `done`, and then starts the time of the next. */
-static bool has_ended(world *w, const char *change, bool done)
+static bool has_ended(fixture *w, const char *change, bool done)
 {
     uint64_t took_ns = kv_sim_now(w->sim) - w->begun_ns;
     char text[200];
@@ -82,7 +82,7 @@ static bool has_ended(world *w, const char *change, bool done)
     return done;
 }
 
-static bool create_keyspace(world *w)
+static bool create_keyspace(fixture *w)
 {
     kv *space;
     int err = kv_space(w->db[kvt_rng_below(&w->rng, w->voters)], "new", NULL, &space);
@@ -93,7 +93,7 @@ static bool create_keyspace(world *w)
     return !err;
 }
 
-static bool has_joined(const world *w)
+static bool has_joined(const fixture *w)
 {
     const kvi_ring *ring = kvi_node_ring(w->db[w->voters]->store->node);
 
@@ -103,7 +103,7 @@ static bool has_joined(const world *w)
 Test(slow_voters, change_the_ring)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, KVT_SCALED(20u));
-    world w;
+    fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         begin(&w, seed);

@@ -7,18 +7,18 @@
  *
  * SEED: the first seed. SEEDS / 10 seeds run (sim/scale.h).
  */
-#include "sim/cluster/ring/plan_world.h"
+#include "sim/cluster/ring/plan_cluster.h"
 #include "sim/scale.h"
 
 #define SEEDS  KVT_SCALED(20u)
 #define WORTH  10u
 #define FIRST  3u /* machine of the first new member */
 #define NEW    2u /* members */
-#define CLIENT (PW_MACHINES - 1)
+#define CLIENT (PLAN_MACHINES - 1)
 
 enum absence { CLOSED, CUT_OFF, RUNS, ABSENCES };
 
-static void open_client(plan_world *w, bool listens)
+static void open_client(plan_cluster *w, bool listens)
 {
     static const char *const seeds[] = {"m0", "m3"};
     kv_options o = KV_OPTIONS_INIT;
@@ -27,38 +27,38 @@ static void open_client(plan_world *w, bool listens)
     o.listen = listens ? "anything" : NULL;
     o.seeds = seeds;
     o.seed_count = 2;
-    PW_OK(w, kv_sim_open(w->sim, CLIENT, &o, &w->db[CLIENT][0]));
+    PLAN_OK(w, kv_sim_open(w->sim, CLIENT, &o, &w->db[CLIENT][0]));
 }
 
-static void replace_members(plan_world *w)
+static void replace_members(plan_cluster *w)
 {
     for (unsigned i = FIRST; i < FIRST + NEW; i++)
-        pw_open(w, i, 0);
+        plan_open(w, i, 0);
     kv_sim_run(w->sim, 10 * KVI_SECOND_NS);
-    pw_settle(w, 60);
+    plan_settle(w, 60);
     for (unsigned i = 0; i < w->old; i++) {
-        PW_OK(w, kv_leave(w->db[i][0], NULL));
-        pw_close(w, i);
+        PLAN_OK(w, kv_leave(w->db[i][0], NULL));
+        plan_close(w, i);
     }
 }
 
-static void run_seed(plan_world *w, uint64_t seed)
+static void run_seed(plan_cluster *w, uint64_t seed)
 {
     kv_policy policy = KV_POLICY_INIT;
     kv_result result = KV_RESULT_INIT;
     enum absence absence;
     bool listens;
 
-    pw_init(w, seed);
-    policy.n = (uint8_t)(1 + pw_draw(w, NEW));
+    plan_init(w, seed);
+    policy.n = (uint8_t)(1 + plan_draw(w, NEW));
     w->policy = &policy;
-    pw_form(w, policy.n + pw_draw(w, FIRST - NEW + 1), false);
-    absence = (enum absence)pw_draw(w, ABSENCES);
-    listens = pw_draw(w, 2);
+    plan_form(w, policy.n + plan_draw(w, FIRST - NEW + 1), false);
+    absence = (enum absence)plan_draw(w, ABSENCES);
+    listens = plan_draw(w, 2);
     open_client(w, listens);
-    PW_OK(w, kv_put(w->db[CLIENT][0], "before", 6, "value", 5, NULL, NULL));
+    PLAN_OK(w, kv_put(w->db[CLIENT][0], "before", 6, "value", 5, NULL, NULL));
     if (absence == CLOSED)
-        pw_close(w, CLIENT);
+        plan_close(w, CLIENT);
     for (unsigned i = 0; absence == CUT_OFF && i < CLIENT; i++)
         kv_sim_cut(w->sim, i, CLIENT, 1);
 
@@ -67,16 +67,16 @@ static void run_seed(plan_world *w, uint64_t seed)
     if (absence == CLOSED)
         open_client(w, listens);
     kv_sim_run(w->sim, 10 * KVI_SECOND_NS);
-    PW_OK(w, kv_get(w->db[CLIENT][0], "before", 6, NULL, &result));
+    PLAN_OK(w, kv_get(w->db[CLIENT][0], "before", 6, NULL, &result));
     kv_result_free(&result);
-    PW_OK(w, kv_put(w->db[CLIENT][0], "after", 5, "value", 5, NULL, NULL));
-    pw_deinit(w);
+    PLAN_OK(w, kv_put(w->db[CLIENT][0], "after", 5, "value", 5, NULL, NULL));
+    plan_deinit(w);
 }
 
 Test(turnover, client_finds_the_new_members_by_its_seeds)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    static plan_world w;
+    static plan_cluster w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(&w, seed);

@@ -13,7 +13,7 @@
  */
 #include <string.h>
 
-#include "sim/cluster/ring/plan_world.h"
+#include "sim/cluster/ring/plan_cluster.h"
 #include "sim/scale.h"
 
 #define SEEDS   KVT_SCALED(60u)
@@ -24,7 +24,7 @@
 
 /* Begins a plan at machine 0 for the member of another machine. Returns what it changes. A policy
  * changes only if all members are reachable. */
-static uint8_t begin_plan(plan_world *w, unsigned machine, bool all_reachable)
+static uint8_t begin_plan(plan_cluster *w, unsigned machine, bool all_reachable)
 {
     static const uint8_t WHAT[] = {KV_RING_REMOVE, KV_RING_REMOVE, KV_RING_WEIGHT, KV_RING_ZONE,
                                    KV_RING_POLICY};
@@ -32,7 +32,7 @@ static uint8_t begin_plan(plan_world *w, unsigned machine, bool all_reachable)
     kv_policy policy = KV_POLICY_INIT;
     kv_plan plan = KV_PLAN_INIT;
 
-    change.what = WHAT[pw_draw(w, (unsigned)sizeof WHAT - !all_reachable)];
+    change.what = WHAT[plan_draw(w, (unsigned)sizeof WHAT - !all_reachable)];
     if (change.what == KV_RING_POLICY) {
         policy.n = NEW_N;
         change.space = "";
@@ -43,89 +43,89 @@ static uint8_t begin_plan(plan_world *w, unsigned machine, bool all_reachable)
     }
     plan.changes = &change;
     plan.change_count = 1;
-    PW_OK(w, kv_ring_plan(w->db[0][0], &plan, NULL));
-    PW_OK(w, kv_ring_commit(w->db[0][0], &plan, NULL));
+    PLAN_OK(w, kv_ring_plan(w->db[0][0], &plan, NULL));
+    PLAN_OK(w, kv_ring_commit(w->db[0][0], &plan, NULL));
     return change.what;
 }
 
 /* Lets a node join that receives no message, so that it does not learn of its admission. */
-static void admit_unawares(plan_world *w, unsigned machine)
+static void admit_unawares(plan_cluster *w, unsigned machine)
 {
     for (unsigned i = 0; i < machine; i++)
         kv_sim_cut(w->sim, i, machine, 1);
-    pw_open(w, machine, 0);
+    plan_open(w, machine, 0);
     kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
 }
 
-static bool put(plan_world *w, unsigned key)
+static bool put(plan_cluster *w, unsigned key)
 {
     return kv_put(w->db[0][0], &key, sizeof key, "value", 5, NULL, NULL) == KV_OK;
 }
 
-static void check_result(plan_world *w, unsigned machine, uint8_t what)
+static void check_result(plan_cluster *w, unsigned machine, uint8_t what)
 {
-    const kvi_ring_member *m = kvi_ring_member_of(pw_ring(w, 0), w->node[machine]);
+    const kvi_ring_member *m = kvi_ring_member_of(plan_ring(w, 0), w->node[machine]);
 
     if (what == KV_RING_REMOVE)
-        PW_MUST(w, !m, "the member was not removed");
+        PLAN_MUST(w, !m, "the member was not removed");
     else if (what == KV_RING_WEIGHT)
-        PW_MUST(w, m && m->weight == 0, "the member has kept its weight");
+        PLAN_MUST(w, m && m->weight == 0, "the member has kept its weight");
     else if (what == KV_RING_ZONE)
-        PW_MUST(w, m && strcmp(m->zone, "other") == 0, "the member has kept its zone");
+        PLAN_MUST(w, m && strcmp(m->zone, "other") == 0, "the member has kept its zone");
     else
-        PW_MUST(w, kvi_ring_space_of(pw_ring(w, 0), KVI_RING_SPACE_DEFAULT)->policy.n == NEW_N,
-                "the keyspace has kept its policy");
+        PLAN_MUST(w, kvi_ring_space_of(plan_ring(w, 0), KVI_RING_SPACE_DEFAULT)->policy.n == NEW_N,
+                  "the keyspace has kept its policy");
 }
 
-static void run_seed(plan_world *w, uint64_t seed)
+static void run_seed(plan_cluster *w, uint64_t seed)
 {
     unsigned members, machine, early = 0;
     uint8_t what;
 
-    pw_init(w, seed);
-    members = 2 + pw_draw(w, 4);
+    plan_init(w, seed);
+    members = 2 + plan_draw(w, 4);
     for (unsigned i = 0; i < members; i++)
-        pw_open(w, i, 0);
+        plan_open(w, i, 0);
     kv_sim_run(w->sim, 5 * KVI_SECOND_NS);
-    if (pw_draw(w, 3) == 0)
-        (void)pw_space(w, 0, 1);
-    if (pw_draw(w, 2) == 0)
+    if (plan_draw(w, 3) == 0)
+        (void)plan_space(w, 0, 1);
+    if (plan_draw(w, 2) == 0)
         admit_unawares(w, members);
-    machine = 1 + pw_draw(w, members - 1);
+    machine = 1 + plan_draw(w, members - 1);
     what = begin_plan(w, machine, !w->db[members][0]);
     kv_sim_heal(w->sim);
-    kv_sim_run(w->sim, pw_draw(w, 2) * pw_draw(w, 500) * KVI_MS_NS);
-    if (machine != 1 && pw_draw(w, 3) == 0) {
-        pw_crash(w, 1);
-        pw_open(w, 1, 0);
+    kv_sim_run(w->sim, plan_draw(w, 2) * plan_draw(w, 500) * KVI_MS_NS);
+    if (machine != 1 && plan_draw(w, 3) == 0) {
+        plan_crash(w, 1);
+        plan_open(w, 1, 0);
     }
-    if (!w->db[members][0] && pw_draw(w, 3) == 0)
-        pw_open(w, members, 0);
-    if (pw_draw(w, 3) == 0)
+    if (!w->db[members][0] && plan_draw(w, 3) == 0)
+        plan_open(w, members, 0);
+    if (plan_draw(w, 3) == 0)
         while (early < KEYS && put(w, early))
             early++;
-    pw_settle(w, 60);
+    plan_settle(w, 60);
     check_result(w, machine, what);
 
     for (unsigned i = members; i < members + JOINERS; i++)
         if (!w->db[i][0])
-            pw_open(w, i, 0);
+            plan_open(w, i, 0);
     kv_sim_run(w->sim, 10 * KVI_SECOND_NS);
-    pw_settle(w, 60);
-    PW_MUST(w, put(w, KEYS), "the cluster does not serve: %s", kv_error_detail());
+    plan_settle(w, 60);
+    PLAN_MUST(w, put(w, KEYS), "the cluster does not serve: %s", kv_error_detail());
     for (unsigned key = 0; key < early; key++) {
         kv_result result = KV_RESULT_INIT;
 
-        PW_OK(w, kv_get(w->db[0][0], &key, sizeof key, NULL, &result));
+        PLAN_OK(w, kv_get(w->db[0][0], &key, sizeof key, NULL, &result));
         kv_result_free(&result);
     }
-    pw_deinit(w);
+    plan_deinit(w);
 }
 
 Test(unused, plan_before_the_first_request_ends)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    static plan_world w;
+    static plan_cluster w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run_seed(&w, seed);

@@ -21,7 +21,7 @@
 #define TURNS      120u
 #define HEAL_MS    60000u
 
-typedef struct world {
+typedef struct fixture {
     nodes *n;
     kvt_rng rng;
     uint64_t seed;
@@ -32,9 +32,9 @@ typedef struct world {
     uint64_t tempted[NODES_MAX]; /* [machine]: the last epoch for which a fault was considered */
     unsigned gone;               /* a machine that never returns; NODES_MAX: none */
     bool failed;
-} world;
+} fixture;
 
-static void blame(world *w, const char *why, uint64_t which)
+static void blame(fixture *w, const char *why, uint64_t which)
 {
     if (!w->failed)
         fprintf(stderr, "voters: SEED=%llu: %s (%llu)\n", (unsigned long long)w->seed, why,
@@ -42,13 +42,13 @@ static void blame(world *w, const char *why, uint64_t which)
     w->failed = true;
 }
 
-static bool chance(world *w, unsigned percent)
+static bool chance(fixture *w, unsigned percent)
 {
     return kvt_rng_below(&w->rng, 100) < percent;
 }
 
 /* Requires that every document equals those that any node has or had for its epoch. */
-static void look(world *w)
+static void look(fixture *w)
 {
     for (unsigned i = 0; i < w->n->count; i++) {
         const kvi_ring *ring = w->n->m[i].node ? kvi_node_ring(w->n->m[i].node) : NULL;
@@ -68,7 +68,7 @@ static void look(world *w)
     }
 }
 
-static void run(world *w, unsigned ms)
+static void run(fixture *w, unsigned ms)
 {
     for (; ms > 0; ms -= TURN_MS / 5) {
         nodes_run(w->n, TURN_MS / 5);
@@ -78,7 +78,7 @@ static void run(world *w, unsigned ms)
 
 /* --- events ------------------------------------------------------------------------------- */
 
-static void loses_power(world *w, unsigned i)
+static void loses_power(fixture *w, unsigned i)
 {
     machine *m = &w->n->m[i];
 
@@ -90,7 +90,7 @@ static void loses_power(world *w, unsigned i)
                          kvt_rng_next(&w->rng)));
 }
 
-static void part(world *w, unsigned side)
+static void part(fixture *w, unsigned side)
 {
     unsigned count = w->n->count;
 
@@ -100,7 +100,7 @@ static void part(world *w, unsigned side)
 }
 
 /* Requests a change; now and then one that was requested before. */
-static void ask(world *w, unsigned i)
+static void ask(fixture *w, unsigned i)
 {
     unsigned at = w->asked, name = at > 0 && chance(w, 20) ? at - 1 : at;
 
@@ -113,7 +113,7 @@ static void ask(world *w, unsigned i)
 
 /* Returns the epoch of the document that the node has accepted and whose decision it does not know
  * yet; 0: none. */
-static uint64_t suspense(const world *w, unsigned i)
+static uint64_t suspense(const fixture *w, unsigned i)
 {
     const kvi_node *node = w->n->m[i].node;
     const kvi_buf *voted = node ? &node->decisions.voted : NULL;
@@ -124,7 +124,7 @@ static uint64_t suspense(const world *w, unsigned i)
 
 /* Causes a fault at the most critical moment: a voter loses power, and the network is
  * partitioned. */
-static void strike(world *w)
+static void strike(fixture *w)
 {
     for (unsigned i = 0; i < w->n->count; i++) {
         uint64_t epoch = suspense(w, i);
@@ -140,7 +140,7 @@ static void strike(world *w)
     }
 }
 
-static void turn(world *w)
+static void turn(fixture *w)
 {
     unsigned i = (unsigned)kvt_rng_below(&w->rng, w->n->count);
 
@@ -165,12 +165,12 @@ static void turn(world *w)
 /* --- checks ------------------------------------------------------------------------------- */
 
 /* Returns a machine that is present. */
-static unsigned witness(const world *w)
+static unsigned witness(const fixture *w)
 {
     return w->gone == 0 ? 1 : 0;
 }
 
-static bool agree(const world *w)
+static bool agree(const fixture *w)
 {
     for (unsigned i = 0; i < w->n->count; i++)
         if (i != w->gone && nodes_epoch(w->n, i) != nodes_epoch(w->n, witness(w)))
@@ -178,7 +178,7 @@ static bool agree(const world *w)
     return true;
 }
 
-static void check_asks(world *w)
+static void check_asks(fixture *w)
 {
     const kvi_ring *ring = kvi_node_ring(w->n->m[witness(w)].node);
 
@@ -195,7 +195,7 @@ static void check_asks(world *w)
 
 /* Loses one machine for ever, unless the others need it because it may be the only voter that they
  * know. */
-static void lose_one(world *w)
+static void lose_one(fixture *w)
 {
     unsigned i = (unsigned)kvt_rng_below(&w->rng, w->n->count);
     uint32_t voters = 0, count;
@@ -213,7 +213,7 @@ static void lose_one(world *w)
     w->gone = i;
 }
 
-static void recover(world *w)
+static void recover(fixture *w)
 {
     asking last;
     unsigned at;
@@ -241,7 +241,7 @@ static void recover(world *w)
 
 static bool run_seed(uint64_t seed, unsigned *made)
 {
-    world *w = calloc(1, sizeof *w);
+    fixture *w = calloc(1, sizeof *w);
     bool good;
 
     cr_assert_not_null(w);

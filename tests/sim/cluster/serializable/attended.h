@@ -25,7 +25,7 @@
     }                                  \
     static void name(uint64_t seed)
 
-static kvt_operated world, *const w = &world;
+static kvt_operated fixture, *const w = &fixture;
 
 /** memory: the budget of each member, or 0. The clients are not told the mode. */
 static inline void form(uint64_t seed, size_t memory)

@@ -22,7 +22,7 @@
     }                                  \
     static void name(uint64_t seed)
 
-static kvt_operated world, *const w = &world;
+static kvt_operated fixture, *const w = &fixture;
 
 static void form(uint64_t seed, unsigned count)
 {

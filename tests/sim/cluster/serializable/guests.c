@@ -8,37 +8,37 @@
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
-#define STEP_MAX_NS  (4 * C1_S)
-#define NOTICE_NS    (30 * C1_S) /* for the end of a connection */
+#define STEP_MAX_NS  (4 * SWARM_S)
+#define NOTICE_NS    (30 * SWARM_S) /* for the end of a connection */
 #define SILENCE_NS   (KVI_CLIENT_SESSION_TIMEOUT_NS + NOTICE_NS)
 #define GUEST_MEMORY ((size_t)32 << 20) /* enough for the largest value of any plan */
 
-static kv_sim *sim_of(const c12_guests *g)
+static kv_sim *sim_of(const serial_guests *g)
 {
     return g->clients->cluster->sim;
 }
 
-static unsigned nodes_of(const c12_guests *g)
+static unsigned nodes_of(const serial_guests *g)
 {
     return g->clients->cluster->plan->machines;
 }
 
-static void trace(const c12_guests *g, unsigned host, const char *what)
+static void trace(const serial_guests *g, unsigned host, const char *what)
 {
     if (g->clients->logs)
         fprintf(stderr, "%.3f m%u %s\n", (double)kv_sim_now(sim_of(g)) / 1e9, host, what);
 }
 
-static void come(c12_guests *g, unsigned host)
+static void come(serial_guests *g, unsigned host)
 {
-    const c1_cluster *cluster = g->clients->cluster;
-    c1_machine *m = c12_host(g->clients, host);
-    const char *seeds[C1_MACHINES_MAX];
+    const swarm_cluster *cluster = g->clients->cluster;
+    swarm_machine *m = serial_host(g->clients, host);
+    const char *seeds[SWARM_MACHINES_MAX];
     const kv_policy policy = {.size = sizeof policy, .mode = KV_SERIALIZABLE};
     const kv_options o = {.size = sizeof o,
                           .flags = KV_CLIENT,
                           .listen = g->listen ? "guest" : NULL,
-                          .policy = c1_chance(&g->rng, 50) ? &policy : NULL,
+                          .policy = swarm_chance(&g->rng, 50) ? &policy : NULL,
                           .seeds = seeds,
                           .seed_count = nodes_of(g),
                           .memory = cluster->plan->large ? GUEST_MEMORY : 0,
@@ -48,16 +48,16 @@ static void come(c12_guests *g, unsigned host)
     for (unsigned i = 0; i < nodes_of(g); i++)
         seeds[i] = cluster->machines[i].address;
     if (!err)
-        err = kvi_sim_open_sized(sim_of(g), host, &o, c1_cluster_sizes(cluster), &m->db);
+        err = kvi_sim_open_sized(sim_of(g), host, &o, swarm_cluster_sizes(cluster), &m->db);
     if (err)
         kvi_check_failed(kv_error_detail(), __FILE__, __LINE__);
     m->node = ++g->lives;
     trace(g, host, "is a new guest");
 }
 
-static void set_paused(c12_guests *g, unsigned host, bool paused)
+static void set_paused(serial_guests *g, unsigned host, bool paused)
 {
-    c1_machine *m = c12_host(g->clients, host);
+    swarm_machine *m = serial_host(g->clients, host);
 
     if (m->paused != paused)
         trace(g, host, paused ? "is paused" : "resumes");
@@ -65,7 +65,7 @@ static void set_paused(c12_guests *g, unsigned host, bool paused)
     kv_sim_pause(sim_of(g), host, paused);
 }
 
-static void cut_links(c12_guests *g, unsigned host, uint64_t to_nodes, uint64_t from_nodes)
+static void cut_links(serial_guests *g, unsigned host, uint64_t to_nodes, uint64_t from_nodes)
 {
     for (unsigned i = 0; i < nodes_of(g); i++) {
         kv_sim_cut(sim_of(g), host, i, to_nodes >> i & 1);
@@ -75,17 +75,17 @@ static void cut_links(c12_guests *g, unsigned host, uint64_t to_nodes, uint64_t 
 
 /* The simulator ends a process only when its objects are freed. A guest that vanishes is cut off
  * before that, so that no node hears of it. */
-static void go(c12_guests *g, unsigned host, bool vanishes)
+static void go(serial_guests *g, unsigned host, bool vanishes)
 {
-    c12_clients *all = g->clients;
-    c1_machine *m = c12_host(all, host);
+    serial_clients *all = g->clients;
+    swarm_machine *m = serial_host(all, host);
     kv *db = m->db;
     int err;
 
     trace(g, host, vanishes ? "vanishes" : "closes");
     if (vanishes)
         cut_links(g, host, UINT64_MAX, UINT64_MAX);
-    c12_clients_leave(all, host);
+    serial_clients_leave(all, host);
     set_paused(g, host, false);
     m->db = NULL; /* callbacks must not use the store */
     err = kv_close(m->strong);
@@ -93,7 +93,8 @@ static void go(c12_guests *g, unsigned host, bool vanishes)
     if (!err)
         err = vanishes ? kv_sim_crash(sim_of(g), host, KV_SIM_PROCESS_END) : kv_close(db);
     KVI_ASSERT(err == KV_OK);
-    if (c1_chance(&g->rng, 50)) /* otherwise the next guest finds the ring document of this one */
+    if (swarm_chance(&g->rng,
+                     50)) /* otherwise the next guest finds the ring document of this one */
         (void)kv_sim_wipe(sim_of(g), host);
     cut_links(g, host, 0, 0);
     all->orphans += all->unproven[host];
@@ -101,29 +102,29 @@ static void go(c12_guests *g, unsigned host, bool vanishes)
     g->vanished += vanishes;
 }
 
-void c12_guests_init(c12_guests *g, c12_clients *clients)
+void serial_guests_init(serial_guests *g, serial_clients *clients)
 {
-    *g = (c12_guests){.clients = clients};
+    *g = (serial_guests){.clients = clients};
     kvt_rng_init(&g->rng, clients->cluster->plan->seed ^ UINT64_C(0x477565737473));
-    g->listen = c1_chance(&g->rng, 10);
+    g->listen = swarm_chance(&g->rng, 10);
 }
 
-bool c12_guests_is_due(const c12_guests *g)
+bool serial_guests_is_due(const serial_guests *g)
 {
     return g->clients->hosts > nodes_of(g) && kv_sim_now(sim_of(g)) >= g->due_ns;
 }
 
-void c12_guests_step(c12_guests *g)
+void serial_guests_step(serial_guests *g)
 {
-    const c1_plan *plan = g->clients->cluster->plan;
-    unsigned host = (unsigned)c1_between(&g->rng, nodes_of(g), g->clients->hosts - 1);
+    const swarm_plan *plan = g->clients->cluster->plan;
+    unsigned host = (unsigned)swarm_between(&g->rng, nodes_of(g), g->clients->hosts - 1);
     uint64_t kind = kvt_rng_below(&g->rng, 8), nodes = kvt_rng_next(&g->rng);
 
-    g->due_ns = kv_sim_now(sim_of(g)) + c1_between(&g->rng, 1, STEP_MAX_NS);
-    if (c12_host(g->clients, host)->paused) {
+    g->due_ns = kv_sim_now(sim_of(g)) + swarm_between(&g->rng, 1, STEP_MAX_NS);
+    if (serial_host(g->clients, host)->paused) {
         set_paused(g, host, false);
     } else if (kind == 0) {
-        go(g, host, c1_chance(&g->rng, 70));
+        go(g, host, swarm_chance(&g->rng, 70));
         come(g, host);
     } else if (kind == 1 && plan->pauses) {
         set_paused(g, host, true);
@@ -135,10 +136,10 @@ void c12_guests_step(c12_guests *g)
     }
 }
 
-void c12_guests_recover(c12_guests *g)
+void serial_guests_recover(serial_guests *g)
 {
     for (unsigned host = nodes_of(g); host < g->clients->hosts; host++)
-        if (c12_host(g->clients, host)->db)
+        if (serial_host(g->clients, host)->db)
             set_paused(g, host, false);
         else
             come(g, host);
@@ -146,9 +147,9 @@ void c12_guests_recover(c12_guests *g)
 
 /* --- the end ---------------------------------------------------------------------------------- */
 
-static void vanish_while_reading(c12_guests *g, unsigned host)
+static void vanish_while_reading(serial_guests *g, unsigned host)
 {
-    kv *db = c12_host(g->clients, host)->db;
+    kv *db = serial_host(g->clients, host)->db;
     kv_op in_txn = KV_OP_INIT;
     kv_entry e = KV_ENTRY_INIT;
     kv_snap *snapshot = NULL;
@@ -164,8 +165,8 @@ static void vanish_while_reading(c12_guests *g, unsigned host)
     if (!err)
         err = kv_iter_next(it, &e);
     if (err)
-        c12_clients_report(g->clients, "m%u cannot read after the faults: %s", host,
-                           kv_error_detail());
+        serial_clients_report(g->clients, "m%u cannot read after the faults: %s", host,
+                              kv_error_detail());
     cut_links(g, host, UINT64_MAX, UINT64_MAX);
     kv_iter_close(it);
     kv_txn_free(in_txn.txn);
@@ -173,12 +174,12 @@ static void vanish_while_reading(c12_guests *g, unsigned host)
     go(g, host, true);
 }
 
-void c12_guests_vanish(c12_guests *g)
+void serial_guests_vanish(serial_guests *g)
 {
     for (unsigned host = nodes_of(g); host < g->clients->hosts; host++)
-        if (c12_host(g->clients, host)->db && g->clients->violation[0])
+        if (serial_host(g->clients, host)->db && g->clients->violation[0])
             go(g, host, true);
-        else if (c12_host(g->clients, host)->db)
+        else if (serial_host(g->clients, host)->db)
             vanish_while_reading(g, host);
 }
 
@@ -202,19 +203,19 @@ static const char *find_remains(kv *db, bool awaits_silence)
     return awaits_silence && db->store->node->peers.client_count > 0 ? "a client session" : NULL;
 }
 
-bool c12_guests_leave_nothing(c12_guests *g)
+bool serial_guests_leave_nothing(serial_guests *g)
 {
     uint64_t end = kv_sim_now(sim_of(g)) + (g->listen ? SILENCE_NS : NOTICE_NS);
 
     for (unsigned i = 0; i < nodes_of(g); i++) {
         const char *remains;
 
-        while ((remains = find_remains(c12_host(g->clients, i)->db, g->listen)) != NULL) {
+        while ((remains = find_remains(serial_host(g->clients, i)->db, g->listen)) != NULL) {
             if (kv_sim_now(sim_of(g)) > end) {
-                c12_clients_report(g->clients, "m%u still holds %s", i, remains);
+                serial_clients_report(g->clients, "m%u still holds %s", i, remains);
                 return false;
             }
-            kv_sim_run(sim_of(g), C1_S);
+            kv_sim_run(sim_of(g), SWARM_S);
         }
     }
     return true;

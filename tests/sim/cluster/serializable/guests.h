@@ -8,31 +8,31 @@
  * 3. Half of the guests know the mode from their options. In a few seeds they also listen. A node
  *    then notices only by their silence that they have vanished, which takes minutes.
  */
-#ifndef KVT_SIM_C12_GUESTS_H
-#define KVT_SIM_C12_GUESTS_H
+#ifndef KVT_SIM_SERIALIZABLE_GUESTS_H
+#define KVT_SIM_SERIALIZABLE_GUESTS_H
 
 #include "sim/cluster/serializable/clients.h"
 
-typedef struct c12_guests {
-    c12_clients *clients; /* borrowed; it has their stores */
+typedef struct serial_guests {
+    serial_clients *clients; /* borrowed; it has their stores */
     kvt_rng rng;
     uint64_t due_ns; /* of the next step */
     bool listen;
     uint64_t lives, vanished;
-} c12_guests;
+} serial_guests;
 
-void c12_guests_init(c12_guests *g, c12_clients *clients);
+void serial_guests_init(serial_guests *g, serial_clients *clients);
 
-bool c12_guests_is_due(const c12_guests *g);
+bool serial_guests_is_due(const serial_guests *g);
 /** Replaces a guest, or begins or ends one of its faults. */
-void c12_guests_step(c12_guests *g);
+void serial_guests_step(serial_guests *g);
 /** Opens the guests that do not run, and resumes those that are paused. */
-void c12_guests_recover(c12_guests *g);
+void serial_guests_recover(serial_guests *g);
 
 /** Lets all guests vanish. Each first opens a snapshot, an iterator and a transaction. */
-void c12_guests_vanish(c12_guests *g);
+void serial_guests_vanish(serial_guests *g);
 /** Waits until no node holds anything for a guest, and otherwise reports a violation and returns
  *  false. The guests have vanished, and the clients have ended their operations and watches. */
-bool c12_guests_leave_nothing(c12_guests *g);
+bool serial_guests_leave_nothing(serial_guests *g);
 
 #endif

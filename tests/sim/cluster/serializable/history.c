@@ -23,7 +23,7 @@ typedef struct need {
 
 /** An event in the list of those that are not ordered yet, which is sorted by begin. */
 typedef struct item {
-    const c12_event *event;
+    const serial_event *event;
     struct item *previous, *next;
     uint64_t deadline;
 } item;
@@ -32,9 +32,9 @@ typedef struct search {
     item *items, open;
     item **order; /* the events taken so far, including those that were left out */
     size_t depth, required;
-    const c12_event *events;
+    const serial_event *events;
     bool *is_taken; /* by the index of an event */
-    int64_t state[C12_SLOTS];
+    int64_t state[SERIAL_SLOTS];
     uint64_t taken; /* a digest of the set of events in `order` */
     need *needs;
     size_t need_count;
@@ -50,21 +50,21 @@ static bool has(uint32_t slots, unsigned slot)
 
 static void print_value(const char *sign, unsigned slot, int64_t value, FILE *out)
 {
-    fprintf(out, " %c%u%s%llx", 'a' + slot / C12_KEYS, slot % C12_KEYS, sign,
+    fprintf(out, " %c%u%s%llx", 'a' + slot / SERIAL_KEYS, slot % SERIAL_KEYS, sign,
             (unsigned long long)value);
 }
 
-void c12_event_print(const c12_event *e, FILE *out)
+void serial_event_print(const serial_event *e, FILE *out)
 {
     static const char *const FATES[] = {"", ", late", ", uncertain", ", no effect"};
 
     fprintf(out, "    %x %s at m%u, %llu to %llu%s:", e->id, e->call, e->machine,
             (unsigned long long)e->begin, (unsigned long long)e->end, FATES[e->fate]);
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
         if (has(e->equal | e->unequal, slot))
             print_value(has(e->equal, slot) ? "==" : "!=", slot, e->seen[slot], out);
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
-        if (has(c12_event_writes(e), slot))
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
+        if (has(serial_event_writes(e), slot))
             print_value(has(e->sets, slot)   ? ":="
                         : has(e->adds, slot) ? "+="
                                              : "~=",
@@ -72,7 +72,7 @@ void c12_event_print(const c12_event *e, FILE *out)
     fprintf(out, "\n");
 }
 
-size_t c12_history_add(c12_history *h, const c12_event *e)
+size_t serial_history_add(serial_history *h, const serial_event *e)
 {
     if (h->count == h->capacity) {
         h->capacity = 2 * h->capacity + 256;
@@ -83,7 +83,7 @@ size_t c12_history_add(c12_history *h, const c12_event *e)
     return h->count++;
 }
 
-void c12_history_deinit(c12_history *h)
+void serial_history_deinit(serial_history *h)
 {
     free(h->events);
 }
@@ -101,17 +101,17 @@ static int compare_needs(const void *left, const void *right)
 
 static need *find_need(const search *s, unsigned slot, int64_t value)
 {
-    const need key = {.value = c12_with_expiry(value, 0), .slot = slot};
+    const need key = {.value = serial_with_expiry(value, 0), .slot = slot};
 
     return bsearch(&key, s->needs, s->need_count, sizeof key, compare_needs);
 }
 
-static void count_needs(search *s, const c12_event *e, bool opens)
+static void count_needs(search *s, const serial_event *e, bool opens)
 {
-    if (e->fate == C12_MAYBE)
+    if (e->fate == SERIAL_MAYBE)
         return;
     s->required = opens ? s->required + 1 : s->required - 1;
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++) {
         need *n = has(e->equal, slot) ? find_need(s, slot, e->seen[slot]) : NULL;
 
         if (n)
@@ -119,15 +119,15 @@ static void count_needs(search *s, const c12_event *e, bool opens)
     }
 }
 
-static void list_needs(search *s, const c12_history *h)
+static void list_needs(search *s, const serial_history *h)
 {
     size_t count = 0;
 
-    for (const c12_event *e = h->events; e < h->events + h->count; e++)
-        for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+    for (const serial_event *e = h->events; e < h->events + h->count; e++)
+        for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
             if (has(e->equal, slot) && e->seen[slot] != 0)
                 s->needs[count++] =
-                    (need){.value = c12_with_expiry(e->seen[slot], 0), .slot = slot};
+                    (need){.value = serial_with_expiry(e->seen[slot], 0), .slot = slot};
     qsort(s->needs, count, sizeof *s->needs, compare_needs);
     for (size_t i = 0; i < count; i++)
         if (s->need_count == 0 || compare_needs(&s->needs[s->need_count - 1], &s->needs[i]) != 0)
@@ -168,12 +168,12 @@ static uint64_t find_horizon(const search *s)
     return horizon;
 }
 
-static bool guards_hold(const search *s, const c12_event *e)
+static bool guards_hold(const search *s, const serial_event *e)
 {
     if (e->follows && !s->is_taken[e->follows - 1])
         return false;
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
-        int64_t value = has(e->adds, slot) ? c12_with_expiry(s->state[slot], 0) : s->state[slot];
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++) {
+        int64_t value = has(e->adds, slot) ? serial_with_expiry(s->state[slot], 0) : s->state[slot];
 
         if (has(value == e->seen[slot] ? e->unequal : e->equal, slot))
             return false;
@@ -181,9 +181,9 @@ static bool guards_hold(const search *s, const c12_event *e)
     return true;
 }
 
-static bool writes(const c12_event *e)
+static bool writes(const serial_event *e)
 {
-    return c12_event_writes(e) != 0;
+    return serial_event_writes(e) != 0;
 }
 
 static bool is_needed(const search *s, unsigned slot)
@@ -209,21 +209,21 @@ static void take_reads(search *s)
  *  cannot be next; the caller then undoes the step. */
 static bool take_write(search *s, item *write)
 {
-    const c12_event *e = write->event;
+    const serial_event *e = write->event;
 
     if (!guards_hold(s, e))
         return false;
     for (item *it = s->open.next; it != write; it = it->next) {
         if (it->event->node != e->node || it->event->end > e->begin)
             continue;
-        if (it->event->fate != C12_MAYBE)
+        if (it->event->fate != SERIAL_MAYBE)
             return false;
         take(s, it);
     }
     take(s, write);
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++) {
         if (has(e->touches, slot))
-            s->state[slot] = c12_with_expiry(s->state[slot], c12_expiry_of(e->written[slot]));
+            s->state[slot] = serial_with_expiry(s->state[slot], serial_expiry_of(e->written[slot]));
         if (!has(e->sets | e->adds, slot))
             continue;
         if (is_needed(s, slot))
@@ -255,7 +255,7 @@ static bool is_first_visit(search *s)
     uint64_t digest = s->taken;
     size_t at;
 
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
         digest = kvi_mix64(digest + (uint64_t)s->state[slot] + 1);
     for (at = digest % VISITED_CAP; s->visited[at] != 0; at = (at + 1) % VISITED_CAP)
         if (s->visited[at] == digest)
@@ -265,9 +265,9 @@ static bool is_first_visit(search *s)
     return true;
 }
 
-static bool sees_state(const search *s, const c12_event *e)
+static bool sees_state(const search *s, const serial_event *e)
 {
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
         if (has(e->equal, slot) && s->state[slot] != 0 && e->seen[slot] == s->state[slot])
             return true;
     return false;
@@ -280,14 +280,14 @@ static void describe(const search *s)
 
     fprintf(s->report, "  the longest order ends with:\n");
     for (size_t i = s->depth - kvi_min_size(s->depth, REPORTED); i < s->depth; i++)
-        c12_event_print(s->order[i]->event, s->report);
+        serial_event_print(s->order[i]->event, s->report);
     fprintf(s->report, "  and leaves:");
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
         print_value("=", slot, s->state[slot], s->report);
     fprintf(s->report, "\n  these could be next, or must still see one of its values:\n");
     for (const item *it = s->open.next; it->event; it = it->next)
         if (it->event->begin < horizon || (sees_state(s, it->event) && later++ < REPORTED))
-            c12_event_print(it->event, s->report);
+            serial_event_print(it->event, s->report);
 }
 
 /** Returns whether an event that can be next may depend on the expiry of a slot's value. Any other
@@ -295,7 +295,7 @@ static void describe(const search *s)
 static bool needs_absence(const search *s, unsigned slot, uint64_t horizon)
 {
     for (const item *it = s->open.next; it->event && it->event->begin < horizon; it = it->next) {
-        const c12_event *e = it->event;
+        const serial_event *e = it->event;
 
         if (has(e->equal, slot) ? e->seen[slot] == 0 : has(e->unequal | e->adds, slot))
             return true;
@@ -306,7 +306,7 @@ static bool needs_absence(const search *s, unsigned slot, uint64_t horizon)
 /** Returns true if the search is over, because the order is complete or was described. */
 static bool extend(search *s)
 {
-    int64_t state[C12_SLOTS];
+    int64_t state[SERIAL_SLOTS];
     uint64_t horizon;
     size_t depth;
 
@@ -329,8 +329,8 @@ static bool extend(search *s)
         put_back(s, depth);
         memcpy(s->state, state, sizeof state);
     }
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++) {
-        if (c12_expiry_of(state[slot]) != C12_SOON || is_needed(s, slot) ||
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++) {
+        if (serial_expiry_of(state[slot]) != SERIAL_SOON || is_needed(s, slot) ||
             !needs_absence(s, slot, horizon))
             continue;
         s->state[slot] = 0;
@@ -351,14 +351,14 @@ static int compare_begins(const void *left, const void *right)
     return (a->event->begin > b->event->begin) - (a->event->begin < b->event->begin);
 }
 
-static void list_events(search *s, const c12_history *h)
+static void list_events(search *s, const serial_history *h)
 {
     size_t count = 0;
 
-    for (const c12_event *e = h->events; e < h->events + h->count; e++)
-        if (e->fate != C12_NOTHING)
+    for (const serial_event *e = h->events; e < h->events + h->count; e++)
+        if (e->fate != SERIAL_NOTHING)
             s->items[count++] =
-                (item){.event = e, .deadline = e->fate == C12_DONE ? e->end : UINT64_MAX};
+                (item){.event = e, .deadline = e->fate == SERIAL_DONE ? e->end : UINT64_MAX};
     qsort(s->items, count, sizeof *s->items, compare_begins);
     s->open.previous = s->open.next = &s->open;
     for (item *it = s->items; it < s->items + count; it++) {
@@ -369,23 +369,23 @@ static void list_events(search *s, const c12_history *h)
     }
 }
 
-enum c12_verdict c12_history_check(const c12_history *h, FILE *report)
+enum serial_verdict serial_history_check(const serial_history *h, FILE *report)
 {
     search s = {.items = calloc(h->count + 1, sizeof(item)),
                 .order = calloc(h->count + 1, sizeof(item *)),
                 .events = h->events,
                 .is_taken = calloc(h->count + 1, sizeof(bool)),
-                .needs = calloc(h->count + 1, C12_SLOTS * sizeof(need)),
+                .needs = calloc(h->count + 1, SERIAL_SLOTS * sizeof(need)),
                 .visited = calloc(VISITED_CAP, sizeof(uint64_t)),
                 .furthest = SIZE_MAX};
-    enum c12_verdict verdict = C12_SERIALIZABLE;
+    enum serial_verdict verdict = SERIAL_SERIALIZABLE;
 
     KVI_ASSERT(s.items && s.order && s.is_taken && s.needs && s.visited);
     list_needs(&s, h);
     list_events(&s, h);
     if (!extend(&s))
-        verdict = s.visits == VISITS_MAX ? C12_UNDECIDED : C12_VIOLATED;
-    if (verdict != C12_SERIALIZABLE && report) {
+        verdict = s.visits == VISITS_MAX ? SERIAL_UNDECIDED : SERIAL_VIOLATED;
+    if (verdict != SERIAL_SERIALIZABLE && report) {
         put_back(&s, 0);
         memset(s.visited, 0, VISITED_CAP * sizeof *s.visited);
         s.visits = 0;

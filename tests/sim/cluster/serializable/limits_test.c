@@ -17,7 +17,7 @@
 #define SECOND OPERATED_SECOND
 #define MEMORY ((size_t)4 << 20)
 
-static kvt_operated world, *const w = &world;
+static kvt_operated fixture, *const w = &fixture;
 
 static void form(uint64_t seed)
 {

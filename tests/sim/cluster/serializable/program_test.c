@@ -20,28 +20,28 @@
 #define SPARE          (OPERATED_MACHINES - 1) /* opens copies */
 #define DEFAULT_MEMORY ((size_t)64 << 20)
 
-typedef struct world {
+typedef struct fixture {
     kvt_operated cluster;
     kvt_outages outages;
-} world;
+} fixture;
 
 static void step(void *user)
 {
-    world *w = user;
+    fixture *w = user;
 
     kv_sim_run(w->cluster.sim, 1 + kvt_rng_below(&w->cluster.rng, 400 * KVI_US_NS));
 }
 
 static bool disturb(void *user, bool ends)
 {
-    world *w = user;
+    fixture *w = user;
 
     return kvt_outages_step(&w->outages, ends);
 }
 
 static int open_copy(void *user, const char *checkpoint, kv **out)
 {
-    const world *w = user;
+    const fixture *w = user;
     const kv_options o = {
         .size = sizeof o, .flags = checkpoint ? KV_READ_ONLY : 0, .memory = DEFAULT_MEMORY};
     kv_sim *sim = w->cluster.sim;
@@ -83,7 +83,7 @@ static void open_client(kvt_operated *c, unsigned machine)
 static bool run_seed(uint64_t seed, bool client, kvt_failures *failures, uint64_t *faults)
 {
     static const unsigned MEMBERS[] = {1, 2, 3, 3, 3, 3, 4, 5};
-    world w;
+    fixture w;
     kvt_stage stage = {.kind = KVT_SERIALIZABLE,
                        .client = client,
                        .mode = "under faults",

@@ -10,17 +10,17 @@
 
 #define PAGE_MAX 4u
 
-static void see(c12_client *c, unsigned slot, int64_t value)
+static void see(serial_client *c, unsigned slot, int64_t value)
 {
-    c12_event *e = &c->event;
+    serial_event *e = &c->event;
 
     if (e->equal >> slot & 1 && e->seen[slot] != value)
-        c12_clients_report(c->all, "%s %x at m%u has read %llx, and then %llx", e->call, e->id,
-                           e->machine, (long long)e->seen[slot], (long long)value);
-    c12_event_see(e, slot, value);
+        serial_clients_report(c->all, "%s %x at m%u has read %llx, and then %llx", e->call, e->id,
+                              e->machine, (long long)e->seen[slot], (long long)value);
+    serial_event_see(e, slot, value);
 }
 
-static void note_answer(c12_client *c)
+static void note_answer(serial_client *c)
 {
     if (!c->has_read)
         c->event.end = ++c->all->clock;
@@ -31,51 +31,51 @@ static void note_answer(c12_client *c)
 
 static void on_get(void *user, uint64_t, int err, const kv_result *r)
 {
-    c12_client *c = user;
-    c12_context *context = &c->all->contexts[c->slot];
+    serial_client *c = user;
+    serial_context *context = &c->all->contexts[c->slot];
     int64_t value;
 
     c->waiting = false;
-    if (!c12_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
+    if (!serial_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
         return;
-    value = err == KV_OK ? c12_number_of(c->all, r->values) : 0;
+    value = err == KV_OK ? serial_number_of(c->all, r->values) : 0;
     note_answer(c);
     see(c, c->slot, value);
     if (c->txn || c->snapshot || c->scratch || c->failed)
         return;
     KVI_ASSERT(r->context.len > 0 && r->context.len <= sizeof context->bytes);
-    *context = (c12_context){.len = r->context.len, .value = value};
+    *context = (serial_context){.len = r->context.len, .value = value};
     memcpy(context->bytes, r->context.data, r->context.len);
 }
 
 /* A snapshot must outlive a submitted get, but its machine may crash at any time. */
-void c12_get(c12_client *c)
+void serial_get(serial_client *c)
 {
-    const kv_op op = c12_draw_op(c);
+    const kv_op op = serial_draw_op(c);
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_GET, .op = &op};
     kv_result r = KV_RESULT_INIT;
 
-    c->slot = c12_draw_slot(c);
-    q.key = c12_key_name(c->slot % C12_KEYS);
+    c->slot = serial_draw_slot(c);
+    q.key = serial_key_name(c->slot % SERIAL_KEYS);
     if (!c->snapshot) {
-        c12_submit(c, c12_store_of(c, c->slot), &q, on_get);
+        serial_submit(c, serial_store_of(c, c->slot), &q, on_get);
         return;
     }
-    on_get(c, 0, kv_get(c12_store_of(c, c->slot), q.key.data, q.key.len, &op, &r), &r);
+    on_get(c, 0, kv_get(serial_store_of(c, c->slot), q.key.data, q.key.len, &op, &r), &r);
     kv_result_free(&r);
 }
 
 /* --- iterations ------------------------------------------------------------------------------- */
 
-/** Passes the unread keys up to this one, or all if it is C12_KEYS. The others have no value. */
-static void pass_keys(c12_client *c, unsigned last, int64_t value)
+/** Passes the unread keys up to this one, or all if it is SERIAL_KEYS. The others have no value. */
+static void pass_keys(serial_client *c, unsigned last, int64_t value)
 {
-    c12_span *s = &c->unread;
+    serial_span *s = &c->unread;
 
     while (s->low < s->high) {
         unsigned key = c->reverse ? --s->high : s->low++;
 
-        see(c, s->space * C12_KEYS + key, key == last ? value : 0);
+        see(c, s->space * SERIAL_KEYS + key, key == last ? value : 0);
         if (key == last)
             break;
     }
@@ -83,59 +83,59 @@ static void pass_keys(c12_client *c, unsigned last, int64_t value)
 
 static void on_page(void *user, uint64_t, int err, const kv_result *r)
 {
-    c12_client *c = user;
+    serial_client *c = user;
 
     c->waiting = false;
-    if (!c12_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
+    if (!serial_succeeded(c, err == KV_ENOTFOUND ? KV_OK : err))
         return;
     note_answer(c);
     for (uint32_t i = 0; i < r->count; i++) {
         kv_entry e = KV_ENTRY_INIT;
-        unsigned key = kv_result_entry(r, i, &e) ? C12_KEYS : c12_key_named(e.key);
+        unsigned key = kv_result_entry(r, i, &e) ? SERIAL_KEYS : serial_key_named(e.key);
 
         if (key < c->unread.low || key >= c->unread.high) {
-            c12_clients_report(c->all, "%s %x has returned a key out of its range or order",
-                               c->event.call, c->event.id);
+            serial_clients_report(c->all, "%s %x has returned a key out of its range or order",
+                                  c->event.call, c->event.id);
             return;
         }
-        pass_keys(c, key, c12_number_of(c->all, &e.value));
+        pass_keys(c, key, serial_number_of(c->all, &e.value));
     }
     if (err == KV_ENOTFOUND || r->flags & KV_RESULT_LAST)
-        pass_keys(c, C12_KEYS, 0);
-    else if (c12_draw(c, 5) == 0)
+        pass_keys(c, SERIAL_KEYS, 0);
+    else if (serial_draw(c, 5) == 0)
         c->unread.high = c->unread.low; /* the reader stops early */
 }
 
-void c12_read_page(c12_client *c)
+void serial_read_page(serial_client *c)
 {
     const kv_request q = {.size = sizeof q,
                           .call = c->reverse ? KV_REQUEST_PREV : KV_REQUEST_NEXT,
-                          .limit = c12_draw(c, PAGE_MAX),
+                          .limit = serial_draw(c, PAGE_MAX),
                           .iter = c->iterator};
 
-    c12_submit(c, c12_store_of(c, c->unread.space * C12_KEYS), &q, on_page);
+    serial_submit(c, serial_store_of(c, c->unread.space * SERIAL_KEYS), &q, on_page);
 }
 
-void c12_iterate(c12_client *c)
+void serial_iterate(serial_client *c)
 {
     kv_range range;
 
-    c->unread = c12_draw_span(c);
-    c->reverse = c12_draw(c, 2);
-    range = c12_range_of(c->unread);
+    c->unread = serial_draw_span(c);
+    c->reverse = serial_draw(c, 2);
+    range = serial_range_of(c->unread);
     range.txn = c->txn;
     range.snapshot = c->snapshot;
-    if (c12_succeeded(
-            c, kv_iter_open(c12_store_of(c, c->unread.space * C12_KEYS), &range, &c->iterator)))
-        c12_read_page(c);
+    if (serial_succeeded(c, kv_iter_open(serial_store_of(c, c->unread.space * SERIAL_KEYS), &range,
+                                         &c->iterator)))
+        serial_read_page(c);
 }
 
 /* --- the final reads -------------------------------------------------------------------------- */
 
 typedef struct audit {
-    c12_clients *all;
-    c12_event event;
-    bool *found; /* by c12_event.id: its receipt */
+    serial_clients *all;
+    serial_event event;
+    bool *found; /* by serial_event.id: its receipt */
     uint64_t digest;
 } audit;
 
@@ -150,34 +150,34 @@ static bool is_filling(const kv_value *value)
 {
     const uint8_t *bytes = value->data;
 
-    return value->len > 0 && bytes[0] == C12_FILLING &&
+    return value->len > 0 && bytes[0] == SERIAL_FILLING &&
            memcmp(bytes, bytes + 1, value->len - 1) == 0;
 }
 
 /* After the cluster's time has been ahead, a short-lived value may expire between two audits. */
 static void note_entry(audit *a, unsigned space, const kv_entry *e)
 {
-    unsigned key = c12_key_named(e->key);
-    int64_t value = key < C12_KEYS ? c12_number_of(a->all, &e->value) : 0;
+    unsigned key = serial_key_named(e->key);
+    int64_t value = key < SERIAL_KEYS ? serial_number_of(a->all, &e->value) : 0;
     char name[32] = "";
 
-    if (c12_expiry_of(value) != C12_SOON) {
+    if (serial_expiry_of(value) != SERIAL_SOON) {
         a->digest = digest_bytes(a->digest + space, e->key.data, e->key.len);
         a->digest = kvi_mix64(a->digest + (uint64_t)value) + (uint64_t)e->value.expires_ms;
         a->digest = kvi_mix64(a->digest) + e->value.len;
     } else if (!a->all->cluster->plan->clocks) {
-        c12_clients_report(a->all, "m%u has a value long after its expiry", a->event.machine);
+        serial_clients_report(a->all, "m%u has a value long after its expiry", a->event.machine);
     }
     memcpy(name, e->key.data, kvi_min_size(e->key.len, sizeof name - 1));
-    if (key < C12_KEYS) {
-        c12_event_see(&a->event, space * C12_KEYS + key, value);
-    } else if (strncmp(name, C12_RECEIPTS, strlen(C12_RECEIPTS)) == 0) {
-        unsigned long id = strtoul(name + strlen(C12_RECEIPTS), NULL, 16);
+    if (key < SERIAL_KEYS) {
+        serial_event_see(&a->event, space * SERIAL_KEYS + key, value);
+    } else if (strncmp(name, SERIAL_RECEIPTS, strlen(SERIAL_RECEIPTS)) == 0) {
+        unsigned long id = strtoul(name + strlen(SERIAL_RECEIPTS), NULL, 16);
 
         KVI_ASSERT(id <= a->all->ids);
         a->found[id] = true;
         if (!is_filling(&e->value))
-            c12_clients_report(a->all, "the receipt of operation %lx has other bytes", id);
+            serial_clients_report(a->all, "the receipt of operation %lx has other bytes", id);
     }
 }
 
@@ -185,7 +185,7 @@ static int audit_space(audit *a, unsigned space)
 {
     kv_entry e = KV_ENTRY_INIT;
     kv_iter *it = NULL;
-    int err = kv_iter_open(c12_space_of(a->all, a->event.machine, space), NULL, &it);
+    int err = kv_iter_open(serial_space_of(a->all, a->event.machine, space), NULL, &it);
 
     while (!err && (err = kv_iter_next(it, &e)) == KV_OK)
         note_entry(a, space, &e);
@@ -193,37 +193,37 @@ static int audit_space(audit *a, unsigned space)
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-static void settle_receipts(c12_clients *all, const bool *found)
+static void settle_receipts(serial_clients *all, const bool *found)
 {
     for (unsigned id = 1; id <= all->ids; id++) {
-        c12_event *e = all->receipts[id] ? &all->history.events[all->receipts[id] - 1] : NULL;
+        serial_event *e = all->receipts[id] ? &all->history.events[all->receipts[id] - 1] : NULL;
 
-        if (e && e->fate == C12_MAYBE)
-            e->fate = found[id] ? C12_LATE : C12_NOTHING;
-        else if (e && e->fate == C12_DONE && !found[id])
-            c12_clients_report(all, "%s %x at m%u was acknowledged, but is lost", e->call, id,
-                               e->machine);
-        else if (found[id] && (!e || e->fate == C12_NOTHING))
-            c12_clients_report(all, "operation %x has failed, but has taken effect", id);
+        if (e && e->fate == SERIAL_MAYBE)
+            e->fate = found[id] ? SERIAL_LATE : SERIAL_NOTHING;
+        else if (e && e->fate == SERIAL_DONE && !found[id])
+            serial_clients_report(all, "%s %x at m%u was acknowledged, but is lost", e->call, id,
+                                  e->machine);
+        else if (found[id] && (!e || e->fate == SERIAL_NOTHING))
+            serial_clients_report(all, "operation %x has failed, but has taken effect", id);
     }
 }
 
-int c12_clients_audit(c12_clients *all, unsigned machine, bool settles, uint64_t *digest)
+int serial_clients_audit(serial_clients *all, unsigned machine, bool settles, uint64_t *digest)
 {
     audit a = {.all = all,
                .event = {.call = "final read",
                          .machine = machine,
                          .begin = ++all->clock,
-                         .equal = (1u << C12_SCRATCH) - 1},
+                         .equal = (1u << SERIAL_SCRATCH) - 1},
                .found = calloc(all->ids + 1, sizeof(bool))};
     int err = KV_OK;
 
     KVI_ASSERT(a.found);
-    for (unsigned space = 0; !err && space < C12_SPACES; space++)
+    for (unsigned space = 0; !err && space < SERIAL_SPACES; space++)
         err = audit_space(&a, space);
     a.event.end = ++all->clock;
     if (!err)
-        (void)c12_history_add(&all->history, &a.event);
+        (void)serial_history_add(&all->history, &a.event);
     memcpy(all->last_state, a.event.seen, sizeof all->last_state);
     if (!err && settles)
         settle_receipts(all, a.found);

@@ -15,10 +15,10 @@ static const char *directory_of(unsigned number, char dir[DIR_MAX])
     return dir;
 }
 
-void c12_backup_take(c12_backup *b, c1_cluster *c, kvt_rng *rng)
+void serial_backup_take(serial_backup *b, swarm_cluster *c, kvt_rng *rng)
 {
     unsigned machine = (unsigned)kvt_rng_below(rng, c->plan->machines);
-    const c1_machine *m = &c->machines[machine];
+    const swarm_machine *m = &c->machines[machine];
     char dir[DIR_MAX];
 
     if (!m->strong || m->paused)
@@ -27,14 +27,14 @@ void c12_backup_take(c12_backup *b, c1_cluster *c, kvt_rng *rng)
     b->node = kv_checkpoint(m->db, directory_of(++b->number, dir)) == KV_OK ? m->node : 0;
 }
 
-bool c12_backup_is_usable(const c12_backup *b, const c1_cluster *c)
+bool serial_backup_is_usable(const serial_backup *b, const swarm_cluster *c)
 {
     return b->node != 0 && c->machines[b->machine].db && c->machines[b->machine].node == b->node;
 }
 
-bool c12_backup_restore(c12_backup *b, c1_cluster *c, kvt_rng *rng)
+bool serial_backup_restore(serial_backup *b, swarm_cluster *c, kvt_rng *rng)
 {
-    c1_machine *m = &c->machines[b->machine];
+    swarm_machine *m = &c->machines[b->machine];
     uint64_t how = kvt_rng_below(rng, 4);
     char dir[DIR_MAX];
     int err;
@@ -44,10 +44,10 @@ bool c12_backup_restore(c12_backup *b, c1_cluster *c, kvt_rng *rng)
                 how == 0   ? "an empty disk"
                 : how == 1 ? "its backup"
                            : "its backup, KV_RESTORED");
-    c1_cluster_kill(c, b->machine, c1_chance(rng, 30));
+    swarm_cluster_kill(c, b->machine, swarm_chance(rng, 30));
     b->node = 0;
     if (how == 0)
-        return c1_cluster_renew(c, b->machine);
+        return swarm_cluster_renew(c, b->machine);
     err = kv_sim_restore(c->sim, b->machine, directory_of(b->number, dir), b->machine);
     KVI_ASSERT(err == KV_OK);
     m->renewed = true;
@@ -55,5 +55,5 @@ bool c12_backup_restore(c12_backup *b, c1_cluster *c, kvt_rng *rng)
         m->node = 0;
     else
         m->open_flags = KV_RESTORED;
-    return c1_cluster_open(c, b->machine);
+    return swarm_cluster_open(c, b->machine);
 }

@@ -8,24 +8,24 @@
  * 3. A backup is opened with KV_RESTORED, or joins as a new node. In that case, and after the loss
  *    of a disk, the operator declares the former node lost (swarm/changes.h).
  */
-#ifndef KVT_SIM_C12_RESTORES_H
-#define KVT_SIM_C12_RESTORES_H
+#ifndef KVT_SIM_SERIALIZABLE_RESTORES_H
+#define KVT_SIM_SERIALIZABLE_RESTORES_H
 
 #include "sim/cluster/swarm/cluster.h"
 
-typedef struct c12_backup {
+typedef struct serial_backup {
     uint64_t node; /* 0: there is none */
     unsigned machine, number;
-} c12_backup;
+} serial_backup;
 
 /** Tries to replace the backup by one of a random node. */
-void c12_backup_take(c12_backup *b, c1_cluster *c, kvt_rng *rng);
+void serial_backup_take(serial_backup *b, swarm_cluster *c, kvt_rng *rng);
 
 /** Returns whether the node of the backup still runs on its machine. */
-bool c12_backup_is_usable(const c12_backup *b, const c1_cluster *c);
+bool serial_backup_is_usable(const serial_backup *b, const swarm_cluster *c);
 
 /** Ends that node, and starts it as in 2 and 3. Returns false if it does not start; the cluster has
  *  the reason. */
-bool c12_backup_restore(c12_backup *b, c1_cluster *c, kvt_rng *rng);
+bool serial_backup_restore(serial_backup *b, swarm_cluster *c, kvt_rng *rng);
 
 #endif

@@ -12,20 +12,20 @@
  *    and none of a write that has failed.
  * 4. When the guests have vanished, the nodes soon hold nothing for them.
  */
-#ifndef KVT_SIM_C12_RUN_H
-#define KVT_SIM_C12_RUN_H
+#ifndef KVT_SIM_SERIALIZABLE_RUN_H
+#define KVT_SIM_SERIALIZABLE_RUN_H
 
 #include <stdint.h>
 
 /** What the runs have done, so that a test can tell whether they have judged anything. */
-typedef struct c12_totals {
+typedef struct serial_totals {
     uint64_t seeds, events, acknowledged, conflicts, uncertain, late, unavailable;
     uint64_t crashes, plans, deaths, restores, transfers;
     uint64_t rounds, drops, vanished; /* of watches, of keyspaces, and guests */
     uint64_t traces;                  /* a digest of all runs */
-} c12_totals;
+} serial_totals;
 
 /** Runs a seed, and adds to the totals. If it fails, prints its plan and the reason. */
-bool c12_run(uint64_t seed, c12_totals *totals);
+bool serial_run(uint64_t seed, serial_totals *totals);
 
 #endif

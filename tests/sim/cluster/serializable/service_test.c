@@ -19,13 +19,13 @@
 #define MEMORY   ((size_t)4 << 20)
 #define KEY      "key", 3
 
-typedef struct world {
+typedef struct fixture {
     kv_sim *sim;
     kv *stores[MACHINES];
     unsigned long long seed;
-} world;
+} fixture;
 
-static void open_node(world *w, unsigned machine)
+static void open_node(fixture *w, unsigned machine)
 {
     static const char *const ALL[] = {"m0", "m1", "m2"};
     const kv_policy policy = {.size = sizeof policy, .mode = KV_SERIALIZABLE};
@@ -41,7 +41,7 @@ static void open_node(world *w, unsigned machine)
     OK(kv_sim_open(w->sim, machine, &o, &w->stores[machine]));
 }
 
-static void settle(world *w, size_t members)
+static void settle(fixture *w, size_t members)
 {
     for (unsigned seconds = 0;; seconds++) {
         kv_ring_status status = KV_RING_STATUS_INIT;
@@ -56,9 +56,9 @@ static void settle(world *w, size_t members)
     }
 }
 
-static world begin_world(uint64_t seed)
+static fixture begin_fixture(uint64_t seed)
 {
-    world w = {.sim = kvt_sim_new(seed, MACHINES, 7), .seed = seed};
+    fixture w = {.sim = kvt_sim_new(seed, MACHINES, 7), .seed = seed};
 
     w.sim->workers = seed % 2 ? 2 : 0;
     kvt_use_connections(w.sim);
@@ -136,7 +136,7 @@ static void on_read(void *user, uint64_t, int err, const kv_result *result)
 
 static void compete(uint64_t seed)
 {
-    world w = begin_world(seed);
+    fixture w = begin_fixture(seed);
     rival rivals[NODES * RIVALS] = {};
     unsigned commits[NODES] = {}, total = 0;
     kv_result r = KV_RESULT_INIT;
@@ -165,7 +165,7 @@ static void compete(uint64_t seed)
     kvt_sim_end(w.sim, w.stores, MACHINES);
 }
 
-Test(c12_service, every_node_wins_transactions_on_a_hot_key)
+Test(serializable_service, every_node_wins_transactions_on_a_hot_key)
 {
     kvt_each_seed(WORTH, SEEDS, compete);
 }
@@ -176,7 +176,7 @@ Test(c12_service, every_node_wins_transactions_on_a_hot_key)
 #define LATE_MS 1500u /* "about a second" */
 
 /** Puts a value that expires, and returns the simulation's time before that, in ms. */
-static uint64_t put_expiring(world *w)
+static uint64_t put_expiring(fixture *w)
 {
     const kv_op op = {.size = sizeof op, .ttl_ms = TTL_MS};
     uint64_t begin_ms = kv_sim_now(w->sim) / KVI_MS_NS;
@@ -185,7 +185,7 @@ static uint64_t put_expiring(world *w)
     return begin_ms;
 }
 
-static void check_lifetime(const world *w, uint64_t begin_ms)
+static void check_lifetime(const fixture *w, uint64_t begin_ms)
 {
     uint64_t lived_ms = kv_sim_now(w->sim) / KVI_MS_NS - begin_ms;
 
@@ -196,7 +196,7 @@ static void check_lifetime(const world *w, uint64_t begin_ms)
 /* Each get begins after the previous one, so none may find the value again. */
 static void poll_expiry(uint64_t seed)
 {
-    world w = begin_world(seed);
+    fixture w = begin_fixture(seed);
     uint64_t begin_ms = put_expiring(&w);
     unsigned turn = 0;
     int err;
@@ -212,7 +212,7 @@ static void poll_expiry(uint64_t seed)
     kvt_sim_end(w.sim, w.stores, MACHINES);
 }
 
-Test(c12_service, all_nodes_agree_on_an_expiry)
+Test(serializable_service, all_nodes_agree_on_an_expiry)
 {
     kvt_each_seed(WORTH, SEEDS, poll_expiry);
 }
@@ -221,7 +221,7 @@ static void watch_expiry(uint64_t seed)
 {
     static const uint8_t EVENTS[] = {KV_EVENT_VALUE, KV_EVENT_CURRENT, KV_EVENT_GONE};
     const kv_watch_options o = {.size = sizeof o, .key = {KEY}};
-    world w = begin_world(seed);
+    fixture w = begin_fixture(seed);
 
     for (unsigned i = 0; i < NODES; i++) {
         uint64_t begin_ms = put_expiring(&w);
@@ -242,7 +242,7 @@ static void watch_expiry(uint64_t seed)
     kvt_sim_end(w.sim, w.stores, MACHINES);
 }
 
-Test(c12_service, a_watch_sees_an_expiry_in_an_idle_cluster)
+Test(serializable_service, a_watch_sees_an_expiry_in_an_idle_cluster)
 {
     kvt_each_seed(WORTH, SEEDS, watch_expiry);
 }
@@ -279,7 +279,7 @@ static void on_added(void *user, uint64_t, int err, const kv_result *)
         add(a);
 }
 
-static void start_adders(world *w, adder adders[NODES], unsigned except)
+static void start_adders(fixture *w, adder adders[NODES], unsigned except)
 {
     for (unsigned i = 0; i < NODES; i++) {
         adders[i] = (adder){.sim = w->sim, .db = w->stores[i]};
@@ -289,7 +289,7 @@ static void start_adders(world *w, adder adders[NODES], unsigned except)
 }
 
 /** Stops the adders, and checks that none has waited longer, and that each addition counts once. */
-static void check_adders(world *w, adder adders[NODES], kv *reader, uint64_t limit_ms)
+static void check_adders(fixture *w, adder adders[NODES], kv *reader, uint64_t limit_ms)
 {
     kv_result r = KV_RESULT_INIT;
     int64_t sum = 0;
@@ -314,7 +314,7 @@ static void check_adders(world *w, adder adders[NODES], kv *reader, uint64_t lim
 static void fail_over(uint64_t seed)
 {
     for (unsigned victim = 0; victim < NODES; victim++) {
-        world w = begin_world(seed);
+        fixture w = begin_fixture(seed);
         adder adders[NODES];
 
         start_adders(&w, adders, victim);
@@ -327,7 +327,7 @@ static void fail_over(uint64_t seed)
     }
 }
 
-Test(c12_service, writes_resume_soon_after_a_process_is_killed)
+Test(serializable_service, writes_resume_soon_after_a_process_is_killed)
 {
     kvt_each_seed(WORTH, SEEDS, fail_over);
 }
@@ -338,7 +338,7 @@ Test(c12_service, writes_resume_soon_after_a_process_is_killed)
 static void break_link(uint64_t seed)
 {
     for (unsigned a = 0; a < NODES; a++) {
-        world w = begin_world(seed);
+        fixture w = begin_fixture(seed);
         uint64_t end = kv_sim_now(w.sim) + BROKEN_LINK_NS;
 
         kvt_cut_link(w.sim, a, (a + 1) % NODES, true);
@@ -352,7 +352,7 @@ static void break_link(uint64_t seed)
     }
 }
 
-Test(c12_service, a_broken_link_makes_no_write_fail)
+Test(serializable_service, a_broken_link_makes_no_write_fail)
 {
     kvt_each_seed(5 * WORTH, 1, break_link);
 }
@@ -385,7 +385,7 @@ static void check_values(kv *db)
 /* The budget is a soft limit, which a node under load may exceed by a quarter (load/load.h). */
 static void transfer(uint64_t seed)
 {
-    world w = begin_world(seed);
+    fixture w = begin_fixture(seed);
     kv_statistics stats = KV_STATISTICS_INIT;
     adder adders[NODES];
 
@@ -406,7 +406,7 @@ static void transfer(uint64_t seed)
     kvt_sim_end(w.sim, w.stores, MACHINES);
 }
 
-Test(c12_service, a_transfer_under_load_keeps_to_the_memory_budget)
+Test(serializable_service, a_transfer_under_load_keeps_to_the_memory_budget)
 {
     kvt_each_seed(5 * WORTH, 1, transfer);
 }

@@ -1,5 +1,5 @@
 /*
- * The serializable swarm, for the property C12 of tests/README.md: see run.h.
+ * The serializable swarm, which checks strict serializability under faults: see run.h.
  *
  * SEED: the first seed. SEEDS: their number. FAILURES: a test stops after this many failing seeds.
  * GUESTS: the number of stores with KV_CLIENT in all seeds.
@@ -19,14 +19,15 @@
 #define FAILURES_MAX  5u
 #define COVERED_SEEDS 50u /* this many seeds have every kind of outcome and fault */
 
-static void print_totals(const c12_totals *t, double seconds)
+static void print_totals(const serial_totals *t, double seconds)
 {
     fprintf(
         stderr,
-        "c12: %llu seeds, %.2f s a seed, %llu events; writes: %llu acknowledged, %llu conflicts, "
+        "serializable_swarm: %llu seeds, %.2f s a seed, %llu events; writes: %llu acknowledged, "
+        "%llu conflicts, "
         "%llu unavailable, %llu uncertain (%llu known to have taken effect)\n"
-        "c12: %llu crashes, %llu plans, %llu deaths, %llu restores, %llu transfers\n"
-        "c12: %llu rounds of watches, %llu drops, %llu guests have vanished\n",
+        "serializable_swarm: %llu crashes, %llu plans, %llu deaths, %llu restores, %llu transfers\n"
+        "serializable_swarm: %llu rounds of watches, %llu drops, %llu guests have vanished\n",
         (unsigned long long)t->seeds, seconds / (double)t->seeds, (unsigned long long)t->events,
         (unsigned long long)t->acknowledged, (unsigned long long)t->conflicts,
         (unsigned long long)t->unavailable, (unsigned long long)t->uncertain,
@@ -45,12 +46,13 @@ static void name_seed(int number)
     (void)raise(number);
 }
 
-static bool run_seed(uint64_t seed, c12_totals *totals)
+static bool run_seed(uint64_t seed, serial_totals *totals)
 {
-    (void)snprintf(running, sizeof running, "c12: SEED=%llu\n", (unsigned long long)seed);
+    (void)snprintf(running, sizeof running, "serializable_swarm: SEED=%llu\n",
+                   (unsigned long long)seed);
     (void)signal(SIGABRT, name_seed);
     (void)signal(SIGSEGV, name_seed);
-    return c12_run(seed, totals);
+    return serial_run(seed, totals);
 }
 
 static void run_seeds(uint64_t half)
@@ -58,7 +60,7 @@ static void run_seeds(uint64_t half)
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(1, SEEDS);
     uint64_t failures = 0, most = kvt_env_u64("FAILURES", FAILURES_MAX);
     double begin = kvt_seconds();
-    c12_totals t = {};
+    serial_totals t = {};
 
     for (uint64_t seed = first; seed < first + seeds && failures < most; seed++)
         if (seed % 2 == half)
@@ -74,21 +76,21 @@ static void run_seeds(uint64_t half)
                   "the swarm has judged too little");
 }
 
-Test(c12, even)
+Test(serializable_swarm, even)
 {
     run_seeds(0);
 }
 
-Test(c12, odd)
+Test(serializable_swarm, odd)
 {
     run_seeds(1);
 }
 
-Test(c12, a_seed_runs_the_same_way_twice)
+Test(serializable_swarm, a_seed_runs_the_same_way_twice)
 {
     uint64_t seed = kvt_env_u64("SEED", 1);
-    c12_totals first = {}, second = {};
+    serial_totals first = {}, second = {};
 
-    cr_assert(c12_run(seed, &first) && c12_run(seed, &second));
+    cr_assert(serial_run(seed, &first) && serial_run(seed, &second));
     cr_assert_eq(first.traces, second.traces);
 }

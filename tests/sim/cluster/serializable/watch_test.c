@@ -16,7 +16,7 @@
 #define LONG_MS    30000u
 #define MS         (OPERATED_SECOND / 1000)
 
-static kvt_operated world, *const w = &world;
+static kvt_operated fixture, *const w = &fixture;
 
 /** Forms the cluster, and returns the machine that watches. */
 static unsigned form(uint64_t seed)

@@ -6,39 +6,39 @@
 
 #include "sim/cluster/serializable/impl.h"
 
-#define SLOW_NS (3 * C1_S) /* longer than a round keeps its snapshot */
+#define SLOW_NS (3 * SWARM_S) /* longer than a round keeps its snapshot */
 
 /* A round may show any state since the watch was opened, but none before that of the last one. */
-static void end_round(c12_watch *w)
+static void end_round(serial_watch *w)
 {
-    c12_clients *all = w->all;
+    serial_clients *all = w->all;
 
     w->copy.end = ++all->clock;
     if (all->logs)
-        c12_event_print(&w->copy, stderr);
-    w->copy.follows = 1 + c12_history_add(&all->history, &w->copy);
+        serial_event_print(&w->copy, stderr);
+    w->copy.follows = 1 + serial_history_add(&all->history, &w->copy);
     all->rounds++;
 }
 
-static void note_event(c12_watch *w, const kv_result *r)
+static void note_event(serial_watch *w, const kv_result *r)
 {
-    unsigned key = c12_key_named(r->key);
+    unsigned key = serial_key_named(r->key);
 
     if (r->event == KV_EVENT_CURRENT)
         end_round(w);
-    else if (key < C12_KEYS && r->event == KV_EVENT_VALUE)
-        w->copy.seen[key] = c12_number_of(w->all, r->values);
-    else if (key < C12_KEYS && r->event == KV_EVENT_GONE && w->copy.seen[key] != 0)
+    else if (key < SERIAL_KEYS && r->event == KV_EVENT_VALUE)
+        w->copy.seen[key] = serial_number_of(w->all, r->values);
+    else if (key < SERIAL_KEYS && r->event == KV_EVENT_GONE && w->copy.seen[key] != 0)
         w->copy.seen[key] = 0;
     else
-        c12_clients_report(w->all, "the watch of m%u has the event %u of the key \"%.*s\"", w->host,
-                           r->event, (int)r->key.len, (const char *)r->key.data);
+        serial_clients_report(w->all, "the watch of m%u has the event %u of the key \"%.*s\"",
+                              w->host, r->event, (int)r->key.len, (const char *)r->key.data);
 }
 
 static void on_event(void *user, uint64_t, int err, const kv_result *r)
 {
-    c12_watch *w = user;
-    c12_clients *all = w->all;
+    serial_watch *w = user;
+    serial_clients *all = w->all;
 
     w->waiting = false;
     if (!w->watch)
@@ -48,36 +48,36 @@ static void on_event(void *user, uint64_t, int err, const kv_result *r)
         fprintf(stderr, "    watch at m%u: %s: %s\n", w->host, kv_strerror(err), kv_error_detail());
     if (!err)
         note_event(w, r);
-    else if (!c12_is_explained_at(all, w->host, err))
-        c12_clients_report(all, "the watch of m%u has failed without cause: %s: %s", w->host,
-                           kv_strerror(err), kv_error_detail());
+    else if (!serial_is_explained_at(all, w->host, err))
+        serial_clients_report(all, "the watch of m%u has failed without cause: %s: %s", w->host,
+                              kv_strerror(err), kv_error_detail());
     if (kvt_rng_below(&all->rng, 200) == 0)
         w->due_ns = kv_sim_now(all->cluster->sim) + kvt_rng_below(&all->rng, SLOW_NS);
 }
 
-static void open_watch(c12_clients *all, unsigned host)
+static void open_watch(serial_clients *all, unsigned host)
 {
     const kv_watch_options o = {
         .size = sizeof o, .flags = KV_WATCH_PREFIX, .key = {"key", strlen("key")}};
-    c12_watch *w = &all->watches[host];
+    serial_watch *w = &all->watches[host];
     int err;
 
-    *w = (c12_watch){.all = all,
-                     .host = host,
-                     .copy = {.call = "round of a watch",
-                              .machine = host,
-                              .begin = ++all->clock,
-                              .equal = (1u << C12_KEYS) - 1}};
-    err = kv_watch_open(c12_host(all, host)->db, &o, &w->watch);
-    if (err && !c12_is_explained_at(all, host, err))
-        c12_clients_report(all, "the watch of m%u does not open: %s", host, kv_error_detail());
+    *w = (serial_watch){.all = all,
+                        .host = host,
+                        .copy = {.call = "round of a watch",
+                                 .machine = host,
+                                 .begin = ++all->clock,
+                                 .equal = (1u << SERIAL_KEYS) - 1}};
+    err = kv_watch_open(serial_host(all, host)->db, &o, &w->watch);
+    if (err && !serial_is_explained_at(all, host, err))
+        serial_clients_report(all, "the watch of m%u does not open: %s", host, kv_error_detail());
 }
 
-void c12_watches_step(c12_clients *all)
+void serial_watches_step(serial_clients *all)
 {
     for (unsigned host = 0; all->has_watches && host < all->hosts; host++) {
-        const c1_machine *m = c12_host(all, host);
-        c12_watch *w = &all->watches[host];
+        const swarm_machine *m = serial_host(all, host);
+        serial_watch *w = &all->watches[host];
         kv_request q = {.size = sizeof q, .call = KV_REQUEST_WATCH};
         int err;
 
@@ -92,7 +92,7 @@ void c12_watches_step(c12_clients *all)
     }
 }
 
-void c12_watch_close(c12_watch *w)
+void serial_watch_close(serial_watch *w)
 {
     kv_watch *watch = w->watch;
 
@@ -101,16 +101,16 @@ void c12_watch_close(c12_watch *w)
 }
 
 /* A short-lived value may have expired since the audit. */
-static bool has_caught_up(const c12_clients *all, const c12_watch *w)
+static bool has_caught_up(const serial_clients *all, const serial_watch *w)
 {
-    for (unsigned key = 0; key < C12_KEYS; key++)
+    for (unsigned key = 0; key < SERIAL_KEYS; key++)
         if (w->copy.seen[key] != all->last_state[key] &&
-            (w->copy.seen[key] != 0 || c12_expiry_of(all->last_state[key]) != C12_SOON))
+            (w->copy.seen[key] != 0 || serial_expiry_of(all->last_state[key]) != SERIAL_SOON))
             return false;
     return w->watch && w->is_current;
 }
 
-unsigned c12_clients_find_late_watch(const c12_clients *all)
+unsigned serial_clients_find_late_watch(const serial_clients *all)
 {
     unsigned host = 0;
 
@@ -119,8 +119,8 @@ unsigned c12_clients_find_late_watch(const c12_clients *all)
     return host;
 }
 
-void c12_clients_end_watches(c12_clients *all)
+void serial_clients_end_watches(serial_clients *all)
 {
     for (unsigned host = 0; host < all->hosts; host++)
-        c12_watch_close(&all->watches[host]);
+        serial_watch_close(&all->watches[host]);
 }

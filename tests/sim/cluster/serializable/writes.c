@@ -17,39 +17,39 @@
 
 /** Draws a put or a delete of the slot, and adds it to the event. Returns the value, which is empty
  *  for a delete. */
-static kv_slice draw_value(c12_client *c, unsigned slot, char text[TEXT_MAX], uint64_t *ttl_ms)
+static kv_slice draw_value(serial_client *c, unsigned slot, char text[TEXT_MAX], uint64_t *ttl_ms)
 {
-    int64_t value = c12_draw(c, 4) == 0 ? 0 : (int64_t)c->event.id << ID_SHIFT, expiry = 0;
+    int64_t value = serial_draw(c, 4) == 0 ? 0 : (int64_t)c->event.id << ID_SHIFT, expiry = 0;
     int len = snprintf(text, TEXT_MAX, "%lld", (long long)value);
 
     *ttl_ms = 0;
-    if (value && c12_draw(c, 100) < c->all->soon_percent) {
-        expiry = C12_SOON;
-        *ttl_ms = 1 + c12_draw(c, SOON_MAX_MS >> c12_draw(c, 8));
-    } else if (value && c12_draw(c, 8) == 0) {
+    if (value && serial_draw(c, 100) < c->all->soon_percent) {
+        expiry = SERIAL_SOON;
+        *ttl_ms = 1 + serial_draw(c, SOON_MAX_MS >> serial_draw(c, 8));
+    } else if (value && serial_draw(c, 8) == 0) {
         expiry = c->event.id;
-        *ttl_ms = (uint64_t)(expiry * C12_DAY_MS);
+        *ttl_ms = (uint64_t)(expiry * SERIAL_DAY_MS);
     }
-    c12_event_set(&c->event, slot, c12_with_expiry(value, expiry));
+    serial_event_set(&c->event, slot, serial_with_expiry(value, expiry));
     return kvi_slice_of(text, value ? (size_t)len : 0);
 }
 
-static kv_range draw_range_delete(c12_client *c, unsigned *space)
+static kv_range draw_range_delete(serial_client *c, unsigned *space)
 {
-    c12_span span = c12_draw_span(c);
+    serial_span span = serial_draw_span(c);
 
     for (unsigned key = span.low; key < span.high; key++)
-        c12_event_set(&c->event, span.space * C12_KEYS + key, 0);
+        serial_event_set(&c->event, span.space * SERIAL_KEYS + key, 0);
     *space = span.space;
-    return c12_range_of(span);
+    return serial_range_of(span);
 }
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
 /* A refusal is a read that has found the opposite of the condition. */
-static void note_refusal(c12_client *c, const kv_result *r)
+static void note_refusal(serial_client *c, const kv_result *r)
 {
-    c12_event *e = &c->event;
+    serial_event *e = &c->event;
     uint32_t equal = e->equal;
     int64_t current;
 
@@ -58,22 +58,22 @@ static void note_refusal(c12_client *c, const kv_result *r)
     e->sets = e->touches = 0;
     if (!r || r->count == 0)
         return;
-    current = c12_number_of(c->all, r->values);
+    current = serial_number_of(c->all, r->values);
     if ((current == e->seen[c->slot]) != (e->equal != 0))
-        c12_clients_report(c->all, "%s %x was refused for a value that meets its condition",
-                           e->call, e->id);
+        serial_clients_report(c->all, "%s %x was refused for a value that meets its condition",
+                              e->call, e->id);
     e->unequal = 0;
-    c12_event_see(e, c->slot, current);
+    serial_event_see(e, c->slot, current);
 }
 
-static void notice_transfers(c12_clients *all)
+static void notice_transfers(serial_clients *all)
 {
     uint64_t bytes = 0;
     bool waits = false;
 
     for (unsigned i = 0; i < all->cluster->plan->machines; i++) {
         kv_statistics stats = KV_STATISTICS_INIT;
-        kv *db = c12_host(all, i)->db;
+        kv *db = serial_host(all, i)->db;
 
         if (db && kv_stats(db, &stats) == KV_OK) {
             bytes += stats.copied_bytes;
@@ -86,11 +86,11 @@ static void notice_transfers(c12_clients *all)
 }
 
 /* Only the detail tells that a guest has lost its session. */
-static void note_conflict(c12_client *c)
+static void note_conflict(serial_client *c)
 {
     const char *detail = kv_error_detail();
-    c12_event conflict = c->event;
-    bool is_lost = c12_is_guest(c->all, conflict.machine) && strstr(detail, "session");
+    serial_event conflict = c->event;
+    bool is_lost = serial_is_guest(c->all, conflict.machine) && strstr(detail, "session");
 
     conflict.begin = c->began_at;
     conflict.end = ++c->all->clock;
@@ -98,75 +98,75 @@ static void note_conflict(c12_client *c)
         fprintf(stderr, "    %x conflicts: %s\n", conflict.id, detail);
     notice_transfers(c->all);
     if (c->all->calm || (!is_lost && c->all->copied_at < conflict.begin))
-        (void)c12_history_add(&c->all->conflicts, &conflict);
+        (void)serial_history_add(&c->all->conflicts, &conflict);
 }
 
 static void on_write(void *user, uint64_t, int err, const kv_result *r)
 {
-    c12_client *c = user;
-    c12_clients *all = c->all;
-    c12_event *e = &c->event;
+    serial_client *c = user;
+    serial_clients *all = c->all;
+    serial_event *e = &c->event;
     size_t index;
 
     c->waiting = false;
     all->outcomes[-err]++;
     if (err == KV_ECONFLICT && c->has_receipt) {
         note_conflict(c);
-        e->fate = C12_NOTHING;
+        e->fate = SERIAL_NOTHING;
     } else if (err == (e->touches ? KV_ENOTFOUND : KV_ECONFLICT) && e->equal | e->unequal) {
         note_refusal(c, r);
-    } else if (c12_succeeded(c, err)) {
+    } else if (serial_succeeded(c, err)) {
         all->unproven[e->machine] = 0;
         if (e->adds)
-            c12_event_see(e, c->slot, r->sum - e->written[c->slot]);
+            serial_event_see(e, c->slot, r->sum - e->written[c->slot]);
     } else if (err == KV_EUNCERTAIN || err == KV_EIO) {
-        e->fate = C12_MAYBE;
+        e->fate = SERIAL_MAYBE;
         all->unproven[e->machine] += !c->has_receipt;
     } else {
-        e->fate = C12_NOTHING;
+        e->fate = SERIAL_NOTHING;
     }
-    index = c12_record(c);
+    index = serial_record(c);
     if (c->has_receipt)
         all->receipts[e->id] = index + 1;
 }
 
 /* --- calls on one key or range ---------------------------------------------------------------- */
 
-static void submit_value(c12_client *c, kv_op *op)
+static void submit_value(serial_client *c, kv_op *op)
 {
-    kv_request q = {.size = sizeof q, .key = c12_key_name(c->slot % C12_KEYS), .op = op};
+    kv_request q = {.size = sizeof q, .key = serial_key_name(c->slot % SERIAL_KEYS), .op = op};
     char text[TEXT_MAX];
     kv_slice value = draw_value(c, c->slot, text, &op->ttl_ms);
 
     q.call = value.len > 0 ? KV_REQUEST_PUT : KV_REQUEST_DELETE;
     if (value.len > 0)
         q.value = value;
-    c12_submit(c, c12_store_of(c, c->slot), &q, on_write);
+    serial_submit(c, serial_store_of(c, c->slot), &q, on_write);
 }
 
-void c12_put_or_delete(c12_client *c)
+void serial_put_or_delete(serial_client *c)
 {
-    kv_op op = c12_draw_op(c);
+    kv_op op = serial_draw_op(c);
 
-    c->slot = c12_draw_slot(c);
+    c->slot = serial_draw_slot(c);
     submit_value(c, &op);
 }
 
 /* The context is that of the last get of this key, at whichever node. */
-void c12_write_conditionally(c12_client *c)
+void serial_write_conditionally(serial_client *c)
 {
-    kv_op op = c12_draw_op(c);
-    const c12_context *context;
+    kv_op op = serial_draw_op(c);
+    const serial_context *context;
 
-    c->slot = c12_draw_slot(c);
+    c->slot = serial_draw_slot(c);
     context = &c->all->contexts[c->slot];
-    op.flags = c12_draw(c, 2) ? KV_RETURN_CURRENT : 0;
-    if (context->len > 0 && c12_draw(c, 3) != 0) {
+    op.flags = serial_draw(c, 2) ? KV_RETURN_CURRENT : 0;
+    if (context->len > 0 && serial_draw(c, 3) != 0) {
         op.context = kvi_slice_of(context->bytes, context->len);
-        c12_event_see(&c->event, c->slot, context->value);
-    } else if (c12_draw(c, 2)) {
+        serial_event_see(&c->event, c->slot, context->value);
+    } else if (serial_draw(c, 2)) {
         op.condition = KV_IF_ABSENT;
-        c12_event_see(&c->event, c->slot, 0);
+        serial_event_see(&c->event, c->slot, 0);
     } else {
         op.condition = KV_IF_PRESENT;
         c->event.unequal = 1u << c->slot;
@@ -174,49 +174,49 @@ void c12_write_conditionally(c12_client *c)
     submit_value(c, &op);
 }
 
-void c12_add(c12_client *c)
+void serial_add(serial_client *c)
 {
-    const kv_op op = c12_draw_op(c);
+    const kv_op op = serial_draw_op(c);
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_ADD, .op = &op};
 
-    c->slot = c12_draw_slot(c);
-    q.key = c12_key_name(c->slot % C12_KEYS);
+    c->slot = serial_draw_slot(c);
+    q.key = serial_key_name(c->slot % SERIAL_KEYS);
     q.delta = 1 + (int64_t)kvt_rng_below(&c->all->rng, UINT64_C(1) << DELTA_BITS);
     c->event.adds = 1u << c->slot;
     c->event.written[c->slot] = q.delta;
-    c12_submit(c, c12_store_of(c, c->slot), &q, on_write);
+    serial_submit(c, serial_store_of(c, c->slot), &q, on_write);
 }
 
-void c12_touch(c12_client *c)
+void serial_touch(serial_client *c)
 {
-    kv_op op = c12_draw_op(c);
+    kv_op op = serial_draw_op(c);
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_TOUCH, .op = &op};
 
-    c->slot = c12_draw_slot(c);
-    q.key = c12_key_name(c->slot % C12_KEYS);
-    op.ttl_ms = (uint64_t)(c->event.id * C12_DAY_MS);
+    c->slot = serial_draw_slot(c);
+    q.key = serial_key_name(c->slot % SERIAL_KEYS);
+    op.ttl_ms = (uint64_t)(c->event.id * SERIAL_DAY_MS);
     c->event.touches = c->event.unequal = 1u << c->slot;
-    c->event.written[c->slot] = c12_with_expiry(0, c->event.id);
-    c12_submit(c, c12_store_of(c, c->slot), &q, on_write);
+    c->event.written[c->slot] = serial_with_expiry(0, c->event.id);
+    serial_submit(c, serial_store_of(c, c->slot), &q, on_write);
 }
 
-static kv_slice receipt_key(const c12_client *c, char key[TEXT_MAX])
+static kv_slice receipt_key(const serial_client *c, char key[TEXT_MAX])
 {
-    return kvi_slice_of(key, (size_t)snprintf(key, TEXT_MAX, C12_RECEIPTS "%04x", c->event.id));
+    return kvi_slice_of(key, (size_t)snprintf(key, TEXT_MAX, SERIAL_RECEIPTS "%04x", c->event.id));
 }
 
 static kv_slice receipt_value(size_t len)
 {
-    static char filling[C1_LONGEST];
+    static char filling[SWARM_LONGEST];
 
     KVI_ASSERT(len <= sizeof filling);
-    return kvi_slice_of(memset(filling, C12_FILLING, len), len);
+    return kvi_slice_of(memset(filling, SERIAL_FILLING, len), len);
 }
 
 /* Two of them at one host would meet backpressure. */
-void c12_put_largest(c12_client *c)
+void serial_put_largest(serial_client *c)
 {
-    const kv_op op = c12_draw_op(c);
+    const kv_op op = serial_draw_op(c);
     kv_request q = {.size = sizeof q, .call = KV_REQUEST_PUT, .op = &op};
     char key[TEXT_MAX];
 
@@ -228,39 +228,40 @@ void c12_put_largest(c12_client *c)
     c->all->largest_left--;
     c->has_receipt = c->puts_largest = true;
     q.key = receipt_key(c, key);
-    q.value = receipt_value(c1_plan_longest(c->all->cluster->plan) - c12_draw(c, 3));
-    c12_submit(c, c12_store_of(c, 0), &q, on_write);
+    q.value = receipt_value(swarm_plan_longest(c->all->cluster->plan) - serial_draw(c, 3));
+    serial_submit(c, serial_store_of(c, 0), &q, on_write);
 }
 
 /* A keyspace that does not exist has no value. Another client of this host may be using it. */
-void c12_drop_scratch(c12_client *c)
+void serial_drop_scratch(serial_client *c)
 {
     int err;
 
     c->all->drops++;
-    err = kv_space_drop(c12_store_of(c, 0), C12_SCRATCH_NAME);
+    err = kv_space_drop(serial_store_of(c, 0), SERIAL_SCRATCH_NAME);
     if (err == KV_ENOENT) {
-        c12_event_see(&c->event, C12_SCRATCH, 0);
-        (void)c12_record(c);
+        serial_event_see(&c->event, SERIAL_SCRATCH, 0);
+        (void)serial_record(c);
     } else if (err != KV_EBUSY) {
-        c12_event_set(&c->event, C12_SCRATCH, 0);
+        serial_event_set(&c->event, SERIAL_SCRATCH, 0);
         on_write(c, 0, err, NULL);
     }
 }
 
-void c12_delete_range(c12_client *c)
+void serial_delete_range(serial_client *c)
 {
-    const kv_op op = c12_draw_op(c);
+    const kv_op op = serial_draw_op(c);
     unsigned space;
     const kv_range range = draw_range_delete(c, &space);
 
-    on_write(c, 0, kv_delete_range(c12_store_of(c, space * C12_KEYS), &range, &op, NULL), NULL);
+    on_write(c, 0, kv_delete_range(serial_store_of(c, space * SERIAL_KEYS), &range, &op, NULL),
+             NULL);
 }
 
 /* --- batches and transactions ----------------------------------------------------------------- */
 
 /** Adds a put to the client's batch or transaction, or a delete if the value is empty. */
-static int stage(c12_client *c, kv *db, kv_slice key, kv_slice value, uint64_t ttl_ms)
+static int stage(serial_client *c, kv *db, kv_slice key, kv_slice value, uint64_t ttl_ms)
 {
     const kv_op op = {.size = sizeof op, .ttl_ms = value.len > 0 ? ttl_ms : 0, .txn = c->txn};
     int err;
@@ -275,12 +276,12 @@ static int stage(c12_client *c, kv *db, kv_slice key, kv_slice value, uint64_t t
                          : kv_batch_delete(c->batch, key.data, key.len);
 }
 
-static int stage_range_delete(c12_client *c)
+static int stage_range_delete(serial_client *c)
 {
     const kv_op op = {.size = sizeof op, .txn = c->txn};
     unsigned space;
     const kv_range range = draw_range_delete(c, &space);
-    kv *db = c12_store_of(c, space * C12_KEYS);
+    kv *db = serial_store_of(c, space * SERIAL_KEYS);
     int err;
 
     if (c->txn)
@@ -291,76 +292,76 @@ static int stage_range_delete(c12_client *c)
 
 /* Half of a transaction's writes go to keys that it has read, which includes inserts into its
  * ranges. */
-static int stage_value(c12_client *c)
+static int stage_value(serial_client *c)
 {
-    unsigned slot = c12_draw_slot(c);
+    unsigned slot = serial_draw_slot(c);
     char text[TEXT_MAX];
     uint64_t ttl_ms;
     kv_slice value;
 
-    if (c->event.equal && c12_draw(c, 2))
+    if (c->event.equal && serial_draw(c, 2))
         while (!(c->event.equal >> slot & 1))
-            slot = (slot + 1) % C12_SLOTS;
+            slot = (slot + 1) % SERIAL_SLOTS;
     value = draw_value(c, slot, text, &ttl_ms);
-    return stage(c, c12_store_of(c, slot), c12_key_name(slot % C12_KEYS), value, ttl_ms);
+    return stage(c, serial_store_of(c, slot), serial_key_name(slot % SERIAL_KEYS), value, ttl_ms);
 }
 
-static int stage_receipt(c12_client *c)
+static int stage_receipt(serial_client *c)
 {
     char key[TEXT_MAX];
-    kv_slice value = receipt_value(1 + c12_draw(c, c->all->padding));
+    kv_slice value = receipt_value(1 + serial_draw(c, c->all->padding));
 
-    return stage(c, c12_store_of(c, 0), receipt_key(c, key), value,
-                 c12_draw(c, 4) == 0 ? C12_DAY_MS : 0);
+    return stage(c, serial_store_of(c, 0), receipt_key(c, key), value,
+                 serial_draw(c, 4) == 0 ? SERIAL_DAY_MS : 0);
 }
 
-static void stage_and_submit(c12_client *c, uint8_t call)
+static void stage_and_submit(serial_client *c, uint8_t call)
 {
-    const kv_op op = c12_draw_op(c);
+    const kv_op op = serial_draw_op(c);
     const kv_request q = {.size = sizeof q, .call = call, .op = &op, .batch = c->batch};
     int err = stage_receipt(c);
 
     c->has_receipt = true;
-    for (unsigned left = 1 + c12_draw(c, WRITES_MAX); !err && left > 0; left--)
-        err = c12_draw(c, 10) == 0 ? stage_range_delete(c) : stage_value(c);
-    if (!c12_succeeded(c, err))
+    for (unsigned left = 1 + serial_draw(c, WRITES_MAX); !err && left > 0; left--)
+        err = serial_draw(c, 10) == 0 ? stage_range_delete(c) : stage_value(c);
+    if (!serial_succeeded(c, err))
         return;
     c->event.begin = ++c->all->clock;
     c->event.end = 0;
-    c12_submit(c, c12_store_of(c, 0), &q, on_write);
+    serial_submit(c, serial_store_of(c, 0), &q, on_write);
 }
 
-void c12_batch(c12_client *c)
+void serial_batch(serial_client *c)
 {
-    if (c12_succeeded(c, kv_batch_new(c12_store_of(c, 0), &c->batch)))
+    if (serial_succeeded(c, kv_batch_new(serial_store_of(c, 0), &c->batch)))
         stage_and_submit(c, KV_REQUEST_BATCH);
 }
 
-void c12_commit(c12_client *c)
+void serial_commit(serial_client *c)
 {
     stage_and_submit(c, KV_REQUEST_COMMIT);
 }
 
 /* --- the causes of conflicts ------------------------------------------------------------------ */
 
-static bool has_cause(const c12_history *h, const c12_event *conflict)
+static bool has_cause(const serial_history *h, const serial_event *conflict)
 {
-    for (unsigned slot = 0; slot < C12_SLOTS; slot++)
-        if (conflict->equal >> slot & 1 && c12_expiry_of(conflict->seen[slot]) == C12_SOON)
+    for (unsigned slot = 0; slot < SERIAL_SLOTS; slot++)
+        if (conflict->equal >> slot & 1 && serial_expiry_of(conflict->seen[slot]) == SERIAL_SOON)
             return true;
-    for (const c12_event *e = h->events; e < h->events + h->count; e++)
-        if (c12_event_writes(e) & conflict->equal && e->fate != C12_NOTHING &&
-            e->begin < conflict->end && (e->end > conflict->begin || e->fate != C12_DONE))
+    for (const serial_event *e = h->events; e < h->events + h->count; e++)
+        if (serial_event_writes(e) & conflict->equal && e->fate != SERIAL_NOTHING &&
+            e->begin < conflict->end && (e->end > conflict->begin || e->fate != SERIAL_DONE))
             return true;
     return false;
 }
 
-void c12_clients_judge_conflicts(c12_clients *all)
+void serial_clients_judge_conflicts(serial_clients *all)
 {
-    const c12_history *conflicts = &all->conflicts;
+    const serial_history *conflicts = &all->conflicts;
 
-    for (const c12_event *e = conflicts->events; e < conflicts->events + conflicts->count; e++)
+    for (const serial_event *e = conflicts->events; e < conflicts->events + conflicts->count; e++)
         if (!has_cause(&all->history, e))
-            c12_clients_report(all, "%s %x at m%u has conflicted without cause", e->call, e->id,
-                               e->machine);
+            serial_clients_report(all, "%s %x at m%u has conflicted without cause", e->call, e->id,
+                                  e->machine);
 }

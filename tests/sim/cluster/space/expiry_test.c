@@ -1,5 +1,5 @@
 /*
- * C9, expiry: expired values leave the replicas while members are away, and no other value does.
+ * Expiry: expired values leave the replicas while members are away, and no other value does.
  *
  * A seed draws the size of the cluster, the kind of keyspace, how many members are away, and
  * whether the others restart without them. Values expire soon, after a month, or never, alone or as
@@ -10,7 +10,7 @@
 #include "api/store.h"
 #include "cluster/replica/stored/key.h"
 #include "cluster/tombstones/gc.h"
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/scale.h"
 
 #define SEEDS     KVT_SCALED(6u)
@@ -25,30 +25,30 @@
 
 enum fate { SHORT, DELETED, MONTH, FOREVER, SHORT_AND_FOREVER, FATES };
 
-typedef struct world {
-    c9_world c;
+typedef struct fixture {
+    space_cluster c;
     unsigned up; /* the first nodes stay, the others go away */
     bool strong;
     enum fate fates[KEYS];
     unsigned count, dead;
-} world;
+} fixture;
 
 /* --- writes ----------------------------------------------------------------------------------- */
 
-static void put(world *w, uint32_t key, uint64_t ttl_ms, kv_slice context, kv_result *result)
+static void put(fixture *w, uint32_t key, uint64_t ttl_ms, kv_slice context, kv_result *result)
 {
-    kv_slice value = c9_value(&w->c, LEN);
+    kv_slice value = space_value(&w->c, LEN);
     kv_op op = KV_OP_INIT;
 
     op.ttl_ms = ttl_ms;
     op.context = context;
     op.w = w->strong || w->up > 1 ? 0 : 1;
-    C9_REQUIRE(&w->c,
-               kv_put(w->c.db[0], &key, sizeof key, value.data, value.len, &op, result) == KV_OK,
-               "put: %s", kv_error_detail());
+    SPACE_REQUIRE(&w->c,
+                  kv_put(w->c.db[0], &key, sizeof key, value.data, value.len, &op, result) == KV_OK,
+                  "put: %s", kv_error_detail());
 }
 
-static void write_keys(world *w)
+static void write_keys(fixture *w)
 {
     bool siblings = !w->strong && w->c.policy.conflict != KV_LAST_WRITE_WINS;
 
@@ -77,7 +77,7 @@ static void write_keys(world *w)
 
 /* Requires that each object of a node has just the values that are alive. Returns the number of
  * objects that have none. */
-static unsigned check_store(const world *w, unsigned machine)
+static unsigned check_store(const fixture *w, unsigned machine)
 {
     kvi_api_store *store = w->c.db[machine]->store;
     kvi_lsm_bounds all = {0};
@@ -98,10 +98,10 @@ static unsigned check_store(const world *w, unsigned machine)
         cr_assert_eq(kvi_object_decode(&o, e.value), KV_OK);
         memcpy(&key, name.data, sizeof key);
         values = kvi_object_values(&o, INT64_MIN);
-        C9_REQUIRE(&w->c, values <= (w->fates[key] > DELETED),
-                   "node %u keeps a dead value of key %u", machine, key);
-        C9_REQUIRE(&w->c, values >= (w->fates[key] > DELETED),
-                   "node %u has lost the live value of key %u", machine, key);
+        SPACE_REQUIRE(&w->c, values <= (w->fates[key] > DELETED),
+                      "node %u keeps a dead value of key %u", machine, key);
+        SPACE_REQUIRE(&w->c, values >= (w->fates[key] > DELETED),
+                      "node %u has lost the live value of key %u", machine, key);
         tombstones += values == 0;
     }
     kvi_lsm_iter_close(it);
@@ -112,10 +112,10 @@ static unsigned check_store(const world *w, unsigned machine)
 /* Requires that no hint of a node counts an expired value, and that the statistics are the totals
  * of the hints. A hint may count a deleted value: it has the size from its last renewal (key.h),
  * and the delete may have chosen other fallback replicas than the put. */
-static void check_hints(const world *w, unsigned machine)
+static void check_hints(const fixture *w, unsigned machine)
 {
     kvi_lsm *lsm = w->c.db[machine]->store->lsm;
-    kv_statistics s = c9_stats(&w->c, machine);
+    kv_statistics s = space_stats(&w->c, machine);
     uint64_t hints = 0, total = 0;
     kvi_lsm_bounds all = {0};
     kvi_lsm_iter *it;
@@ -132,137 +132,137 @@ static void check_hints(const world *w, unsigned machine)
             continue;
         cr_assert_eq(kvi_key_parse_hint_value(e.value, &made_ms, &bytes), KV_OK);
         memcpy(&key, name.data, sizeof key);
-        C9_REQUIRE(&w->c, bytes <= OVERHEAD + (w->fates[key] == SHORT ? 0 : LEN),
-                   "a hint of node %u counts an expired value of key %u", machine, key);
+        SPACE_REQUIRE(&w->c, bytes <= OVERHEAD + (w->fates[key] == SHORT ? 0 : LEN),
+                      "a hint of node %u counts an expired value of key %u", machine, key);
         hints++;
         total += bytes;
     }
     kvi_lsm_iter_close(it);
-    C9_REQUIRE(&w->c, s.hints == hints && s.hint_bytes == total,
-               "the statistics of node %u differ from its hints", machine);
+    SPACE_REQUIRE(&w->c, s.hints == hints && s.hint_bytes == total,
+                  "the statistics of node %u differ from its hints", machine);
 }
 
 /* Keys that no running primary has are not counted, and a leader may count one twice. */
-static void check_while_away(const world *w)
+static void check_while_away(const fixture *w)
 {
     uint64_t counted = 0;
 
     for (unsigned i = 0; i < w->up; i++) {
-        kv_statistics s = c9_stats(&w->c, i);
+        kv_statistics s = space_stats(&w->c, i);
 
         (void)check_store(w, i);
         check_hints(w, i);
         counted += s.tombstones;
-        C9_REQUIRE(&w->c, s.tombstones == 0 || s.tombstones_held_by != 0,
-                   "node %u names no member for which tombstones wait", i);
+        SPACE_REQUIRE(&w->c, s.tombstones == 0 || s.tombstones_held_by != 0,
+                      "node %u names no member for which tombstones wait", i);
     }
-    C9_REQUIRE(&w->c, (counted >= w->dead || w->c.nodes - w->up >= 3) && counted <= 2 * w->dead,
-               "%llu of %u tombstones are counted", (unsigned long long)counted, w->dead);
+    SPACE_REQUIRE(&w->c, (counted >= w->dead || w->c.nodes - w->up >= 3) && counted <= 2 * w->dead,
+                  "%llu of %u tombstones are counted", (unsigned long long)counted, w->dead);
 }
 
-static void check_at_rest(const world *w)
+static void check_at_rest(const fixture *w)
 {
     for (unsigned i = 0; i < w->c.nodes; i++) {
         kv_repair_report report = KV_REPAIR_REPORT_INIT;
 
-        C9_REQUIRE(&w->c, check_store(w, i) == 0, "node %u keeps tombstones", i);
-        C9_REQUIRE(&w->c, c9_stats(&w->c, i).tombstones == 0, "node %u counts tombstones", i);
+        SPACE_REQUIRE(&w->c, check_store(w, i) == 0, "node %u keeps tombstones", i);
+        SPACE_REQUIRE(&w->c, space_stats(&w->c, i).tombstones == 0, "node %u counts tombstones", i);
         cr_assert_eq(kv_repair(w->c.db[i], NULL, &report), KV_OK);
-        C9_REQUIRE(&w->c, report.keys_different == 0, "node %u differs", i);
+        SPACE_REQUIRE(&w->c, report.keys_different == 0, "node %u differs", i);
     }
     for (uint32_t key = 0; key < w->count; key++) {
         int err = kv_get(w->c.db[0], &key, sizeof key, NULL, NULL);
 
-        C9_REQUIRE(&w->c, err == (w->fates[key] > DELETED ? KV_OK : KV_ENOTFOUND), "key %u is %s",
-                   key, kv_strerror(err));
+        SPACE_REQUIRE(&w->c, err == (w->fates[key] > DELETED ? KV_OK : KV_ENOTFOUND),
+                      "key %u is %s", key, kv_strerror(err));
     }
 }
 
 /* --- a run ------------------------------------------------------------------------------------ */
 
-static void ripen(const world *w)
+static void ripen(const fixture *w)
 {
-    for (unsigned i = 0; i < C9_MACHINES; i++)
+    for (unsigned i = 0; i < SPACE_MACHINES; i++)
         kv_sim_clock_jump(w->c.sim, i, KVI_GC_GRACE_MS + SHORT_MS);
 }
 
-static void restart_all(world *w)
+static void restart_all(fixture *w)
 {
     for (unsigned i = 0; i < w->up; i++)
-        c9_close(&w->c, i);
+        space_close(&w->c, i);
     for (unsigned i = 0; i < w->up; i++)
-        c9_open(&w->c, i);
+        space_open(&w->c, i);
 }
 
 /* The node starts with its wrong clock, so it knows no earlier time. */
-static void be_ahead(world *w)
+static void be_ahead(fixture *w)
 {
-    c9_close(&w->c, 0);
+    space_close(&w->c, 0);
     kv_sim_clock_jump(w->c.sim, 0, YEAR_MS);
-    c9_open(&w->c, 0);
+    space_open(&w->c, 0);
     kv_sim_run(w->c.sim, SWEEPS_NS);
-    c9_close(&w->c, 0);
+    space_close(&w->c, 0);
     kv_sim_clock_jump(w->c.sim, 0, -YEAR_MS);
-    c9_open(&w->c, 0);
+    space_open(&w->c, 0);
 }
 
-static void run(world *w, uint64_t seed)
+static void run(fixture *w, uint64_t seed)
 {
     kv_policy policy = KV_POLICY_INIT;
 
-    *w = (world){.strong = seed % 3 == 0};
+    *w = (fixture){.strong = seed % 3 == 0};
     policy.mode = w->strong ? KV_STRONG : KV_AP;
     policy.conflict = seed % 3 == 1 ? KV_LAST_WRITE_WINS : policy.conflict;
-    c9_begin(&w->c, seed, 3 + (unsigned)(seed / 2 % 3), &policy);
-    c9_close(&w->c, w->c.nodes);
+    space_begin(&w->c, seed, 3 + (unsigned)(seed / 2 % 3), &policy);
+    space_close(&w->c, w->c.nodes);
     w->up = w->c.nodes;
     write_keys(w);
-    kv_sim_run(w->c.sim, C9_S);
+    kv_sim_run(w->c.sim, SPACE_S);
     w->up = w->strong || seed % 4 == 0 ? w->c.nodes - 1 : seed % 4 == 1 ? 2 : 1;
     for (unsigned i = w->up; i < w->c.nodes; i++)
-        c9_close(&w->c, i);
-    kv_sim_run(w->c.sim, 20 * C9_S);
+        space_close(&w->c, i);
+    kv_sim_run(w->c.sim, 20 * SPACE_S);
     write_keys(w);
-    kv_sim_run(w->c.sim, C9_S); /* anti-entropy gives a fallback replica no missed write */
-    if (2 * w->up < w->c.nodes) /* else the last clocks of absent nodes would outvote ripen() */
+    kv_sim_run(w->c.sim, SPACE_S); /* anti-entropy gives a fallback replica no missed write */
+    if (2 * w->up < w->c.nodes)    /* else the last clocks of absent nodes would outvote ripen() */
         restart_all(w);
-    if (w->up == 1 || c9_draw(&w->c, 2))
+    if (w->up == 1 || space_draw(&w->c, 2))
         be_ahead(w);
     ripen(w);
     kv_sim_run(w->c.sim, SWEEPS_NS + KVI_GC_SCAN_FIRST_NS);
     check_while_away(w);
     for (unsigned i = w->up; i < w->c.nodes; i++)
-        c9_open(&w->c, i);
-    kv_sim_run(w->c.sim, 30 * C9_S);
+        space_open(&w->c, i);
+    kv_sim_run(w->c.sim, 30 * SPACE_S);
     ripen(w);
     kv_sim_run(w->c.sim, KVI_GC_SCAN_FIRST_NS + 3 * KVI_GC_PAUSE_NS);
     check_at_rest(w);
-    c9_end(&w->c);
+    space_end(&w->c);
 }
 
-Test(c9_expiry, values_do_not_wait_for_members)
+Test(node_expiry, values_do_not_wait_for_members)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
-    static world w;
+    static fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
         run(&w, seed);
 }
 
 /* No collection removes an expired sibling. After a restart, the leader must scan for it. */
-Test(c9_expiry, sibling_expires_in_a_healthy_cluster)
+Test(node_expiry, sibling_expires_in_a_healthy_cluster)
 {
     static const kv_policy policy = KV_POLICY_INIT;
-    static world w;
+    static fixture w;
 
-    c9_begin(&w.c, 1, w.up = 3, &policy);
-    c9_close(&w.c, w.c.nodes);
+    space_begin(&w.c, 1, w.up = 3, &policy);
+    space_close(&w.c, w.c.nodes);
     write_keys(&w);
     restart_all(&w);
-    kv_sim_run(w.c.sim, 5 * C9_S);
+    kv_sim_run(w.c.sim, 5 * SPACE_S);
     write_keys(&w);
     ripen(&w);
     kv_sim_run(w.c.sim, KVI_GC_SCAN_FIRST_NS + 3 * KVI_GC_PAUSE_NS);
     check_at_rest(&w);
-    c9_end(&w.c);
+    space_end(&w.c);
 }

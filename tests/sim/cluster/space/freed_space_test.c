@@ -22,7 +22,7 @@
 
 typedef struct stores {
     kv_sim *sim;
-    kv *db[C1_MACHINES_MAX];
+    kv *db[SWARM_MACHINES_MAX];
     unsigned count;
 } stores;
 
@@ -32,7 +32,7 @@ static uint64_t disk_bytes(const stores *s)
 
     for (unsigned i = 0; i < s->count; i++) {
         OK(kv_flush(s->db[i]));
-        kv_sim_run(s->sim, C1_S);
+        kv_sim_run(s->sim, SWARM_S);
         sum += kvt_stats(s->db[i]).disk_bytes;
     }
     return sum;
@@ -99,7 +99,7 @@ static void alone(uint8_t layout, const char *what)
     o.layout = layout;
     o.compression = KV_COMPRESS_NONE;
     s.sim = kvt_sim_new(1, 1, 0);
-    OK(kvi_sim_open_sized(s.sim, 0, &o, &c1_tiny, &s.db[0]));
+    OK(kvi_sim_open_sized(s.sim, 0, &o, &swarm_tiny, &s.db[0]));
     shrinks(&s, what);
     OK(kv_close(s.db[0]));
     kv_sim_free(s.sim);
@@ -117,18 +117,19 @@ Test(freed_space, placed_store_frees_disk_space)
 
 Test(freed_space, cluster_frees_disk_space)
 {
-    static c1_cluster cluster;
-    static c1_plan plan;
+    static swarm_cluster cluster;
+    static swarm_plan plan;
     stores s = {.count = 3};
 
-    c1_plan_draw(&plan, 4); /* has small tables */
+    swarm_plan_draw(&plan, 4); /* has small tables */
     plan.machines = s.count;
     plan.durability = KV_DISK;
     plan.large = false;
-    cr_assert(c1_cluster_init(&cluster, &plan) && c1_cluster_form(&cluster), "%s", cluster.why);
+    cr_assert(swarm_cluster_init(&cluster, &plan) && swarm_cluster_form(&cluster), "%s",
+              cluster.why);
     s.sim = cluster.sim;
     for (unsigned i = 0; i < s.count; i++)
         s.db[i] = cluster.machines[i].db;
     shrinks(&s, "a cluster");
-    c1_cluster_deinit(&cluster);
+    swarm_cluster_deinit(&cluster);
 }

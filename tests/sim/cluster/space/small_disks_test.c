@@ -10,7 +10,7 @@
  */
 #include <string.h>
 
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/engine/room.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
@@ -22,76 +22,76 @@
 #define KEYS_MAX   4096u
 #define PATIENCE_S 300u
 
-typedef struct small_world {
-    c9_world c;
+typedef struct fixture {
+    space_cluster c;
     size_t len;
     uint32_t keys;
     uint64_t first_word[KEYS_MAX]; /* of each key's value */
-} small_world;
+} fixture;
 
-static void shrink_disk(small_world *w, unsigned machine)
+static void shrink_disk(fixture *w, unsigned machine)
 {
     kvt_room_set(w->c.sim->machines[machine].env.fs, ROOM);
 }
 
-static void write_key(small_world *w, uint32_t key)
+static void write_key(fixture *w, uint32_t key)
 {
-    kv_slice value = c9_value(&w->c, w->len);
+    kv_slice value = space_value(&w->c, w->len);
     int err = kv_put(w->c.db[NODES], &key, sizeof key, value.data, value.len, NULL, NULL);
 
-    C9_REQUIRE(&w->c, err == KV_OK, "a put is %s: %s", kv_strerror(err), kv_error_detail());
+    SPACE_REQUIRE(&w->c, err == KV_OK, "a put is %s: %s", kv_strerror(err), kv_error_detail());
     w->first_word[key] = w->c.value[0];
 }
 
-static void write_all(small_world *w)
+static void write_all(fixture *w)
 {
     for (uint32_t key = 0; key < w->keys; key++)
         write_key(w, key);
 }
 
-static bool has_no_hints(small_world *w)
+static bool has_no_hints(fixture *w)
 {
     uint64_t hints = 0;
 
     for (unsigned i = 0; i < NODES; i++)
-        hints += c9_stats(&w->c, i).hints;
+        hints += space_stats(&w->c, i).hints;
     return hints == 0;
 }
 
-static bool newcomer_has_its_share(small_world *w)
+static bool newcomer_has_its_share(fixture *w)
 {
     kv_ring_status status = KV_RING_STATUS_INIT;
 
     cr_assert_eq(kv_ring_progress(w->c.db[0], NULL, &status), KV_OK);
-    return status.stage == KV_RING_SETTLED && c9_stats(&w->c, NODES + 1).disk_bytes > ROOM / 16;
+    return status.stage == KV_RING_SETTLED && space_stats(&w->c, NODES + 1).disk_bytes > ROOM / 16;
 }
 
-static void write_until(small_world *w, bool (*is_done)(small_world *), const char *what)
+static void write_until(fixture *w, bool (*is_done)(fixture *), const char *what)
 {
     for (unsigned second = 0; !is_done(w); second++) {
-        C9_REQUIRE(&w->c, second < PATIENCE_S, "%s does not end", what);
+        SPACE_REQUIRE(&w->c, second < PATIENCE_S, "%s does not end", what);
         for (unsigned i = 0; i < 10; i++)
-            write_key(w, c9_draw(&w->c, w->keys));
-        kv_sim_run(w->c.sim, C9_S);
+            write_key(w, space_draw(&w->c, w->keys));
+        kv_sim_run(w->c.sim, SPACE_S);
     }
 }
 
-static void miss_writes(small_world *w, unsigned machine)
+static void miss_writes(fixture *w, unsigned machine)
 {
-    c9_close(&w->c, machine);
+    space_close(&w->c, machine);
     write_all(w);
     shrink_disk(w, machine);
-    c9_open(&w->c, machine);
+    space_open(&w->c, machine);
 }
 
-static void check_values(small_world *w)
+static void check_values(fixture *w)
 {
     for (uint32_t key = 0; key < w->keys; key++) {
         kv_result got = KV_RESULT_INIT;
         int err = kv_get(w->c.db[0], &key, sizeof key, NULL, &got);
 
-        C9_REQUIRE(&w->c, !err && !memcmp(got.values[0].data, &w->first_word[key], 8),
-                   "key %u is lost: %s", key, kv_strerror(err));
+        SPACE_REQUIRE(&w->c, !err && !memcmp(got.values[0].data, &w->first_word[key], 8),
+                      "key %u is lost: %s", key, kv_strerror(err));
         kv_result_free(&got);
     }
 }
@@ -101,12 +101,12 @@ static void run(uint64_t seed)
     kv_repair_report report = KV_REPAIR_REPORT_INIT;
     kv_policy policy = KV_POLICY_INIT;
     kv_op patient = KV_OP_INIT;
-    static small_world w;
+    static fixture w;
 
     policy.conflict = KV_LAST_WRITE_WINS;
     patient.timeout_ms = PATIENCE_S * 1000;
-    c9_begin(&w.c, seed, NODES, &policy);
-    w.len = 400 + c9_draw(&w.c, 3000);
+    space_begin(&w.c, seed, NODES, &policy);
+    w.len = 400 + space_draw(&w.c, 3000);
     w.keys = (uint32_t)(ROOM / 4 / (w.len + NODE_ENTRY)); /* a fallback replica may get all */
     for (unsigned i = 0; i < NODES; i++)
         shrink_disk(&w, i);
@@ -114,22 +114,22 @@ static void run(uint64_t seed)
     miss_writes(&w, 3);
     write_until(&w, has_no_hints, "the delivery of hints");
     miss_writes(&w, 2);
-    kv_sim_run(w.c.sim, 2 * C9_S);
-    C9_REQUIRE(&w.c, kv_repair(w.c.db[2], &patient, &report) == KV_OK, "repair: %s",
-               kv_error_detail());
+    kv_sim_run(w.c.sim, 2 * SPACE_S);
+    SPACE_REQUIRE(&w.c, kv_repair(w.c.db[2], &patient, &report) == KV_OK, "repair: %s",
+                  kv_error_detail());
     shrink_disk(&w, NODES + 1);
-    c9_open(&w.c, NODES + 1);
+    space_open(&w.c, NODES + 1);
     write_until(&w, newcomer_has_its_share, "the join");
-    C9_REQUIRE(&w.c, kv_leave(w.c.db[3], &patient) == KV_OK, "leave: %s", kv_error_detail());
+    SPACE_REQUIRE(&w.c, kv_leave(w.c.db[3], &patient) == KV_OK, "leave: %s", kv_error_detail());
     write_all(&w);
     check_values(&w);
-    for (unsigned i = 0; i < C9_MACHINES; i++)
-        C9_REQUIRE(&w.c, !w.c.db[i] || i == NODES || c9_stats(&w.c, i).disk_left < ROOM,
-                   "machine %u has a larger disk", i);
-    c9_end(&w.c);
+    for (unsigned i = 0; i < SPACE_MACHINES; i++)
+        SPACE_REQUIRE(&w.c, !w.c.db[i] || i == NODES || space_stats(&w.c, i).disk_left < ROOM,
+                      "machine %u has a larger disk", i);
+    space_end(&w.c);
 }
 
-Test(c9_small_disks, nodes_work_on_the_smallest_partition)
+Test(node_small_disks, nodes_work_on_the_smallest_partition)
 {
     uint64_t seed = kvt_env_u64("SEED", 1);
 

@@ -1,11 +1,11 @@
 /*
- * C9 at the only member of a ring: expired values do not count against the disk, and no live value
- * goes with them. A seed has a kind of keyspace, a rate of puts, and perhaps a restart.
+ * Disk space at the only member of a ring: expired values do not count against the disk, and no
+ * live value goes with them. A seed has a kind of keyspace, a rate of puts, and perhaps a restart.
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
 #include "sim/cluster/simulation.h"
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/scale.h"
 #include "support/check.h"
 
@@ -17,7 +17,7 @@
 #define LIVE    200u /* values with a short life that have not expired, a tenth of the disk */
 #define LASTING 64u  /* one put in this many has a time to live of a day */
 
-static void open_member(c9_world *w)
+static void open_member(space_cluster *w)
 {
     kv_options o = KV_OPTIONS_INIT;
 
@@ -28,9 +28,9 @@ static void open_member(c9_world *w)
     OK(kv_sim_open(w->sim, 0, &o, &w->db[0]));
 }
 
-static void begin(c9_world *w, uint64_t seed)
+static void begin(space_cluster *w, uint64_t seed)
 {
-    *w = (c9_world){.seed = seed, .nodes = 1, .policy = KV_POLICY_INIT};
+    *w = (space_cluster){.seed = seed, .nodes = 1, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
     w->policy.n = 1;
     w->policy.mode = seed % 3 == 0 ? KV_STRONG : KV_AP;
@@ -40,72 +40,72 @@ static void begin(c9_world *w, uint64_t seed)
     open_member(w);
 }
 
-static int put(c9_world *w, uint32_t key, uint64_t ttl_ms)
+static int put(space_cluster *w, uint32_t key, uint64_t ttl_ms)
 {
-    kv_slice value = c9_value(w, LEN);
+    kv_slice value = space_value(w, LEN);
     kv_op op = KV_OP_INIT;
 
     op.ttl_ms = ttl_ms;
     return kv_put(w->db[0], &key, sizeof key, value.data, value.len, &op, NULL);
 }
 
-static void expect_value(c9_world *w, uint32_t key)
+static void expect_value(space_cluster *w, uint32_t key)
 {
     kv_result result = KV_RESULT_INIT;
 
-    C9_REQUIRE(w, kv_get(w->db[0], &key, sizeof key, NULL, &result) == KV_OK, "key %u is lost",
-               key);
+    SPACE_REQUIRE(w, kv_get(w->db[0], &key, sizeof key, NULL, &result) == KV_OK, "key %u is lost",
+                  key);
     kv_result_free(&result);
 }
 
 static void serve_a_cache(uint64_t seed)
 {
-    static c9_world w;
+    static space_cluster w;
     uint64_t pause_ms;
     uint32_t restart;
 
     begin(&w, seed);
-    pause_ms = UINT64_C(10) << c9_draw(&w, 5);
-    restart = c9_draw(&w, 2 * PUTS);
+    pause_ms = UINT64_C(10) << space_draw(&w, 5);
+    restart = space_draw(&w, 2 * PUTS);
     for (uint32_t key = 0; key < PUTS; key++) {
         if (key == restart) {
-            c9_close(&w, 0);
+            space_close(&w, 0);
             open_member(&w);
         }
-        C9_REQUIRE(&w, put(&w, key, key % LASTING ? LIVE * pause_ms : KVI_DAY_MS) == KV_OK,
-                   "put %u, one in %u ms, restart at %u: %s", key, (unsigned)pause_ms, restart,
-                   kv_error_detail());
+        SPACE_REQUIRE(&w, put(&w, key, key % LASTING ? LIVE * pause_ms : KVI_DAY_MS) == KV_OK,
+                      "put %u, one in %u ms, restart at %u: %s", key, (unsigned)pause_ms, restart,
+                      kv_error_detail());
         kv_sim_run(w.sim, pause_ms * KVI_MS_NS);
         if (key >= LIVE && key % 16 == 0)
             expect_value(&w, key - LIVE / 2);
     }
     for (uint32_t key = 0; key < PUTS; key += LASTING)
         expect_value(&w, key);
-    c9_end(&w);
+    space_end(&w);
 }
 
 /* The values fill the disk while they live. They expire while the member is idle or closed. */
 static void fill_and_wait(uint64_t seed)
 {
-    static c9_world w;
+    static space_cluster w;
     uint32_t count = 0;
 
     begin(&w, seed);
     while (put(&w, count, 2 * KVI_MINUTE_MS) == KV_OK)
         count++;
     if (seed % 2)
-        c9_close(&w, 0);
+        space_close(&w, 0);
     kv_sim_run(w.sim, 2 * KVI_MINUTE_NS);
     if (seed % 2)
         open_member(&w);
-    kv_sim_run(w.sim, 90 * C9_S);
+    kv_sim_run(w.sim, 90 * SPACE_S);
     for (uint32_t key = count; key < count + count / 2; key++)
-        C9_REQUIRE(&w, put(&w, key, 0) == KV_OK, "put %u after %u: %s", key, count,
-                   kv_error_detail());
-    c9_end(&w);
+        SPACE_REQUIRE(&w, put(&w, key, 0) == KV_OK, "put %u after %u: %s", key, count,
+                      kv_error_detail());
+    space_end(&w);
 }
 
-Test(c9_sole_member, expired_values_refuse_no_put)
+Test(sole_member, expired_values_refuse_no_put)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 
@@ -113,7 +113,7 @@ Test(c9_sole_member, expired_values_refuse_no_put)
         serve_a_cache(seed);
 }
 
-Test(c9_sole_member, full_disk_empties_when_its_values_expire)
+Test(sole_member, full_disk_empties_when_its_values_expire)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
 

@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include "sim/cluster/simulation.h"
-#include "sim/cluster/space/world.h"
+#include "sim/cluster/space/space_cluster.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
@@ -28,16 +28,16 @@ typedef struct traffic {
     uint64_t read, written;
 } traffic;
 
-typedef struct world {
-    c9_world c;
+typedef struct fixture {
+    space_cluster c;
     const char *space; /* of the untouched data and the changes; NULL: the default keyspace */
     uint32_t next_key;
     traffic total;
     uint64_t peak; /* the most bytes that a node has read in a second of pass() */
-} world;
+} fixture;
 
 /* Takes the counts of a disk, which do not survive a restart. Returns the bytes read. */
-static uint64_t count(world *w, unsigned node)
+static uint64_t count(fixture *w, unsigned node)
 {
     kvi_sim_fs *fs = w->c.sim->machines[node].env.fs;
     kvi_sim_fs_counts counts = *kvi_sim_fs_get_counts(fs);
@@ -48,17 +48,17 @@ static uint64_t count(world *w, unsigned node)
     return counts.read_bytes;
 }
 
-static void pass(world *w, unsigned seconds)
+static void pass(fixture *w, unsigned seconds)
 {
     for (; seconds > 0; seconds--) {
-        kv_sim_run(w->c.sim, C9_S);
+        kv_sim_run(w->c.sim, SPACE_S);
         for (unsigned i = 0; i < NODES; i++)
             w->peak = kvi_max_u64(w->peak, count(w, i));
     }
 }
 
 /* Lets time pass without the CPU time of gossip. */
-static void skip(world *w, uint64_t ns)
+static void skip(fixture *w, uint64_t ns)
 {
     for (unsigned i = 0; i < NODES; i++)
         kv_sim_pause(w->c.sim, i, 1);
@@ -67,7 +67,7 @@ static void skip(world *w, uint64_t ns)
         kv_sim_pause(w->c.sim, i, 0);
 }
 
-static void start(world *w, unsigned node)
+static void start(fixture *w, unsigned node)
 {
     static const kvi_lsm_sizes shape = {.segment_bytes = 64 << 10, .table_bytes = 4 << 20};
     static const char *const seeds[] = {"m0"};
@@ -82,7 +82,7 @@ static void start(world *w, unsigned node)
     pass(w, 2);
 }
 
-static kv *open_space(world *w, const char *name)
+static kv *open_space(fixture *w, const char *name)
 {
     kv *db = w->c.db[0];
 
@@ -91,13 +91,13 @@ static kv *open_space(world *w, const char *name)
     return db;
 }
 
-static void close_space(world *w, kv *db)
+static void close_space(fixture *w, kv *db)
 {
     if (db != w->c.db[0])
         OK(kv_close(db));
 }
 
-static void put(world *w, kv *db, uint32_t key, size_t len, uint64_t ttl_ms)
+static void put(fixture *w, kv *db, uint32_t key, size_t len, uint64_t ttl_ms)
 {
     static uint64_t value[VALUE_MAX / 8 + 1];
     kv_op op = KV_OP_INIT;
@@ -108,14 +108,14 @@ static void put(world *w, kv *db, uint32_t key, size_t len, uint64_t ttl_ms)
     OK(kv_put(db, &key, sizeof key, value, len, &op, NULL));
 }
 
-static void begin(world *w, uint64_t seed, size_t bytes)
+static void begin(fixture *w, uint64_t seed, size_t bytes)
 {
     size_t len;
     kv *db;
 
-    *w = (world){.c = {.seed = seed, .nodes = NODES}, .space = seed % 2 ? "named" : NULL};
+    *w = (fixture){.c = {.seed = seed, .nodes = NODES}, .space = seed % 2 ? "named" : NULL};
     kvt_rng_init(&w->c.rng, seed);
-    len = VALUE_MAX >> c9_draw(&w->c, 4);
+    len = VALUE_MAX >> space_draw(&w->c, 4);
     w->c.sim = kvt_sim_new(seed, NODES, 4);
     w->c.begun_ns = kv_sim_now(w->c.sim);
     for (unsigned i = 0; i < NODES; i++)
@@ -132,7 +132,7 @@ static void begin(world *w, uint64_t seed, size_t bytes)
 /* --- phases ----------------------------------------------------------------------------------- */
 
 /* Leaves 2 * CHANGES keys without a value. */
-static void make_garbage(world *w)
+static void make_garbage(fixture *w)
 {
     kv *db = open_space(w, w->space);
 
@@ -147,19 +147,19 @@ static void make_garbage(world *w)
     pass(w, 2);
 }
 
-static kv_statistics tombstones(const world *w)
+static kv_statistics tombstones(const fixture *w)
 {
     kv_statistics all = KV_STATISTICS_INIT;
 
     for (unsigned i = 0; i < NODES && w->c.db[i]; i++) {
-        all.tombstones += c9_stats(&w->c, i).tombstones;
-        all.tombstones_removed += c9_stats(&w->c, i).tombstones_removed;
+        all.tombstones += space_stats(&w->c, i).tombstones;
+        all.tombstones_removed += space_stats(&w->c, i).tombstones_removed;
     }
     return all;
 }
 
 /* Requires that all tombstones are removed, so that no cluster passes by reading too little. */
-static void await_collection(world *w)
+static void await_collection(fixture *w)
 {
     uint64_t removed = tombstones(w).tombstones_removed;
 
@@ -167,21 +167,21 @@ static void await_collection(world *w)
     skip(w, 11 * KVI_MINUTE_NS);
     pass(w, 120);
     removed = tombstones(w).tombstones_removed - removed;
-    C9_REQUIRE(&w->c, removed == 2 * CHANGES, "%u tombstones were removed", (unsigned)removed);
+    SPACE_REQUIRE(&w->c, removed == 2 * CHANGES, "%u tombstones were removed", (unsigned)removed);
 }
 
-static void restarts(world *w)
+static void restarts(fixture *w)
 {
     make_garbage(w);
     for (unsigned i = 0; i < NODES; i++) {
-        c9_close(&w->c, i);
+        space_close(&w->c, i);
         (void)count(w, i);
         start(w, i);
     }
     await_collection(w);
 }
 
-static void crashes(world *w)
+static void crashes(fixture *w)
 {
     make_garbage(w);
     for (unsigned i = 0; i < NODES; i++) {
@@ -191,17 +191,17 @@ static void crashes(world *w)
     await_collection(w);
 }
 
-static void deletes(world *w)
+static void deletes(fixture *w)
 {
     make_garbage(w);
     await_collection(w);
 }
 
 /* The replicas differ in each comparison, because a write is always in flight. */
-static void hot_key(world *w)
+static void hot_key(fixture *w)
 {
     kv_sim_network usual = KV_SIM_NETWORK_INIT, slow = usual;
-    uint64_t end_ns = kv_sim_now(w->c.sim) + 30 * C9_S;
+    uint64_t end_ns = kv_sim_now(w->c.sim) + 30 * SPACE_S;
     kv *db = open_space(w, w->space);
 
     slow.delay_min_ns = 20 * KVI_MS_NS;
@@ -215,7 +215,7 @@ static void hot_key(world *w)
     pass(w, 10);
 }
 
-static void dropped_keyspace(world *w)
+static void dropped_keyspace(fixture *w)
 {
     kv *db = open_space(w, "dropped");
 
@@ -226,18 +226,18 @@ static void dropped_keyspace(world *w)
     pass(w, 120);
 }
 
-static void absent_peer(world *w)
+static void absent_peer(fixture *w)
 {
     make_garbage(w);
-    c9_close(&w->c, NODES - 1);
+    space_close(&w->c, NODES - 1);
     pass(w, 150);
     skip(w, 11 * KVI_MINUTE_NS);
     pass(w, 90);
-    C9_REQUIRE(&w->c, tombstones(w).tombstones >= 2 * CHANGES, "%u tombstones are counted",
-               (unsigned)tombstones(w).tombstones);
+    SPACE_REQUIRE(&w->c, tombstones(w).tombstones >= 2 * CHANGES, "%u tombstones are counted",
+                  (unsigned)tombstones(w).tombstones);
 }
 
-static void idle_hours(world *w)
+static void idle_hours(fixture *w)
 {
     for (unsigned i = 0; i < 4; i++) {
         skip(w, 4 * KVI_HOUR_NS);
@@ -247,7 +247,7 @@ static void idle_hours(world *w)
 
 static const struct phase {
     const char *name;
-    void (*run)(world *w);
+    void (*run)(fixture *w);
     unsigned passes; /* one for the tables, and one for the Merkle trees */
     bool limited;    /* its reads must stay within RATE */
 } PHASES[] = {
@@ -262,7 +262,7 @@ static double passes_of(uint64_t small, uint64_t large)
     return ((double)large - (double)small) / (9.0 * SMALL_BYTES * NODES);
 }
 
-static bool holds(const struct phase *p, world *small, world *large)
+static bool holds(const struct phase *p, fixture *small, fixture *large)
 {
     double read, written, slack = p->passes ? SLACK_PASSES * (1 + 2 * p->passes) : LEAST_SLACK;
     bool good;
@@ -284,19 +284,19 @@ static bool holds(const struct phase *p, world *small, world *large)
 
 static void compare(uint64_t seed)
 {
-    static world small, large;
+    static fixture small, large;
     unsigned wrong = 0;
 
     begin(&small, seed, SMALL_BYTES);
     begin(&large, seed, 10 * SMALL_BYTES);
     for (size_t i = 0; i < sizeof PHASES / sizeof *PHASES; i++)
         wrong += !holds(&PHASES[i], &small, &large);
-    c9_end(&small.c);
-    c9_end(&large.c);
-    C9_REQUIRE(&large.c, wrong == 0, "background I/O follows the data in %u phases", wrong);
+    space_end(&small.c);
+    space_end(&large.c);
+    SPACE_REQUIRE(&large.c, wrong == 0, "background I/O follows the data in %u phases", wrong);
 }
 
-Test(c9_untouched_data, background_io_follows_the_changes)
+Test(node_untouched_data, background_io_follows_the_changes)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_env_u64("SEEDS", 8) / 100 + 1;
 

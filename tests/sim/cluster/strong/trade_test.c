@@ -47,7 +47,7 @@ typedef struct late_put {
     size_t len, context_len; /* len 0: there is none */
 } late_put;
 
-static struct scene {
+static struct fixture {
     unsigned long long seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -102,7 +102,7 @@ static void begin(uint64_t seed)
 {
     kv_policy strong = KV_POLICY_INIT;
 
-    w = (struct scene){.seed = seed};
+    w = (struct fixture){.seed = seed};
     kvt_rng_init(&w.rng, seed);
     w.sim = kvt_sim_new(seed, NODES + HOSTS, 6);
     strong.mode = KV_STRONG;

@@ -18,8 +18,8 @@
  * 7. A node that stops has adopted no ring document since its reset, and joins with that of its
  *    backup. That document decides which of its data may be kept (identity/copied_audit.h).
  */
-#ifndef KVT_SIM_C1_BACKUPS_H
-#define KVT_SIM_C1_BACKUPS_H
+#ifndef KVT_SIM_SWARM_BACKUPS_H
+#define KVT_SIM_SWARM_BACKUPS_H
 
 #include "sim/cluster/register_clients.h"
 #include "sim/cluster/swarm/changes.h"
@@ -28,12 +28,12 @@
 #include "sim/cluster/swarm/policies.h"
 #include "sim/sim_fs.h"
 
-typedef struct c1_backups {
-    c1_clients *clients; /* borrowed, like the next five */
-    c1_collector *collector;
-    c1_nemesis *nemesis;
-    c1_changes *changes;
-    c1_policies *policies;
+typedef struct swarm_backups {
+    swarm_clients *clients; /* borrowed, like the next five */
+    swarm_collector *collector;
+    swarm_nemesis *nemesis;
+    swarm_changes *changes;
+    swarm_policies *policies;
     kvt_register_clients *registers;
     kvt_rng rng;
     uint64_t due_ns;      /* of the next backup or reset; 0: not drawn yet */
@@ -42,17 +42,17 @@ typedef struct c1_backups {
     kvi_sim_fs *image;    /* the snapshot; NULL: the backup is a directory on that machine */
     uint64_t reset;       /* the node that was last reset; 0: none */
     uint64_t reset_epoch; /* of the ring document in its backup */
-} c1_backups;
+} swarm_backups;
 
 /** The caller has set the borrowed fields, and zeroed the others. */
-void c1_backups_init(c1_backups *b);
-void c1_backups_deinit(c1_backups *b);
+void swarm_backups_init(swarm_backups *b);
+void swarm_backups_deinit(swarm_backups *b);
 
 /** Does what is due, which may take a minute of simulated time. Returns false if the run has
  *  failed; the cluster has the reason. */
-bool c1_backups_step(c1_backups *b);
+bool swarm_backups_step(swarm_backups *b);
 
-/** Checks 6 and 7, and does 5. Returns false as c1_backups_step() does. */
-bool c1_backups_watch(c1_backups *b);
+/** Checks 6 and 7, and does 5. Returns false as swarm_backups_step() does. */
+bool swarm_backups_watch(swarm_backups *b);
 
 #endif

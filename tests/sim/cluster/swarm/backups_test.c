@@ -8,12 +8,12 @@
 
 #include "sim/cluster/swarm/swarm.h"
 
-Test(c1_backups, even)
+Test(swarm_backups, even)
 {
-    c1_swarm(0, C1_BACKUPS);
+    swarm_run_seeds(0, SWARM_BACKUPS);
 }
 
-Test(c1_backups, odd)
+Test(swarm_backups, odd)
 {
-    c1_swarm(1, C1_BACKUPS);
+    swarm_run_seeds(1, SWARM_BACKUPS);
 }

@@ -10,16 +10,16 @@
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
-#define PAUSE_MAX      (4 * C1_S)
+#define PAUSE_MAX      (4 * SWARM_S)
 #define TIMEOUT_MAX_MS 600u
 #define LATE_MS        10u /* how late a call may end, besides the drift of clocks */
 #define COPY_MEMORY    ((size_t)32 << 20)
 
 enum call { CALL_STATS, CALL_REPAIR, CALL_VERIFY, CALL_COMPACT, CALL_CHECKPOINT, CALL_KINDS };
 
-void c1_calls_init(c1_calls *x, c1_cluster *c, c1_oracle *o, uint64_t seed)
+void swarm_calls_init(swarm_calls *x, swarm_cluster *c, swarm_oracle *o, uint64_t seed)
 {
-    *x = (c1_calls){.cluster = c, .oracle = o};
+    *x = (swarm_calls){.cluster = c, .oracle = o};
     kvt_rng_init(&x->rng, seed ^ UINT64_C(0xca115));
 }
 
@@ -41,7 +41,7 @@ static int call(kv *db, uint64_t node, enum call what, const char *name, const k
     }
 }
 
-static bool is_explained(const c1_plan *p, int err)
+static bool is_explained(const swarm_plan *p, int err)
 {
     switch (err) {
     case KV_OK:
@@ -62,9 +62,9 @@ static bool is_explained(const c1_plan *p, int err)
 }
 
 /* Opens a checkpoint on a copy of the disk that lacks everything that was not synced (2). */
-static void judge_checkpoint(c1_calls *x, unsigned machine, const char *name)
+static void judge_checkpoint(swarm_calls *x, unsigned machine, const char *name)
 {
-    c1_cluster *c = x->cluster;
+    swarm_cluster *c = x->cluster;
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
     kvi_sim_fs *disk;
     kvi_sim_env env;
@@ -76,11 +76,11 @@ static void judge_checkpoint(c1_calls *x, unsigned machine, const char *name)
     int err = kvi_sim_fs_crash_copy(c->sim->machines[machine].env.fs, KVI_SIM_DROP, 0, &disk);
 
     KVI_ASSERT(err == KV_OK);
-    (void)snprintf(path, sizeof path, C1_CHECKPOINTS "/%s", name);
+    (void)snprintf(path, sizeof path, SWARM_CHECKPOINTS "/%s", name);
     kvi_sim_env_init_on(&env, &c->mem, c->plan->seed, disk);
     kvi_budget_init(&budget, COPY_MEMORY);
     o.compression = KV_COMPRESS_NONE;
-    o.shape = c1_tiny;
+    o.shape = swarm_tiny;
     o.placed = &kvi_storage_traits;
     o.keys = kvt_secrecy_all_keys();
     kvt_secrecy_apply(&env, o.keys, NULL);
@@ -92,33 +92,33 @@ static void judge_checkpoint(c1_calls *x, unsigned machine, const char *name)
         err = verified ? verified : err;
     }
     if (err && !(err == KV_ECORRUPT && is_explained(c->plan, err)))
-        c1_oracle_report(x->oracle, "calls: checkpoint %s of machine %u after a power loss: %s",
-                         name, machine, kv_error_detail());
+        oracle_report(x->oracle, "calls: checkpoint %s of machine %u after a power loss: %s", name,
+                      machine, kv_error_detail());
     kvi_sim_env_deinit(&env);
-    c->judged[C1_COUNT_CHECKPOINTS]++;
+    c->judged[SWARM_COUNT_CHECKPOINTS]++;
 }
 
-/* Ends a server whose task may still run. c1_nemesis_return() starts it again. */
-static void interrupt(c1_calls *x, unsigned server)
+/* Ends a server whose task may still run. swarm_nemesis_return() starts it again. */
+static void interrupt(swarm_calls *x, unsigned server)
 {
-    c1_cluster *c = x->cluster;
-    c1_machine *m = &c->machines[server];
+    swarm_cluster *c = x->cluster;
+    swarm_machine *m = &c->machines[server];
 
-    if (!c->plan->crashes || c1_cluster_up(c) < c->plan->machines || m->paused || m->rotten)
+    if (!c->plan->crashes || swarm_cluster_up(c) < c->plan->machines || m->paused || m->rotten)
         return;
-    c1_cluster_kill(c, server, c1_chance(&x->rng, 50));
-    m->up_at = kv_sim_now(c->sim) + c1_between(&x->rng, 10 * C1_MS, C1_S);
+    swarm_cluster_kill(c, server, swarm_chance(&x->rng, 50));
+    m->up_at = kv_sim_now(c->sim) + swarm_between(&x->rng, 10 * SWARM_MS, SWARM_S);
 }
 
 /* kv_verify() counts a file that cannot be opened as damaged. */
-static bool is_result_of(enum call what, const c1_plan *p, int err)
+static bool is_result_of(enum call what, const swarm_plan *p, int err)
 {
     return is_explained(p, err) || (what == CALL_VERIFY && err == KV_ECORRUPT && p->disks);
 }
 
-void c1_calls_step(c1_calls *x)
+void swarm_calls_step(swarm_calls *x)
 {
-    c1_cluster *c = x->cluster;
+    swarm_cluster *c = x->cluster;
     uint64_t begin = kv_sim_now(c->sim), took_ns;
     kv_op op = KV_OP_INIT;
     unsigned caller, server;
@@ -135,20 +135,21 @@ void c1_calls_step(c1_calls *x)
     what = (enum call)kvt_rng_below(&x->rng, CALL_KINDS);
     if (what == CALL_STATS && x->no_stats)
         what = CALL_VERIFY;
-    op.timeout_ms = (uint32_t)c1_between(&x->rng, 1, c1_chance(&x->rng, 40) ? 3 : TIMEOUT_MAX_MS);
+    op.timeout_ms =
+        (uint32_t)swarm_between(&x->rng, 1, swarm_chance(&x->rng, 40) ? 3 : TIMEOUT_MAX_MS);
     (void)snprintf(name, sizeof name, "%u", x->count++);
-    c1_cluster_blocking(c, caller, true);
+    swarm_cluster_blocking(c, caller, true);
     err = call(c->machines[caller].db, c->machines[server].node, what, name, &op);
-    c1_cluster_blocking(c, caller, false);
+    swarm_cluster_blocking(c, caller, false);
     took_ns = kv_sim_now(c->sim) - begin;
-    if (!is_result_of(what, c->plan, err) || took_ns > (2 * op.timeout_ms + LATE_MS) * C1_MS)
-        c1_oracle_report(x->oracle, "calls: call %d of machine %u on %u, after %u of %u ms: %s: %s",
-                         (int)what, caller, server, (unsigned)(took_ns / C1_MS), op.timeout_ms,
-                         kv_strerror(err), err ? kv_error_detail() : "");
-    c->judged[C1_COUNT_CALLS] += err == KV_OK;
+    if (!is_result_of(what, c->plan, err) || took_ns > (2 * op.timeout_ms + LATE_MS) * SWARM_MS)
+        oracle_report(x->oracle, "calls: call %d of machine %u on %u, after %u of %u ms: %s: %s",
+                      (int)what, caller, server, (unsigned)(took_ns / SWARM_MS), op.timeout_ms,
+                      kv_strerror(err), err ? kv_error_detail() : "");
+    c->judged[SWARM_COUNT_CALLS] += err == KV_OK;
     if (err == KV_OK && what == CALL_CHECKPOINT)
         judge_checkpoint(x, server, name);
-    if (err == KV_EUNAVAILABLE && c1_chance(&x->rng, 20))
+    if (err == KV_EUNAVAILABLE && swarm_chance(&x->rng, 20))
         interrupt(x, server);
     x->next_at = kv_sim_now(c->sim) + kvt_rng_below(&x->rng, PAUSE_MAX);
 }

@@ -6,22 +6,22 @@
  * 2. After KV_OK, a checkpoint survives a power loss at that moment: it opens, and is intact.
  * 3. The oracle checks that the tasks change no result of a request.
  */
-#ifndef KVT_SIM_C1_CALLS_H
-#define KVT_SIM_C1_CALLS_H
+#ifndef KVT_SIM_SWARM_CALLS_H
+#define KVT_SIM_SWARM_CALLS_H
 
 #include "sim/cluster/swarm/oracle.h"
 
-typedef struct c1_calls {
-    c1_cluster *cluster;
-    c1_oracle *oracle;
+typedef struct swarm_calls {
+    swarm_cluster *cluster;
+    swarm_oracle *oracle;
     kvt_rng rng;
     uint64_t next_at;
     unsigned count;
     bool no_stats; /* kv_node_stats() is never called */
-} c1_calls;
+} swarm_calls;
 
-void c1_calls_init(c1_calls *x, c1_cluster *c, c1_oracle *o, uint64_t seed);
+void swarm_calls_init(swarm_calls *x, swarm_cluster *c, swarm_oracle *o, uint64_t seed);
 /** Makes a call if the plan has them and one is due, and reports violations. Called often. */
-void c1_calls_step(c1_calls *x);
+void swarm_calls_step(swarm_calls *x);
 
 #endif

@@ -25,74 +25,74 @@
 #define WATCHED_REQUESTS 60u
 
 /* Returns 1 to 2^log2_most. All magnitudes are equally likely. */
-static unsigned draw_scale(c1_calm *c, unsigned log2_most)
+static unsigned draw_scale(calm_run *c, unsigned log2_most)
 {
-    unsigned most = 1u << c1_calm_draw(c, log2_most + 1);
+    unsigned most = 1u << calm_draw(c, log2_most + 1);
 
-    return most - c1_calm_draw(c, (most + 1) / 2);
+    return most - calm_draw(c, (most + 1) / 2);
 }
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
-static void draw_spaces(c1_calm *c, bool crowd)
+static void draw_spaces(calm_run *c, bool crowd)
 {
-    c->spaces = crowd ? 1 : 1 + c1_calm_draw(c, 3);
-    if (!crowd && c1_calm_draw(c, 6) == 0)
-        c->spaces = 1 + c1_calm_draw(c, C1_CALM_SPACES_MAX);
+    c->spaces = crowd ? 1 : 1 + calm_draw(c, 3);
+    if (!crowd && calm_draw(c, 6) == 0)
+        c->spaces = 1 + calm_draw(c, CALM_SPACES_MAX);
     for (unsigned i = 0; i < c->spaces; i++) {
-        unsigned kind = c1_calm_draw(c, C1_CALM_KINDS + 1);
+        unsigned kind = calm_draw(c, CALM_KINDS + 1);
 
-        c->kinds[i] = crowd || kind >= C1_CALM_KINDS ? C1_CALM_STRONG : (enum c1_calm_kind)kind;
-        c->uses[i] = (enum c1_calm_use)c1_calm_draw(c, c->workers > 8 ? C1_CALM_ANY : C1_CALM_USES);
+        c->kinds[i] = crowd || kind >= CALM_KINDS ? CALM_STRONG : (enum calm_kind)kind;
+        c->uses[i] = (enum calm_use)calm_draw(c, c->workers > 8 ? CALM_ANY : CALM_USES);
     }
 }
 
-static void draw_plan(c1_calm *c, bool crowd)
+static void draw_plan(calm_run *c, bool crowd)
 {
     unsigned clients, first;
 
-    c->nodes = c1_calm_draw(c, 2) ? 3 : 1 + c1_calm_draw(c, C1_CALM_NODES_MAX);
-    c->workers = c1_calm_draw(c, 2) ? draw_scale(c, 6) : 1 + c1_calm_draw(c, 64);
+    c->nodes = calm_draw(c, 2) ? 3 : 1 + calm_draw(c, CALM_NODES_MAX);
+    c->workers = calm_draw(c, 2) ? draw_scale(c, 6) : 1 + calm_draw(c, 64);
     if (crowd)
-        c->workers = C1_CALM_WORKERS_MAX - c1_calm_draw(c, 3) * C1_CALM_WORKERS_MAX / 4;
-    clients = crowd || c1_calm_draw(c, 3) == 0 ? c->workers : draw_scale(c, 4) - 1;
+        c->workers = CALM_WORKERS_MAX - calm_draw(c, 3) * CALM_WORKERS_MAX / 4;
+    clients = crowd || calm_draw(c, 3) == 0 ? c->workers : draw_scale(c, 4) - 1;
     c->machines = c->nodes + clients;
-    first = clients > 0 && c1_calm_draw(c, 2) ? c->nodes : 0; /* the first machine with workers */
+    first = clients > 0 && calm_draw(c, 2) ? c->nodes : 0; /* the first machine with workers */
     for (unsigned i = 0; i < c->workers; i++)
-        c->worker[i] = (c1_calm_worker){.run = c, .machine = first + i % (c->machines - first)};
+        c->worker[i] = (calm_worker){.run = c, .machine = first + i % (c->machines - first)};
     draw_spaces(c, crowd);
-    c->keys = crowd || c1_calm_draw(c, 3) == 0 ? 1 : draw_scale(c, 6);
-    c->tagged = c1_calm_draw(c, 2);
-    c->value_len = c1_calm_draw(c, 4) ? 0 : c1_calm_draw(c, C1_CALM_VALUE_MAX);
-    c->get_percent = c1_calm_draw(c, 4) * 20;
-    c->delete_percent = c1_calm_draw(c, 4) * 10;
+    c->keys = crowd || calm_draw(c, 3) == 0 ? 1 : draw_scale(c, 6);
+    c->tagged = calm_draw(c, 2);
+    c->value_len = calm_draw(c, 4) ? 0 : calm_draw(c, CALM_VALUE_MAX);
+    c->get_percent = calm_draw(c, 4) * 20;
+    c->delete_percent = calm_draw(c, 4) * 10;
 }
 
 /* --- the cluster ------------------------------------------------------------------------------ */
 
-static kv_policy policy_of(c1_calm *c, unsigned space)
+static kv_policy policy_of(calm_run *c, unsigned space)
 {
     kv_policy policy = KV_POLICY_INIT;
 
-    policy.n = (uint8_t)(c1_calm_draw(c, 4) ? 3 : 1 + c1_calm_draw(c, 5));
+    policy.n = (uint8_t)(calm_draw(c, 4) ? 3 : 1 + calm_draw(c, 5));
     if (space == 0) /* a new cluster waits for that many nodes */
         policy.n = (uint8_t)kvi_min_size(policy.n, c->nodes);
-    if (c->kinds[space] == C1_CALM_STRONG)
+    if (c->kinds[space] == CALM_STRONG)
         policy.mode = KV_STRONG;
-    if (c->kinds[space] == C1_CALM_LWW)
+    if (c->kinds[space] == CALM_LWW)
         policy.conflict = KV_LAST_WRITE_WINS;
     return policy;
 }
 
-bool c1_calm_succeeds(c1_calm *c, int err, const char *call)
+bool calm_succeeds(calm_run *c, int err, const char *call)
 {
     if (err)
-        c1_calm_fail(&c->judge, "without a fault, %s is %s: %s", call, kv_strerror(err),
-                     kv_error_detail());
+        calm_fail(&c->judge, "without a fault, %s is %s: %s", call, kv_strerror(err),
+                  kv_error_detail());
     return err == KV_OK;
 }
 
-static bool open_stores(c1_calm *c, uint8_t durability)
+static bool open_stores(calm_run *c, uint8_t durability)
 {
     static const char *const seeds[] = {"m0"};
     kv_policy policy = policy_of(c, 0);
@@ -106,7 +106,7 @@ static bool open_stores(c1_calm *c, uint8_t durability)
         o.start = i == 0 ? KV_CREATE : KV_JOIN;
         o.flags = i < c->nodes ? 0 : KV_CLIENT;
         o.durability = i < c->nodes ? durability : KV_DEFAULT;
-        if (!c1_calm_succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
+        if (!calm_succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
             return false;
         if (i + 1 == c->nodes)
             kv_sim_run(c->sim, 10 * SECOND);
@@ -115,7 +115,7 @@ static bool open_stores(c1_calm *c, uint8_t durability)
     return true;
 }
 
-static bool open_spaces(c1_calm *c)
+static bool open_spaces(calm_run *c)
 {
     for (unsigned space = 1; space < c->spaces; space++) {
         kv_policy policy = policy_of(c, space);
@@ -123,8 +123,8 @@ static bool open_spaces(c1_calm *c)
 
         (void)snprintf(name, sizeof name, "s%u", space);
         for (unsigned i = 0; i < c->machines; i++)
-            if (!c1_calm_succeeds(c, kv_space(c->db[i][0], name, &policy, &c->db[i][space]),
-                                  "kv_space()"))
+            if (!calm_succeeds(c, kv_space(c->db[i][0], name, &policy, &c->db[i][space]),
+                               "kv_space()"))
                 return false;
     }
     return true;
@@ -132,115 +132,115 @@ static bool open_spaces(c1_calm *c)
 
 /* Keeps the values within the limit of "Overload" in kv_cluster(7): a link carries one request of
  * each machine in a second. A request carries all siblings of its key, one for each writer. */
-static void shorten_siblings(c1_calm *c, uint64_t rate)
+static void shorten_siblings(calm_run *c, uint64_t rate)
 {
     uint64_t senders = kvi_min_u64(c->workers, c->machines);
     uint64_t siblings = kvi_max_u64(1, c->workers / (c->spaces * c->keys));
 
     for (unsigned i = 0; i < c->spaces; i++)
-        if (c->kinds[i] == C1_CALM_SIBLINGS)
+        if (c->kinds[i] == CALM_SIBLINGS)
             c->value_len = (unsigned)kvi_min_u64(c->value_len, rate / (senders * siblings));
 }
 
 /* The shape applies from the start, so that no round trip grows suddenly. */
-static void stretch_links(c1_calm *c)
+static void stretch_links(calm_run *c)
 {
-    kvi_sim_link_shape links = {.far_ns = (1 + c1_calm_draw(c, 125)) * MS, .queue_bytes = 1u << 20};
+    kvi_sim_link_shape links = {.far_ns = (1 + calm_draw(c, 125)) * MS, .queue_bytes = 1u << 20};
 
-    if (c1_calm_draw(c, 2)) {
-        links.rate = 100000u << c1_calm_draw(c, 4);
+    if (calm_draw(c, 2)) {
+        links.rate = 100000u << calm_draw(c, 4);
         shorten_siblings(c, links.rate);
     }
     cr_assert_eq(kvi_sim_links_shape(&c->sim->net.links, &links), KV_OK);
     c->judge.far = true;
 }
 
-void c1_calm_print_event(void *user, int level, const char *line)
+void calm_print_event(void *user, int level, const char *line)
 {
-    const c1_calm *c = user;
+    const calm_run *c = user;
 
     if (level <= KV_LOG_INFO || strstr(line, "request id="))
         fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
 }
 
-static void begin(c1_calm *c, uint64_t seed)
+static void begin(calm_run *c, uint64_t seed)
 {
     static const uint64_t DELAYS_NS[] = {MS / 10, MS, MS, 3 * MS};
-    bool crowd = seed % C1_CALM_CROWD_EVERY == 0;
+    bool crowd = seed % CALM_CROWD_EVERY == 0;
     kv_sim_network network = KV_SIM_NETWORK_INIT;
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
     kvt_rng_init(&c->rng, seed);
-    c1_calm_judge_init(&c->judge);
+    calm_judge_init(&c->judge);
     draw_plan(c, crowd);
-    network.delay_max_ns = DELAYS_NS[c1_calm_draw(c, crowd ? 3 : 4)];
+    network.delay_max_ns = DELAYS_NS[calm_draw(c, crowd ? 3 : 4)];
     network.delay_min_ns = network.delay_max_ns / 5;
     o.seed = seed;
     o.machines = c->machines;
     o.partitions_log2 = 7;
     o.network = &network;
-    o.log = getenv("LOG") ? c1_calm_print_event : NULL;
+    o.log = getenv("LOG") ? calm_print_event : NULL;
     o.user = c;
     cr_assert_eq(kv_sim_new(&o, &c->sim), KV_OK);
-    if (seed % C1_CALM_FAR_EVERY == 0)
+    if (seed % CALM_FAR_EVERY == 0)
         stretch_links(c);
 }
 
-void c1_calm_close(c1_calm *c, unsigned machine)
+void calm_close(calm_run *c, unsigned machine)
 {
     for (unsigned space = c->spaces; space-- > 0;) {
-        (void)c1_calm_succeeds(c, kv_close(c->db[machine][space]), "kv_close()");
+        (void)calm_succeeds(c, kv_close(c->db[machine][space]), "kv_close()");
         c->db[machine][space] = NULL;
     }
 }
 
-void c1_calm_deinit(c1_calm *c)
+void calm_deinit(calm_run *c)
 {
     for (unsigned i = c->machines; i-- > 0;)
-        c1_calm_close(c, i);
+        calm_close(c, i);
     kv_sim_free(c->sim);
     for (unsigned i = 0; i < c->workers; i++)
         free(c->worker[i].context);
-    c1_calm_judge_deinit(&c->judge);
+    calm_judge_deinit(&c->judge);
 }
 
 /* --- the run ---------------------------------------------------------------------------------- */
 
 /* Runs until all requests have ended. Now and then a machine makes a blocking call meanwhile. */
-static void drain(c1_calm *c)
+static void drain(calm_run *c)
 {
     while (c->running > 0) {
-        unsigned what = c->left > 0 ? c1_calm_draw(c, 50) : 2;
-        unsigned machine = c1_calm_draw(c, c->machines);
+        unsigned what = c->left > 0 ? calm_draw(c, 50) : 2;
+        unsigned machine = calm_draw(c, c->machines);
 
         if (kv_sim_now(c->sim) >= c->end_ns)
             c->left = 0;
         if (what == 0)
-            c1_calm_batch(c, machine, c1_calm_draw(c, c->spaces));
+            calm_batch(c, machine, calm_draw(c, c->spaces));
         if (what == 1)
-            c1_calm_scan(c, machine, c1_calm_draw(c, c->spaces));
+            calm_scan(c, machine, calm_draw(c, c->spaces));
         kv_sim_run(c->sim, MS);
     }
 }
 
 /* A long burst goes on until a request that is passed over again and again has timed out. */
-static void ask_at_once(c1_calm *c, bool is_long)
+static void ask_at_once(calm_run *c, bool is_long)
 {
-    c->left = is_long ? LONG_REQUESTS : c->workers + c1_calm_draw(c, 300);
+    c->left = is_long ? LONG_REQUESTS : c->workers + calm_draw(c, 300);
     c->end_ns = kv_sim_now(c->sim) + KV_TIMEOUT_DEFAULT_MS * MS;
     for (unsigned i = 0; i < c->workers; i++)
-        c1_calm_ask(&c->worker[i]);
+        calm_ask(&c->worker[i]);
     drain(c);
 }
 
-static void ask_in_turn(c1_calm *c)
+static void ask_in_turn(calm_run *c)
 {
-    unsigned count = c->workers + 20 + c1_calm_draw(c, c->workers);
-    uint64_t pause_ns = c1_calm_draw(c, 2) ? 0 : c1_calm_draw(c, 20000) * MS / count;
+    unsigned count = c->workers + 20 + calm_draw(c, c->workers);
+    uint64_t pause_ns = calm_draw(c, 2) ? 0 : calm_draw(c, 20000) * MS / count;
 
     c->left = 0;
     for (unsigned i = 0; i < count && !c->judge.why[0]; i++) {
-        c1_calm_ask(&c->worker[i % c->workers]);
+        calm_ask(&c->worker[i % c->workers]);
         drain(c);
         kv_sim_run(c->sim, pause_ns);
     }
@@ -248,7 +248,7 @@ static void ask_in_turn(c1_calm *c)
 
 static void notice_collection(void *user, unsigned from, unsigned to, kvi_slice envelope)
 {
-    c1_calm *c = user;
+    calm_run *c = user;
     kvi_wire_header header;
     kvi_wire_reader reader;
     kvi_wire_message m;
@@ -262,11 +262,11 @@ static void notice_collection(void *user, unsigned from, unsigned to, kvi_slice 
 
 static bool collects(void *user)
 {
-    return ((const c1_calm *)user)->collects;
+    return ((const calm_run *)user)->collects;
 }
 
 /* Runs until a node begins to collect the tombstones of the last burst, if there are any. */
-static void await_collection(c1_calm *c)
+static void await_collection(calm_run *c)
 {
     kv_sim_run(c->sim, KVI_GC_GRACE_MS * MS - SECOND);
     c->collects = false;
@@ -276,91 +276,91 @@ static void await_collection(c1_calm *c)
 }
 
 /* Pauses for no time, or until histories are shortened, or until a collection begins. */
-static void rest(c1_calm *c)
+static void rest(calm_run *c)
 {
-    unsigned what = c1_calm_draw(c, 6);
+    unsigned what = calm_draw(c, 6);
 
     if (what < 2 && c->machines <= 10 && c->delete_percent > 0)
         await_collection(c);
     else if (what < 4)
-        kv_sim_run(c->sim, c1_calm_draw(c, 2 * KVI_REGISTER_KEEP_MS) * MS);
+        kv_sim_run(c->sim, calm_draw(c, 2 * KVI_REGISTER_KEEP_MS) * MS);
 }
 
-static void ask_while_watched(c1_calm *c)
+static void ask_while_watched(calm_run *c)
 {
-    c1_calm_watches_begin(c);
-    kv_sim_run(c->sim, c1_calm_draw(c, 2) * SECOND);
-    c->left = c1_calm_draw(c, WATCHED_REQUESTS);
+    calm_watches_begin(c);
+    kv_sim_run(c->sim, calm_draw(c, 2) * SECOND);
+    c->left = calm_draw(c, WATCHED_REQUESTS);
     c->end_ns = kv_sim_now(c->sim) + KV_TIMEOUT_DEFAULT_MS * MS;
     for (unsigned i = 0; i < c->workers && i < WATCHED_WORKERS; i++)
-        c1_calm_ask(&c->worker[i]);
+        calm_ask(&c->worker[i]);
     drain(c);
-    c1_calm_watches_end(c);
+    calm_watches_end(c);
 }
 
-static void play(c1_calm *c, bool is_long)
+static void play(calm_run *c, bool is_long)
 {
-    unsigned bursts = 2 + c1_calm_draw(c, 3);
+    unsigned bursts = 2 + calm_draw(c, 3);
 
     for (unsigned i = 0; i < bursts && !c->judge.why[0]; i++) {
         if (i > 0)
             rest(c);
         if (i == 0 && is_long)
             ask_at_once(c, true);
-        else if (c1_calm_draw(c, 3) == 0)
+        else if (calm_draw(c, 3) == 0)
             ask_in_turn(c);
         else
             ask_at_once(c, false);
     }
     for (unsigned space = 0; space < c->spaces; space++)
-        c1_calm_scan(c, c1_calm_draw(c, c->machines), space);
+        calm_scan(c, calm_draw(c, c->machines), space);
     if (!c->judge.why[0])
         ask_while_watched(c);
-    c1_calm_check(&c->judge);
+    calm_check(&c->judge);
 }
 
-static void judge_counter(c1_calm *c)
+static void judge_counter(calm_run *c)
 {
-    const char *wrong = c1_counters_check(&c->counters);
+    const char *wrong = swarm_counters_check(&c->counters);
 
     if (wrong)
-        c1_calm_fail(&c->judge, "%s", wrong);
+        calm_fail(&c->judge, "%s", wrong);
     for (unsigned i = 0; i < c->counters.count; i++) {
         int err = c->counters.additions[i].err;
 
         if (err && !(c->judge.far && (err == KV_EBUSY || err == KV_EUNAVAILABLE)))
-            c1_calm_fail(&c->judge, "without a fault, an addition is %s", kv_strerror(err));
+            calm_fail(&c->judge, "without a fault, an addition is %s", kv_strerror(err));
     }
     if (c->counters.sums == 0)
-        c1_calm_fail(&c->judge, "without a fault, no addition succeeds");
+        calm_fail(&c->judge, "without a fault, no addition succeeds");
 }
 
 /* Lets nodes and clients add to a counter. */
-static void count(c1_calm *c, uint64_t seed)
+static void count(calm_run *c, uint64_t seed)
 {
     unsigned machines = (unsigned)kvi_min_size(c->machines, COUNTING), opened = 0;
     kv_policy policy = KV_POLICY_INIT;
     kv *const *spaces[COUNTING];
     kv *handles[COUNTING];
 
-    c1_counters_init(&c->counters, seed);
+    swarm_counters_init(&c->counters, seed);
     c->counters.calm = true;
     policy.mode = KV_STRONG;
     for (; opened < machines; opened++) {
         kv *db = c->db[opened * c->machines / machines][0];
 
         spaces[opened] = &handles[opened];
-        if (!c1_calm_succeeds(c, kv_space(db, "counters", &policy, &handles[opened]), "kv_space()"))
+        if (!calm_succeeds(c, kv_space(db, "counters", &policy, &handles[opened]), "kv_space()"))
             break;
     }
     for (unsigned i = 0; opened == machines && i < COUNT_BURSTS; i++) {
-        c1_counters_ask(&c->counters, spaces, machines);
+        swarm_counters_ask(&c->counters, spaces, machines);
         while (c->counters.running > 0)
             kv_sim_run(c->sim, MS);
     }
     judge_counter(c);
     while (opened > 0)
-        (void)c1_calm_succeeds(c, kv_close(handles[--opened]), "kv_close()");
+        (void)calm_succeeds(c, kv_close(handles[--opened]), "kv_close()");
 }
 
 /* Returns true if the seed has no violation. */
@@ -368,36 +368,37 @@ static bool run_seed(uint64_t seed, uint64_t *requests)
 {
     /* The durability of the nodes. */
     uint8_t durability = seed % 10 == 7 ? KV_MEMORY : seed % 10 == 9 ? KV_OS : KV_DISK;
-    c1_calm *c = calloc(1, sizeof *c);
+    calm_run *c = calloc(1, sizeof *c);
     bool good;
 
     cr_assert_not_null(c);
     begin(c, seed);
     if (open_stores(c, durability) && open_spaces(c))
-        play(c, seed % C1_CALM_LONG_EVERY == 0);
+        play(c, seed % CALM_LONG_EVERY == 0);
     if (!c->judge.why[0])
         count(c, seed);
     *requests += c->judge.count + c->counters.count;
-    c1_calm_deinit(c);
+    calm_deinit(c);
     good = !c->judge.why[0];
     if (!good)
-        fprintf(stderr,
-                "c1: SEED=%llu calm (%u nodes, %u clients, %u workers, %u keyspaces of %u keys): "
-                "%s\nc1: again: make sim SEEDS=1 SEED=%llu\n",
-                (unsigned long long)seed, c->nodes, c->machines - c->nodes, c->workers, c->spaces,
-                c->keys, c->judge.why, (unsigned long long)seed);
+        fprintf(
+            stderr,
+            "swarm: SEED=%llu calm (%u nodes, %u clients, %u workers, %u keyspaces of %u keys): "
+            "%s\nswarm: again: make sim SEEDS=1 SEED=%llu\n",
+            (unsigned long long)seed, c->nodes, c->machines - c->nodes, c->workers, c->spaces,
+            c->keys, c->judge.why, (unsigned long long)seed);
     free(c);
     return good;
 }
 
-void c1_calm_swarm(void)
+void calm_run_seeds(void)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS), requests = 0;
     uint64_t failed = 0, failed_max = kvt_env_u64("FAILURES", 5), seed = first;
 
     for (; seed < first + seeds && failed < failed_max; seed++)
         failed += !run_seed(seed, &requests);
-    fprintf(stderr, "c1: %llu calm seeds, %llu requests judged\n",
+    fprintf(stderr, "swarm: %llu calm seeds, %llu requests judged\n",
             (unsigned long long)(seed - first), (unsigned long long)requests);
     cr_assert_eq(failed, 0, "%llu calm seeds failed", (unsigned long long)failed);
 }

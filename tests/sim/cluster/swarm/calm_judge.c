@@ -10,17 +10,17 @@
 #include "sim/sim_history.h"
 #include "system/base/check.h"
 
-void c1_calm_judge_init(c1_calm_judge *j)
+void calm_judge_init(calm_judge *j)
 {
     int err;
 
-    *j = (c1_calm_judge){0};
+    *j = (calm_judge){0};
     err = kv_history_new(&j->history);
     KVI_ASSERT(err == KV_OK);
     kvi_history_set_strong(j->history);
 }
 
-void c1_calm_judge_deinit(c1_calm_judge *j)
+void calm_judge_deinit(calm_judge *j)
 {
     for (uint32_t i = 1; i <= j->count; i++)
         free(j->ops[i].values);
@@ -28,7 +28,7 @@ void c1_calm_judge_deinit(c1_calm_judge *j)
     kv_history_free(j->history);
 }
 
-void c1_calm_fail(c1_calm_judge *j, const char *format, ...)
+void calm_fail(calm_judge *j, const char *format, ...)
 {
     va_list args;
 
@@ -43,7 +43,7 @@ void c1_calm_fail(c1_calm_judge *j, const char *format, ...)
 
 /* --- records ---------------------------------------------------------------------------------- */
 
-uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q)
+uint32_t calm_begin(calm_judge *j, calm_op op, const kv_request *q)
 {
     if (j->count + 1 >= j->cap) {
         j->cap = j->cap ? 2 * j->cap : 1024;
@@ -54,7 +54,7 @@ uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q)
     op.conditional = q->op && (q->op->condition || q->op->context.len > 0);
     op.overwrites = q->op && q->op->flags & KV_OVERWRITE;
     op.begin = ++j->now;
-    if (op.kind == C1_CALM_STRONG) {
+    if (op.kind == CALM_STRONG) {
         kv_request named = *q;
         int err;
 
@@ -66,20 +66,20 @@ uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q)
     return j->count;
 }
 
-static bool is_refusal(const c1_calm_op *op, int err)
+static bool is_refusal(const calm_op *op, int err)
 {
-    return err == KV_EBUSY || (err == KV_EUNAVAILABLE && op->kind == C1_CALM_STRONG);
+    return err == KV_EBUSY || (err == KV_EUNAVAILABLE && op->kind == CALM_STRONG);
 }
 
-static bool is_earned(const c1_calm_op *op, int err, const kv_result *result)
+static bool is_earned(const calm_op *op, int err, const kv_result *result)
 {
     bool get = op->call == KV_REQUEST_GET;
 
     if (err == KV_ECONFLICT)
-        return op->kind == C1_CALM_STRONG && op->conditional;
+        return op->kind == CALM_STRONG && op->conditional;
     if (err != KV_ESIBLINGS)
         return err == KV_OK || (get && err == KV_ENOTFOUND);
-    if (op->kind != C1_CALM_SIBLINGS || op->call == KV_REQUEST_DELETE || op->overwrites || !result)
+    if (op->kind != CALM_SIBLINGS || op->call == KV_REQUEST_DELETE || op->overwrites || !result)
         return false;
     /* A tombstone can be a sibling, too, but the result does not count it. */
     return op->conditional || result->count > 1;
@@ -96,31 +96,30 @@ static uint32_t number_in(const kv_value *value)
     return number;
 }
 
-static bool may_use_fallbacks(const c1_calm_judge *j, const c1_calm_op *op)
+static bool may_use_fallbacks(const calm_judge *j, const calm_op *op)
 {
     return op->machine != j->absent && op->begin <= j->back_at;
 }
 
-void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result)
+void calm_end(calm_judge *j, uint32_t number, int err, const kv_result *result)
 {
     static const char *const CALLS[] = {"", "get", "put", "delete"};
     static const char *const KINDS[] = {"siblings", "last-write-wins", "strong"};
-    c1_calm_op *op = &j->ops[number];
+    calm_op *op = &j->ops[number];
 
     op->end = ++j->now;
     op->err = err;
     if (j->restarts && err == KV_ESIBLINGS)
-        c1_calm_fail(j, "false sibling: request %u (%s) of key %u at machine %u", number,
-                     CALLS[op->call], op->key, op->machine);
+        calm_fail(j, "false sibling: request %u (%s) of key %u at machine %u", number,
+                  CALLS[op->call], op->key, op->machine);
     if (j->restarts && result && result->fallbacks > 0 && !may_use_fallbacks(j, op))
-        c1_calm_fail(j,
-                     "fallback: request %u (%s) of key %u at machine %u counts a fallback replica",
-                     number, CALLS[op->call], op->key, op->machine);
+        calm_fail(j, "fallback: request %u (%s) of key %u at machine %u counts a fallback replica",
+                  number, CALLS[op->call], op->key, op->machine);
     if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)))
-        c1_calm_fail(j, "without a fault, request %u (%s, %s) at machine %u is %s: %s", number,
-                     CALLS[op->call], KINDS[op->kind], op->machine, kv_strerror(err),
-                     kv_error_detail());
-    if (op->kind == C1_CALM_STRONG) {
+        calm_fail(j, "without a fault, request %u (%s, %s) at machine %u is %s: %s", number,
+                  CALLS[op->call], KINDS[op->kind], op->machine, kv_strerror(err),
+                  kv_error_detail());
+    if (op->kind == CALM_STRONG) {
         int recorded = kv_history_end(j->history, op->recorded, err, result, 0);
 
         KVI_ASSERT(recorded == KV_OK);
@@ -133,7 +132,7 @@ void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *re
     }
 }
 
-void c1_calm_forget(c1_calm_judge *j, uint32_t number)
+void calm_forget(calm_judge *j, uint32_t number)
 {
     j->ops[number].end = ++j->now;
     j->ops[number].err = KV_EBUSY;
@@ -141,7 +140,7 @@ void c1_calm_forget(c1_calm_judge *j, uint32_t number)
 
 /* --- available keyspaces ---------------------------------------------------------------------- */
 
-static bool has_written(const c1_calm_op *op, uint32_t key)
+static bool has_written(const calm_op *op, uint32_t key)
 {
     return op->key == key && op->call != KV_REQUEST_GET && op->err == KV_OK;
 }
@@ -152,23 +151,23 @@ static void lower(uint64_t *at, uint64_t to)
 }
 
 /* Notes which puts a successful write replaces. */
-static void note_replaced(c1_calm_judge *j, const c1_calm_op *write)
+static void note_replaced(calm_judge *j, const calm_op *write)
 {
-    const c1_calm_op *read = write->read ? &j->ops[write->read] : NULL;
+    const calm_op *read = write->read ? &j->ops[write->read] : NULL;
 
     for (uint32_t i = 0; read && i < read->count; i++)
         if (read->values[i] > 0 && read->values[i] <= j->count) {
             lower(&j->ops[read->values[i]].seen_at, write->begin);
             lower(&j->ops[read->values[i]].gone_at, write->end);
         }
-    if (write->kind == C1_CALM_SIBLINGS && (read || write->call == KV_REQUEST_PUT))
+    if (write->kind == CALM_SIBLINGS && (read || write->call == KV_REQUEST_PUT))
         return;
-    for (c1_calm_op *put = j->ops + 1; put < write; put++)
+    for (calm_op *put = j->ops + 1; put < write; put++)
         if (put->key == write->key && put->end < write->begin)
             lower(&put->gone_at, write->end);
 }
 
-static bool shows(const c1_calm_op *read, uint32_t put)
+static bool shows(const calm_op *read, uint32_t put)
 {
     for (uint32_t i = 0; i < read->count; i++)
         if (read->values[i] == put)
@@ -176,51 +175,51 @@ static bool shows(const c1_calm_op *read, uint32_t put)
     return false;
 }
 
-static void check_values(c1_calm_judge *j, uint32_t number)
+static void check_values(calm_judge *j, uint32_t number)
 {
-    const c1_calm_op *read = &j->ops[number];
+    const calm_op *read = &j->ops[number];
 
     for (uint32_t i = 0; i < read->count; i++) {
         uint32_t v = read->values[i];
-        const c1_calm_op *put = v > 0 && v <= j->count ? &j->ops[v] : NULL;
+        const calm_op *put = v > 0 && v <= j->count ? &j->ops[v] : NULL;
 
         if (!put || !has_written(put, read->key) || put->key != read->key || put->begin > read->end)
-            c1_calm_fail(j, "read %u returns the value %u, which was not written", number, v);
+            calm_fail(j, "read %u returns the value %u, which was not written", number, v);
         else if (put->gone_at && put->gone_at < read->begin)
-            c1_calm_fail(j, "read %u returns the value %u, which was replaced", number, v);
+            calm_fail(j, "read %u returns the value %u, which was replaced", number, v);
     }
 }
 
 /* Goes through the writes that began before the read had ended. A write can replace a put if it has
  * ended after the put began, unless its context tells what it replaces. */
-static void check_losses(c1_calm_judge *j, uint32_t number)
+static void check_losses(calm_judge *j, uint32_t number)
 {
-    const c1_calm_op *read = &j->ops[number];
+    const calm_op *read = &j->ops[number];
     uint64_t last = 0, second = 0, last_delete = 0; /* ends of such writes */
 
     for (uint32_t i = 1; i <= j->count && j->ops[i].begin < read->end; i++) {
-        const c1_calm_op *w = &j->ops[i];
+        const calm_op *w = &j->ops[i];
 
         if (has_written(w, read->key) && w->call == KV_REQUEST_DELETE)
             last_delete = kvi_max_u64(last_delete, w->end);
-        if (has_written(w, read->key) && (!w->read || w->kind == C1_CALM_LWW)) {
+        if (has_written(w, read->key) && (!w->read || w->kind == CALM_LWW)) {
             second = kvi_max_u64(second, kvi_min_u64(last, w->end));
             last = kvi_max_u64(last, w->end);
         }
     }
     for (uint32_t i = 1; i < number; i++) {
-        const c1_calm_op *put = &j->ops[i];
+        const calm_op *put = &j->ops[i];
         bool replaced = (put->seen_at && put->seen_at < read->end) ||
                         (last == put->end ? second : last) > put->begin;
 
         if (!has_written(put, read->key) || put->call != KV_REQUEST_PUT || put->end > read->begin)
             continue;
         if ((read->count == 0 && last_delete < put->begin) || (!replaced && !shows(read, i)))
-            c1_calm_fail(j, "read %u lacks the acknowledged value %u", number, i);
+            calm_fail(j, "read %u lacks the acknowledged value %u", number, i);
     }
 }
 
-void c1_calm_check(c1_calm_judge *j)
+void calm_check(calm_judge *j)
 {
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     int err;
@@ -228,15 +227,15 @@ void c1_calm_check(c1_calm_judge *j)
     if (j->why[0])
         return;
     for (uint32_t i = 1; i <= j->count; i++)
-        if (j->ops[i].kind != C1_CALM_STRONG && has_written(&j->ops[i], j->ops[i].key))
+        if (j->ops[i].kind != CALM_STRONG && has_written(&j->ops[i], j->ops[i].key))
             note_replaced(j, &j->ops[i]);
     for (uint32_t i = 1; i <= j->count; i++)
-        if (j->ops[i].kind != C1_CALM_STRONG && j->ops[i].call == KV_REQUEST_GET &&
+        if (j->ops[i].kind != CALM_STRONG && j->ops[i].call == KV_REQUEST_GET &&
             j->ops[i].err != KV_EBUSY) {
             check_values(j, i);
             check_losses(j, i);
         }
     err = kv_history_check(j->history, &report);
     if (err)
-        c1_calm_fail(j, "%s", err == KV_ECONFLICT ? report.text : kv_error_detail());
+        calm_fail(j, "%s", err == KV_ECONFLICT ? report.text : kv_error_detail());
 }

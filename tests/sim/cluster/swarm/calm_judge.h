@@ -16,16 +16,16 @@
  *
  * Times are the numbers of the calls of this file.
  */
-#ifndef KVT_SIM_C1_CALM_JUDGE_H
-#define KVT_SIM_C1_CALM_JUDGE_H
+#ifndef KVT_SIM_SWARM_CALM_JUDGE_H
+#define KVT_SIM_SWARM_CALM_JUDGE_H
 
 #include <kv_sim.h>
 
-enum c1_calm_kind { C1_CALM_SIBLINGS, C1_CALM_LWW, C1_CALM_STRONG, C1_CALM_KINDS };
+enum calm_kind { CALM_SIBLINGS, CALM_LWW, CALM_STRONG, CALM_KINDS };
 
-typedef struct c1_calm_op {
+typedef struct calm_op {
     uint32_t key; /* identifies the keyspace, too */
-    enum c1_calm_kind kind;
+    enum calm_kind kind;
     unsigned machine; /* of a worker's request */
     uint8_t call;
     bool conditional, overwrites;
@@ -36,10 +36,10 @@ typedef struct c1_calm_op {
     uint32_t *values, count; /* of a read: the numbers of the puts */
     uint64_t seen_at; /* of a put: the first begin of a write whose context has it; 0: none */
     uint64_t gone_at; /* of a put: the first end of a write that must replace it; 0: none */
-} c1_calm_op;
+} calm_op;
 
-typedef struct c1_calm_judge {
-    c1_calm_op *ops; /* by their numbers, from 1 */
+typedef struct calm_judge {
+    calm_op *ops; /* by their numbers, from 1 */
     uint32_t count, cap;
     uint64_t now;
     bool far;
@@ -48,28 +48,28 @@ typedef struct c1_calm_judge {
     uint64_t back_at; /* when all knew that `absent` was back; UINT64_MAX: not yet */
     kv_history *history;
     char why[1024]; /* the first violation; empty: none */
-} c1_calm_judge;
+} calm_judge;
 
-void c1_calm_judge_init(c1_calm_judge *j);
-void c1_calm_judge_deinit(c1_calm_judge *j);
+void calm_judge_init(calm_judge *j);
+void calm_judge_deinit(calm_judge *j);
 
 /** Records a violation. */
-void c1_calm_fail(c1_calm_judge *j, const char *format, ...) __attribute__((format(printf, 2, 3)));
+void calm_fail(calm_judge *j, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /** Returns the number of the next request. The value of a put begins with it, in decimal. */
-static inline uint32_t c1_calm_next(const c1_calm_judge *j)
+static inline uint32_t calm_next(const calm_judge *j)
 {
     return j->count + 1;
 }
 
 /** Records that q is about to be sent, and returns its number. op has key, kind and read. */
-uint32_t c1_calm_begin(c1_calm_judge *j, c1_calm_op op, const kv_request *q);
+uint32_t calm_begin(calm_judge *j, calm_op op, const kv_request *q);
 /** Records the answer. result may be NULL for a write and after an error. */
-void c1_calm_end(c1_calm_judge *j, uint32_t number, int err, const kv_result *result);
+void calm_end(calm_judge *j, uint32_t number, int err, const kv_result *result);
 /** Ends a get that has no answer, and is not to be judged. */
-void c1_calm_forget(c1_calm_judge *j, uint32_t number);
+void calm_forget(calm_judge *j, uint32_t number);
 
 /** Judges all requests, which have ended. */
-void c1_calm_check(c1_calm_judge *j);
+void calm_check(calm_judge *j);
 
 #endif

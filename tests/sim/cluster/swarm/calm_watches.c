@@ -10,49 +10,48 @@
 #define WAIT_STEP_NS (50 * KVI_MS_NS)
 #define WAIT_STEPS   200u
 
-static void begin_read(c1_calm_watcher *w, unsigned key)
+static void begin_read(calm_watcher *w, unsigned key)
 {
-    const c1_calm_op op = {.key = w->space * C1_CALM_KEYS_MAX + key,
-                           .kind = w->run->kinds[w->space]};
+    const calm_op op = {.key = w->space * CALM_KEYS_MAX + key, .kind = w->run->kinds[w->space]};
     kv_request q = KV_REQUEST_INIT;
 
     q.call = KV_REQUEST_GET;
-    w->reads[key] = c1_calm_begin(&w->run->judge, op, &q);
+    w->reads[key] = calm_begin(&w->run->judge, op, &q);
 }
 
 static void seen(kvt_watcher *host, unsigned key, const kv_result *result)
 {
-    c1_calm_watcher *w = host->user;
+    calm_watcher *w = host->user;
     int err = result->count == 0 ? KV_ENOTFOUND : result->count > 1 ? KV_ESIBLINGS : KV_OK;
 
-    c1_calm_end(&w->run->judge, w->reads[key], err, result);
+    calm_end(&w->run->judge, w->reads[key], err, result);
     begin_read(w, key);
 }
 
 /* Returns the first keyspace from a random one on that is strong, or is not; else that one. */
-static unsigned draw_space(c1_calm *c, bool strong)
+static unsigned draw_space(calm_run *c, bool strong)
 {
-    unsigned first = c1_calm_draw(c, c->spaces);
+    unsigned first = calm_draw(c, c->spaces);
 
     for (unsigned i = 0; i < c->spaces; i++)
-        if ((c->kinds[(first + i) % c->spaces] == C1_CALM_STRONG) == strong)
+        if ((c->kinds[(first + i) % c->spaces] == CALM_STRONG) == strong)
             return (first + i) % c->spaces;
     return first;
 }
 
-void c1_calm_watches_begin(c1_calm *c)
+void calm_watches_begin(calm_run *c)
 {
-    for (unsigned i = 0; i < C1_CALM_WATCHERS; i++) {
-        c1_calm_watcher *w = &c->watchers[i];
-        unsigned machine = c1_calm_draw(c, c->nodes);
+    for (unsigned i = 0; i < CALM_WATCHERS; i++) {
+        calm_watcher *w = &c->watchers[i];
+        unsigned machine = calm_draw(c, c->nodes);
 
         if (i >= 2 && c->machines > c->nodes)
-            machine = c->nodes + c1_calm_draw(c, c->machines - c->nodes);
-        *w = (c1_calm_watcher){.run = c, .space = draw_space(c, i % 2)};
-        w->host = (kvt_watcher){.prefix = c->tagged ? C1_CALM_TAG : "",
+            machine = c->nodes + calm_draw(c, c->machines - c->nodes);
+        *w = (calm_watcher){.run = c, .space = draw_space(c, i % 2)};
+        w->host = (kvt_watcher){.prefix = c->tagged ? CALM_TAG : "",
                                 .count = c->keys,
-                                .strong = c->kinds[w->space] == C1_CALM_STRONG,
-                                .restamps = c->kinds[w->space] == C1_CALM_LWW,
+                                .strong = c->kinds[w->space] == CALM_STRONG,
+                                .restamps = c->kinds[w->space] == CALM_LWW,
                                 .seen = seen,
                                 .user = w};
         for (unsigned key = 0; key < c->keys; key++)
@@ -61,7 +60,7 @@ void c1_calm_watches_begin(c1_calm *c)
     }
 }
 
-static void judge(c1_calm *c, c1_calm_watcher *w)
+static void judge(calm_run *c, calm_watcher *w)
 {
     unsigned key = 0;
     int err = KV_ECONFLICT;
@@ -71,22 +70,22 @@ static void judge(c1_calm *c, c1_calm_watcher *w)
         err = w->host.current ? kvt_watcher_compare(&w->host, &key) : KV_ECONFLICT;
     }
     if (w->host.why[0])
-        c1_calm_fail(&c->judge, "watch: %s", w->host.why);
+        calm_fail(&c->judge, "watch: %s", w->host.why);
     else if (err)
-        c1_calm_fail(&c->judge, "watch: the copy is stale in the end: key %u of keyspace %u: %s",
-                     key, w->space, kv_strerror(err));
+        calm_fail(&c->judge, "watch: the copy is stale in the end: key %u of keyspace %u: %s", key,
+                  w->space, kv_strerror(err));
     else if (w->host.errors > 0 && !c->judge.far)
-        c1_calm_fail(&c->judge, "watch: without a fault, it has reported an error");
+        calm_fail(&c->judge, "watch: without a fault, it has reported an error");
 }
 
-void c1_calm_watches_end(c1_calm *c)
+void calm_watches_end(calm_run *c)
 {
-    for (unsigned i = 0; i < C1_CALM_WATCHERS; i++) {
-        c1_calm_watcher *w = &c->watchers[i];
+    for (unsigned i = 0; i < CALM_WATCHERS; i++) {
+        calm_watcher *w = &c->watchers[i];
 
         judge(c, w);
         kvt_watcher_close(&w->host);
         for (unsigned key = 0; key < c->keys; key++)
-            c1_calm_forget(&c->judge, w->reads[key]);
+            calm_forget(&c->judge, w->reads[key]);
     }
 }

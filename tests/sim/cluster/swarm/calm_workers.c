@@ -9,23 +9,23 @@
 #include "sim/cluster/swarm/submitted.h"
 #include "system/base/check.h"
 
-#define TAG       C1_CALM_TAG
+#define TAG       CALM_TAG
 #define BATCH_MAX 8u
 
 /* A request, with all that it refers to. */
 typedef struct request {
     kv_request q;
     kv_op op;
-    char key[16], value[C1_CALM_VALUE_MAX + 16];
+    char key[16], value[CALM_VALUE_MAX + 16];
 } request;
 
-static bool chance(c1_calm *c, unsigned percent)
+static bool chance(calm_run *c, unsigned percent)
 {
-    return c1_calm_draw(c, 100) < percent;
+    return calm_draw(c, 100) < percent;
 }
 
 /* Prepares the request that is recorded next. */
-static void prepare(const c1_calm *c, request *r, uint8_t call, unsigned key)
+static void prepare(const calm_run *c, request *r, uint8_t call, unsigned key)
 {
     int len = snprintf(r->key, sizeof r->key, "%s%02u", c->tagged ? TAG : "", key);
 
@@ -36,54 +36,54 @@ static void prepare(const c1_calm *c, request *r, uint8_t call, unsigned key)
     r->q.op = &r->op;
     if (call != KV_REQUEST_PUT)
         return;
-    len = snprintf(r->value, sizeof r->value, "%u", c1_calm_next(&c->judge));
+    len = snprintf(r->value, sizeof r->value, "%u", calm_next(&c->judge));
     memset(r->value + len, '.', c->value_len);
     r->q.value = (kv_slice){r->value, (size_t)len + c->value_len};
 }
 
-static uint32_t record(c1_calm *c, const request *r, unsigned machine, unsigned space, unsigned key,
-                       uint32_t read)
+static uint32_t record(calm_run *c, const request *r, unsigned machine, unsigned space,
+                       unsigned key, uint32_t read)
 {
-    const c1_calm_op op = {.key = space * C1_CALM_KEYS_MAX + key,
-                           .kind = c->kinds[space],
-                           .machine = machine,
-                           .read = read};
+    const calm_op op = {.key = space * CALM_KEYS_MAX + key,
+                        .kind = c->kinds[space],
+                        .machine = machine,
+                        .read = read};
 
-    return c1_calm_begin(&c->judge, op, &r->q);
+    return calm_begin(&c->judge, op, &r->q);
 }
 
-static uint8_t draw_write(c1_calm *c)
+static uint8_t draw_write(calm_run *c)
 {
     return chance(c, c->delete_percent) ? KV_REQUEST_DELETE : KV_REQUEST_PUT;
 }
 
 /* --- workers ---------------------------------------------------------------------------------- */
 
-static enum c1_calm_use use_of(const c1_calm_worker *w)
+static enum calm_use use_of(const calm_worker *w)
 {
-    return w->run->kinds[w->space] == C1_CALM_STRONG ? w->run->uses[w->space] : C1_CALM_ANY;
+    return w->run->kinds[w->space] == CALM_STRONG ? w->run->uses[w->space] : CALM_ANY;
 }
 
 static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_calm_worker *w = user;
-    c1_calm *c = w->run;
+    calm_worker *w = user;
+    calm_run *c = w->run;
     uint8_t call = c->judge.ops[w->number].call;
     bool read = call == KV_REQUEST_GET && result &&
                 (err == KV_OK || err == KV_ENOTFOUND || err == KV_ESIBLINGS);
 
     (void)ticket;
-    c1_calm_end(&c->judge, w->number, err, result);
+    calm_end(&c->judge, w->number, err, result);
     if (call == KV_REQUEST_PUT && err == KV_OK && (!result || result->acks == 0))
-        c1_calm_fail(&c->judge, "truth 1: no replica has acknowledged put %u", w->number);
+        calm_fail(&c->judge, "acks: no replica has acknowledged put %u", w->number);
     if (err == KV_ECONFLICT && result && (result->acks > 0 || result->durability > 0))
-        c1_calm_fail(&c->judge, "truth 1: the refused write %u was acknowledged", w->number);
+        calm_fail(&c->judge, "acks: the refused write %u was acknowledged", w->number);
     c->running--;
-    if (use_of(w) == C1_CALM_LOCK)
+    if (use_of(w) == CALM_LOCK)
         w->goes_on = call == KV_REQUEST_PUT && err == KV_OK;
     else
         w->goes_on =
-            read && (use_of(w) == C1_CALM_COUNTER || (use_of(w) == C1_CALM_ANY && chance(c, 70)));
+            read && (use_of(w) == CALM_COUNTER || (use_of(w) == CALM_ANY && chance(c, 70)));
     if (w->goes_on) {
         KVI_ASSERT(result);
         free(w->context);
@@ -94,67 +94,67 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     }
     if (c->left > 0 && !c->judge.why[0]) {
         c->left--;
-        c1_calm_ask(w);
+        calm_ask(w);
     }
 }
 
-uint8_t c1_calm_draw_call(c1_calm_worker *w)
+uint8_t calm_draw_call(calm_worker *w)
 {
-    c1_calm *c = w->run;
+    calm_run *c = w->run;
 
     if (w->goes_on)
-        return use_of(w) == C1_CALM_LOCK ? KV_REQUEST_DELETE : draw_write(c);
-    if (use_of(w) == C1_CALM_COUNTER || chance(c, c->get_percent))
+        return use_of(w) == CALM_LOCK ? KV_REQUEST_DELETE : draw_write(c);
+    if (use_of(w) == CALM_COUNTER || chance(c, c->get_percent))
         return KV_REQUEST_GET;
-    return use_of(w) == C1_CALM_LOCK ? KV_REQUEST_PUT : draw_write(c);
+    return use_of(w) == CALM_LOCK ? KV_REQUEST_PUT : draw_write(c);
 }
 
-void c1_calm_ask(c1_calm_worker *w)
+void calm_ask(calm_worker *w)
 {
     if (!w->goes_on) {
-        w->space = c1_calm_draw(w->run, w->run->spaces);
-        w->key = c1_calm_draw(w->run, w->run->keys);
+        w->space = calm_draw(w->run, w->run->spaces);
+        w->key = calm_draw(w->run, w->run->keys);
     }
-    c1_calm_send(w, c1_calm_draw_call(w));
+    calm_send(w, calm_draw_call(w));
 }
 
-void c1_calm_send(c1_calm_worker *w, uint8_t call)
+void calm_send(calm_worker *w, uint8_t call)
 {
-    c1_calm *c = w->run;
-    bool strong = c->kinds[w->space] == C1_CALM_STRONG;
+    calm_run *c = w->run;
+    bool strong = c->kinds[w->space] == CALM_STRONG;
     request r;
     int err;
 
     prepare(c, &r, call, w->key);
     if (w->goes_on)
         r.op.context = (kv_slice){w->context, w->context_len};
-    else if (r.q.call != KV_REQUEST_GET && use_of(w) == C1_CALM_LOCK)
+    else if (r.q.call != KV_REQUEST_GET && use_of(w) == CALM_LOCK)
         r.op.condition = KV_IF_ABSENT;
-    else if (r.q.call != KV_REQUEST_GET && strong && use_of(w) == C1_CALM_ANY)
-        r.op.condition = (uint8_t)c1_calm_draw(c, 3);
+    else if (r.q.call != KV_REQUEST_GET && strong && use_of(w) == CALM_ANY)
+        r.op.condition = (uint8_t)calm_draw(c, 3);
     else if (r.q.call == KV_REQUEST_PUT && chance(c, 50))
         r.op.flags = KV_OVERWRITE;
     w->number = record(c, &r, w->machine, w->space, w->key, w->goes_on ? w->number : 0);
     err = kv_submit(c->db[w->machine][w->space], &r.q, answered, w, NULL);
     if (err)
-        c1_calm_end(&c->judge, w->number, err, NULL);
+        calm_end(&c->judge, w->number, err, NULL);
     else
         c->running++;
 }
 
 /* --- blocking calls --------------------------------------------------------------------------- */
 
-void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space)
+void calm_batch(calm_run *c, unsigned machine, unsigned space)
 {
-    unsigned first = c1_calm_draw(c, c->keys), count = 0;
-    unsigned most = c->tagged ? 1 + c1_calm_draw(c, BATCH_MAX) : 1;
-    uint32_t number = c1_calm_next(&c->judge);
-    kvt_awaited a = c1_awaited(c->sim, c->db[machine][space], number);
+    unsigned first = calm_draw(c, c->keys), count = 0;
+    unsigned most = c->tagged ? 1 + calm_draw(c, BATCH_MAX) : 1;
+    uint32_t number = calm_next(&c->judge);
+    kvt_awaited a = swarm_awaited(c->sim, c->db[machine][space], number);
     kv_batch *batch = NULL;
     request r;
     int err;
 
-    if (c->kinds[space] == C1_CALM_STRONG)
+    if (c->kinds[space] == CALM_STRONG)
         return;
     err = kv_batch_new(c->db[machine][space], &batch);
     KVI_ASSERT(err == KV_OK);
@@ -168,9 +168,9 @@ void c1_calm_batch(c1_calm *c, unsigned machine, unsigned space)
             err = kv_batch_delete(batch, r.key, r.q.key.len);
     }
     if (!err)
-        err = c1_commit_batch(&a, batch, &r.op);
+        err = swarm_commit_batch(&a, batch, &r.op);
     for (unsigned i = 0; i < count; i++)
-        c1_calm_end(&c->judge, number + i, err, NULL);
+        calm_end(&c->judge, number + i, err, NULL);
     kv_batch_free(batch);
 }
 
@@ -199,14 +199,14 @@ static void drop_values(scanned *s)
 }
 
 /* Records the entries of a key as the answer to its get. first: the number of the get of key 0. */
-static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e, scanned *s)
+static void take_entry(calm_run *c, uint32_t first, const kv_entry *e, scanned *s)
 {
     const char *digits = (const char *)e->key.data + e->key.len - 2;
     unsigned key = (unsigned)(digits[0] - '0') * 10 + (unsigned)(digits[1] - '0');
     kv_result result = KV_RESULT_INIT;
 
     if (key >= c->keys || c->judge.ops[first + key].end) {
-        c1_calm_fail(&c->judge, "a scan returns the key %u twice, or has made it up", key);
+        calm_fail(&c->judge, "a scan returns the key %u twice, or has made it up", key);
         return;
     }
     keep_value(s, e->value);
@@ -214,16 +214,16 @@ static void take_entry(c1_calm *c, uint32_t first, const kv_entry *e, scanned *s
         return;
     result.values = s->values;
     result.count = s->count;
-    c1_calm_end(&c->judge, first + key, s->count > 1 ? KV_ESIBLINGS : KV_OK, &result);
+    calm_end(&c->judge, first + key, s->count > 1 ? KV_ESIBLINGS : KV_OK, &result);
     drop_values(s);
 }
 
-void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
+void calm_scan(calm_run *c, unsigned machine, unsigned space)
 {
-    uint32_t first = c1_calm_next(&c->judge);
+    uint32_t first = calm_next(&c->judge);
     kv_range range = KV_RANGE_INIT;
     kv_entry e = KV_ENTRY_INIT;
-    kvt_awaited a = c1_awaited(c->sim, c->db[machine][space], first);
+    kvt_awaited a = swarm_awaited(c->sim, c->db[machine][space], first);
     scanned values = {NULL, 0};
     kv_iter *it = NULL;
     request r;
@@ -236,14 +236,14 @@ void c1_calm_scan(c1_calm *c, unsigned machine, unsigned space)
     if (c->tagged && chance(c, 50))
         range.prefix = (kv_slice){TAG, strlen(TAG)};
     err = kv_iter_open(c->db[machine][space], &range, &it);
-    while (!err && (err = c1_next_entry(&a, it, &e)) == KV_OK)
+    while (!err && (err = swarm_next_entry(&a, it, &e)) == KV_OK)
         take_entry(c, first, &e, &values);
     drop_values(&values);
     if (err != KV_ENOTFOUND && !(c->judge.far && err == KV_EBUSY)) /* like a get */
-        c1_calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
-                     kv_error_detail());
+        calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
+                  kv_error_detail());
     for (unsigned key = 0; key < c->keys; key++)
         if (!c->judge.ops[first + key].end)
-            c1_calm_end(&c->judge, first + key, err, NULL);
+            calm_end(&c->judge, first + key, err, NULL);
     kv_iter_close(it);
 }

@@ -14,15 +14,15 @@
 #include "system/base/hash.h"
 
 #define TURN_MS_MAX 3000u
-#define AWAY_MAX    (10 * C1_S)
+#define AWAY_MAX    (10 * SWARM_S)
 #define ASK_MS_MAX  4000u
-#define HEIR_MIN    (10 * C1_S) /* least downtime of a machine whose address is taken over */
-#define PATIENCE_NS (10 * C1_S) /* how long voters wait for a newcomer in an impatient run */
-#define WATCH_NS    (2 * C1_S)  /* after a join, its plan is polled this long, every LOOK_NS */
-#define LOOK_NS     (2 * C1_MS)
-#define HEIR_MAX    (40 * C1_S)
+#define HEIR_MIN    (10 * SWARM_S) /* least downtime of a machine whose address is taken over */
+#define PATIENCE_NS (10 * SWARM_S) /* how long voters wait for a newcomer in an impatient run */
+#define WATCH_NS    (2 * SWARM_S)  /* after a join, its plan is polled this long, every LOOK_NS */
+#define LOOK_NS     (2 * SWARM_MS)
+#define HEIR_MAX    (40 * SWARM_S)
 
-static kvi_node *node_of(const c1_changes *x, unsigned machine)
+static kvi_node *node_of(const swarm_changes *x, unsigned machine)
 {
     const kv *db = x->cluster->machines[machine].db;
 
@@ -33,12 +33,12 @@ static kvi_node *node_of(const c1_changes *x, unsigned machine)
 
 static void ended(kvi_plan_request *ask)
 {
-    KVI_CONTAINER_OF(ask, c1_asking, ask)->busy = false;
+    KVI_CONTAINER_OF(ask, swarm_asking, ask)->busy = false;
 }
 
 static void begin(kvi_post *post, kvi_node *n)
 {
-    c1_asking *a = KVI_CONTAINER_OF(post, c1_asking, post);
+    swarm_asking *a = KVI_CONTAINER_OF(post, swarm_asking, post);
 
     if (!n->cluster.ring) {
         a->busy = false;
@@ -50,15 +50,15 @@ static void begin(kvi_post *post, kvi_node *n)
 }
 
 /* Asks a machine's node to begin or abort a plan, or to leave. The plan gets these steps. */
-static void ask_for(c1_changes *x, unsigned machine, enum kvi_plan_request_kind what,
+static void ask_for(swarm_changes *x, unsigned machine, enum kvi_plan_request_kind what,
                     kvi_wire_plan plan, const kvi_wire_step *steps, uint32_t count)
 {
-    c1_asking *a = x->asks;
+    swarm_asking *a = x->asks;
     int err = KV_OK;
 
-    while (a < x->asks + C1_ASKS_MAX && a->busy)
+    while (a < x->asks + SWARM_ASKS_MAX && a->busy)
         a++;
-    if (a == x->asks + C1_ASKS_MAX || !node_of(x, machine))
+    if (a == x->asks + SWARM_ASKS_MAX || !node_of(x, machine))
         return;
     kvi_buf_clear(&a->steps);
     for (uint32_t i = 0; i < count && !err; i++)
@@ -70,20 +70,20 @@ static void ask_for(c1_changes *x, unsigned machine, enum kvi_plan_request_kind 
     kvi_list_init(&a->post.link);
     a->ask = (kvi_plan_request){.what = what,
                                 .plan = plan,
-                                .timeout_ns = c1_between(&x->rng, 200, ASK_MS_MAX) * C1_MS,
+                                .timeout_ns = swarm_between(&x->rng, 200, ASK_MS_MAX) * SWARM_MS,
                                 .done = ended};
     kvi_node_post(node_of(x, machine), &a->post);
 }
 
 /* The same with one step. step NULL: abort this plan. */
-static void ask(c1_changes *x, unsigned machine, enum kvi_plan_request_kind what, uint8_t how,
+static void ask(swarm_changes *x, unsigned machine, enum kvi_plan_request_kind what, uint8_t how,
                 const kvi_wire_step *step, uint64_t plan)
 {
     ask_for(x, machine, what, (kvi_wire_plan){.what = how, .plan = plan}, step, step ? 1 : 0);
 }
 
 /* Finds a machine whose node is a member. Returns false if there is none. */
-static bool pick(c1_changes *x, unsigned *out)
+static bool pick(swarm_changes *x, unsigned *out)
 {
     unsigned count = x->cluster->plan->machines, at = (unsigned)kvt_rng_below(&x->rng, count);
 
@@ -97,7 +97,7 @@ static bool pick(c1_changes *x, unsigned *out)
     return false;
 }
 
-static void begin_plan(c1_changes *x, const kvi_wire_step *step)
+static void begin_plan(swarm_changes *x, const kvi_wire_step *step)
 {
     unsigned machine;
 
@@ -106,8 +106,8 @@ static void begin_plan(c1_changes *x, const kvi_wire_step *step)
             kvt_rng_next(&x->rng) | 1);
 }
 
-void c1_changes_begin_policies(c1_changes *x, const kvi_ring *ring, const kvi_wire_step *steps,
-                               uint32_t count, uint64_t plan)
+void swarm_changes_begin_policies(swarm_changes *x, const kvi_ring *ring,
+                                  const kvi_wire_step *steps, uint32_t count, uint64_t plan)
 {
     const kvi_wire_plan p = {
         .what = KVI_WIRE_PLAN_BEGIN, .plan = plan, .epoch = kvi_ring_epoch(ring)};
@@ -120,7 +120,7 @@ void c1_changes_begin_policies(c1_changes *x, const kvi_ring *ring, const kvi_wi
         ask_for(x, machine, KVI_PLAN_REQUEST_CHANGE, p, steps, count);
 }
 
-void c1_changes_abort(c1_changes *x, uint64_t plan)
+void swarm_changes_abort(swarm_changes *x, uint64_t plan)
 {
     unsigned machine;
 
@@ -131,7 +131,7 @@ void c1_changes_abort(c1_changes *x, uint64_t plan)
 /* --- members ---------------------------------------------------------------------------------- */
 
 /* Returns the machine of a live node; plan->machines: there is none. */
-static unsigned machine_of(const c1_changes *x, uint64_t node)
+static unsigned machine_of(const swarm_changes *x, uint64_t node)
 {
     unsigned i = 0;
 
@@ -143,11 +143,11 @@ static unsigned machine_of(const c1_changes *x, uint64_t node)
 
 /* Returns true if the member is a client. It is one until the other nodes know that clients need
  * not be members (guests.h). */
-static bool is_guest(const c1_changes *x, const kvi_ring_member *m)
+static bool is_guest(const swarm_changes *x, const kvi_ring_member *m)
 {
     char address[16];
 
-    for (unsigned i = 0; i < C1_GUESTS; i++) {
+    for (unsigned i = 0; i < SWARM_GUESTS; i++) {
         (void)snprintf(address, sizeof address, "m%u", x->cluster->plan->machines + i);
         if (strcmp(m->address, address) == 0)
             return true;
@@ -155,12 +155,12 @@ static bool is_guest(const c1_changes *x, const kvi_ring_member *m)
     return false;
 }
 
-static bool is_dead(const c1_changes *x, const kvi_ring_member *m)
+static bool is_dead(const swarm_changes *x, const kvi_ring_member *m)
 {
     return !is_guest(x, m) && (m->lost || machine_of(x, m->node_id) == x->cluster->plan->machines);
 }
 
-unsigned c1_changes_keepers(const c1_changes *x, const kvi_ring *ring)
+unsigned swarm_changes_keepers(const swarm_changes *x, const kvi_ring *ring)
 {
     uint32_t count;
     const kvi_ring_member *m = kvi_ring_members(ring, &count);
@@ -173,7 +173,7 @@ unsigned c1_changes_keepers(const c1_changes *x, const kvi_ring *ring)
 
 /* Returns the number of members that must keep data (2). A request for a policy may take effect
  * after its timeout. Two members stay in any case, so that the oracle sees their messages. */
-static unsigned count_needed(const c1_changes *x, const kvi_ring *ring)
+static unsigned count_needed(const swarm_changes *x, const kvi_ring *ring)
 {
     uint32_t count;
     const kvi_ring_space *spaces = kvi_ring_spaces(ring, &count);
@@ -184,9 +184,9 @@ static unsigned count_needed(const c1_changes *x, const kvi_ring *ring)
     return (unsigned)kvi_max_u64(n, 2);
 }
 
-bool c1_changes_are_idle(const c1_changes *x, const kvi_ring *ring)
+bool swarm_changes_are_idle(const swarm_changes *x, const kvi_ring *ring)
 {
-    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+    for (unsigned i = 0; i < SWARM_ASKS_MAX; i++)
         if (x->asks[i].busy)
             return false;
     return !kvi_ring_target(ring);
@@ -194,20 +194,22 @@ bool c1_changes_are_idle(const c1_changes *x, const kvi_ring *ring)
 
 /* Returns true if a member with data may leave. A pending request or a plan in progress may still
  * remove one. */
-static bool can_spare(const c1_changes *x, const kvi_ring *ring)
+static bool can_spare(const swarm_changes *x, const kvi_ring *ring)
 {
-    return c1_changes_are_idle(x, ring) && c1_changes_keepers(x, ring) > count_needed(x, ring);
+    return swarm_changes_are_idle(x, ring) &&
+           swarm_changes_keepers(x, ring) > count_needed(x, ring);
 }
 
 /* Returns true if the voters have to end the plan of this member without help (5). */
-static bool is_left_to_voters(const c1_changes *x, const kvi_ring *ring, const kvi_ring_member *m)
+static bool is_left_to_voters(const swarm_changes *x, const kvi_ring *ring,
+                              const kvi_ring_member *m)
 {
     return x->impatient && kvi_ring_is_newcomer(ring, m) && kvi_ring_can_abandon(ring);
 }
 
 /* Declares a member lost that never returns, and removes or replaces it. Returns true if it has
  * requested something. */
-static bool bury(c1_changes *x, const kvi_ring *ring)
+static bool bury(swarm_changes *x, const kvi_ring *ring)
 {
     uint32_t count;
     const kvi_ring_member *m = kvi_ring_members(ring, &count), *dead = NULL, *fresh = NULL;
@@ -226,15 +228,15 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
         return false;
     step.node = dead->node_id;
     step.lost = !dead->lost;
-    if (kvi_ring_target(ring) || (!dead->lost && c1_chance(&x->rng, 50))) {
+    if (kvi_ring_target(ring) || (!dead->lost && swarm_chance(&x->rng, 50))) {
         step.lost = true;
         ask(x, machine, KVI_PLAN_REQUEST_CHANGE, KVI_WIRE_PLAN_LOSE, &step, 0);
         return !kvi_ring_target(ring);
     }
-    if (dead->weight > 0 && !fresh && c1_changes_keepers(x, ring) < count_needed(x, ring))
+    if (dead->weight > 0 && !fresh && swarm_changes_keepers(x, ring) < count_needed(x, ring))
         return false; /* each key must keep all its replicas */
     if (fresh && dead->weight > 0 &&
-        (c1_chance(&x->rng, 70) || c1_changes_keepers(x, ring) < count_needed(x, ring))) {
+        (swarm_chance(&x->rng, 70) || swarm_changes_keepers(x, ring) < count_needed(x, ring))) {
         step.what = KVI_RING_STEP_REPLACE;
         step.newcomer = fresh->node_id;
     }
@@ -243,21 +245,21 @@ static bool bury(c1_changes *x, const kvi_ring *ring)
 }
 
 /* Returns true if a machine may die permanently, because every write has another safe replica. */
-static bool can_lose_replica(const c1_changes *x)
+static bool can_lose_replica(const swarm_changes *x)
 {
-    const c1_plan *p = x->cluster->plan;
+    const swarm_plan *p = x->cluster->plan;
 
     return !x->died && !p->rot && !p->unreadable && !p->single;
 }
 
 /* Returns true if a machine may be missing for a while. A disk that failed permanently may have
  * held the only copy of some data, and so may this machine's disk until it is back. Until then no
- * other disk may lose anything (c1_plan.unreadable). */
-static bool can_miss(const c1_changes *x, unsigned machine)
+ * other disk may lose anything (swarm_plan.unreadable). */
+static bool can_miss(const swarm_changes *x, unsigned machine)
 {
-    const c1_cluster *c = x->cluster;
+    const swarm_cluster *c = x->cluster;
 
-    if (x->ends || !can_lose_replica(x) || c1_cluster_up(c) < 3)
+    if (x->ends || !can_lose_replica(x) || swarm_cluster_up(c) < 3)
         return false;
     for (unsigned i = 0; i < c->plan->machines; i++)
         if (c->machines[i].ailing || c->machines[i].rotten)
@@ -267,78 +269,79 @@ static bool can_miss(const c1_changes *x, unsigned machine)
 
 /* Gives a new machine the address of one that goes down, and thereby its place in the ring. The old
  * one returns at another address, with all its data, as the same node (decisions/missed.c). */
-static bool take_place(c1_changes *x, unsigned heir)
+static bool take_place(swarm_changes *x, unsigned heir)
 {
-    c1_cluster *c = x->cluster;
+    swarm_cluster *c = x->cluster;
     unsigned away = (unsigned)kvt_rng_below(&x->rng, c->plan->machines);
     char address[sizeof c->machines->address];
 
     if (!can_miss(x, away))
         return true;
     memcpy(address, c->machines[away].address, sizeof address);
-    c1_cluster_kill(c, away, c1_chance(&x->rng, 50));
-    c->machines[away].up_at = kv_sim_now(c->sim) + c1_between(&x->rng, HEIR_MIN, HEIR_MAX);
+    swarm_cluster_kill(c, away, swarm_chance(&x->rng, 50));
+    c->machines[away].up_at = kv_sim_now(c->sim) + swarm_between(&x->rng, HEIR_MIN, HEIR_MAX);
     x->died = true;
     x->heirs++;
-    return c1_cluster_rename(c, away, NULL) && c1_cluster_rename(c, heir, address);
+    return swarm_cluster_rename(c, away, NULL) && swarm_cluster_rename(c, heir, address);
 }
 
 /* Wipes the disks of machines whose nodes have left, and starts them again as new nodes. */
-static bool come_back(c1_changes *x, unsigned i)
+static bool come_back(swarm_changes *x, unsigned i)
 {
-    c1_machine *m = &x->cluster->machines[i];
+    swarm_machine *m = &x->cluster->machines[i];
     const kvi_node *n = node_of(x, i);
     uint64_t now = kv_sim_now(x->cluster->sim);
 
     if (n && kvi_local_is_out(&n->local)) {
-        c1_cluster_kill(x->cluster, i, c1_chance(&x->rng, 70));
+        swarm_cluster_kill(x->cluster, i, swarm_chance(&x->rng, 70));
         m->dead = true;
         x->leaves++;
     }
     if (!m->dead)
         return true;
     if (x->joins_at[i] == 0)
-        x->joins_at[i] = now + c1_between(&x->rng, 0, AWAY_MAX);
+        x->joins_at[i] = now + swarm_between(&x->rng, 0, AWAY_MAX);
     if (x->joins_at[i] > now)
         return true;
     x->joins_at[i] = 0;
     x->joins++;
     x->watch_until = now + WATCH_NS;
-    if (x->cluster->plan->days & 1u << C1_DAY_MOVES && !take_place(x, i))
+    if (x->cluster->plan->days & 1u << SWARM_DAY_MOVES && !take_place(x, i))
         return false;
-    return c1_cluster_renew(x->cluster, i);
+    return swarm_cluster_renew(x->cluster, i);
 }
 
 /* --- changes ---------------------------------------------------------------------------------- */
 
 /* Lets a machine die permanently: once per run, and not if other disks may lose the same data,
  * before or after. */
-static void die(c1_changes *x, unsigned machine)
+static void die(swarm_changes *x, unsigned machine)
 {
-    if (!can_lose_replica(x) || !x->cluster->machines[machine].db || c1_cluster_up(x->cluster) < 2)
+    if (!can_lose_replica(x) || !x->cluster->machines[machine].db ||
+        swarm_cluster_up(x->cluster) < 2)
         return;
     x->died = true;
     x->deaths++;
-    c1_cluster_kill(x->cluster, machine, false);
+    swarm_cluster_kill(x->cluster, machine, false);
     x->cluster->machines[machine].dead = true;
 }
 
 /* Shortens the times after which the voters abort a plan, and lets a newcomer die now and then. */
-static void try_patience(c1_changes *x)
+static void try_patience(swarm_changes *x)
 {
     for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
-        const kvi_ring *ring = c1_cluster_ring(x->cluster);
+        const kvi_ring *ring = swarm_cluster_ring(x->cluster);
         kvi_node *n = node_of(x, i);
         const kvi_ring_member *m = n && ring ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
 
         if (n)
             n->decisions.hostage_ns = n->decisions.silent_ns = PATIENCE_NS;
-        if (m && !x->ends && kvi_ring_is_newcomer(ring, m) && c1_chance(&x->rng, 50))
+        if (m && !x->ends && kvi_ring_is_newcomer(ring, m) && swarm_chance(&x->rng, 50))
             die(x, i);
     }
 }
 
-static void change(c1_changes *x, const kvi_ring *ring)
+static void change(swarm_changes *x, const kvi_ring *ring)
 {
     static const char *const ZONES[] = {"", "east", "west"};
     uint32_t count;
@@ -379,14 +382,14 @@ static void change(c1_changes *x, const kvi_ring *ring)
             die(x, machine);
         break;
     default:
-        step.weight = m->weight == 0 ? 100 : (uint16_t)(50 * c1_between(&x->rng, 0, 4));
+        step.weight = m->weight == 0 ? 100 : (uint16_t)(50 * swarm_between(&x->rng, 0, 4));
         if (step.weight > 0 || may_leave)
             begin_plan(x, &step);
         break;
     }
 }
 
-static void count_plans(c1_changes *x, const kvi_ring *ring)
+static void count_plans(swarm_changes *x, const kvi_ring *ring)
 {
     bool moving = kvi_ring_target(ring) != NULL;
 
@@ -399,7 +402,7 @@ static void count_plans(c1_changes *x, const kvi_ring *ring)
 }
 
 /* Gives a weight to a member that has none, before the run ends. */
-static void give_weight(c1_changes *x, const kvi_ring *ring)
+static void give_weight(swarm_changes *x, const kvi_ring *ring)
 {
     uint32_t count;
     const kvi_ring_member *m = kvi_ring_members(ring, &count);
@@ -416,9 +419,9 @@ static void give_weight(c1_changes *x, const kvi_ring *ring)
 }
 
 /* Returns true if a node is lost although its disk is intact. No request declares that. */
-static bool is_lost_alive(const c1_changes *x, const kvi_ring *ring)
+static bool is_lost_alive(const swarm_changes *x, const kvi_ring *ring)
 {
-    c1_cluster *c = x->cluster;
+    swarm_cluster *c = x->cluster;
 
     for (unsigned i = 0; ring && i < c->plan->machines; i++) {
         if (c->machines[i].dead || !kvi_ring_is_lost(ring, c->machines[i].node))
@@ -429,9 +432,9 @@ static bool is_lost_alive(const c1_changes *x, const kvi_ring *ring)
     return false;
 }
 
-uint64_t c1_changes_step(c1_changes *x)
+uint64_t swarm_changes_step(swarm_changes *x)
 {
-    const kvi_ring *ring = c1_cluster_ring(x->cluster);
+    const kvi_ring *ring = swarm_cluster_ring(x->cluster);
 
     if (is_lost_alive(x, ring))
         return UINT64_MAX;
@@ -442,33 +445,33 @@ uint64_t c1_changes_step(c1_changes *x)
         try_patience(x);
     if (x->impatient && !x->died && !x->ends && kv_sim_now(x->cluster->sim) < x->watch_until)
         return LOOK_NS;
-    ring = c1_cluster_ring(x->cluster);
+    ring = swarm_cluster_ring(x->cluster);
     if (ring && kvi_ring_stage(ring) == KVI_RING_SERVING) {
         count_plans(x, ring);
         if (bury(x, ring))
-            return c1_between(&x->rng, 100, TURN_MS_MAX) * C1_MS;
+            return swarm_between(&x->rng, 100, TURN_MS_MAX) * SWARM_MS;
         if (x->ends && !kvi_ring_target(ring))
             give_weight(x, ring);
         else if (!x->ends && !(x->impatient && x->died) && kvi_ring_target(ring) &&
-                 c1_chance(&x->rng, 8))
-            c1_changes_abort(x, kvi_ring_plan_id(ring));
+                 swarm_chance(&x->rng, 8))
+            swarm_changes_abort(x, kvi_ring_plan_id(ring));
         for (unsigned i = 0; i < 2 && !x->ends; i++) {
-            ring = c1_cluster_ring(x->cluster); /* the holder of the last one may have died */
-            if (ring && (i == 0 ? c1_chance(&x->rng, 70) : c1_chance(&x->rng, 30)))
+            ring = swarm_cluster_ring(x->cluster); /* the holder of the last one may have died */
+            if (ring && (i == 0 ? swarm_chance(&x->rng, 70) : swarm_chance(&x->rng, 30)))
                 change(x, ring);
         }
     }
-    return c1_between(&x->rng, 100, TURN_MS_MAX) * C1_MS;
+    return swarm_between(&x->rng, 100, TURN_MS_MAX) * SWARM_MS;
 }
 
 /* --- the end ---------------------------------------------------------------------------------- */
 
-void c1_changes_end(c1_changes *x)
+void swarm_changes_end(swarm_changes *x)
 {
     x->ends = true;
 }
 
-bool c1_has_orphans(kvi_node *n)
+bool swarm_has_orphans(kvi_node *n)
 {
     kvi_lsm_bounds all = {0};
     kvi_lsm_iter *it;
@@ -491,16 +494,16 @@ bool c1_has_orphans(kvi_node *n)
 
 /* The search takes none of the disk's time. It is repeated more often than a slow disk could serve
  * it, so the node would never get to delete what it finds. */
-static bool keeps_orphans(const c1_changes *x, unsigned i)
+static bool keeps_orphans(const swarm_changes *x, unsigned i)
 {
-    bool found = c1_has_orphans(node_of(x, i));
+    bool found = swarm_has_orphans(node_of(x, i));
 
     (void)kvi_sim_fs_take_traffic(x->cluster->sim->machines[i].env.fs);
     return found;
 }
 
 /* Returns what is wrong with a machine at the end; NULL: nothing. */
-static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *ring)
+static const char *fault_of(const swarm_changes *x, unsigned i, const kvi_ring *ring)
 {
     const kvi_node *n = node_of(x, i);
     const kvi_ring_member *m = n ? kvi_ring_member_of(ring, n->cluster.self) : NULL;
@@ -517,7 +520,7 @@ static const char *fault_of(const c1_changes *x, unsigned i, const kvi_ring *rin
 }
 
 /* Returns which member the ring waits for, according to the node that knows most about it. */
-static const char *awaited(const c1_changes *x)
+static const char *awaited(const swarm_changes *x)
 {
     static kvi_plan_state best;
 
@@ -535,9 +538,9 @@ static const char *awaited(const c1_changes *x)
     return best.why;
 }
 
-bool c1_changes_settled(c1_changes *x, char *why, size_t size)
+bool swarm_changes_settled(swarm_changes *x, char *why, size_t size)
 {
-    const kvi_ring *ring = c1_cluster_ring(x->cluster);
+    const kvi_ring *ring = swarm_cluster_ring(x->cluster);
     uint32_t count = 0;
 
     for (unsigned i = 0; ring && i < x->cluster->plan->machines; i++) {
@@ -548,7 +551,7 @@ bool c1_changes_settled(c1_changes *x, char *why, size_t size)
         (void)snprintf(why, size, "machine %u %s; %s", i, fault, awaited(x));
         return false;
     }
-    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+    for (unsigned i = 0; i < SWARM_ASKS_MAX; i++)
         if (x->asks[i].busy) { /* a node that has asked to leave would still do so */
             (void)snprintf(why, size, "something is still asked for");
             return false;
@@ -569,19 +572,19 @@ bool c1_changes_settled(c1_changes *x, char *why, size_t size)
     return true;
 }
 
-void c1_changes_init(c1_changes *x, c1_cluster *c, uint64_t seed)
+void swarm_changes_init(swarm_changes *x, swarm_cluster *c, uint64_t seed)
 {
     memset(x, 0, sizeof *x);
     x->cluster = c;
     x->impatient = kvi_mix64(seed) % 3 == 0;
     kvt_rng_init(&x->rng, seed ^ UINT64_C(0x52696e67));
-    for (unsigned i = 0; i < C1_ASKS_MAX; i++)
+    for (unsigned i = 0; i < SWARM_ASKS_MAX; i++)
         kvi_buf_init(&x->asks[i].steps, &c->mem);
 }
 
-void c1_changes_deinit(c1_changes *x)
+void swarm_changes_deinit(swarm_changes *x)
 {
-    for (unsigned i = 0; i < C1_ASKS_MAX; i++) {
+    for (unsigned i = 0; i < SWARM_ASKS_MAX; i++) {
         KVI_ASSERT(!x->asks[i].busy);
         kvi_buf_deinit(&x->asks[i].steps);
     }

@@ -17,10 +17,10 @@
 #include "support/rot.h"
 #include "system/base/check.h"
 
-#define FORM_STEP_NS (200 * C1_MS)
+#define FORM_STEP_NS (200 * SWARM_MS)
 #define FORM_STEPS   300u
 
-const kvi_lsm_sizes c1_tiny = {
+const kvi_lsm_sizes swarm_tiny = {
     .memtable_bytes = 8 << 10,
     .segment_bytes = 8 << 10,
     .block_bytes = 512,
@@ -46,7 +46,7 @@ static const kvi_lsm_sizes ROOMY = {
 
 /* --- machines --------------------------------------------------------------------------------- */
 
-static bool failed(c1_cluster *c, unsigned machine, const char *what, int err)
+static bool failed(swarm_cluster *c, unsigned machine, const char *what, int err)
 {
     (void)snprintf(c->why, sizeof c->why, "machine %u: %s: %s: %s", machine, what, kv_strerror(err),
                    kv_error_detail());
@@ -54,18 +54,18 @@ static bool failed(c1_cluster *c, unsigned machine, const char *what, int err)
 }
 
 /* A node may learn of its removal only while it closes, so the ring of the others counts too. */
-static bool was_removed(const c1_cluster *c, const c1_machine *m)
+static bool was_removed(const swarm_cluster *c, const swarm_machine *m)
 {
-    const kvi_ring *ring = c1_cluster_ring(c);
+    const kvi_ring *ring = swarm_cluster_ring(c);
 
     return m->gone || (ring && !kvi_ring_member_of(ring, m->node));
 }
 
-bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine)
+bool swarm_cluster_is_unwarned(const swarm_cluster *c, unsigned machine)
 {
     const kv *db = c->machines[machine].db;
     const kvi_node *n = db ? db->store->node : NULL;
-    const kvi_ring *newest = c1_cluster_ring(c);
+    const kvi_ring *newest = swarm_cluster_ring(c);
 
     return c->machines[machine].unwarned ||
            (n && newest && kvi_ring_is_missed(newest, n->cluster.self) &&
@@ -73,17 +73,17 @@ bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine)
             kvi_ring_epoch(n->cluster.ring) == n->identity.opened_epoch);
 }
 
-const kvi_lsm_sizes *c1_cluster_sizes(const c1_cluster *c)
+const kvi_lsm_sizes *swarm_cluster_sizes(const swarm_cluster *c)
 {
-    return c->plan->large ? &ROOMY : c1_plan_tiny(c->plan) ? &c1_tiny : NULL;
+    return c->plan->large ? &ROOMY : swarm_plan_tiny(c->plan) ? &swarm_tiny : NULL;
 }
 
-bool c1_cluster_open(c1_cluster *c, unsigned machine)
+bool swarm_cluster_open(swarm_cluster *c, unsigned machine)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
     kv_options o = KV_OPTIONS_INIT;
     kv_policy policy = KV_POLICY_INIT;
-    const char *seeds[C1_MACHINES_MAX];
+    const char *seeds[SWARM_MACHINES_MAX];
     uint64_t node;
     int err;
 
@@ -107,17 +107,17 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     if (!c->plan->large && c->opens % 4 == 3)
         o.transfer_rate = KVI_API_TRANSFER_RATE_MIN;
     if (c->plan->calls) {
-        o.checkpoint_dir = C1_CHECKPOINTS;
-        err =
-            m->node ? KV_OK : kvi_sim_fs_make_dir(c->sim->machines[machine].env.fs, C1_CHECKPOINTS);
+        o.checkpoint_dir = SWARM_CHECKPOINTS;
+        err = m->node ? KV_OK
+                      : kvi_sim_fs_make_dir(c->sim->machines[machine].env.fs, SWARM_CHECKPOINTS);
         if (err)
             return failed(c, machine, "make a directory", err);
     }
-    c1_keys_set(c->sim, machine, &o);
+    swarm_keys_set(c->sim, machine, &o);
     o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
     o.flags |= m->open_flags;
     m->open_flags = 0;
-    err = kvi_sim_open_sized(c->sim, machine, &o, c1_cluster_sizes(c), &m->db);
+    err = kvi_sim_open_sized(c->sim, machine, &o, swarm_cluster_sizes(c), &m->db);
     if (err)
         return failed(c, machine, "open", err);
     c->opens++;
@@ -134,7 +134,7 @@ bool c1_cluster_open(c1_cluster *c, unsigned machine)
     return true;
 }
 
-static kv_policy strong_policy(const c1_cluster *c)
+static kv_policy strong_policy(const swarm_cluster *c)
 {
     kv_policy policy = KV_POLICY_INIT;
 
@@ -143,27 +143,27 @@ static kv_policy strong_policy(const c1_cluster *c)
     return policy;
 }
 
-void c1_cluster_open_strong(c1_cluster *c)
+void swarm_cluster_open_strong(swarm_cluster *c)
 {
     const kv_policy policy = strong_policy(c);
 
     for (unsigned i = 0; i < c->plan->machines; i++) {
-        c1_machine *m = &c->machines[i];
+        swarm_machine *m = &c->machines[i];
         const kvi_ring *ring = m->db ? kvi_node_ring(m->db->store->node) : NULL;
         int err;
 
-        if (m->strong || !ring || !kvi_ring_space_named(ring, C1_STRONG))
+        if (m->strong || !ring || !kvi_ring_space_named(ring, SWARM_STRONG))
             continue;
-        err = kv_space(m->db, C1_STRONG, c->plan->policies ? &policy : NULL, &m->strong);
+        err = kv_space(m->db, SWARM_STRONG, c->plan->policies ? &policy : NULL, &m->strong);
         KVI_ASSERT(err != KV_ECONFLICT);
         if (err)
             m->strong = NULL;
     }
 }
 
-bool c1_cluster_renew(c1_cluster *c, unsigned machine)
+bool swarm_cluster_renew(swarm_cluster *c, unsigned machine)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
     int err = kv_sim_wipe(c->sim, machine);
 
     if (err)
@@ -171,32 +171,33 @@ bool c1_cluster_renew(c1_cluster *c, unsigned machine)
     m->dead = false;
     m->renewed = true;
     m->node = 0;
-    return c1_cluster_open(c, machine);
+    return swarm_cluster_open(c, machine);
 }
 
-void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS])
+void swarm_cluster_count_session(const swarm_cluster *c, unsigned machine,
+                                 uint64_t judged[SWARM_COUNTS])
 {
     const kv *db = c->machines[machine].db;
     const kvi_replication *r = db ? kvi_node_replication(db->store->node) : NULL;
 
     if (!r)
         return;
-    judged[C1_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
-    judged[C1_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
-    judged[C1_COUNT_INGESTED] += r->replica.intake.ingested;
+    judged[SWARM_COUNT_REGISTERS_COPIED] += r->replica.stats.registers_copied;
+    judged[SWARM_COUNT_REGISTERS_DECIDED] += r->replica.stats.registers_decided;
+    judged[SWARM_COUNT_INGESTED] += r->replica.intake.ingested;
 }
 
-void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
+void swarm_cluster_kill(swarm_cluster *c, unsigned machine, bool closes)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
     kv *db = m->db;
     int err;
 
     KVI_ASSERT(db);
     if (c->before_kill)
         c->before_kill(c->before_kill_user, machine);
-    c1_cluster_count_session(c, machine, c->judged);
-    c1_cluster_pause(c, machine, false);
+    swarm_cluster_count_session(c, machine, c->judged);
+    swarm_cluster_pause(c, machine, false);
     kv_sim_disk_pause(c->sim, machine, 0);
     m->gone = kvi_local_is_out(&db->store->node->local);
     m->db = NULL; /* callbacks must not use the store */
@@ -219,9 +220,9 @@ void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes)
     m->ailing = m->full = false;
 }
 
-bool c1_cluster_rename(c1_cluster *c, unsigned machine, const char *address)
+bool swarm_cluster_rename(swarm_cluster *c, unsigned machine, const char *address)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
     int err;
 
     if (address)
@@ -233,27 +234,27 @@ bool c1_cluster_rename(c1_cluster *c, unsigned machine, const char *address)
     return err ? failed(c, machine, "kv_sim_move", err) : true;
 }
 
-bool c1_cluster_rotate(c1_cluster *c, unsigned places)
+bool swarm_cluster_rotate(swarm_cluster *c, unsigned places)
 {
-    char old[C1_MACHINES_MAX][sizeof c->machines->address];
+    char old[SWARM_MACHINES_MAX][sizeof c->machines->address];
     unsigned count = c->plan->machines;
 
     for (unsigned i = 0; i < count; i++)
         memcpy(old[i], c->machines[i].address, sizeof old[i]);
     for (unsigned i = 0; i < count; i++)
-        if (!c1_cluster_rename(c, i, places ? old[(i + places) % count] : NULL))
+        if (!swarm_cluster_rename(c, i, places ? old[(i + places) % count] : NULL))
             return false;
     return true;
 }
 
-void c1_cluster_misroute(c1_cluster *c, unsigned from, unsigned of, unsigned to)
+void swarm_cluster_misroute(swarm_cluster *c, unsigned from, unsigned of, unsigned to)
 {
     int err = kv_sim_lead(c->sim, from, c->machines[of].address, to);
 
     KVI_ASSERT(err == KV_OK);
 }
 
-static void set_idle(c1_cluster *c, c1_machine *m, bool idle)
+static void set_idle(swarm_cluster *c, swarm_machine *m, bool idle)
 {
     uint64_t now = kv_sim_now(c->sim);
 
@@ -265,9 +266,9 @@ static void set_idle(c1_cluster *c, c1_machine *m, bool idle)
     }
 }
 
-void c1_cluster_pause(c1_cluster *c, unsigned machine, bool paused)
+void swarm_cluster_pause(swarm_cluster *c, unsigned machine, bool paused)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
 
     if (m->paused == paused)
         return;
@@ -276,19 +277,19 @@ void c1_cluster_pause(c1_cluster *c, unsigned machine, bool paused)
     kv_sim_pause(c->sim, machine, paused);
 }
 
-void c1_cluster_blocking(c1_cluster *c, unsigned machine, bool begins)
+void swarm_cluster_blocking(swarm_cluster *c, unsigned machine, bool begins)
 {
     set_idle(c, &c->machines[machine], begins);
 }
 
-uint64_t c1_cluster_idle_ns(const c1_cluster *c, unsigned machine)
+uint64_t swarm_cluster_idle_ns(const swarm_cluster *c, unsigned machine)
 {
-    const c1_machine *m = &c->machines[machine];
+    const swarm_machine *m = &c->machines[machine];
 
     return m->idle_ns + (m->idle_since ? kv_sim_now(c->sim) - m->idle_since : 0);
 }
 
-unsigned c1_cluster_up(const c1_cluster *c)
+unsigned swarm_cluster_up(const swarm_cluster *c)
 {
     unsigned up = 0;
 
@@ -298,7 +299,7 @@ unsigned c1_cluster_up(const c1_cluster *c)
 }
 
 /* The reads of this check cost no time, because they alone would saturate a slow disk. */
-static bool is_whole(c1_cluster *c, unsigned machine)
+static bool is_whole(swarm_cluster *c, unsigned machine)
 {
     kv *db = c->machines[machine].db;
     kv_verify_report report = KV_VERIFY_REPORT_INIT;
@@ -310,9 +311,9 @@ static bool is_whole(c1_cluster *c, unsigned machine)
 }
 
 /* Returns true if no dead or leaving member still has to be replaced. */
-static bool has_all_replicas(const c1_cluster *c)
+static bool has_all_replicas(const swarm_cluster *c)
 {
-    const kvi_ring *ring = c1_cluster_ring(c);
+    const kvi_ring *ring = swarm_cluster_ring(c);
     uint32_t count = 0;
 
     if (ring)
@@ -323,10 +324,10 @@ static bool has_all_replicas(const c1_cluster *c)
     return count == c->plan->machines && kvi_ring_weighted(ring) == count && !kvi_ring_target(ring);
 }
 
-void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng)
+void swarm_cluster_corrupt(swarm_cluster *c, unsigned machine, kvt_rng *rng)
 {
     kvi_sim_fs *fs = c->sim->machines[machine].env.fs;
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
     kvt_rng same_draws = *rng;
 
     KVI_ASSERT(m->db && !m->rotten);
@@ -341,9 +342,9 @@ void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng)
     c->rots += m->rotten;
 }
 
-bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine)
+bool swarm_cluster_is_repaired(swarm_cluster *c, unsigned machine)
 {
-    c1_machine *m = &c->machines[machine];
+    swarm_machine *m = &c->machines[machine];
 
     if (m->rotten && m->db && is_whole(c, machine))
         m->rotten = false;
@@ -352,13 +353,13 @@ bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine)
 
 static void print_event(void *user, int level, const char *line)
 {
-    const c1_cluster *c = user;
+    const swarm_cluster *c = user;
 
     if (level <= KV_LOG_INFO || kvt_env_u64("LOG", 0) > 1)
         fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(c->sim) / 1e9, line);
 }
 
-bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
+bool swarm_cluster_init(swarm_cluster *c, const swarm_plan *plan)
 {
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
     int err;
@@ -370,9 +371,9 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
     for (unsigned i = 0; i < plan->machines; i++)
         (void)snprintf(c->machines[i].address, sizeof c->machines[i].address, "m%u", i);
     o.seed = plan->seed;
-    o.machines = c1_plan_all_machines(plan);
+    o.machines = swarm_plan_all_machines(plan);
     if (plan->copies)
-        o.machines = C1_COPIES_FIRST + C1_COPIES_NODES + 1;
+        o.machines = SWARM_COPIES_FIRST + SWARM_COPIES_NODES + 1;
     o.machines += plan->watches;
     o.partitions_log2 = plan->ring_bits;
     o.log = getenv("LOG") ? print_event : NULL;
@@ -384,11 +385,11 @@ bool c1_cluster_init(c1_cluster *c, const c1_plan *plan)
     return true;
 }
 
-void c1_cluster_deinit(c1_cluster *c)
+void swarm_cluster_deinit(swarm_cluster *c)
 {
     for (unsigned i = 0; c->sim && i < c->plan->machines; i++)
         if (c->machines[i].db)
-            c1_cluster_kill(c, i, false);
+            swarm_cluster_kill(c, i, false);
     kv_sim_free(c->sim);
     kvi_ring_free(c->formed);
     kvi_buf_deinit(&c->physical);
@@ -396,7 +397,7 @@ void c1_cluster_deinit(c1_cluster *c)
 
 /* --- the ring --------------------------------------------------------------------------------- */
 
-const kvi_ring *c1_cluster_ring(const c1_cluster *c)
+const kvi_ring *swarm_cluster_ring(const swarm_cluster *c)
 {
     const kvi_ring *best = NULL;
 
@@ -411,7 +412,7 @@ const kvi_ring *c1_cluster_ring(const c1_cluster *c)
 }
 
 /* Returns the machine of a node; plan->machines: the node never returns. */
-static unsigned machine_of(const c1_cluster *c, uint64_t node)
+static unsigned machine_of(const swarm_cluster *c, uint64_t node)
 {
     unsigned i = 0;
 
@@ -421,22 +422,23 @@ static unsigned machine_of(const c1_cluster *c, uint64_t node)
     return i;
 }
 
-unsigned c1_cluster_n(const c1_cluster *c, uint32_t space)
+unsigned swarm_cluster_n(const swarm_cluster *c, uint32_t space)
 {
-    return c->plan->policies ? kvi_ring_space_of(c1_cluster_ring(c), space)->policy.n : c->plan->n;
+    return c->plan->policies ? kvi_ring_space_of(swarm_cluster_ring(c), space)->policy.n
+                             : c->plan->n;
 }
 
-unsigned c1_cluster_preflist_in(const c1_cluster *c, uint32_t space, kvi_slice key,
-                                unsigned *out_machines, unsigned *primaries)
+unsigned swarm_cluster_preflist_in(const swarm_cluster *c, uint32_t space, kvi_slice key,
+                                   unsigned *out_machines, unsigned *primaries)
 {
-    const kvi_ring *ring = c1_cluster_ring(c);
+    const kvi_ring *ring = swarm_cluster_ring(c);
     uint64_t nodes[KVI_RING_LIST_MAX];
     unsigned count, here = 0, n;
 
     KVI_ASSERT(ring);
-    *primaries = n = kvi_ring_effective_n(ring, c1_cluster_n(c, space));
+    *primaries = n = kvi_ring_effective_n(ring, swarm_cluster_n(c, space));
     count = kvi_ring_walk(ring, kvi_ring_partition(ring, kvi_ring_token(ring, key)),
-                          c1_cluster_n(c, space), nodes, C1_MACHINES_MAX);
+                          swarm_cluster_n(c, space), nodes, SWARM_MACHINES_MAX);
     for (unsigned i = 0; i < count; i++) {
         unsigned machine = machine_of(c, nodes[i]);
 
@@ -448,13 +450,13 @@ unsigned c1_cluster_preflist_in(const c1_cluster *c, uint32_t space, kvi_slice k
     return here;
 }
 
-unsigned c1_cluster_preflist(const c1_cluster *c, kvi_slice key, unsigned *out_machines,
-                             unsigned *primaries)
+unsigned swarm_cluster_preflist(const swarm_cluster *c, kvi_slice key, unsigned *out_machines,
+                                unsigned *primaries)
 {
-    return c1_cluster_preflist_in(c, KVI_RING_SPACE_DEFAULT, key, out_machines, primaries);
+    return swarm_cluster_preflist_in(c, KVI_RING_SPACE_DEFAULT, key, out_machines, primaries);
 }
 
-static bool all_members(c1_cluster *c)
+static bool all_members(swarm_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++) {
         size_t count = 0;
@@ -465,13 +467,13 @@ static bool all_members(c1_cluster *c)
     return true;
 }
 
-static bool keep_document(c1_cluster *c)
+static bool keep_document(swarm_cluster *c)
 {
     kvi_buf bytes;
     int err;
 
     kvi_buf_init(&bytes, &c->mem);
-    err = kvi_ring_encode(c1_cluster_ring(c), &bytes);
+    err = kvi_ring_encode(swarm_cluster_ring(c), &bytes);
     if (!err)
         err = kvi_ring_decode(&c->mem, kvi_buf_slice(&bytes), &c->formed);
     kvi_buf_deinit(&bytes);
@@ -479,22 +481,22 @@ static bool keep_document(c1_cluster *c)
 }
 
 /* Creates the strong keyspace as soon as all members have announced that they support it. */
-static bool create_strong(c1_cluster *c)
+static bool create_strong(swarm_cluster *c)
 {
     const kv_policy policy = strong_policy(c);
 
     for (unsigned i = 0; i < FORM_STEPS; i++) {
-        if (kv_space(c->machines[0].db, C1_STRONG, &policy, &c->machines[0].strong) == KV_OK)
+        if (kv_space(c->machines[0].db, SWARM_STRONG, &policy, &c->machines[0].strong) == KV_OK)
             return true;
         kv_sim_run(c->sim, FORM_STEP_NS);
     }
     return failed(c, 0, "its strong keyspace", KV_EUNAVAILABLE);
 }
 
-bool c1_cluster_form(c1_cluster *c)
+bool swarm_cluster_form(swarm_cluster *c)
 {
     for (unsigned i = 0; i < c->plan->machines; i++)
-        if (!c1_cluster_open(c, i))
+        if (!swarm_cluster_open(c, i))
             return false;
     for (unsigned i = 0; i < FORM_STEPS; i++) {
         kv_sim_run(c->sim, FORM_STEP_NS);
@@ -505,16 +507,16 @@ bool c1_cluster_form(c1_cluster *c)
     return false;
 }
 
-bool c1_cluster_quiet(c1_cluster *c, uint64_t *hints)
+bool swarm_cluster_quiet(swarm_cluster *c, uint64_t *hints)
 {
     bool quiet = true;
 
     *hints = 0;
     for (unsigned i = 0; i < c->plan->machines; i++) {
-        kv_member members[C1_MACHINES_MAX];
-        size_t count = C1_MACHINES_MAX;
+        kv_member members[SWARM_MACHINES_MAX];
+        size_t count = SWARM_MACHINES_MAX;
 
-        for (unsigned k = 0; k < C1_MACHINES_MAX; k++)
+        for (unsigned k = 0; k < SWARM_MACHINES_MAX; k++)
             members[k] = (kv_member)KV_MEMBER_INIT;
         if (!c->machines[i].db || kv_members(c->machines[i].db, members, &count) ||
             count != c->plan->machines) {
@@ -531,9 +533,10 @@ bool c1_cluster_quiet(c1_cluster *c, uint64_t *hints)
 
 /* --- contents of stores ----------------------------------------------------------------------- */
 
-int c1_cluster_object(c1_cluster *c, unsigned machine, uint32_t space, kvi_slice key, kvi_buf *out)
+int swarm_cluster_object(swarm_cluster *c, unsigned machine, uint32_t space, kvi_slice key,
+                         kvi_buf *out)
 {
-    const kvi_ring *ring = c1_cluster_ring(c);
+    const kvi_ring *ring = swarm_cluster_ring(c);
     kvi_sim_machine *m = &c->sim->machines[machine];
     uint64_t uses = kvi_sim_machine_disk_uses(m);
     kvi_lsm_get get = {.seq = KVI_LSM_SEQ_LATEST};

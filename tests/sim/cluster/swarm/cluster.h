@@ -4,13 +4,13 @@
  *
  * 1. Reading an engine changes nothing. It happens between the steps of the stores.
  * 2. Crashes and pauses are recorded, so that the oracle knows which machines could not answer.
- * 3. A caller announces a blocking call with c1_cluster_blocking(), because callbacks are delayed
- *    meanwhile.
+ * 3. A caller announces a blocking call with swarm_cluster_blocking(), because callbacks are
+ *    delayed meanwhile.
  * 4. With LOG=1 in the environment, the logs of all machines are printed. LOG=2 adds the
  *    decisions about each request.
  */
-#ifndef KVT_SIM_C1_CLUSTER_H
-#define KVT_SIM_C1_CLUSTER_H
+#ifndef KVT_SIM_SWARM_CLUSTER_H
+#define KVT_SIM_SWARM_CLUSTER_H
 
 #include "cluster/ring/ring.h"
 #include "engine/lsm/lsm.h"
@@ -18,15 +18,15 @@
 #include "sim/cluster/swarm/plan.h"
 #include "system/base/buf.h"
 
-/** The shape of stores that flush and compact all the time: see c1_plan_tiny(). */
-extern const kvi_lsm_sizes c1_tiny;
+/** The shape of stores that flush and compact all the time: see swarm_plan_tiny(). */
+extern const kvi_lsm_sizes swarm_tiny;
 
-#define C1_GUESTS      2u /* additional machines for clients: guests.h */
-#define C1_SPACES      2u /* the default keyspace, and C1_STRONG */
-#define C1_STRONG      "strong"
-#define C1_CHECKPOINTS "calls" /* kv_options.checkpoint_dir: calls.h */
+#define SWARM_GUESTS      2u /* additional machines for clients: guests.h */
+#define SWARM_SPACES      2u /* the default keyspace, and SWARM_STRONG */
+#define SWARM_STRONG      "strong"
+#define SWARM_CHECKPOINTS "calls" /* kv_options.checkpoint_dir: calls.h */
 
-typedef struct c1_machine {
+typedef struct swarm_machine {
     char address[16];
     kv *db;     /* NULL: the machine is down */
     kv *strong; /* its handle for the strong keyspace; NULL: none yet */
@@ -46,89 +46,91 @@ typedef struct c1_machine {
     bool gone;           /* its node knew that it was removed when it went down */
     bool renewed;        /* its node is not the original one */
     bool unwarned;       /* its disk was reset, and it could reach no member when it started */
-} c1_machine;
+} swarm_machine;
 
-typedef struct c1_cluster {
-    const c1_plan *plan; /* borrowed */
+typedef struct swarm_cluster {
+    const swarm_plan *plan; /* borrowed */
     kv_sim *sim;
     kvi_mem mem;
-    c1_machine machines[C1_MACHINES_MAX];
+    swarm_machine machines[SWARM_MACHINES_MAX];
     kvi_buf physical; /* buffer for a physical key */
     kvi_ring *formed; /* the first complete ring document, for its constant parts; NULL: none yet */
     uint64_t opens, crashes, closes, rots, renames;
-    int64_t aged_ms;            /* how far all wall clocks were set forward together: collector.h */
-    uint64_t forgot_at;         /* when a node without a log has last crashed; 0: never */
-    uint64_t judged[C1_COUNTS]; /* coverage.h */
-    char why[256];              /* the step that failed unexpectedly */
+    int64_t aged_ms;    /* how far all wall clocks were set forward together: collector.h */
+    uint64_t forgot_at; /* when a node without a log has last crashed; 0: never */
+    uint64_t judged[SWARM_COUNTS]; /* coverage.h */
+    char why[256];                 /* the step that failed unexpectedly */
     /** Closes what borrows from the store of a machine. May be NULL. */
     void (*before_kill)(void *user, unsigned machine);
     void *before_kill_user;
-} c1_cluster;
+} swarm_cluster;
 
 /** Counts the machines of the nodes, of the guests, and then of the newcomer of backups.h. */
-static inline unsigned c1_plan_all_machines(const c1_plan *plan)
+static inline unsigned swarm_plan_all_machines(const swarm_plan *plan)
 {
-    bool has_guests = plan->backups || plan->serializable || plan->days & 1u << C1_DAY_CLIENTS;
+    bool has_guests = plan->backups || plan->serializable || plan->days & 1u << SWARM_DAY_CLIENTS;
 
-    return plan->machines + (has_guests ? C1_GUESTS : 0) + plan->backups;
+    return plan->machines + (has_guests ? SWARM_GUESTS : 0) + plan->backups;
 }
 
 /** Returns false on failure; then c->why has the reason. */
-bool c1_cluster_init(c1_cluster *c, const c1_plan *plan);
+bool swarm_cluster_init(swarm_cluster *c, const swarm_plan *plan);
 /** Crashes the machines that are still up. */
-void c1_cluster_deinit(c1_cluster *c);
+void swarm_cluster_deinit(swarm_cluster *c);
 
 /** Runs until every node knows all others as members. */
-bool c1_cluster_form(c1_cluster *c);
+bool swarm_cluster_form(swarm_cluster *c);
 
 /** Returns the sizes of the plan's stores, for kvi_sim_open_sized(). */
-const kvi_lsm_sizes *c1_cluster_sizes(const c1_cluster *c);
-bool c1_cluster_open(c1_cluster *c, unsigned machine);
+const kvi_lsm_sizes *swarm_cluster_sizes(const swarm_cluster *c);
+bool swarm_cluster_open(swarm_cluster *c, unsigned machine);
 /** Opens the strong keyspace on each machine that is up and knows it. */
-void c1_cluster_open_strong(c1_cluster *c);
+void swarm_cluster_open_strong(swarm_cluster *c);
 /** Wipes the disk of a machine that is down, and starts it as a new node. */
-bool c1_cluster_renew(c1_cluster *c, unsigned machine);
+bool swarm_cluster_renew(swarm_cluster *c, unsigned machine);
 /** Adds what a machine has counted in its current session: the moved keys. */
-void c1_cluster_count_session(const c1_cluster *c, unsigned machine, uint64_t judged[C1_COUNTS]);
+void swarm_cluster_count_session(const swarm_cluster *c, unsigned machine,
+                                 uint64_t judged[SWARM_COUNTS]);
 /** Ends a machine's store: closes it, or simulates a power loss or the end of its process. */
-void c1_cluster_kill(c1_cluster *c, unsigned machine, bool closes);
+void swarm_cluster_kill(swarm_cluster *c, unsigned machine, bool closes);
 /** Gives a machine that is down another address; NULL: an unused one. */
-bool c1_cluster_rename(c1_cluster *c, unsigned machine, const char *address);
+bool swarm_cluster_rename(swarm_cluster *c, unsigned machine, const char *address);
 /** Moves each machine to the address of the one `places` further; 0: to unused addresses. All must
  *  be down. */
-bool c1_cluster_rotate(c1_cluster *c, unsigned places);
+bool swarm_cluster_rotate(swarm_cluster *c, unsigned places);
 /** On machine `from`, makes the address of machine `of` lead to machine `to`. */
-void c1_cluster_misroute(c1_cluster *c, unsigned from, unsigned of, unsigned to);
-void c1_cluster_pause(c1_cluster *c, unsigned machine, bool paused);
-void c1_cluster_blocking(c1_cluster *c, unsigned machine, bool begins);
+void swarm_cluster_misroute(swarm_cluster *c, unsigned from, unsigned of, unsigned to);
+void swarm_cluster_pause(swarm_cluster *c, unsigned machine, bool paused);
+void swarm_cluster_blocking(swarm_cluster *c, unsigned machine, bool begins);
 /** Returns the total time in nanoseconds in which the machine was paused or blocked. */
-uint64_t c1_cluster_idle_ns(const c1_cluster *c, unsigned machine);
-unsigned c1_cluster_up(const c1_cluster *c);
+uint64_t swarm_cluster_idle_ns(const swarm_cluster *c, unsigned machine);
+unsigned swarm_cluster_up(const swarm_cluster *c);
 
 /** Flips a bit in one of the machine's tables, and lets the store verify itself. */
-void c1_cluster_corrupt(c1_cluster *c, unsigned machine, kvt_rng *rng);
+void swarm_cluster_corrupt(swarm_cluster *c, unsigned machine, kvt_rng *rng);
 /** Returns true if the machine has recovered all its data. */
-bool c1_cluster_is_repaired(c1_cluster *c, unsigned machine);
+bool swarm_cluster_is_repaired(swarm_cluster *c, unsigned machine);
 
 /** Returns true if each machine considers all others alive. *hints: the number of hints that they
  *  keep. */
-bool c1_cluster_quiet(c1_cluster *c, uint64_t *hints);
+bool swarm_cluster_quiet(swarm_cluster *c, uint64_t *hints);
 
 /** Returns the newest ring document; NULL: no machine that is up has one. */
-const kvi_ring *c1_cluster_ring(const c1_cluster *c);
+const kvi_ring *swarm_cluster_ring(const swarm_cluster *c);
 /** Returns true if a node was reset or replaced, and no member could tell it at its start. */
-bool c1_cluster_is_unwarned(const c1_cluster *c, unsigned machine);
+bool swarm_cluster_is_unwarned(const swarm_cluster *c, unsigned machine);
 /** Returns the n of a keyspace by the newest ring document. */
-unsigned c1_cluster_n(const c1_cluster *c, uint32_t space);
+unsigned swarm_cluster_n(const swarm_cluster *c, uint32_t space);
 /** Writes the machines of a key: its primaries, then the possible fallback replicas, without those
  *  that never return. Returns their number. */
-unsigned c1_cluster_preflist_in(const c1_cluster *c, uint32_t space, kvi_slice key,
-                                unsigned *out_machines, unsigned *primaries);
+unsigned swarm_cluster_preflist_in(const swarm_cluster *c, uint32_t space, kvi_slice key,
+                                   unsigned *out_machines, unsigned *primaries);
 /** The same for the default keyspace. */
-unsigned c1_cluster_preflist(const c1_cluster *c, kvi_slice key, unsigned *out_machines,
-                             unsigned *primaries);
+unsigned swarm_cluster_preflist(const swarm_cluster *c, kvi_slice key, unsigned *out_machines,
+                                unsigned *primaries);
 
 /** Reads the object of a key in this keyspace from a machine that is up. KV_ENOTFOUND. */
-int c1_cluster_object(c1_cluster *c, unsigned machine, uint32_t space, kvi_slice key, kvi_buf *out);
+int swarm_cluster_object(swarm_cluster *c, unsigned machine, uint32_t space, kvi_slice key,
+                         kvi_buf *out);
 
 #endif

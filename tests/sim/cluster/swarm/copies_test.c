@@ -8,12 +8,12 @@
 
 #include "sim/cluster/swarm/swarm.h"
 
-Test(c1, even_copies)
+Test(swarm, even_copies)
 {
-    c1_swarm(0, C1_COPIES);
+    swarm_run_seeds(0, SWARM_COPIES);
 }
 
-Test(c1, odd_copies)
+Test(swarm, odd_copies)
 {
-    c1_swarm(1, C1_COPIES);
+    swarm_run_seeds(1, SWARM_COPIES);
 }

@@ -15,31 +15,31 @@
 #define CANCEL_ONE_IN  12u
 #define TOUCH_ONE_IN   9u
 
-static_assert(64 > (C1_ADDERS) * (C1_DIGIT_BITS), "the sum fits into an int64_t");
+static_assert(64 > (SWARM_ADDERS) * (SWARM_DIGIT_BITS), "the sum fits into an int64_t");
 
-static unsigned draw(c1_counters *c, unsigned n)
+static unsigned draw(swarm_counters *c, unsigned n)
 {
     return (unsigned)kvt_rng_below(&c->rng, n);
 }
 
 static int64_t delta_of(unsigned adder)
 {
-    return INT64_C(1) << adder * C1_DIGIT_BITS;
+    return INT64_C(1) << adder * SWARM_DIGIT_BITS;
 }
 
-void c1_counters_init(c1_counters *c, uint64_t seed)
+void swarm_counters_init(swarm_counters *c, uint64_t seed)
 {
     memset(c, 0, sizeof *c);
     kvt_rng_init(&c->rng, seed ^ STREAM);
-    for (unsigned i = 0; i < C1_ADDERS; i++)
+    for (unsigned i = 0; i < SWARM_ADDERS; i++)
         c->adders[i].all = c;
 }
 
 /* --- the adders ------------------------------------------------------------------------------- */
 
-static void end(c1_adder *a, int err, int64_t sum)
+static void end(swarm_adder *a, int err, int64_t sum)
 {
-    c1_counters *c = a->all;
+    swarm_counters *c = a->all;
 
     a->running->end = ++c->now;
     a->running->err = err;
@@ -49,13 +49,13 @@ static void end(c1_adder *a, int err, int64_t sum)
     c->sums += err == KV_OK;
 }
 
-static void ask(c1_adder *a);
+static void ask(swarm_adder *a);
 
 static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_adder *a = user;
-    c1_counters *c = a->all;
-    c1_adder *other = &c->adders[draw(c, C1_ADDERS)];
+    swarm_adder *a = user;
+    swarm_counters *c = a->all;
+    swarm_adder *other = &c->adders[draw(c, SWARM_ADDERS)];
 
     (void)ticket;
     end(a, err, result->sum);
@@ -65,15 +65,15 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
         ask(a);
 }
 
-static void ask(c1_adder *a)
+static void ask(swarm_adder *a)
 {
-    c1_counters *c = a->all;
+    swarm_counters *c = a->all;
     unsigned adder = (unsigned)(a - c->adders);
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
     int err;
 
-    if (!*a->space || a->count == C1_ADDITIONS_MAX)
+    if (!*a->space || a->count == SWARM_ADDITIONS_MAX)
         return;
     q.call = KV_REQUEST_ADD;
     q.key = (kv_slice){KEY, strlen(KEY)};
@@ -84,7 +84,7 @@ static void ask(c1_adder *a)
         op.timeout_ms = draw(c, 4) ? 2500 : 20 + draw(c, 2000);
     a->count++;
     a->running = &c->additions[c->count++];
-    *a->running = (c1_addition){.begin = ++c->now, .adder = adder};
+    *a->running = (swarm_addition){.begin = ++c->now, .adder = adder};
     c->running++;
     err = kv_submit(*a->space, &q, answered, a, &a->ticket);
     if (err)
@@ -94,10 +94,10 @@ static void ask(c1_adder *a)
 static void touched(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     (void)ticket, (void)err, (void)result;
-    ((c1_counters *)user)->running--;
+    ((swarm_counters *)user)->running--;
 }
 
-static void touch(c1_counters *c, kv *space)
+static void touch(swarm_counters *c, kv *space)
 {
     const kv_op op = {.size = sizeof op, .timeout_ms = c->calm ? 0 : 2500, .ttl_ms = KV_TTL_NONE};
     const kv_request q = {
@@ -107,12 +107,12 @@ static void touch(c1_counters *c, kv *space)
         c->running++;
 }
 
-void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines)
+void swarm_counters_ask(swarm_counters *c, kv *const *const *spaces, unsigned machines)
 {
     unsigned first = draw(c, machines), competing = draw(c, 4) ? 2 + draw(c, 2) : 1;
 
-    for (unsigned i = 0; i < C1_ADDERS; i++) {
-        c1_adder *a = &c->adders[i];
+    for (unsigned i = 0; i < SWARM_ADDERS; i++) {
+        swarm_adder *a = &c->adders[i];
 
         if (a->running)
             continue;
@@ -128,7 +128,7 @@ void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines
 /* Successful additions come first, by their sums. The others follow, by their begins. */
 static int compare(const void *left, const void *right)
 {
-    const c1_addition *a = left, *b = right;
+    const swarm_addition *a = left, *b = right;
 
     if ((a->err == KV_OK) != (b->err == KV_OK))
         return a->err == KV_OK ? -1 : 1;
@@ -140,18 +140,19 @@ static int compare(const void *left, const void *right)
 /* Subtracts the uncertain additions from `gap` that may have taken effect directly before `next`.
  * It takes the earliest ones of each adder, because they are the first to be ruled out. fence: the
  * latest begin of the successful additions before `next`. */
-static int64_t explain(c1_counters *c, int64_t gap, const c1_addition *next, uint32_t fence)
+static int64_t explain(swarm_counters *c, int64_t gap, const swarm_addition *next, uint32_t fence)
 {
-    for (c1_addition *u = c->additions + c->sums; gap > 0 && u < c->additions + c->count; u++)
+    for (swarm_addition *u = c->additions + c->sums; gap > 0 && u < c->additions + c->count; u++)
         if (u->err == KV_EUNCERTAIN && u->end > fence && u->begin < next->end &&
-            (gap / delta_of(u->adder) & C1_ADDITIONS_MAX) > 0) {
+            (gap / delta_of(u->adder) & SWARM_ADDITIONS_MAX) > 0) {
             gap -= delta_of(u->adder);
             u->end = 0; /* so that it explains no other gap */
         }
     return gap;
 }
 
-static const char *wrong(c1_counters *c, const c1_addition *a, const char *what, int64_t before)
+static const char *wrong(swarm_counters *c, const swarm_addition *a, const char *what,
+                         int64_t before)
 {
     (void)snprintf(c->why, sizeof c->why,
                    "addition %u to the counter, of %#llx, is %s with the sum %#llx after %#llx: %s",
@@ -160,7 +161,7 @@ static const char *wrong(c1_counters *c, const c1_addition *a, const char *what,
     return c->why;
 }
 
-const char *c1_counters_check(c1_counters *c)
+const char *swarm_counters_check(swarm_counters *c)
 {
     int64_t before = 0;
     uint32_t fence = 0;
@@ -168,7 +169,7 @@ const char *c1_counters_check(c1_counters *c)
     if (c->running > 0)
         return "an addition to the counter has not ended";
     qsort(c->additions, c->count, sizeof *c->additions, compare);
-    for (const c1_addition *a = c->additions; a < c->additions + c->count; a++) {
+    for (const swarm_addition *a = c->additions; a < c->additions + c->count; a++) {
         if (a->err == KV_ERANGE || a->err == KV_ECONFLICT || a->err == KV_ENOTSUP ||
             a->err == KV_EINVAL)
             return wrong(c, a, "nothing explains that error", before);

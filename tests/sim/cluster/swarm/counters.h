@@ -12,50 +12,50 @@
  * 2. An uncertain addition takes effect at most once, and not after a later one has succeeded.
  * 3. An addition that has ended before another one began has the lower sum.
  */
-#ifndef KVT_SIM_C1_COUNTERS_H
-#define KVT_SIM_C1_COUNTERS_H
+#ifndef KVT_SIM_SWARM_COUNTERS_H
+#define KVT_SIM_SWARM_COUNTERS_H
 
 #include <kv.h>
 
 #include "support/rng.h"
 
-#define C1_ADDERS        9u
-#define C1_DIGIT_BITS    7u
-#define C1_ADDITIONS_MAX ((1u << C1_DIGIT_BITS) - 1) /* of one adder */
+#define SWARM_ADDERS        9u
+#define SWARM_DIGIT_BITS    7u
+#define SWARM_ADDITIONS_MAX ((1u << SWARM_DIGIT_BITS) - 1) /* of one adder */
 
-typedef struct c1_addition {
+typedef struct swarm_addition {
     uint32_t begin, end; /* in events of the counter */
     unsigned adder;
     int err;
     int64_t sum;
-} c1_addition;
+} swarm_addition;
 
-typedef struct c1_adder {
-    struct c1_counters *all;
-    kv *const *space;     /* the handle at its machine, which is NULL while that is down */
-    c1_addition *running; /* NULL: none */
+typedef struct swarm_adder {
+    struct swarm_counters *all;
+    kv *const *space;        /* the handle at its machine, which is NULL while that is down */
+    swarm_addition *running; /* NULL: none */
     uint64_t ticket;
     unsigned count;
-} c1_adder;
+} swarm_adder;
 
-typedef struct c1_counters {
+typedef struct swarm_counters {
     kvt_rng rng;
     bool calm; /* a setting: requests have the default timeout, and none is canceled */
-    c1_adder adders[C1_ADDERS];
-    c1_addition additions[C1_ADDERS * C1_ADDITIONS_MAX];
+    swarm_adder adders[SWARM_ADDERS];
+    swarm_addition additions[SWARM_ADDERS * SWARM_ADDITIONS_MAX];
     unsigned count, running;
     unsigned sums; /* additions that have succeeded */
     uint32_t now;
     char why[256];
-} c1_counters;
+} swarm_counters;
 
-void c1_counters_init(c1_counters *c, uint64_t seed);
+void swarm_counters_init(swarm_counters *c, uint64_t seed);
 
 /** Each adder without an addition sends one, at one of up to three machines. spaces: for each
  *  machine, where its handle is kept. */
-void c1_counters_ask(c1_counters *c, kv *const *const *spaces, unsigned machines);
+void swarm_counters_ask(swarm_counters *c, kv *const *const *spaces, unsigned machines);
 
 /** Returns which rule the additions break; NULL: none. Reorders them, so it is the last call. */
-const char *c1_counters_check(c1_counters *c);
+const char *swarm_counters_check(swarm_counters *c);
 
 #endif

@@ -8,12 +8,12 @@
 
 #include "sim/cluster/swarm/swarm.h"
 
-Test(c1_days, even)
+Test(swarm_days, even)
 {
-    c1_swarm(0, C1_OPERATORS);
+    swarm_run_seeds(0, SWARM_OPERATORS);
 }
 
-Test(c1_days, odd)
+Test(swarm_days, odd)
 {
-    c1_swarm(1, C1_OPERATORS);
+    swarm_run_seeds(1, SWARM_OPERATORS);
 }

@@ -29,7 +29,7 @@ void disaster_start(disaster *d, unsigned machine)
     o.listen = "anything";
     o.flags = m->flags;
     m->flags = 0;
-    c1_keys_set(d->sim, machine, &o);
+    swarm_keys_set(d->sim, machine, &o);
     err = kv_sim_open(d->sim, machine, &o, &m->db);
     if (err == KV_EINVAL && !m->has_seeds && m->address[0] == 'x') {
         m->has_seeds = true; /* a copy at a new address needs them */

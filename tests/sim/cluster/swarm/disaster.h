@@ -1,5 +1,5 @@
 /*
- * Truth 14, in the swarm: a cluster has one history, whatever old directories are started.
+ * Disaster recovery in the swarm: a cluster has one history, whatever old directories are started.
  *
  * A seed has a random past, in which a cluster of one to four nodes grows, shrinks, creates
  * keyspaces, changes n and deletes keys. Meanwhile each node is backed up by a checkpoint, a copy
@@ -24,8 +24,8 @@
  *
  * The oracle of the other seeds (oracle.h) cannot judge these runs, because it follows one history.
  */
-#ifndef KVT_SIM_C1_DISASTER_H
-#define KVT_SIM_C1_DISASTER_H
+#ifndef KVT_SIM_SWARM_DISASTER_H
+#define KVT_SIM_SWARM_DISASTER_H
 
 #include <criterion/criterion.h>
 #include <kv_sim.h>

@@ -360,7 +360,7 @@ static void run_seed(uint64_t seed, totals *t)
     o.partitions_log2 = 8;
     o.log = kvt_env_u64("LOG", 0) ? print_line : NULL;
     DISASTER_OK(d, kv_sim_new(&o, &d->sim));
-    c1_keys_begin(seed);
+    swarm_keys_begin(seed);
     disaster_past(d);
     reach = (enum reach)(disaster_draw(d, 4) % 3);
     r.informed = reach == REACHED;
@@ -406,12 +406,12 @@ static void run_half(uint64_t half)
     cr_assert(t.seeds < 300 || (t.forks > 0 && t.keys > 0), "the swarm has judged too little");
 }
 
-Test(c1, even_disasters)
+Test(swarm, even_disasters)
 {
     run_half(0);
 }
 
-Test(c1, odd_disasters)
+Test(swarm, odd_disasters)
 {
     run_half(1);
 }
@@ -430,7 +430,7 @@ static void go_on_beside_a_copy(uint64_t wait_ns)
     o.machines = DISASTER_CLIENT + 1;
     DISASTER_OK(d, kv_sim_new(&o, &d->sim));
     kvt_rng_init(&d->rng, d->seed);
-    c1_keys_begin(d->seed);
+    swarm_keys_begin(d->seed);
     for (unsigned i = 0; i < d->joined; i++)
         (void)snprintf(d->machines[i].address, sizeof d->machines[i].address, "m%u", i % 10);
     for (unsigned i = 0; i < d->joined; i++) {
@@ -465,7 +465,7 @@ static void go_on_beside_a_copy(uint64_t wait_ns)
     kvt_secrecy_end();
 }
 
-Test(c1, survivor_admits_no_copy_whenever_it_goes_on)
+Test(swarm, survivor_admits_no_copy_whenever_it_goes_on)
 {
     for (uint64_t wait_ns = 0; wait_ns < 5 * SECOND; wait_ns += 100 * KVI_MS_NS)
         go_on_beside_a_copy(wait_ns);

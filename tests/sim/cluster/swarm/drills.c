@@ -16,49 +16,49 @@
 #include "sim/cluster/swarm/keys.h"
 #include "system/base/check.h"
 
-#define BACKUPS_NS (15 * C1_S) /* period for making the backups, and again for opening them */
-#define PUT_NS     (400 * C1_MS)
-#define END_NS     (15 * C1_S)
+#define BACKUPS_NS (15 * SWARM_S) /* period for making the backups, and again for opening them */
+#define PUT_NS     (400 * SWARM_MS)
+#define END_NS     (15 * SWARM_S)
 #define END_TRIES  10u
-#define OF_DRILL   C1_GUEST_KEY "drill"
-#define OF_CLUSTER C1_GUEST_KEY "cluster"
+#define OF_DRILL   SWARM_GUEST_KEY "drill"
+#define OF_CLUSTER SWARM_GUEST_KEY "cluster"
 
-void c1_drill_init(c1_copies *x)
+void swarm_drill_init(swarm_copies *x)
 {
-    const c1_plan *p = x->plan;
-    c1_drill *d = &x->drill;
+    const swarm_plan *p = x->plan;
+    swarm_drill *d = &x->drill;
     uint64_t now = kv_sim_now(x->cluster->sim);
-    bool own = c1_chance(&x->rng, 35);
+    bool own = swarm_chance(&x->rng, 35);
 
     d->flag = own ? KV_NEW_CLUSTER : KV_RESTORED;
-    if (c1_chance(&x->rng, 40))
-        d->apart_until = now + c1_between(&x->rng, BACKUPS_NS, C1_FAULTY_NS);
+    if (swarm_chance(&x->rng, 40))
+        d->apart_until = now + swarm_between(&x->rng, BACKUPS_NS, SWARM_FAULTY_NS);
     d->count = p->machines;
-    if (c1_chance(&x->rng, 15)) {
+    if (swarm_chance(&x->rng, 15)) {
         d->flag = 0;
     } else if (own || (d->apart_until == 0 && !p->crashes && !p->cuts && !p->pauses)) {
-        d->live_seeds = c1_chance(&x->rng, 50);
-        if (c1_chance(&x->rng, 40))
-            d->count = (unsigned)c1_between(&x->rng, 1, p->machines);
+        d->live_seeds = swarm_chance(&x->rng, 50);
+        if (swarm_chance(&x->rng, 40))
+            d->count = (unsigned)swarm_between(&x->rng, 1, p->machines);
     }
     for (unsigned i = 0; i <= d->count; i++) {
         d->machines[i].backed_up = i == d->count; /* the client needs none */
-        d->machines[i].backup_at = now + c1_between(&x->rng, 0, BACKUPS_NS);
-        d->machines[i].open_at = now + BACKUPS_NS + c1_between(&x->rng, 0, BACKUPS_NS);
+        d->machines[i].backup_at = now + swarm_between(&x->rng, 0, BACKUPS_NS);
+        d->machines[i].open_at = now + BACKUPS_NS + swarm_between(&x->rng, 0, BACKUPS_NS);
     }
 }
 
-static void open_machine(c1_copies *x, unsigned i)
+static void open_machine(swarm_copies *x, unsigned i)
 {
-    c1_drill *d = &x->drill;
-    c1_drill_machine *m = &d->machines[i];
-    char names[C1_COPIES_NODES][16];
-    const char *seeds[2 * C1_COPIES_NODES];
+    swarm_drill *d = &x->drill;
+    swarm_drill_machine *m = &d->machines[i];
+    char names[SWARM_COPIES_NODES][16];
+    const char *seeds[2 * SWARM_COPIES_NODES];
     kv_options o = KV_OPTIONS_INIT;
     int err;
 
     for (unsigned k = 0; k < d->count; k++) {
-        (void)snprintf(names[k], sizeof names[k], "m%u", C1_COPIES_FIRST + k);
+        (void)snprintf(names[k], sizeof names[k], "m%u", SWARM_COPIES_FIRST + k);
         seeds[o.seed_count++] = names[k];
     }
     for (unsigned k = 0; d->live_seeds && i < d->count && k < x->plan->machines; k++)
@@ -68,18 +68,18 @@ static void open_machine(c1_copies *x, unsigned i)
     /* The flag is needed once. KV_NEW_CLUSTER does no harm a second time. */
     if (i == d->count)
         o.flags = KV_CLIENT;
-    else if (!m->opened || c1_chance(&x->rng, 50))
+    else if (!m->opened || swarm_chance(&x->rng, 50))
         o.flags = d->flag;
-    c1_keys_set(x->cluster->sim, C1_COPIES_FIRST + i, &o);
-    err = kv_sim_open(x->cluster->sim, C1_COPIES_FIRST + i, &o, &m->db);
+    swarm_keys_set(x->cluster->sim, SWARM_COPIES_FIRST + i, &o);
+    err = kv_sim_open(x->cluster->sim, SWARM_COPIES_FIRST + i, &o, &m->db);
     if (err)
-        c1_oracle_report(x->oracle, "drill: machine %u does not open: %s", i, kv_error_detail());
+        oracle_report(x->oracle, "drill: machine %u does not open: %s", i, kv_error_detail());
     m->opened = true;
 }
 
-static void crash(c1_copies *x, unsigned i)
+static void crash(swarm_copies *x, unsigned i)
 {
-    int err = kv_sim_crash(x->cluster->sim, C1_COPIES_FIRST + i, KV_SIM_PROCESS_END);
+    int err = kv_sim_crash(x->cluster->sim, SWARM_COPIES_FIRST + i, KV_SIM_PROCESS_END);
 
     KVI_ASSERT(err == KV_OK);
     x->drill.machines[i].db = NULL;
@@ -87,14 +87,14 @@ static void crash(c1_copies *x, unsigned i)
 
 static void put_ended(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_cluster *c = user;
+    swarm_cluster *c = user;
 
     (void)ticket;
     (void)result;
-    c->judged[C1_COUNT_DRILL_PUTS] += err == KV_OK;
+    c->judged[SWARM_COUNT_DRILL_PUTS] += err == KV_OK;
 }
 
-static void put_some(c1_copies *x, kv *db)
+static void put_some(swarm_copies *x, kv *db)
 {
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
@@ -102,34 +102,35 @@ static void put_some(c1_copies *x, kv *db)
     op.flags = KV_OVERWRITE;
     op.w = 1;
     q.call = KV_REQUEST_PUT;
-    q.key = c1_chance(&x->rng, 50) ? c1_key_slice((unsigned)kvt_rng_below(&x->rng, C1_KEYS))
-                                   : kvi_slice_of(OF_DRILL, strlen(OF_DRILL));
+    q.key = swarm_chance(&x->rng, 50)
+                ? swarm_key_slice((unsigned)kvt_rng_below(&x->rng, SWARM_KEYS))
+                : kvi_slice_of(OF_DRILL, strlen(OF_DRILL));
     q.value = kvi_slice_of(OF_DRILL, strlen(OF_DRILL));
     q.op = &op;
     (void)!kv_submit(db, &q, put_ended, x->cluster, NULL);
 }
 
-static void cut_off(c1_copies *x, bool cut)
+static void cut_off(swarm_copies *x, bool cut)
 {
     for (unsigned i = 0; i <= x->drill.count; i++)
         for (unsigned k = 0; k < x->plan->machines; k++) {
-            kv_sim_cut(x->cluster->sim, C1_COPIES_FIRST + i, k, cut);
-            kv_sim_cut(x->cluster->sim, k, C1_COPIES_FIRST + i, cut);
+            kv_sim_cut(x->cluster->sim, SWARM_COPIES_FIRST + i, k, cut);
+            kv_sim_cut(x->cluster->sim, k, SWARM_COPIES_FIRST + i, cut);
         }
 }
 
 /* Makes the backups that are due. Returns true if there are all. */
-static bool back_up(c1_copies *x)
+static bool back_up(swarm_copies *x)
 {
-    c1_drill *d = &x->drill;
+    swarm_drill *d = &x->drill;
     bool all = true;
 
     for (unsigned i = 0; i < d->count; i++) {
-        c1_drill_machine *m = &d->machines[i];
+        swarm_drill_machine *m = &d->machines[i];
 
         if (!m->backed_up && kv_sim_now(x->cluster->sim) >= m->backup_at &&
-            c1_copies_back_up(x, i, "drill")) {
-            kvt_copy_dir_to(x->cluster->sim, i, "drill", C1_COPIES_FIRST + i, KVT_STORE_DIR);
+            swarm_copies_back_up(x, i, "drill")) {
+            kvt_copy_dir_to(x->cluster->sim, i, "drill", SWARM_COPIES_FIRST + i, KVT_STORE_DIR);
             m->backed_up = true;
         }
         all = all && m->backed_up;
@@ -137,19 +138,19 @@ static bool back_up(c1_copies *x)
     return all;
 }
 
-static void check_cluster(c1_copies *x)
+static void check_cluster(swarm_copies *x)
 {
     for (unsigned i = 0; i < x->plan->machines; i++) {
         const kv *db = x->cluster->machines[i].db;
 
         if (db && kvi_local_is_out(&db->store->node->local))
-            c1_oracle_report(x->oracle, "drill: machine %u of the cluster has stopped", i);
+            oracle_report(x->oracle, "drill: machine %u of the cluster has stopped", i);
     }
 }
 
-void c1_drill_step(c1_copies *x)
+void swarm_drill_step(swarm_copies *x)
 {
-    c1_drill *d = &x->drill;
+    swarm_drill *d = &x->drill;
     uint64_t now = kv_sim_now(x->cluster->sim);
     unsigned any;
 
@@ -162,18 +163,18 @@ void c1_drill_step(c1_copies *x)
     check_cluster(x);
     if (now < d->put_at)
         return;
-    d->put_at = now + c1_between(&x->rng, 0, 2 * PUT_NS);
+    d->put_at = now + swarm_between(&x->rng, 0, 2 * PUT_NS);
     any = (unsigned)kvt_rng_below(&x->rng, d->count + 1);
-    if (d->machines[any].db && c1_chance(&x->rng, 3)) {
+    if (d->machines[any].db && swarm_chance(&x->rng, 3)) {
         crash(x, any);
-        d->machines[any].open_at = now + c1_between(&x->rng, 0, 3 * C1_S);
+        d->machines[any].open_at = now + swarm_between(&x->rng, 0, 3 * SWARM_S);
     } else if (d->machines[any].db) {
         put_some(x, d->machines[any].db);
     }
 }
 
 /* Puts a key. Returns false if that fails each time. */
-static bool put(c1_copies *x, kv *db, const char *key)
+static bool put(swarm_copies *x, kv *db, const char *key)
 {
     kv_op op = KV_OP_INIT;
 
@@ -181,7 +182,7 @@ static bool put(c1_copies *x, kv *db, const char *key)
     for (unsigned i = 0; i < END_TRIES; i++) {
         if (kv_put(db, key, strlen(key), key, strlen(key), &op, NULL) == KV_OK)
             return true;
-        kv_sim_run(x->cluster->sim, 2 * C1_S);
+        kv_sim_run(x->cluster->sim, 2 * SWARM_S);
     }
     return false;
 }
@@ -196,9 +197,9 @@ static bool has(kv *db, const char *key)
     return err == KV_OK || err == KV_ESIBLINGS;
 }
 
-void c1_drill_end(c1_copies *x)
+void swarm_drill_end(swarm_copies *x)
 {
-    c1_drill *d = &x->drill;
+    swarm_drill *d = &x->drill;
     /* With KV_RESTORED, copies whose seeds lead to the cluster take no clients. */
     unsigned serving = d->count + (d->flag == KV_NEW_CLUSTER || !d->live_seeds);
 
@@ -206,26 +207,26 @@ void c1_drill_end(c1_copies *x)
     for (unsigned i = 0; i <= d->count; i++)
         d->machines[i].backup_at = d->machines[i].open_at = 0;
     d->put_at = UINT64_MAX;
-    c1_drill_step(x);
+    swarm_drill_step(x);
     for (unsigned i = 0; d->flag != 0 && d->count == x->plan->machines && i < serving; i++)
         if (d->machines[i].db && !put(x, d->machines[i].db, OF_DRILL))
-            c1_oracle_report(x->oracle, "drill: its machine %u takes no put: %s", i,
-                             kv_error_detail());
+            oracle_report(x->oracle, "drill: its machine %u takes no put: %s", i,
+                          kv_error_detail());
     if (!put(x, x->cluster->machines[0].db, OF_CLUSTER))
-        c1_oracle_report(x->oracle, "drill: the cluster takes no put: %s", kv_error_detail());
+        oracle_report(x->oracle, "drill: the cluster takes no put: %s", kv_error_detail());
     kv_sim_run(x->cluster->sim, END_NS); /* replicas are compared meanwhile */
     check_cluster(x);
     for (unsigned i = 0; i < x->plan->machines; i++)
         if (has(x->cluster->machines[i].db, OF_DRILL))
-            c1_oracle_report(x->oracle, "drill: the cluster has a write of the drill");
+            oracle_report(x->oracle, "drill: the cluster has a write of the drill");
     for (unsigned i = 0; i < d->count; i++)
         if (d->machines[i].db && has(d->machines[i].db, OF_CLUSTER))
-            c1_oracle_report(x->oracle, "drill: it has a later write of the cluster");
-    c1_copies_deinit(x);
-    x->cluster->judged[C1_COUNT_DRILLS]++;
+            oracle_report(x->oracle, "drill: it has a later write of the cluster");
+    swarm_copies_deinit(x);
+    x->cluster->judged[SWARM_COUNT_DRILLS]++;
 }
 
-void c1_copies_deinit(c1_copies *x)
+void swarm_copies_deinit(swarm_copies *x)
 {
     for (unsigned i = 0; i <= x->drill.count; i++)
         if (x->drill.machines[i].db)

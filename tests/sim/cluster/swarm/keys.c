@@ -7,20 +7,20 @@
 
 #define CHANGE_ONE_IN 3u /* of the opens */
 
-void c1_keys_begin(uint64_t seed)
+void swarm_keys_begin(uint64_t seed)
 {
-    char filling[8]; /* of c1_value_of() */
+    char filling[8]; /* of swarm_value_of() */
 
     kvt_secrecy_begin(seed);
-    for (unsigned key = 0; key < C1_KEYS; key++)
-        kvt_secrecy_mark(c1_key_slice(key));
+    for (unsigned key = 0; key < SWARM_KEYS; key++)
+        kvt_secrecy_mark(swarm_key_slice(key));
     for (int letter = 'g'; letter <= 'z'; letter++) { /* a node's id may repeat a to f */
         memset(filling, letter, sizeof filling);
         kvt_secrecy_mark(kvi_slice_of(filling, sizeof filling));
     }
 }
 
-void c1_keys_set(kv_sim *sim, unsigned machine, kv_options *o)
+void swarm_keys_set(kv_sim *sim, unsigned machine, kv_options *o)
 {
     if (o->flags & KV_CLIENT)
         return;

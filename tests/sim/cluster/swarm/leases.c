@@ -15,25 +15,25 @@
 #define SHORT_MAX_MS 300u
 #define VALUE_MAX    200u /* a proposer remembers only short values */
 
-static unsigned draw(c1_leases *l, unsigned n)
+static unsigned draw(swarm_leases *l, unsigned n)
 {
     return (unsigned)kvt_rng_below(&l->rng, n);
 }
 
-void c1_leases_init(c1_leases *l, uint64_t seed)
+void swarm_leases_init(swarm_leases *l, uint64_t seed)
 {
     memset(l, 0, sizeof *l);
     kvt_rng_init(&l->rng, seed ^ STREAM);
     /* The key has no value at first. */
-    l->requests[l->count++] = (c1_lease_request){.call = KV_REQUEST_DELETE};
+    l->requests[l->count++] = (swarm_lease_request){.call = KV_REQUEST_DELETE};
 }
 
 /* --- the requests ----------------------------------------------------------------------------- */
 
 static void answered(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_lease_request *r = user;
-    c1_leases *l = r->all;
+    swarm_lease_request *r = user;
+    swarm_leases *l = r->all;
 
     (void)ticket;
     r->err = err;
@@ -47,13 +47,13 @@ static void answered(void *user, uint64_t ticket, int err, const kv_result *resu
     l->running--;
 }
 
-static void ask(c1_leases *l, kv *space)
+static void ask(swarm_leases *l, kv *space)
 {
     static const uint8_t calls[] = {KV_REQUEST_TOUCH, KV_REQUEST_TOUCH, KV_REQUEST_TOUCH,
                                     KV_REQUEST_GET,   KV_REQUEST_GET,   KV_REQUEST_GET,
                                     KV_REQUEST_PUT,   KV_REQUEST_PUT,   KV_REQUEST_DELETE};
     uint8_t value[VALUE_MAX] = {0};
-    c1_lease_request *r = &l->requests[l->count++];
+    swarm_lease_request *r = &l->requests[l->count++];
     kv_op op = {.size = sizeof op, .timeout_ms = draw(l, 4) ? 2500 : 20 + draw(l, 2000)};
     kv_request q = {.size = sizeof q, .key = {KEY, strlen(KEY)}, .op = &op};
     int err;
@@ -66,21 +66,21 @@ static void ask(c1_leases *l, kv *space)
         op.ttl_ms = draw(l, 4) == 0 ? 1 + draw(l, SHORT_MAX_MS)
                     : draw(l, 2)    ? KV_TTL_MAX
                                     : KV_TTL_NONE;
-    *r = (c1_lease_request){.all = l, .begin = ++l->now, .call = q.call, .ttl_ms = op.ttl_ms};
+    *r = (swarm_lease_request){.all = l, .begin = ++l->now, .call = q.call, .ttl_ms = op.ttl_ms};
     l->running++;
     err = kv_submit(space, &q, answered, r, NULL);
     if (err)
         answered(r, 0, err, NULL);
 }
 
-void c1_leases_ask(c1_leases *l, kv *const *spaces, unsigned machines)
+void swarm_leases_ask(swarm_leases *l, kv *const *spaces, unsigned machines)
 {
     unsigned first = draw(l, machines), competing = 1 + draw(l, 2);
 
     for (unsigned left = 1 + draw(l, BURST_MAX); left > 0; left--) {
         kv *space = spaces[(first + left % competing) % machines];
 
-        if (space && l->running < RUNNING_MAX && l->count < C1_LEASE_REQUESTS_MAX)
+        if (space && l->running < RUNNING_MAX && l->count < SWARM_LEASE_REQUESTS_MAX)
             ask(l, space);
     }
 }
@@ -90,8 +90,8 @@ void c1_leases_ask(c1_leases *l, kv *const *spaces, unsigned machines)
 /** What an answer says about the key. */
 enum fact { HAS_VALUE, HAS_EXPIRY, IS_MISSING };
 
-static bool is_source(const c1_leases *l, const c1_lease_request *w, const c1_lease_request *answer,
-                      enum fact fact)
+static bool is_source(const swarm_leases *l, const swarm_lease_request *w,
+                      const swarm_lease_request *answer, enum fact fact)
 {
     if (w->call == KV_REQUEST_GET || w->begin > answer->end || (w->err && w->err != KV_EUNCERTAIN))
         return false;
@@ -104,27 +104,27 @@ static bool is_source(const c1_leases *l, const c1_lease_request *w, const c1_le
 }
 
 /* Returns true if r proves that no earlier write is the source of the fact any more. */
-static bool ends(const c1_lease_request *r, enum fact fact)
+static bool ends(const swarm_lease_request *r, enum fact fact)
 {
     if (r->err)
         return r->err == KV_ENOTFOUND && fact != IS_MISSING;
     return r->call != KV_REQUEST_GET && (r->call != KV_REQUEST_TOUCH || fact != HAS_VALUE);
 }
 
-static bool has_source(const c1_leases *l, const c1_lease_request *answer, enum fact fact)
+static bool has_source(const swarm_leases *l, const swarm_lease_request *answer, enum fact fact)
 {
     uint32_t fence = 0; /* a source cannot have ended before this */
 
-    for (const c1_lease_request *r = l->requests; r < l->requests + l->count; r++)
+    for (const swarm_lease_request *r = l->requests; r < l->requests + l->count; r++)
         if (r->end < answer->begin && ends(r, fact) && r->begin > fence)
             fence = r->begin;
-    for (const c1_lease_request *w = l->requests; w < l->requests + l->count; w++)
+    for (const swarm_lease_request *w = l->requests; w < l->requests + l->count; w++)
         if (w != answer && w->end >= fence && is_source(l, w, answer, fact))
             return true;
     return false;
 }
 
-static const char *fault_of(const c1_leases *l, const c1_lease_request *r)
+static const char *fault_of(const swarm_leases *l, const swarm_lease_request *r)
 {
     bool reads = r->call == KV_REQUEST_GET || r->call == KV_REQUEST_TOUCH;
 
@@ -140,11 +140,11 @@ static const char *fault_of(const c1_leases *l, const c1_lease_request *r)
     return NULL;
 }
 
-const char *c1_leases_check(c1_leases *l)
+const char *swarm_leases_check(swarm_leases *l)
 {
     if (l->running > 0)
         return "a request for the lease has not ended";
-    for (const c1_lease_request *r = l->requests; r < l->requests + l->count; r++) {
+    for (const swarm_lease_request *r = l->requests; r < l->requests + l->count; r++) {
         const char *fault = fault_of(l, r);
 
         if (fault) {

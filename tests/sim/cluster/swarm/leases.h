@@ -13,17 +13,17 @@
  *    source of a missing value is a delete, or a short time to live. Any later write ends them. So
  *    a touch takes effect.
  */
-#ifndef KVT_SIM_C1_LEASES_H
-#define KVT_SIM_C1_LEASES_H
+#ifndef KVT_SIM_SWARM_LEASES_H
+#define KVT_SIM_SWARM_LEASES_H
 
 #include <kv.h>
 
 #include "support/rng.h"
 
-#define C1_LEASE_REQUESTS_MAX 400u
+#define SWARM_LEASE_REQUESTS_MAX 400u
 
-typedef struct c1_lease_request {
-    struct c1_leases *all;
+typedef struct swarm_lease_request {
+    struct swarm_leases *all;
     uint32_t begin, end; /* in events of the lease; an uncertain write has no end */
     uint8_t call;        /* KV_REQUEST_… */
     uint64_t ttl_ms;     /* of a put or touch */
@@ -31,23 +31,23 @@ typedef struct c1_lease_request {
     /* The answer of a get. */
     uint32_t put; /* the index of the put that has written the value */
     bool expires;
-} c1_lease_request;
+} swarm_lease_request;
 
-typedef struct c1_leases {
+typedef struct swarm_leases {
     kvt_rng rng;
-    c1_lease_request requests[C1_LEASE_REQUESTS_MAX];
+    swarm_lease_request requests[SWARM_LEASE_REQUESTS_MAX];
     unsigned count, running;
     unsigned touches; /* that have succeeded */
     uint32_t now;
     char why[256];
-} c1_leases;
+} swarm_leases;
 
-void c1_leases_init(c1_leases *l, uint64_t seed);
+void swarm_leases_init(swarm_leases *l, uint64_t seed);
 
 /** Sends a few requests, unless many are in flight. spaces: the handle of each machine, or NULL. */
-void c1_leases_ask(c1_leases *l, kv *const *spaces, unsigned machines);
+void swarm_leases_ask(swarm_leases *l, kv *const *spaces, unsigned machines);
 
 /** Returns which rule the answers break; NULL: none. */
-const char *c1_leases_check(c1_leases *l);
+const char *swarm_leases_check(swarm_leases *l);
 
 #endif

@@ -8,17 +8,17 @@
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
-#define FULL_MAX_NS       (12 * C1_S)
+#define FULL_MAX_NS       (12 * SWARM_S)
 /* A full disk that refuses syncs: the most that it has left, and the rate. */
 #define REFUSING_BYTES    (256u << 10)
 #define REFUSED_SYNCS_PPM 200000u
 
-static unsigned any(c1_nemesis *n)
+static unsigned any(swarm_nemesis *n)
 {
     return (unsigned)kvt_rng_below(&n->rng, n->cluster->plan->machines);
 }
 
-static void cut(c1_nemesis *n, unsigned a, unsigned b, bool both)
+static void cut(swarm_nemesis *n, unsigned a, unsigned b, bool both)
 {
     if (a == b)
         return;
@@ -27,11 +27,11 @@ static void cut(c1_nemesis *n, unsigned a, unsigned b, bool both)
         kv_sim_cut(n->cluster->sim, b, a, 1);
 }
 
-static void cuts(c1_nemesis *n)
+static void cuts(swarm_nemesis *n)
 {
     unsigned count = n->cluster->plan->machines, one = any(n);
     uint64_t side = kvt_rng_next(&n->rng);
-    bool both = c1_chance(&n->rng, 60);
+    bool both = swarm_chance(&n->rng, 60);
 
     n->cuts++;
     switch (kvt_rng_below(&n->rng, 4)) {
@@ -61,42 +61,43 @@ static void cuts(c1_nemesis *n)
     }
 }
 
-static void crash(c1_nemesis *n)
+static void crash(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     unsigned i = any(n);
 
     if (!c->machines[i].db || c->machines[i].rotten ||
-        (c1_cluster_up(c) < 2 && !c->plan->serializable))
+        (swarm_cluster_up(c) < 2 && !c->plan->serializable))
         return;
-    c1_cluster_kill(c, i, c1_chance(&n->rng, 25));
-    c->machines[i].up_at = kv_sim_now(c->sim) + c1_between(&n->rng, 10 * C1_MS, C1_DOWN_MAX);
+    swarm_cluster_kill(c, i, swarm_chance(&n->rng, 25));
+    c->machines[i].up_at =
+        kv_sim_now(c->sim) + swarm_between(&n->rng, 10 * SWARM_MS, SWARM_DOWN_MAX);
     n->resume_at[i] = 0;
     n->crashes++;
 }
 
-static void pause_one(c1_nemesis *n)
+static void pause_one(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     unsigned i = any(n);
 
     if (!c->machines[i].db || c->machines[i].paused)
         return;
-    c1_cluster_pause(c, i, true);
-    n->resume_at[i] = kv_sim_now(c->sim) + c1_between(&n->rng, 100 * C1_MS, C1_PAUSE_MAX);
+    swarm_cluster_pause(c, i, true);
+    n->resume_at[i] = kv_sim_now(c->sim) + swarm_between(&n->rng, 100 * SWARM_MS, SWARM_PAUSE_MAX);
     n->pauses++;
 }
 
-static void clocks(c1_nemesis *n)
+static void clocks(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     unsigned i = any(n);
-    int64_t to = (int64_t)kvt_rng_below(&n->rng, C1_JUMP_MAX_MS + 1) - C1_JUMP_MAX_MS / 2;
+    int64_t to = (int64_t)kvt_rng_below(&n->rng, SWARM_JUMP_MAX_MS + 1) - SWARM_JUMP_MAX_MS / 2;
 
     n->jumps++;
-    if (c1_chance(&n->rng, 50)) {
-        kv_sim_clock_drift(c->sim, i,
-                           (int32_t)kvt_rng_below(&n->rng, 2 * C1_DRIFT_PPM + 1) - C1_DRIFT_PPM);
+    if (swarm_chance(&n->rng, 50)) {
+        kv_sim_clock_drift(
+            c->sim, i, (int32_t)kvt_rng_below(&n->rng, 2 * SWARM_DRIFT_PPM + 1) - SWARM_DRIFT_PPM);
         return;
     }
     kv_sim_clock_jump(c->sim, i, to - c->machines[i].jumped_ms);
@@ -105,7 +106,7 @@ static void clocks(c1_nemesis *n)
 
 /* Lets calls of a machine's disk fail at random. A node takes a block that it cannot read for lost.
  * So reads do not fail while another disk has lost data, for the reason given at rot(). */
-static void fail_calls(c1_cluster *c, unsigned machine, uint32_t ppm)
+static void fail_calls(swarm_cluster *c, unsigned machine, uint32_t ppm)
 {
     kvi_sim_fs_faults faults = {0};
     bool unreadable = c->plan->unreadable;
@@ -119,23 +120,23 @@ static void fail_calls(c1_cluster *c, unsigned machine, uint32_t ppm)
 }
 
 /* A machine whose disk fails is stopped later, and restarted with a disk that works. */
-static void disks(c1_nemesis *n)
+static void disks(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     unsigned i = any(n);
 
     if (!c->machines[i].db || c->machines[i].rotten)
         return;
-    fail_calls(c, i, (uint32_t)c1_between(&n->rng, 1000, 300000));
+    fail_calls(c, i, (uint32_t)swarm_between(&n->rng, 1000, 300000));
     c->machines[i].ailing = true;
-    n->sick_until[i] = kv_sim_now(c->sim) + c1_between(&n->rng, 100 * C1_MS, 5 * C1_S);
+    n->sick_until[i] = kv_sim_now(c->sim) + swarm_between(&n->rng, 100 * SWARM_MS, 5 * SWARM_S);
     n->disks++;
 }
 
-static void free_disks(c1_nemesis *n)
+static void free_disks(swarm_nemesis *n)
 {
     for (unsigned i = 0; i < n->cluster->plan->machines; i++) {
-        c1_machine *m = &n->cluster->machines[i];
+        swarm_machine *m = &n->cluster->machines[i];
 
         if (m->full && !m->ailing) /* the faults of an ailing disk have replaced its size */
             kvi_sim_fs_set_faults(n->cluster->sim->machines[i].env.fs, NULL);
@@ -145,9 +146,9 @@ static void free_disks(c1_nemesis *n)
 
 /* Leaves no space, or a little, on all disks or on some. Half of them also refuse writes in place,
  * and half of those syncs. A store goes on without a restart. */
-void c1_nemesis_fill(c1_nemesis *n)
+void swarm_nemesis_fill(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     uint64_t now = kv_sim_now(c->sim), which;
 
     if (!c->plan->fills)
@@ -156,19 +157,19 @@ void c1_nemesis_fill(c1_nemesis *n)
         free_disks(n);
     if (now < n->fill_at)
         return;
-    n->free_at = now + c1_between(&n->fill_rng, C1_S, FULL_MAX_NS);
-    n->fill_at = n->free_at + c1_between(&n->fill_rng, C1_S, 2 * FULL_MAX_NS);
-    which = c1_chance(&n->fill_rng, 40) ? UINT64_MAX : kvt_rng_next(&n->fill_rng);
+    n->free_at = now + swarm_between(&n->fill_rng, SWARM_S, FULL_MAX_NS);
+    n->fill_at = n->free_at + swarm_between(&n->fill_rng, SWARM_S, 2 * FULL_MAX_NS);
+    which = swarm_chance(&n->fill_rng, 40) ? UINT64_MAX : kvt_rng_next(&n->fill_rng);
     for (unsigned i = 0; i < c->plan->machines; i++) {
         kvi_sim_fs *fs = c->sim->machines[i].env.fs;
         kvi_sim_fs_faults faults = {.capacity = kvi_sim_fs_used(fs)};
 
         if (!(which >> i & 1) || !c->machines[i].db || c->machines[i].ailing)
             continue;
-        if (c1_chance(&n->fill_rng, 70))
-            faults.capacity += kvt_rng_below(&n->fill_rng, c1_plan_longest(c->plan));
-        faults.copies_on_write = c1_chance(&n->fill_rng, 50);
-        if (faults.copies_on_write && c1_chance(&n->fill_rng, 50)) {
+        if (swarm_chance(&n->fill_rng, 70))
+            faults.capacity += kvt_rng_below(&n->fill_rng, swarm_plan_longest(c->plan));
+        faults.copies_on_write = swarm_chance(&n->fill_rng, 50);
+        if (faults.copies_on_write && swarm_chance(&n->fill_rng, 50)) {
             faults.capacity += kvt_rng_below(&n->fill_rng, REFUSING_BYTES);
             faults.error = KV_ENOSPC;
             faults.error_ppm[KVI_SIM_CALL_SYNC] = REFUSED_SYNCS_PPM;
@@ -181,32 +182,32 @@ void c1_nemesis_fill(c1_nemesis *n)
 /* Corrupts one disk at a time, until all its data is recovered: data that two of three replicas
  * have lost may be gone. Waits also while there are hints, because a hint on a fallback replica may
  * refer to the only other copy. */
-static void rot(c1_nemesis *n)
+static void rot(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     unsigned at = any(n);
     uint64_t hints;
 
     for (unsigned i = 0; i < c->plan->machines; i++)
-        if (!c1_cluster_is_repaired(c, i))
+        if (!swarm_cluster_is_repaired(c, i))
             return;
-    if (!c1_cluster_quiet(c, &hints) || hints > 0)
+    if (!swarm_cluster_quiet(c, &hints) || hints > 0)
         return;
     if (c->machines[at].db && !c->machines[at].ailing)
-        c1_cluster_corrupt(c, at, &n->rng);
+        swarm_cluster_corrupt(c, at, &n->rng);
 }
 
-static void set_network(c1_nemesis *n, const kv_sim_network *network)
+static void set_network(swarm_nemesis *n, const kv_sim_network *network)
 {
     int err = kv_sim_set_network(n->cluster->sim, network);
 
     KVI_ASSERT(err == KV_OK);
 }
 
-void c1_nemesis_set_network(c1_nemesis *n, bool planned)
+void swarm_nemesis_set_network(swarm_nemesis *n, bool planned)
 {
     static const kvi_sim_link_shape LAN = {0};
-    const c1_plan *p = n->cluster->plan;
+    const swarm_plan *p = n->cluster->plan;
     const kvi_sim_disk_speed slow = {p->disk_rate, p->disk_latency_ns};
     kvi_sim_links *links = &n->cluster->sim->net.links;
     int err = kvi_sim_links_shape(links, planned ? &p->links : &LAN);
@@ -221,23 +222,23 @@ void c1_nemesis_set_network(c1_nemesis *n, bool planned)
     set_network(n, planned ? &p->network : NULL);
 }
 
-static void weather(c1_nemesis *n)
+static void weather(swarm_nemesis *n)
 {
     kv_sim_network storm = n->cluster->plan->network;
 
-    if (c1_chance(&n->rng, 50)) {
+    if (swarm_chance(&n->rng, 50)) {
         set_network(n, &storm);
         return;
     }
-    storm.loss_ppm = (uint32_t)c1_between(&n->rng, 0, 400000);
-    storm.duplicate_ppm = (uint32_t)c1_between(&n->rng, 0, 300000);
+    storm.loss_ppm = (uint32_t)swarm_between(&n->rng, 0, 400000);
+    storm.duplicate_ppm = (uint32_t)swarm_between(&n->rng, 0, 300000);
     set_network(n, &storm);
     n->storms++;
 }
 
-uint64_t c1_nemesis_step(c1_nemesis *n)
+uint64_t swarm_nemesis_step(swarm_nemesis *n)
 {
-    const c1_plan *p = n->cluster->plan;
+    const swarm_plan *p = n->cluster->plan;
 
     if (p->rot)
         rot(n);
@@ -270,50 +271,50 @@ uint64_t c1_nemesis_step(c1_nemesis *n)
             disks(n);
         break;
     }
-    return c1_between(&n->rng, 50 * C1_MS, 2 * p->pause_ms * C1_MS);
+    return swarm_between(&n->rng, 50 * SWARM_MS, 2 * p->pause_ms * SWARM_MS);
 }
 
-bool c1_nemesis_return(c1_nemesis *n)
+bool swarm_nemesis_return(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
     uint64_t now = kv_sim_now(c->sim);
 
     for (unsigned i = 0; i < c->plan->machines; i++) {
-        c1_machine *m = &c->machines[i];
+        swarm_machine *m = &c->machines[i];
 
-        if (!m->db && !m->dead && m->up_at <= now && !c1_cluster_open(c, i))
+        if (!m->db && !m->dead && m->up_at <= now && !swarm_cluster_open(c, i))
             return false;
         if (m->db && m->ailing && n->sick_until[i] <= now) {
-            c1_cluster_kill(c, i, c1_chance(&n->rng, 25));
-            m->up_at = now + 10 * C1_MS;
+            swarm_cluster_kill(c, i, swarm_chance(&n->rng, 25));
+            m->up_at = now + 10 * SWARM_MS;
         }
         if (m->paused && n->resume_at[i] <= now)
-            c1_cluster_pause(c, i, false);
+            swarm_cluster_pause(c, i, false);
     }
     return true;
 }
 
-bool c1_nemesis_end(c1_nemesis *n)
+bool swarm_nemesis_end(swarm_nemesis *n)
 {
-    c1_cluster *c = n->cluster;
+    swarm_cluster *c = n->cluster;
 
     kv_sim_heal(c->sim);
     free_disks(n);
     set_network(n, &c->plan->network);
     for (unsigned i = 0; i < c->plan->machines; i++) {
-        c1_machine *m = &c->machines[i];
+        swarm_machine *m = &c->machines[i];
 
         kv_sim_clock_drift(c->sim, i, 0);
-        c1_cluster_pause(c, i, false);
+        swarm_cluster_pause(c, i, false);
         if (m->db && m->ailing)
-            c1_cluster_kill(c, i, false);
-        if (!m->db && !m->dead && !c1_cluster_open(c, i))
+            swarm_cluster_kill(c, i, false);
+        if (!m->db && !m->dead && !swarm_cluster_open(c, i))
             return false;
     }
     return true;
 }
 
-void c1_nemesis_init(c1_nemesis *n, c1_cluster *c, uint64_t seed)
+void swarm_nemesis_init(swarm_nemesis *n, swarm_cluster *c, uint64_t seed)
 {
     memset(n, 0, sizeof *n);
     n->cluster = c;

@@ -9,13 +9,13 @@
  * For all keys:
  *   twice    A request has one dot that is ever stored: if it were executed twice, it would have
  *            two. A dot has one value.
- *   truth 1  When a write returns KV_OK, the number of machines in its receipt is at least w, and
+ *   acks     When a write returns KV_OK, the number of machines in its receipt is at least w, and
  *            as many hold an object that includes the receipt's context and the write. This is
  *            checked at the answer. A machine may lack the object if it went down,
  *            has a failing disk, or has delivered its copy to the owner since the request began.
  *            The counts of KV_EUNCERTAIN must be true as well, but may be below w.
  *   fallback A write with KV_PRIMARIES_ONLY counts no fallback replica.
- *   truth 2  The value of a request that was refused, canceled or timed out before it was executed
+ *   refusal  The value of a request that was refused, canceled or timed out before it was executed
  *            never appears anywhere.
  *   read     A value that is read was put to this key.
  *   seen     A get from primaries only that begins after a write was acknowledged has seen the
@@ -27,20 +27,20 @@
  *   spread   If no machine went down and no disk was full, the primaries are equal without read or
  *            anti-entropy: a write continues until each has it, acknowledged or not.
  *
- * Keys of C1_CONTEXTS are written and deleted only with the context of an earlier call. So the
+ * Keys of SWARM_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
- *   truth 3  A value that was seen and is gone was covered by the context of a request that was not
+ *   durable  A value that was seen and is gone was covered by the context of a request that was not
  *            refused. In the final state that request must be included in the object, or be a
  *            delete, or be forgotten by a collection (see below).
- *   truth 4  The context in the answer to a write covers the write itself, and otherwise only
+ *   context  The context in the answer to a write covers the write itself, and otherwise only
  *            what the write had seen, and versions that are replaced already.
- *   truth 5  A version that the context of an acknowledged request covers is not in the final
+ *   replaced A version that the context of an acknowledged request covers is not in the final
  *            state, nor in the result of a get that must have seen that request. No version in the
  *            final state covers another one there.
  *
- * Keys of C1_BLIND and C1_NEVER_DELETED are written without contexts. A put replaces the versions
- * that its first phase finds, which the client does not learn.
- *   truth 3  If an acknowledged put is missing at the end, there is a write to its key that did not
+ * Keys of SWARM_BLIND and SWARM_NEVER_DELETED are written without contexts. A put replaces the
+ * versions that its first phase finds, which the client does not learn.
+ *   durable  If an acknowledged put is missing at the end, there is a write to its key that did not
  *            end before it began.
  *   unseen   A put without KV_OVERWRITE replaces at most one value. The object with the put shows
  *            what its origin knew: if the put's value is the only one, the origin had
@@ -59,8 +59,7 @@
  * actors that have no value in it. Where a property says that a write was seen, it may be forgotten
  * in this way instead. All other writes of the key are checked as before.
  *   buried   After all members have agreed on an object, no get that begins later and no final
- *   state
- *            shows a value that the object had replaced.
+ *            state shows a value that the object had replaced.
  *
  * While the ring changes, a receipt may refer to the owners before or after the change. Then only
  * the number of holders is checked, and properties that need overlapping primaries only for writes
@@ -70,34 +69,34 @@
  * primaries overlap if they do so by each policy of the read. A write is on w primaries of each of
  * its own policies, and on all primaries of a later one.
  *
- * Last-write-wins keyspaces: twice (a dot is a stamp), truths 1 and 2, read, live, the end and
+ * Last-write-wins keyspaces: twice (a dot is a stamp), acks, refusal, read, live, the end and
  * spread, and also:
- *   truth 3  The final stamp is at least the highest acknowledged one.
+ *   durable  The final stamp is at least the highest acknowledged one.
  *
  * One oracle per run. It keeps the text of the first violation, and counts the others.
  */
-#ifndef KVT_SIM_C1_ORACLE_H
-#define KVT_SIM_C1_ORACLE_H
+#ifndef KVT_SIM_SWARM_ORACLE_H
+#define KVT_SIM_SWARM_ORACLE_H
 
 #include "cluster/vclock/object.h"
 #include "cluster/wire/envelope.h"
 #include "sim/cluster/swarm/cluster.h"
 #include "system/base/hash.h"
 
-#define C1_OPS_LIMIT    4096u
-#define C1_KNOWN_LIMIT  8192u /* objects whose dots were learned already */
-#define C1_CROWDED_MAX  4096u /* remembered states with several values */
-#define C1_POLICIES_MAX 64u
-#define C1_OUTCOMES     32u
-#define C1_VALUE_MAX    65500u
+#define SWARM_OPS_LIMIT    4096u
+#define SWARM_KNOWN_LIMIT  8192u /* objects whose dots were learned already */
+#define SWARM_CROWDED_MAX  4096u /* remembered states with several values */
+#define SWARM_POLICIES_MAX 64u
+#define SWARM_OUTCOMES     32u
+#define SWARM_VALUE_MAX    65500u
 
 /** A request with its result. */
-typedef struct c1_op {
+typedef struct swarm_op {
     uint32_t id;  /* its number, from 1 */
     uint8_t call; /* KV_REQUEST_… */
     unsigned key, machine;
     uint8_t asked_r, asked_w; /* as in its kv_op */
-    uint64_t policies;        /* a bit for each of c1_oracle.policies that it may have used */
+    uint64_t policies;        /* a bit for each of swarm_oracle.policies that it may have used */
     uint8_t r, w;             /* as numbers of replicas: the lowest by those policies */
     bool primaries_only, overwrite;
     bool canceled; /* kv_cancel() was called */
@@ -109,172 +108,173 @@ typedef struct c1_op {
     kvi_vv given, made;        /* the context of the request, and that of its result */
     int err;
     uint8_t acks, primaries, fallbacks;
-    bool forbidden;     /* truth 2: its value must never appear */
+    bool forbidden;     /* it was refused, so its value must never appear */
     uint64_t buried_ns; /* when a collection has agreed that its value is replaced; 0: never */
     bool dot_known;
     bool stored; /* its value was seen elsewhere than in the messages of its origin */
     kvi_dot dot; /* the latest one */
-} c1_op;
+} swarm_op;
 
 /** The value that a dot stands for. */
-typedef struct c1_content {
+typedef struct swarm_content {
     kvi_dot dot;
     uint32_t id;  /* of the request; 0: a tombstone */
     bool dropped; /* its origin has sent the request with another dot since */
-} c1_content;
+} swarm_content;
 
-typedef struct c1_contents {
-    c1_content *items;
+typedef struct swarm_contents {
+    swarm_content *items;
     unsigned count, cap;
-} c1_contents;
+} swarm_contents;
 
 /** What tombstone collections have done with a key. */
-typedef struct c1_collected {
+typedef struct swarm_collected {
     kvi_vv dead;     /* the dots that replicas may forget */
     kvi_vv asked;    /* those of the last object that was asked about */
     uint64_t digest; /* of that object */
     bool removed;    /* its removal was ordered */
     bool unknown;    /* a removal named an object that the oracle could not read: any dot may go */
-} c1_collected;
+} swarm_collected;
 
 /** A policy of the default keyspace, in numbers of replicas. */
-typedef struct c1_quorums {
+typedef struct swarm_quorums {
     uint8_t n, r, w;
     uint64_t seen_ns; /* when a machine last had it in its ring document, or in the target */
-} c1_quorums;
+} swarm_quorums;
 
-typedef struct c1_oracle {
-    c1_cluster *cluster;
-    c1_op *ops;
+typedef struct swarm_oracle {
+    swarm_cluster *cluster;
+    swarm_op *ops;
     unsigned count;
-    unsigned open;                        /* requests in progress */
-    c1_quorums policies[C1_POLICIES_MAX]; /* up to one with n = 0 */
-    c1_contents contents[C1_KEYS];
-    uint64_t known[C1_KNOWN_LIMIT];
-    uint64_t crowded[C1_CROWDED_MAX]; /* hashes of the version vectors of objects with several
+    unsigned open;                              /* requests in progress */
+    swarm_quorums policies[SWARM_POLICIES_MAX]; /* up to one with n = 0 */
+    swarm_contents contents[SWARM_KEYS];
+    uint64_t known[SWARM_KNOWN_LIMIT];
+    uint64_t crowded[SWARM_CROWDED_MAX]; /* hashes of the version vectors of objects with several
                                          values */
-    uint64_t handed_ns[C1_KEYS][C1_MACHINES_MAX]; /* when it last delivered a hint for the key */
-    c1_collected collected[C1_KEYS];
+    /* when it last delivered a hint for the key */
+    uint64_t handed_ns[SWARM_KEYS][SWARM_MACHINES_MAX];
+    swarm_collected collected[SWARM_KEYS];
     uint64_t removals; /* of deleted keys, ordered by collections */
     kvi_buf look;
     bool final; /* the final state is being checked */
     uint64_t violations;
-    uint64_t outcomes[C1_OUTCOMES]; /* by -err */
+    uint64_t outcomes[SWARM_OUTCOMES]; /* by -err */
     uint64_t looks, messages, digest;
     unsigned most_siblings;
     char why[512];
-} c1_oracle;
+} swarm_oracle;
 
-void c1_oracle_init(c1_oracle *o, c1_cluster *c);
-void c1_oracle_deinit(c1_oracle *o);
+void oracle_init(swarm_oracle *o, swarm_cluster *c);
+void oracle_deinit(swarm_oracle *o);
 
 /** Writes the value of a put to out, and returns its length. */
-size_t c1_value_of(const c1_plan *p, uint32_t id, uint8_t out[C1_VALUE_MAX]);
+size_t swarm_value_of(const swarm_plan *p, uint32_t id, uint8_t out[SWARM_VALUE_MAX]);
 
 /** Records a request that is about to begin. NULL: there are too many. The oracle owns the
  *  result. */
-c1_op *c1_oracle_begin(c1_oracle *o, uint8_t call, unsigned key, unsigned machine,
+swarm_op *oracle_begin(swarm_oracle *o, uint8_t call, unsigned key, unsigned machine,
                        const kv_op *options);
 /** Records that kv_submit() has refused the request. */
-void c1_oracle_refused(c1_oracle *o, c1_op *op, int err);
+void oracle_refused(swarm_oracle *o, swarm_op *op, int err);
 /** Records the result of a request, and checks it. */
-void c1_oracle_end(c1_oracle *o, c1_op *op, int err, const kv_result *result);
+void oracle_end(swarm_oracle *o, swarm_op *op, int err, const kv_result *result);
 
 /** oracle_tap.c: checks a message. For kvi_sim_net_tap(). */
-void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message);
+void oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message);
 
 /** Checks an entry that a scan has returned. */
-void c1_oracle_scanned(c1_oracle *o, kvi_slice key, const kv_value *value);
+void oracle_scanned(swarm_oracle *o, kvi_slice key, const kv_value *value);
 
 /** oracle_final.c: checks `spread`. All faults have ended, nothing was read since, and no
  *  machine has crashed in this run. */
-void c1_oracle_spread(c1_oracle *o);
+void oracle_spread(swarm_oracle *o);
 /** oracle_final.c: checks the final state. All faults have ended, and every key was read from
  *  all replicas. */
-void c1_oracle_final(c1_oracle *o);
+void oracle_final(swarm_oracle *o);
 
 /* --- shared by the files of the oracle -------------------------------------------------------- */
 
-/** The answer to a write, for truth 1. */
-typedef struct c1_receipt {
+/** The answer to a write, for the property `acks`. */
+typedef struct swarm_receipt {
     unsigned key;
     const kvi_vv *made;
     const kvi_dot *dot;
     unsigned acks, primaries, fallbacks;
     uint64_t since_ns; /* when the request began */
-} c1_receipt;
+} swarm_receipt;
 
-/** Checks truth 1. what: the kind of write, for the report. */
-void c1_oracle_check_receipt(c1_oracle *o, const c1_receipt *r, const char *what);
+/** Checks the property `acks`. what: the kind of write, for the report. */
+void oracle_check_receipt(swarm_oracle *o, const swarm_receipt *r, const char *what);
 /** Decodes a context that a client holds for a key. */
-void c1_oracle_open_context(c1_oracle *o, unsigned key, kvi_slice context, kvi_vv *out);
+void oracle_open_context(swarm_oracle *o, unsigned key, kvi_slice context, kvi_vv *out);
 
 /** oracle_quorums.c: records the policies that a machine has now. */
-void c1_oracle_note_policies(c1_oracle *o, unsigned machine);
+void oracle_note_policies(swarm_oracle *o, unsigned machine);
 /** oracle_quorums.c: sets `policies`, r and w of a request, when it begins and when it ends. */
-void c1_oracle_set_quorums(c1_oracle *o, c1_op *op);
+void oracle_set_quorums(swarm_oracle *o, swarm_op *op);
 /** oracle_quorums.c: returns true if `later` must have read a primary that has the write. */
-bool c1_oracle_overlaps(const c1_oracle *o, const c1_op *later, const c1_op *write);
+bool oracle_overlaps(const swarm_oracle *o, const swarm_op *later, const swarm_op *write);
 
 /** Reports a violation. */
-void c1_oracle_report(c1_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
+void oracle_report(swarm_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 
 /** oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
  *  */
-bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded);
+bool oracle_learn(swarm_oracle *o, unsigned key, kvi_slice encoded);
 /** oracle_learn.c: the same for an object that the origin of a write sends. */
-void c1_oracle_learn_sent(c1_oracle *o, unsigned key, kvi_slice encoded);
+void oracle_learn_sent(swarm_oracle *o, unsigned key, kvi_slice encoded);
 /** oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
-c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot);
+swarm_content *oracle_content(const swarm_oracle *o, unsigned key, const kvi_dot *dot);
 /** oracle_learn.c: reads the object of a machine to o->look, and learns its dots. Returns false
  *  if there is none. */
-bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key);
+bool oracle_look(swarm_oracle *o, unsigned machine, unsigned key);
 /** Returns the request that put this value to the key. NULL: there is none, which is reported as a
  *  violation. */
-c1_op *c1_oracle_op_of(c1_oracle *o, unsigned key, kvi_slice value);
+swarm_op *oracle_op_of(swarm_oracle *o, unsigned key, kvi_slice value);
 
 /** The same without a check. NULL: no request has put this value. */
-c1_op *c1_op_by_value(c1_oracle *o, kvi_slice value);
+swarm_op *swarm_op_by_value(swarm_oracle *o, kvi_slice value);
 
 /** Returns true if b covers every dot of a. */
-bool c1_clock_within(const kvi_vv *a, const kvi_vv *b);
+bool swarm_clock_within(const kvi_vv *a, const kvi_vv *b);
 /** Last write wins: orders dots by stamp, then by actor. */
-static inline bool c1_is_older(const kvi_dot *a, const kvi_dot *b)
+static inline bool swarm_is_older(const kvi_dot *a, const kvi_dot *b)
 {
     return a->counter != b->counter ? a->counter < b->counter
                                     : kvi_actor_cmp(&a->actor, &b->actor) < 0;
 }
 
 /** oracle_collect.c: learns from a COLLECT. */
-void c1_oracle_saw_collect(c1_oracle *o, unsigned from, const kvi_wire_collect *m);
+void oracle_saw_collect(swarm_oracle *o, unsigned from, const kvi_wire_collect *m);
 /** oracle_collect.c: learns what the only member of the ring may collect, if all others are
  *  lost. It asks no other node, so no message shows its collections. */
-void c1_oracle_watch_only_member(c1_oracle *o);
+void oracle_watch_only_member(swarm_oracle *o);
 /** oracle_collect.c: returns true if a collection allows replicas to forget the dot. */
-bool c1_oracle_may_forget(const c1_oracle *o, unsigned key, const kvi_dot *dot);
+bool oracle_may_forget(const swarm_oracle *o, unsigned key, const kvi_dot *dot);
 /** oracle_collect.c: return true if the object has seen the dot, or each dot of the version
  *  vector, or may have forgotten it. */
-bool c1_oracle_has_dot(const c1_oracle *o, unsigned key, const kvi_object *object,
-                       const kvi_dot *dot);
-bool c1_oracle_has(const c1_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock);
+bool oracle_has_dot(const swarm_oracle *o, unsigned key, const kvi_object *object,
+                    const kvi_dot *dot);
+bool oracle_has(const swarm_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock);
 /** oracle_collect.c: checks `buried` for a value that a read has found. since_ns: when the read
  *  began. */
-void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns);
+void oracle_check_buried(swarm_oracle *o, const swarm_op *put, uint64_t since_ns);
 
 /** Returns true if a request whose context covers the dot may have replaced it. Unless `applied` is
  *  NULL, a put counts only if `applied` covers it, or if a collection allows replicas to forget it.
  *  An old context can bring a forgotten actor back without the put that has replaced its value. */
-bool c1_oracle_covered(const c1_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied);
+bool oracle_covered(const swarm_oracle *o, unsigned key, const kvi_dot *dot, const kvi_vv *applied);
 
 /** Returns true for the keys of guests.h, which checks them itself. */
-static inline bool c1_is_guest_key(kvi_slice key)
+static inline bool swarm_is_guest_key(kvi_slice key)
 {
     return key.len > 0 && *(const char *)key.data == '~';
 }
 
-static inline kvi_slice c1_key_slice(unsigned key)
+static inline kvi_slice swarm_key_slice(unsigned key)
 {
-    return kvi_slice_of(c1_key_name(key), strlen(c1_key_name(key)));
+    return kvi_slice_of(swarm_key_name(key), strlen(swarm_key_name(key)));
 }
 
 #endif

@@ -12,34 +12,34 @@
 /* --- what may be forgotten -------------------------------------------------------------------- */
 
 /* Returns true if the dot is one of these, or one of these has replaced it. */
-static bool is_among(const c1_oracle *o, const kvi_vv *dots, const kvi_dot *dot)
+static bool is_among(const swarm_oracle *o, const kvi_vv *dots, const kvi_dot *dot)
 {
     if (!o->cluster->plan->lww)
         return kvi_vv_covers(dots, dot);
     for (uint32_t i = 0; i < dots->count; i++)
-        if (!c1_is_older(&dots->entries[i], dot))
+        if (!swarm_is_older(&dots->entries[i], dot))
             return true;
     return false;
 }
 
-bool c1_oracle_may_forget(const c1_oracle *o, unsigned key, const kvi_dot *dot)
+bool oracle_may_forget(const swarm_oracle *o, unsigned key, const kvi_dot *dot)
 {
     return o->collected[key].unknown || is_among(o, &o->collected[key].dead, dot);
 }
 
-bool c1_oracle_has_dot(const c1_oracle *o, unsigned key, const kvi_object *object,
-                       const kvi_dot *dot)
+bool oracle_has_dot(const swarm_oracle *o, unsigned key, const kvi_object *object,
+                    const kvi_dot *dot)
 {
-    if (object->lww ? object->count > 0 && !c1_is_older(&object->siblings[0].dot, dot)
+    if (object->lww ? object->count > 0 && !swarm_is_older(&object->siblings[0].dot, dot)
                     : kvi_vv_covers(&object->seen, dot))
         return true;
-    return c1_oracle_may_forget(o, key, dot);
+    return oracle_may_forget(o, key, dot);
 }
 
-bool c1_oracle_has(const c1_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock)
+bool oracle_has(const swarm_oracle *o, unsigned key, const kvi_object *object, const kvi_vv *clock)
 {
     for (uint32_t i = 0; i < clock->count; i++)
-        if (!c1_oracle_has_dot(o, key, object, &clock->entries[i]))
+        if (!oracle_has_dot(o, key, object, &clock->entries[i]))
             return false;
     return true;
 }
@@ -69,12 +69,12 @@ static void add_dead(const kvi_object *object, kvi_vv *dead)
 /* --- messages --------------------------------------------------------------------------------- */
 
 /* Reads the object with this digest to o->look. Returns false if no machine has it. */
-static bool find_object(c1_oracle *o, unsigned key, uint64_t digest)
+static bool find_object(swarm_oracle *o, unsigned key, uint64_t digest)
 {
-    c1_cluster *c = o->cluster;
+    swarm_cluster *c = o->cluster;
 
     for (unsigned i = 0; i < c->plan->machines; i++)
-        if (c->machines[i].db && !c->machines[i].ailing && c1_oracle_look(o, i, key) &&
+        if (c->machines[i].db && !c->machines[i].ailing && oracle_look(o, i, key) &&
             kvi_sum_of(kvi_digests_seed(c->formed), kvi_buf_slice(&c->physical),
                        kvi_buf_slice(&o->look))
                     .low == digest)
@@ -82,9 +82,9 @@ static bool find_object(c1_oracle *o, unsigned key, uint64_t digest)
     return false;
 }
 
-static void saw_question(c1_oracle *o, unsigned key, uint64_t digest)
+static void saw_question(swarm_oracle *o, unsigned key, uint64_t digest)
 {
-    c1_collected *k = &o->collected[key];
+    swarm_collected *k = &o->collected[key];
     kvi_object object;
 
     if (k->digest == digest || !find_object(o, key, digest))
@@ -102,10 +102,10 @@ static void saw_question(c1_oracle *o, unsigned key, uint64_t digest)
 
 /* A last-write-wins put that has not succeeded may still be stamped again, and is a new version
  * then. */
-static void bury(c1_oracle *o, unsigned key)
+static void bury(swarm_oracle *o, unsigned key)
 {
     for (unsigned i = 0; i < o->count; i++) {
-        c1_op *op = &o->ops[i];
+        swarm_op *op = &o->ops[i];
 
         if (op->key == key && op->dot_known && op->buried_ns == 0 &&
             is_among(o, &o->collected[key].asked, &op->dot) &&
@@ -114,9 +114,9 @@ static void bury(c1_oracle *o, unsigned key)
     }
 }
 
-static void saw_removal(c1_oracle *o, unsigned key, const kvi_wire_digest *item)
+static void saw_removal(swarm_oracle *o, unsigned key, const kvi_wire_digest *item)
 {
-    c1_collected *k = &o->collected[key];
+    swarm_collected *k = &o->collected[key];
 
     saw_question(o, key, item->digest);
     if (k->digest != item->digest)
@@ -130,28 +130,28 @@ static void saw_removal(c1_oracle *o, unsigned key, const kvi_wire_digest *item)
 
 /* Returns true if the oracle can see neither the object that a leader asks about, nor its removal.
  * It reads no failing disk, and the only replica removes the object without a message. */
-static bool collects_unseen(const c1_oracle *o, unsigned leader)
+static bool collects_unseen(const swarm_oracle *o, unsigned leader)
 {
-    const c1_machine *m = &o->cluster->machines[leader];
+    const swarm_machine *m = &o->cluster->machines[leader];
     const kvi_ring *ring = m->db && m->ailing ? kvi_node_ring(m->db->store->node) : NULL;
 
     return ring && kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy.n == 1;
 }
 
-void c1_oracle_saw_collect(c1_oracle *o, unsigned from, const kvi_wire_collect *m)
+void oracle_saw_collect(swarm_oracle *o, unsigned from, const kvi_wire_collect *m)
 {
     kvi_wire_items_iter it;
     kvi_wire_digest item;
 
     kvi_wire_items_begin(&it, m->items);
     while (m->space == KVI_RING_SPACE_DEFAULT && kvi_wire_digests_next(&it, &item)) {
-        unsigned key = c1_key_named(item.key);
+        unsigned key = swarm_key_named(item.key);
 
-        if (key < C1_KEYS && m->remove)
+        if (key < SWARM_KEYS && m->remove)
             saw_removal(o, key, &item);
-        else if (key < C1_KEYS)
+        else if (key < SWARM_KEYS)
             saw_question(o, key, item.digest);
-        if (key < C1_KEYS && o->collected[key].digest != item.digest &&
+        if (key < SWARM_KEYS && o->collected[key].digest != item.digest &&
             from < o->cluster->plan->machines && collects_unseen(o, from))
             o->collected[key].unknown = true;
     }
@@ -172,22 +172,22 @@ static uint64_t only_member(const kvi_ring *ring)
     return left == 1 ? node : 0;
 }
 
-static void learn_dead_at(c1_oracle *o, unsigned machine)
+static void learn_dead_at(swarm_oracle *o, unsigned machine)
 {
     kvi_object object;
 
     kvi_object_init(&object, &o->cluster->mem);
-    for (unsigned key = 0; key < C1_KEYS; key++)
-        if (c1_oracle_look(o, machine, key) && o->look.len > 0 &&
+    for (unsigned key = 0; key < SWARM_KEYS; key++)
+        if (oracle_look(o, machine, key) && o->look.len > 0 &&
             kvi_object_decode(&object, kvi_buf_slice(&o->look)) == KV_OK)
             add_dead(&object, &o->collected[key].dead);
     kvi_object_deinit(&object);
 }
 
-void c1_oracle_watch_only_member(c1_oracle *o)
+void oracle_watch_only_member(swarm_oracle *o)
 {
-    const c1_cluster *c = o->cluster;
-    const kvi_ring *ring = c1_cluster_ring(c);
+    const swarm_cluster *c = o->cluster;
+    const kvi_ring *ring = swarm_cluster_ring(c);
     uint64_t node = ring ? only_member(ring) : 0;
 
     for (unsigned i = 0; node != 0 && i < c->plan->machines; i++)
@@ -195,9 +195,9 @@ void c1_oracle_watch_only_member(c1_oracle *o)
             learn_dead_at(o, i);
 }
 
-void c1_oracle_check_buried(c1_oracle *o, const c1_op *put, uint64_t since_ns)
+void oracle_check_buried(swarm_oracle *o, const swarm_op *put, uint64_t since_ns)
 {
     if (put->buried_ns != 0 && put->buried_ns < since_ns)
-        c1_oracle_report(o, "buried: request %u (put %s) is back after its tombstone was collected",
-                         put->id, c1_key_name(put->key));
+        oracle_report(o, "buried: request %u (put %s) is back after its tombstone was collected",
+                      put->id, swarm_key_name(put->key));
 }

@@ -7,10 +7,10 @@
 
 /* Returns true if another write did not end before this one began. It may have replaced this one,
  * with or without having seen it. */
-static bool has_rival(const c1_oracle *o, const c1_op *op)
+static bool has_rival(const swarm_oracle *o, const swarm_op *op)
 {
     for (unsigned i = 0; i < o->count; i++) {
-        const c1_op *w = &o->ops[i];
+        const swarm_op *w = &o->ops[i];
 
         if (w != op && w->key == op->key && w->call != KV_REQUEST_GET && !w->forbidden &&
             (w->end_ns == 0 || w->err != KV_OK || w->end_ns >= op->begin_ns))
@@ -27,20 +27,20 @@ static bool is_sibling(const kvi_object *object, const kvi_dot *dot)
     return false;
 }
 
-/* --- truths 3 and 5 --------------------------------------------------------------------------- */
+/* --- the properties `durable` and `replaced` -------------------------------------------------- */
 
-static void check_acknowledged(c1_oracle *o, const c1_op *op, const kvi_object *object)
+static void check_acknowledged(swarm_oracle *o, const swarm_op *op, const kvi_object *object)
 {
-    bool contexts = c1_class_of(op->key) == C1_CONTEXTS;
-    bool forgotten = op->dot_known && c1_oracle_may_forget(o, op->key, &op->dot);
-    const char *name = c1_key_name(op->key);
+    bool contexts = swarm_class_of(op->key) == SWARM_CONTEXTS;
+    bool forgotten = op->dot_known && oracle_may_forget(o, op->key, &op->dot);
+    const char *name = swarm_key_name(op->key);
 
-    o->cluster->judged[C1_COUNT_FINAL_WRITES] += !forgotten;
-    if (!c1_oracle_has(o, op->key, object, &op->made)) {
-        c1_oracle_report(o,
-                         "truth 3: request %u of %s was acknowledged (%u primaries, %u fallbacks), "
-                         "and its replicas know nothing of it",
-                         op->id, name, op->primaries, op->fallbacks);
+    o->cluster->judged[SWARM_COUNT_FINAL_WRITES] += !forgotten;
+    if (!oracle_has(o, op->key, object, &op->made)) {
+        oracle_report(o,
+                      "durable: request %u of %s was acknowledged (%u primaries, %u fallbacks), "
+                      "and its replicas know nothing of it",
+                      op->id, name, op->primaries, op->fallbacks);
         return;
     }
     if (object->lww)
@@ -48,53 +48,52 @@ static void check_acknowledged(c1_oracle *o, const c1_op *op, const kvi_object *
     if (op->call == KV_REQUEST_PUT && !forgotten) {
         /* The next write may have replaced it before any client saw it. */
         if (op->dot_known ? !kvi_vv_covers(&object->seen, &op->dot) : !has_rival(o, op))
-            c1_oracle_report(o,
-                             "truth 3: request %u (put %s) was acknowledged (%u primaries, %u "
-                             "fallbacks) and is lost",
-                             op->id, name, op->primaries, op->fallbacks);
+            oracle_report(o,
+                          "durable: request %u (put %s) was acknowledged (%u primaries, %u "
+                          "fallbacks) and is lost",
+                          op->id, name, op->primaries, op->fallbacks);
         else if (!contexts && !has_rival(o, op) && !is_sibling(object, &op->dot))
-            c1_oracle_report(
-                o, "truth 3: request %u (put %s) is gone, and nobody can have replaced it", op->id,
-                name);
+            oracle_report(o,
+                          "durable: request %u (put %s) is gone, and nobody can have replaced it",
+                          op->id, name);
     }
     for (uint32_t i = 0; contexts && i < object->count; i++)
         if (kvi_vv_covers(&op->given, &object->siblings[i].dot))
-            c1_oracle_report(o,
-                             "truth 5: request %u replaced a sibling of %s, and it is there in the "
-                             "end",
-                             op->id, name);
+            oracle_report(o,
+                          "replaced: request %u replaced a sibling of %s, and it is there in the "
+                          "end",
+                          op->id, name);
 }
 
 /* Checks all values that the final object has seen. */
-static void check_contents(c1_oracle *o, unsigned key, const kvi_object *object)
+static void check_contents(swarm_oracle *o, unsigned key, const kvi_object *object)
 {
-    const c1_contents *k = &o->contents[key];
+    const swarm_contents *k = &o->contents[key];
 
     for (unsigned i = 0; i < k->count; i++) {
-        const c1_content *c = &k->items[i];
-        const c1_op *op = c->id ? &o->ops[c->id - 1] : NULL;
+        const swarm_content *c = &k->items[i];
+        const swarm_op *op = c->id ? &o->ops[c->id - 1] : NULL;
 
         if (!kvi_vv_covers(&object->seen, &c->dot))
             continue;
-        if (op && !is_sibling(object, &c->dot) &&
-            !c1_oracle_covered(o, key, &c->dot, &object->seen))
-            c1_oracle_report(o,
-                             "truth 3: request %u (put %s) has vanished, and nothing that is there "
-                             "has replaced it",
-                             op->id, c1_key_name(key));
+        if (op && !is_sibling(object, &c->dot) && !oracle_covered(o, key, &c->dot, &object->seen))
+            oracle_report(o,
+                          "durable: request %u (put %s) has vanished, and nothing that is there "
+                          "has replaced it",
+                          op->id, swarm_key_name(key));
         for (uint32_t s = 0; op && op->has_given && s < object->count; s++)
             if (kvi_vv_covers(&op->given, &object->siblings[s].dot))
-                c1_oracle_report(o, "truth 5: %s has request %u, and a sibling that it replaced",
-                                 c1_key_name(key), op->id);
+                oracle_report(o, "replaced: %s has request %u, and a sibling that it replaced",
+                              swarm_key_name(key), op->id);
     }
 }
 
-static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
+static void check_state(swarm_oracle *o, unsigned key, const kvi_object *object)
 {
     bool any = false;
 
     for (unsigned i = 0; i < o->count; i++) {
-        const c1_op *op = &o->ops[i];
+        const swarm_op *op = &o->ops[i];
 
         if (op->key != key || op->call == KV_REQUEST_GET || op->err != KV_OK || op->end_ns == 0)
             continue;
@@ -102,33 +101,33 @@ static void check_state(c1_oracle *o, unsigned key, const kvi_object *object)
         check_acknowledged(o, op, object);
     }
     for (uint32_t i = 0; i < object->count; i++) {
-        const c1_op *put = c1_op_by_value(o, object->siblings[i].value);
+        const swarm_op *put = swarm_op_by_value(o, object->siblings[i].value);
 
         if (put)
-            c1_oracle_check_buried(o, put, kv_sim_now(o->cluster->sim));
+            oracle_check_buried(o, put, kv_sim_now(o->cluster->sim));
     }
-    if (c1_class_of(key) == C1_CONTEXTS && !object->lww)
+    if (swarm_class_of(key) == SWARM_CONTEXTS && !object->lww)
         check_contents(o, key, object);
-    if (any && c1_class_of(key) == C1_NEVER_DELETED && object->count == 0)
-        c1_oracle_report(o, "truth 3: %s, which nobody deletes, has no value", c1_key_name(key));
+    if (any && swarm_class_of(key) == SWARM_NEVER_DELETED && object->count == 0)
+        oracle_report(o, "durable: %s, which nobody deletes, has no value", swarm_key_name(key));
 }
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
 /* Counts the versions of `from` that `at` has not seen. */
-static unsigned count_lacking(const c1_oracle *o, unsigned key, const kvi_object *from,
+static unsigned count_lacking(const swarm_oracle *o, unsigned key, const kvi_object *from,
                               const kvi_object *at)
 {
     unsigned lacking = 0;
 
     for (uint32_t i = 0; i < from->count; i++)
-        lacking += !c1_oracle_has_dot(o, key, at, &from->siblings[i].dot);
+        lacking += !oracle_has_dot(o, key, at, &from->siblings[i].dot);
     return lacking;
 }
 
 /* Returns true if two different objects differ only by what a collection has removed from one of
  * them. */
-static bool differ_by_collection(c1_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
+static bool differ_by_collection(swarm_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
 {
     unsigned lacking = 0;
     kvi_object a, b;
@@ -143,16 +142,16 @@ static bool differ_by_collection(c1_oracle *o, unsigned key, kvi_slice first, kv
     return lacking == 0 && o->collected[key].dead.count > 0;
 }
 
-static bool lacks_write(const c1_oracle *o, const c1_op *op, const kvi_object *object)
+static bool lacks_write(const swarm_oracle *o, const swarm_op *op, const kvi_object *object)
 {
     for (uint32_t i = 0; i < op->made.count; i++)
-        if (!c1_oracle_has_dot(o, op->key, object, &op->made.entries[i]))
+        if (!oracle_has_dot(o, op->key, object, &op->made.entries[i]))
             return true;
     return false;
 }
 
 /* Checks that a primary has every acknowledged write, whatever the receipts say. */
-static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
+static void check_acknowledged_at(swarm_oracle *o, unsigned key, unsigned machine)
 {
     kvi_object object;
 
@@ -161,28 +160,27 @@ static void check_acknowledged_at(c1_oracle *o, unsigned key, unsigned machine)
         for (unsigned i = 0; i < o->count; i++)
             if (o->ops[i].key == key && o->ops[i].call != KV_REQUEST_GET && o->ops[i].end_ns != 0 &&
                 o->ops[i].err == KV_OK && lacks_write(o, &o->ops[i], &object))
-                c1_oracle_report(o,
-                                 "spread: machine %u lacks request %u of %s, acknowledged before",
-                                 machine, o->ops[i].id, c1_key_name(key));
+                oracle_report(o, "spread: machine %u lacks request %u of %s, acknowledged before",
+                              machine, o->ops[i].id, swarm_key_name(key));
     kvi_object_deinit(&object);
 }
 
-static void check_key(c1_oracle *o, unsigned key, bool state)
+static void check_key(swarm_oracle *o, unsigned key, bool state)
 {
     bool rests = false;
-    unsigned machines[C1_MACHINES_MAX], n;
+    unsigned machines[SWARM_MACHINES_MAX], n;
     kvi_object object;
     kvi_buf first;
 
-    (void)c1_cluster_preflist(o->cluster, c1_key_slice(key), machines, &n);
+    (void)swarm_cluster_preflist(o->cluster, swarm_key_slice(key), machines, &n);
     kvi_buf_init(&first, &o->cluster->mem);
     kvi_object_init(&object, &o->cluster->mem);
     for (unsigned i = 0; i < n; i++) {
         kvi_buf_clear(&o->look);
-        (void)c1_cluster_object(o->cluster, machines[i], KVI_RING_SPACE_DEFAULT, c1_key_slice(key),
-                                &o->look);
+        (void)swarm_cluster_object(o->cluster, machines[i], KVI_RING_SPACE_DEFAULT,
+                                   swarm_key_slice(key), &o->look);
         if (o->look.len > 0)
-            (void)c1_oracle_learn(o, key, kvi_buf_slice(&o->look));
+            (void)oracle_learn(o, key, kvi_buf_slice(&o->look));
         if (!state)
             check_acknowledged_at(o, key, machines[i]);
         if (i == 0)
@@ -192,11 +190,11 @@ static void check_key(c1_oracle *o, unsigned key, bool state)
         rests =
             !state && differ_by_collection(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
         if (!rests)
-            c1_oracle_report(o, "%s: the primaries of %s, machines %u and %u, differ",
-                             state ? "the end" : "spread", c1_key_name(key), machines[0],
-                             machines[i]);
+            oracle_report(o, "%s: the primaries of %s, machines %u and %u, differ",
+                          state ? "the end" : "spread", swarm_key_name(key), machines[0],
+                          machines[i]);
     }
-    o->cluster->judged[C1_COUNT_SPREAD_KEYS] += !state && !rests;
+    o->cluster->judged[SWARM_COUNT_SPREAD_KEYS] += !state && !rests;
     if (state && (first.len == 0 || kvi_object_decode(&object, kvi_buf_slice(&first)) == KV_OK))
         check_state(o, key, &object);
     o->digest = kvi_hash64(first.data, first.len, o->digest);
@@ -204,25 +202,25 @@ static void check_key(c1_oracle *o, unsigned key, bool state)
     kvi_buf_deinit(&first);
 }
 
-void c1_oracle_final(c1_oracle *o)
+void oracle_final(swarm_oracle *o)
 {
     uint64_t hints;
 
     o->final = true;
-    if (!c1_cluster_quiet(o->cluster, &hints))
-        c1_oracle_report(o, "the end: not everybody takes everybody for alive");
+    if (!swarm_cluster_quiet(o->cluster, &hints))
+        oracle_report(o, "the end: not everybody takes everybody for alive");
     if (hints > 0)
-        c1_oracle_report(o, "the end: %llu hints are left", (unsigned long long)hints);
+        oracle_report(o, "the end: %llu hints are left", (unsigned long long)hints);
     for (unsigned i = 0; i < o->count; i++)
         if (o->ops[i].end_ns == 0)
-            c1_oracle_report(o, "live: request %u at machine %u has not ended", i + 1,
-                             o->ops[i].machine);
-    for (unsigned key = 0; key < C1_KEYS; key++)
+            oracle_report(o, "live: request %u at machine %u has not ended", i + 1,
+                          o->ops[i].machine);
+    for (unsigned key = 0; key < SWARM_KEYS; key++)
         check_key(o, key, true);
 }
 
-void c1_oracle_spread(c1_oracle *o)
+void oracle_spread(swarm_oracle *o)
 {
-    for (unsigned key = 0; key < C1_KEYS; key++)
+    for (unsigned key = 0; key < SWARM_KEYS; key++)
         check_key(o, key, false);
 }

@@ -10,7 +10,7 @@
 
 #define VALUE_HEAD 8u
 
-size_t c1_value_of(const c1_plan *p, uint32_t id, uint8_t out[C1_VALUE_MAX])
+size_t swarm_value_of(const swarm_plan *p, uint32_t id, uint8_t out[SWARM_VALUE_MAX])
 {
     uint64_t h = kvi_mix64(id);
     size_t len = VALUE_HEAD + h % 100;
@@ -19,14 +19,14 @@ size_t c1_value_of(const c1_plan *p, uint32_t id, uint8_t out[C1_VALUE_MAX])
     if (id % 50 == 0) /* longer than the values that a result copies */
         len = 5000;
     if (p->large && id % 20 == 7) /* longer than a message of the network */
-        len = C1_VALUE_MAX;
+        len = SWARM_VALUE_MAX;
     (void)snprintf(head, sizeof head, "%08x", (unsigned)id);
     memcpy(out, head, VALUE_HEAD);
     memset(out + VALUE_HEAD, 'a' + (int)(h % 26), len - VALUE_HEAD);
     return len;
 }
 
-c1_op *c1_op_by_value(c1_oracle *o, kvi_slice value)
+swarm_op *swarm_op_by_value(swarm_oracle *o, kvi_slice value)
 {
     char head[VALUE_HEAD + 1] = {0};
     unsigned long id;
@@ -37,31 +37,31 @@ c1_op *c1_op_by_value(c1_oracle *o, kvi_slice value)
     return id > 0 && id <= o->count ? &o->ops[id - 1] : NULL;
 }
 
-c1_op *c1_oracle_op_of(c1_oracle *o, unsigned key, kvi_slice value)
+swarm_op *oracle_op_of(swarm_oracle *o, unsigned key, kvi_slice value)
 {
-    uint8_t expected[C1_VALUE_MAX];
-    c1_op *op = c1_op_by_value(o, value);
+    uint8_t expected[SWARM_VALUE_MAX];
+    swarm_op *op = swarm_op_by_value(o, value);
 
     if (!op) {
-        c1_oracle_report(o, "read: %s has a value that nobody has put", c1_key_name(key));
+        oracle_report(o, "read: %s has a value that nobody has put", swarm_key_name(key));
         return NULL;
     }
     if (op->key != key || op->call != KV_REQUEST_PUT ||
-        c1_value_of(o->cluster->plan, op->id, expected) != value.len ||
+        swarm_value_of(o->cluster->plan, op->id, expected) != value.len ||
         memcmp(expected, value.data, value.len) != 0) {
-        c1_oracle_report(o, "read: the value of request %u, to %s, is at %s, or is damaged", op->id,
-                         c1_key_name(op->key), c1_key_name(key));
+        oracle_report(o, "read: the value of request %u, to %s, is at %s, or is damaged", op->id,
+                      swarm_key_name(op->key), swarm_key_name(key));
         return NULL;
     }
     if (op->forbidden)
-        c1_oracle_report(o, "truth 2: request %u (put %s) ended as %s, and its value is there",
-                         op->id, c1_key_name(key), kv_strerror(op->err));
+        oracle_report(o, "refusal: request %u (put %s) ended as %s, and its value is there", op->id,
+                      swarm_key_name(key), kv_strerror(op->err));
     return op;
 }
 
-c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *dot)
+swarm_content *oracle_content(const swarm_oracle *o, unsigned key, const kvi_dot *dot)
 {
-    const c1_contents *k = &o->contents[key];
+    const swarm_contents *k = &o->contents[key];
 
     for (unsigned i = k->count; i-- > 0;)
         if (kvi_dot_eq(&k->items[i].dot, dot))
@@ -69,18 +69,18 @@ c1_content *c1_oracle_content(const c1_oracle *o, unsigned key, const kvi_dot *d
     return NULL;
 }
 
-static c1_content *add_content(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op)
+static swarm_content *add_content(swarm_oracle *o, unsigned key, const kvi_dot *dot, swarm_op *op)
 {
-    c1_contents *k = &o->contents[key];
+    swarm_contents *k = &o->contents[key];
 
     if (k->count == k->cap) {
         k->cap = k->cap ? 2 * k->cap : 32;
         k->items = realloc(k->items, k->cap * sizeof *k->items);
         KVI_ASSERT(k->items);
     }
-    k->items[k->count] = (c1_content){.dot = *dot, .id = op ? op->id : 0};
+    k->items[k->count] = (swarm_content){.dot = *dot, .id = op ? op->id : 0};
     if (op && op->dot_known)
-        c1_oracle_content(o, key, &op->dot)->dropped = true;
+        oracle_content(o, key, &op->dot)->dropped = true;
     if (op) {
         op->dot = *dot;
         op->dot_known = true;
@@ -89,29 +89,29 @@ static c1_content *add_content(c1_oracle *o, unsigned key, const kvi_dot *dot, c
 }
 
 /* An origin may give a write another dot only if no replica has stored the first, or ever will. */
-static void note(c1_oracle *o, unsigned key, const kvi_dot *dot, c1_op *op, bool stored)
+static void note(swarm_oracle *o, unsigned key, const kvi_dot *dot, swarm_op *op, bool stored)
 {
-    c1_content *c = c1_oracle_content(o, key, dot);
+    swarm_content *c = oracle_content(o, key, dot);
     uint32_t id = op ? op->id : 0;
     bool twice = !c && op && op->stored;
 
     if (!c)
         c = add_content(o, key, dot, op);
     if (c->id != id)
-        c1_oracle_report(o, "twice: a dot of %s stands for request %u and for %u (0: delete)",
-                         c1_key_name(key), c->id, id);
+        oracle_report(o, "twice: a dot of %s stands for request %u and for %u (0: delete)",
+                      swarm_key_name(key), c->id, id);
     if (twice || (stored && c->dropped))
-        c1_oracle_report(o, "twice: request %u (put %s) has two dots: it was applied twice", id,
-                         c1_key_name(key));
+        oracle_report(o, "twice: request %u (put %s) has two dots: it was applied twice", id,
+                      swarm_key_name(key));
     if (op)
         op->stored |= stored;
 }
 
 /* Returns true if the same bytes were seen before. */
-static bool is_known(c1_oracle *o, unsigned key, kvi_slice encoded)
+static bool is_known(swarm_oracle *o, unsigned key, kvi_slice encoded)
 {
     uint64_t digest = kvi_hash64(encoded.data, encoded.len, key + 1) | 1;
-    uint64_t *slot = &o->known[digest / 2 % C1_KNOWN_LIMIT];
+    uint64_t *slot = &o->known[digest / 2 % SWARM_KNOWN_LIMIT];
 
     if (*slot == digest)
         return true;
@@ -138,18 +138,18 @@ static uint64_t state_of(unsigned key, const kvi_vv *seen, const kvi_dot *withou
  * each replaces everything that some complete object had seen. So objects that have seen the same
  * also have the same siblings. A single sibling has replaced, directly or indirectly, everything
  * else that its object has seen. So exactly that was there when it was put. */
-static void check_unseen(c1_oracle *o, unsigned key, const kvi_object *object)
+static void check_unseen(swarm_oracle *o, unsigned key, const kvi_object *object)
 {
     const kvi_sibling *s = object->siblings;
     uint64_t state, *slot;
-    const c1_op *op;
+    const swarm_op *op;
 
-    if (object->lww || c1_class_of(key) == C1_CONTEXTS)
+    if (object->lww || swarm_class_of(key) == SWARM_CONTEXTS)
         return;
     /* A dot replaces the earlier ones of its issuer unseen. A state that was also found with one
      * sibling therefore proves nothing, and is noted without its lowest bit. */
     state = state_of(key, &object->seen, NULL);
-    slot = &o->crowded[state / 2 % C1_CROWDED_MAX];
+    slot = &o->crowded[state / 2 % SWARM_CROWDED_MAX];
     if (kvi_object_values(object, 0) >= 2 && *slot != state - 1)
         *slot = state;
     else if (object->count == 1 && (*slot == state || *slot % 2 == 0))
@@ -157,30 +157,31 @@ static void check_unseen(c1_oracle *o, unsigned key, const kvi_object *object)
     if (object->count != 1 || (s->flags & KVI_SIBLING_TOMBSTONE) ||
         kvi_vv_get(&object->seen, &s->dot.actor) != s->dot.counter)
         return;
-    op = c1_op_by_value(o, s->value);
+    op = swarm_op_by_value(o, s->value);
     state = state_of(key, &object->seen, &s->dot);
-    if (op && !op->overwrite && !op->has_given && o->crowded[state / 2 % C1_CROWDED_MAX] == state)
-        c1_oracle_report(o,
-                         "unseen: request %u (put %s), without a context and KV_OVERWRITE, has "
-                         "replaced several values",
-                         op->id, c1_key_name(key));
+    if (op && !op->overwrite && !op->has_given &&
+        o->crowded[state / 2 % SWARM_CROWDED_MAX] == state)
+        oracle_report(o,
+                      "unseen: request %u (put %s), without a context and KV_OVERWRITE, has "
+                      "replaced several values",
+                      op->id, swarm_key_name(key));
 }
 
-static bool learn(c1_oracle *o, unsigned key, kvi_slice encoded, bool stored)
+static bool learn(swarm_oracle *o, unsigned key, kvi_slice encoded, bool stored)
 {
     kvi_object object;
     bool good;
 
-    if (!o->final && is_known(o, stored ? key : C1_KEYS + key, encoded))
+    if (!o->final && is_known(o, stored ? key : SWARM_KEYS + key, encoded))
         return true;
     kvi_object_init(&object, &o->cluster->mem);
     good = kvi_object_decode(&object, encoded) == KV_OK;
     if (!good)
-        c1_oracle_report(o, "read: an object of %s does not decode", c1_key_name(key));
+        oracle_report(o, "read: an object of %s does not decode", swarm_key_name(key));
     for (uint32_t i = 0; i < object.count; i++) {
         const kvi_sibling *s = &object.siblings[i];
         bool tombstone = s->flags & KVI_SIBLING_TOMBSTONE;
-        c1_op *op = tombstone ? NULL : c1_oracle_op_of(o, key, s->value);
+        swarm_op *op = tombstone ? NULL : oracle_op_of(o, key, s->value);
 
         if (tombstone || op)
             note(o, key, &s->dot, op, stored);
@@ -193,21 +194,22 @@ static bool learn(c1_oracle *o, unsigned key, kvi_slice encoded, bool stored)
     return good;
 }
 
-bool c1_oracle_learn(c1_oracle *o, unsigned key, kvi_slice encoded)
+bool oracle_learn(swarm_oracle *o, unsigned key, kvi_slice encoded)
 {
     return learn(o, key, encoded, true);
 }
 
-void c1_oracle_learn_sent(c1_oracle *o, unsigned key, kvi_slice encoded)
+void oracle_learn_sent(swarm_oracle *o, unsigned key, kvi_slice encoded)
 {
     (void)learn(o, key, encoded, false);
 }
 
-bool c1_oracle_look(c1_oracle *o, unsigned machine, unsigned key)
+bool oracle_look(swarm_oracle *o, unsigned machine, unsigned key)
 {
     o->looks++;
-    if (c1_cluster_object(o->cluster, machine, KVI_RING_SPACE_DEFAULT, c1_key_slice(key), &o->look))
+    if (swarm_cluster_object(o->cluster, machine, KVI_RING_SPACE_DEFAULT, swarm_key_slice(key),
+                             &o->look))
         return false;
-    (void)c1_oracle_learn(o, key, kvi_buf_slice(&o->look));
+    (void)oracle_learn(o, key, kvi_buf_slice(&o->look));
     return true;
 }

@@ -15,21 +15,21 @@ static uint8_t resolve(uint8_t asked, uint8_t by_default, uint8_t n)
     return count == KV_QUORUM ? (uint8_t)(n / 2 + 1) : count > n ? n : count;
 }
 
-static void note_policy(c1_oracle *o, const kvi_ring_policy *p)
+static void note_policy(swarm_oracle *o, const kvi_ring_policy *p)
 {
-    const c1_quorums seen = {p->n, resolve(0, p->r, p->n), resolve(0, p->w, p->n),
-                             kv_sim_now(o->cluster->sim)};
-    c1_quorums *q = o->policies;
+    const swarm_quorums seen = {p->n, resolve(0, p->r, p->n), resolve(0, p->w, p->n),
+                                kv_sim_now(o->cluster->sim)};
+    swarm_quorums *q = o->policies;
 
     while (q->n != 0 && (q->n != seen.n || q->r != seen.r || q->w != seen.w))
         q++;
-    KVI_ASSERT(q < o->policies + C1_POLICIES_MAX - 1);
+    KVI_ASSERT(q < o->policies + SWARM_POLICIES_MAX - 1);
     *q = seen;
 }
 
-void c1_oracle_note_policies(c1_oracle *o, unsigned machine)
+void oracle_note_policies(swarm_oracle *o, unsigned machine)
 {
-    const c1_cluster *c = o->cluster;
+    const swarm_cluster *c = o->cluster;
     const kv *db =
         c->plan->policies && machine < c->plan->machines ? c->machines[machine].db : NULL;
 
@@ -38,17 +38,17 @@ void c1_oracle_note_policies(c1_oracle *o, unsigned machine)
         note_policy(o, &kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy);
 }
 
-void c1_oracle_set_quorums(c1_oracle *o, c1_op *op)
+void oracle_set_quorums(swarm_oracle *o, swarm_op *op)
 {
-    const c1_plan *plan = o->cluster->plan;
+    const swarm_plan *plan = o->cluster->plan;
 
     if (!plan->policies)
         note_policy(o, &(kvi_ring_policy){.n = (uint8_t)plan->n, .r = KV_QUORUM, .w = KV_QUORUM});
     for (unsigned i = 0; i < plan->machines; i++)
-        c1_oracle_note_policies(o, i);
+        oracle_note_policies(o, i);
     op->r = op->w = UINT8_MAX;
     for (unsigned i = 0; o->policies[i].n != 0; i++) {
-        const c1_quorums *q = &o->policies[i];
+        const swarm_quorums *q = &o->policies[i];
 
         if (q->seen_ns < op->begin_ns)
             continue;
@@ -59,9 +59,9 @@ void c1_oracle_set_quorums(c1_oracle *o, c1_op *op)
 }
 
 /* Returns how many primaries must have an acknowledged write when a later read uses this policy. */
-static unsigned count_holders(const c1_oracle *o, const c1_op *write, unsigned policy)
+static unsigned count_holders(const swarm_oracle *o, const swarm_op *write, unsigned policy)
 {
-    const c1_quorums *q = &o->policies[policy];
+    const swarm_quorums *q = &o->policies[policy];
     uint64_t bit = UINT64_C(1) << policy;
 
     if (write->policies == bit || write->primaries == 0)
@@ -69,12 +69,12 @@ static unsigned count_holders(const c1_oracle *o, const c1_op *write, unsigned p
     return write->policies & bit ? resolve(write->asked_w, q->w, q->n) : q->n;
 }
 
-bool c1_oracle_overlaps(const c1_oracle *o, const c1_op *later, const c1_op *write)
+bool oracle_overlaps(const swarm_oracle *o, const swarm_op *later, const swarm_op *write)
 {
     unsigned forgotten = write->begin_ns <= o->cluster->forgot_at; /* by one of the primaries */
 
     for (unsigned i = 0; o->policies[i].n != 0; i++) {
-        const c1_quorums *q = &o->policies[i];
+        const swarm_quorums *q = &o->policies[i];
 
         if (later->policies >> i & 1 &&
             count_holders(o, write, i) + resolve(later->asked_r, q->r, q->n) <= q->n + forgotten)

@@ -3,38 +3,38 @@
  */
 #include "sim/cluster/swarm/oracle.h"
 
-static void saw_objects(c1_oracle *o, unsigned from, const kvi_wire_apply *apply)
+static void saw_objects(swarm_oracle *o, unsigned from, const kvi_wire_apply *apply)
 {
     kvi_wire_items_iter it;
     kvi_wire_object object;
 
     kvi_wire_items_begin(&it, apply->items);
     while (kvi_wire_objects_next(&it, &object)) {
-        unsigned key = c1_key_named(object.key);
+        unsigned key = swarm_key_named(object.key);
 
-        if (key == C1_KEYS)
+        if (key == SWARM_KEYS)
             continue;
         if (apply->flags == 0)
-            c1_oracle_learn_sent(o, key, object.object);
+            oracle_learn_sent(o, key, object.object);
         else
-            (void)c1_oracle_learn(o, key, object.object);
+            (void)oracle_learn(o, key, object.object);
         if (apply->flags & KVI_WIRE_APPLY_HANDOFF)
             o->handed_ns[key][from] = kv_sim_now(o->cluster->sim);
     }
 }
 
-void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
+void oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
 {
-    c1_oracle *o = oracle;
+    swarm_oracle *o = oracle;
     kvi_wire_header header;
     kvi_wire_reader reader;
     kvi_wire_message m;
 
     (void)to;
     o->messages++;
-    c1_oracle_note_policies(o, from);
+    oracle_note_policies(o, from);
     if (kvi_wire_open(message, &header, &reader)) {
-        c1_oracle_report(o, "machine %u sends what is no envelope", from);
+        oracle_report(o, "machine %u sends what is no envelope", from);
         return;
     }
     while (kvi_wire_next(&reader, &m) == KV_OK) {
@@ -43,7 +43,7 @@ void c1_oracle_tap(void *oracle, unsigned from, unsigned to, kvi_slice message)
             saw_objects(o, from, &m.u.apply);
             break;
         case KVI_WIRE_COLLECT:
-            c1_oracle_saw_collect(o, from, &m.u.collect);
+            oracle_saw_collect(o, from, &m.u.collect);
             break;
         default:
             break;

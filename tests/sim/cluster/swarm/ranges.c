@@ -10,7 +10,8 @@
 #include "system/base/error.h"
 
 #define STREAM     UINT64_C(0x72616e676573)
-#define PREFIX     C1_GUEST_KEY "{r}" /* the oracle of the other clients leaves such keys alone */
+/* the oracle of the other clients leaves such keys alone */
+#define PREFIX     SWARM_GUEST_KEY "{r}"
 #define KEYS       24u
 #define WIDTH_MAX  8u
 #define NAME_BYTES 16u
@@ -21,39 +22,39 @@ static kv_slice name_of(char name[NAME_BYTES], unsigned key)
     return kvi_slice_of(name, (size_t)snprintf(name, NAME_BYTES, PREFIX "%02u", key));
 }
 
-static kv *const *draw_space(c1_ranges *x, bool strong)
+static kv *const *draw_space(swarm_ranges *x, bool strong)
 {
-    c1_cluster *c = x->oracle->cluster;
-    c1_machine *m = &c->machines[kvt_rng_below(&x->rng, c->plan->machines)];
+    swarm_cluster *c = x->oracle->cluster;
+    swarm_machine *m = &c->machines[kvt_rng_below(&x->rng, c->plan->machines)];
 
     if (strong)
-        c1_cluster_open_strong(c);
+        swarm_cluster_open_strong(c);
     return strong ? &m->strong : &m->db;
 }
 
-void c1_ranges_init(c1_ranges *x, c1_oracle *oracle, uint64_t seed)
+void swarm_ranges_init(swarm_ranges *x, swarm_oracle *oracle, uint64_t seed)
 {
-    *x = (c1_ranges){.oracle = oracle};
+    *x = (swarm_ranges){.oracle = oracle};
     kvt_rng_init(&x->rng, seed ^ STREAM);
 }
 
 /* --- requests --------------------------------------------------------------------------------- */
 
 /* Marks the acknowledged puts that a successful range delete must have read. */
-static void mark_deleted(const c1_range_op *range)
+static void mark_deleted(const swarm_range_op *range)
 {
-    c1_ranges *x = range->all;
+    swarm_ranges *x = range->all;
 
-    for (c1_range_op *put = x->ops; put < range; put++)
+    for (swarm_range_op *put = x->ops; put < range; put++)
         if (!put->deletes && put->strong == range->strong && put->from >= range->from &&
             put->from < range->to && put->err == KV_OK && put->end > 0 && put->end < range->begin &&
-            (put->strong || c1_oracle_overlaps(x->oracle, &range->quorums, &put->quorums)))
+            (put->strong || oracle_overlaps(x->oracle, &range->quorums, &put->quorums)))
             put->deleted = true;
 }
 
 static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_range_op *op = user;
+    swarm_range_op *op = user;
 
     (void)ticket;
     op->end = ++op->all->now;
@@ -62,13 +63,13 @@ static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
     if (err)
         return;
     op->quorums.primaries = result->primaries;
-    c1_oracle_set_quorums(op->all->oracle, &op->quorums);
+    oracle_set_quorums(op->all->oracle, &op->quorums);
     op->quorums.begin_ns = UINT64_MAX; /* so a later crash without a log excuses no missed put */
     if (op->deletes)
         mark_deleted(op);
 }
 
-static int submit(c1_range_op *op)
+static int submit(swarm_range_op *op)
 {
     kv_op o = {.size = sizeof o, .flags = KV_PRIMARIES_ONLY, .w = KV_QUORUM};
     kv_request q = {.size = sizeof q, .op = &o};
@@ -76,9 +77,9 @@ static int submit(c1_range_op *op)
     char from[NAME_BYTES], to[NAME_BYTES];
     int err;
 
-    o.timeout_ms = (uint32_t)c1_between(&op->all->rng, 300, 3000);
-    op->quorums = (c1_op){.asked_w = o.w, .begin_ns = kv_sim_now(op->all->oracle->cluster->sim)};
-    c1_oracle_set_quorums(op->all->oracle, &op->quorums);
+    o.timeout_ms = (uint32_t)swarm_between(&op->all->rng, 300, 3000);
+    op->quorums = (swarm_op){.asked_w = o.w, .begin_ns = kv_sim_now(op->all->oracle->cluster->sim)};
+    oracle_set_quorums(op->all->oracle, &op->quorums);
     range.from = name_of(from, op->from);
     range.to = name_of(to, op->to);
     q.call = op->deletes ? KV_REQUEST_BATCH : KV_REQUEST_PUT;
@@ -94,23 +95,23 @@ static int submit(c1_range_op *op)
     return err;
 }
 
-void c1_ranges_step(c1_ranges *x)
+void swarm_ranges_step(swarm_ranges *x)
 {
-    const c1_plan *plan = x->oracle->cluster->plan;
-    c1_range_op *op = &x->ops[x->count];
+    const swarm_plan *plan = x->oracle->cluster->plan;
+    swarm_range_op *op = &x->ops[x->count];
     int err;
 
-    if (!c1_plan_deletes_ranges(plan) || x->count == C1_RANGE_OPS)
+    if (!swarm_plan_deletes_ranges(plan) || x->count == SWARM_RANGE_OPS)
         return;
     if (x->count > 0 && op[-1].deletes && op[-1].end == 0 && *op[-1].space &&
-        c1_chance(&x->rng, 10))
+        swarm_chance(&x->rng, 10))
         (void)kv_cancel(*op[-1].space, op[-1].ticket);
-    if (kvt_rng_below(&x->rng, plan->ops) >= C1_RANGE_OPS)
+    if (kvt_rng_below(&x->rng, plan->ops) >= SWARM_RANGE_OPS)
         return;
-    *op = (c1_range_op){.all = x, .strong = c1_chance(&x->rng, 50), .begin = ++x->now};
-    op->deletes = c1_chance(&x->rng, 20);
+    *op = (swarm_range_op){.all = x, .strong = swarm_chance(&x->rng, 50), .begin = ++x->now};
+    op->deletes = swarm_chance(&x->rng, 20);
     op->from = (unsigned)kvt_rng_below(&x->rng, KEYS);
-    op->to = op->from + (op->deletes ? (unsigned)c1_between(&x->rng, 0, WIDTH_MAX) : 1);
+    op->to = op->from + (op->deletes ? (unsigned)swarm_between(&x->rng, 0, WIDTH_MAX) : 1);
     op->space = draw_space(x, op->strong);
     if (!*op->space)
         return;
@@ -130,12 +131,12 @@ typedef struct key_history {
     unsigned puts, deleted_puts;
 } key_history;
 
-static key_history history_of(const c1_ranges *x, bool strong, unsigned key)
+static key_history history_of(const swarm_ranges *x, bool strong, unsigned key)
 {
     bool stamps = !strong && x->oracle->cluster->plan->lww;
     key_history h = {0};
 
-    for (const c1_range_op *op = x->ops; op < x->ops + x->count; op++) {
+    for (const swarm_range_op *op = x->ops; op < x->ops + x->count; op++) {
         uint32_t end = stamps ? UINT32_MAX : op->end;
 
         if (op->strong != strong || key < op->from || key >= op->to ||
@@ -151,7 +152,7 @@ static key_history history_of(const c1_ranges *x, bool strong, unsigned key)
     return h;
 }
 
-static int read_key(c1_ranges *x, bool strong, unsigned key)
+static int read_key(swarm_ranges *x, bool strong, unsigned key)
 {
     const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY, .r = strong ? 0 : KV_ALL};
     char name[NAME_BYTES];
@@ -161,35 +162,35 @@ static int read_key(c1_ranges *x, bool strong, unsigned key)
     for (unsigned tries = 0; tries < READ_TRIES && err != KV_OK && err != KV_ENOTFOUND;) {
         kv *db = *draw_space(x, strong);
 
-        tries += db || c1_chance(&x->rng, 5);
+        tries += db || swarm_chance(&x->rng, 5);
         err = db ? kv_get(db, k.data, k.len, &op, NULL) : err;
         err = err == KV_ESIBLINGS ? KV_OK : err;
     }
     return err;
 }
 
-static void judge_key(c1_ranges *x, bool strong, unsigned key)
+static void judge_key(swarm_ranges *x, bool strong, unsigned key)
 {
     key_history h = history_of(x, strong, key);
     bool kept = h.put_begin > h.delete_end;
     bool gone = h.puts > 0 && h.deleted_puts == h.puts;
     int err = kept || gone ? read_key(x, strong, key) : KV_OK;
 
-    x->oracle->cluster->judged[C1_COUNT_RANGE_KEPT] += kept;
-    x->oracle->cluster->judged[C1_COUNT_RANGE_GONE] += gone;
+    x->oracle->cluster->judged[SWARM_COUNT_RANGE_KEPT] += kept;
+    x->oracle->cluster->judged[SWARM_COUNT_RANGE_GONE] += gone;
     if (err != (gone ? KV_ENOTFOUND : KV_OK))
-        c1_oracle_report(x->oracle, "range: key %u of the %s keyspace must %s, but its get is %s",
-                         key, strong ? "strong" : "default", gone ? "be deleted" : "have a value",
-                         kvi_error_name(err));
+        oracle_report(x->oracle, "range: key %u of the %s keyspace must %s, but its get is %s", key,
+                      strong ? "strong" : "default", gone ? "be deleted" : "have a value",
+                      kvi_error_name(err));
 }
 
-void c1_ranges_judge(c1_ranges *x)
+void swarm_ranges_judge(swarm_ranges *x)
 {
     if (x->running > 0)
-        c1_oracle_report(x->oracle, "live: a range delete or a put beside it has not ended");
-    for (const c1_range_op *op = x->ops; op < x->ops + x->count; op++)
+        oracle_report(x->oracle, "live: a range delete or a put beside it has not ended");
+    for (const swarm_range_op *op = x->ops; op < x->ops + x->count; op++)
         if (op->err == KV_EINVAL || op->err == KV_ENOTSUP || op->err == KV_ECONFLICT)
-            c1_oracle_report(x->oracle, "range: nothing explains %s", kvi_error_name(op->err));
+            oracle_report(x->oracle, "range: nothing explains %s", kvi_error_name(op->err));
     for (unsigned i = 0; i < 2 * KEYS && x->running == 0; i++)
         judge_key(x, i % 2, i / 2);
 }

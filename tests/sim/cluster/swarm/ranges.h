@@ -11,45 +11,45 @@
  *    of a successful range delete that must have read it. In the default keyspace, that needs their
  *    primaries to overlap (oracle.h): the puts ask for a majority, but the keyspace's r may be 1.
  */
-#ifndef KVT_SIM_C1_RANGES_H
-#define KVT_SIM_C1_RANGES_H
+#ifndef KVT_SIM_SWARM_RANGES_H
+#define KVT_SIM_SWARM_RANGES_H
 
 #include "sim/cluster/swarm/oracle.h"
 
-#define C1_RANGE_OPS 160u
+#define SWARM_RANGE_OPS 160u
 
 /** A put of the key `from`, or a delete of the keys from <= key < to. */
-typedef struct c1_range_op {
-    struct c1_ranges *all;
+typedef struct swarm_range_op {
+    struct swarm_ranges *all;
     bool strong, deletes;
     unsigned from, to;
     uint32_t begin, end; /* in events of these requests; end 0: in progress */
     int err;
-    c1_op quorums;    /* has only the fields that c1_oracle_overlaps() needs */
+    swarm_op quorums; /* has only the fields that oracle_overlaps() needs */
     bool deleted;     /* a successful range delete must have read this put */
     kv *const *space; /* the handle at its machine, which is NULL while that is down */
     uint64_t ticket;
-} c1_range_op;
+} swarm_range_op;
 
-typedef struct c1_ranges {
-    c1_oracle *oracle;
+typedef struct swarm_ranges {
+    swarm_oracle *oracle;
     kvt_rng rng;
-    c1_range_op ops[C1_RANGE_OPS];
+    swarm_range_op ops[SWARM_RANGE_OPS];
     unsigned count, running;
     uint32_t now;
-} c1_ranges;
+} swarm_ranges;
 
-static inline bool c1_plan_deletes_ranges(const c1_plan *p)
+static inline bool swarm_plan_deletes_ranges(const swarm_plan *p)
 {
     return p->seed % 5 < 2;
 }
 
-void c1_ranges_init(c1_ranges *x, c1_oracle *oracle, uint64_t seed);
+void swarm_ranges_init(swarm_ranges *x, swarm_oracle *oracle, uint64_t seed);
 
 /** May send a request. Called for each step of the other clients. */
-void c1_ranges_step(c1_ranges *x);
+void swarm_ranges_step(swarm_ranges *x);
 
 /** Reports violations to the oracle, after all faults have ended. */
-void c1_ranges_judge(c1_ranges *x);
+void swarm_ranges_judge(swarm_ranges *x);
 
 #endif

@@ -24,7 +24,7 @@
  *    retired seed adds nothing to that, except at a new store that listens, which asks its seeds
  *    in turn, and at an only member. No other member can vouch for that one, so it waits until the
  *    transport reports the seed's failure, or for a second if the transport reports nothing.
- * 5. In one seed of C1_RESTARTS_DOWN_EVERY, another member is down all the time, which is a fault.
+ * 5. In one seed of RESTARTS_DOWN_EVERY, another member is down all the time, which is a fault.
  *    Then all writes may count fallback replicas. If that member is silent, a start may take a
  *    second longer.
  * 6. A node joins only if each keyspace has several replicas. Rebalancing the only replica of a key
@@ -34,68 +34,68 @@
  *
  * restarts.c has the run, restarts_cluster.c the plan and the stores, restarts_load.c the requests.
  */
-#ifndef KVT_SIM_C1_RESTARTS_H
-#define KVT_SIM_C1_RESTARTS_H
+#ifndef KVT_SIM_SWARM_RESTARTS_H
+#define KVT_SIM_SWARM_RESTARTS_H
 
 #include "sim/cluster/swarm/calm.h"
 
-#define C1_RESTARTS_DOWN_EVERY   6u
-#define C1_RESTARTS_FAR_EVERY    5u /* one seed in this many has round trips of 100 to 140 ms */
-#define C1_RESTARTS_CLIENTS_MAX  3u
-#define C1_RESTARTS_MACHINES_MAX (C1_CALM_NODES_MAX + C1_RESTARTS_CLIENTS_MAX)
-#define C1_RESTARTS_WORKERS      12u /* of each machine */
-#define C1_RESTARTS_SPACES_MAX   3u
-#define C1_RESTARTS_NONE         C1_RESTARTS_MACHINES_MAX /* instead of a machine */
+#define RESTARTS_DOWN_EVERY   6u
+#define RESTARTS_FAR_EVERY    5u /* one seed in this many has round trips of 100 to 140 ms */
+#define RESTARTS_CLIENTS_MAX  3u
+#define RESTARTS_MACHINES_MAX (CALM_NODES_MAX + RESTARTS_CLIENTS_MAX)
+#define RESTARTS_WORKERS      12u /* of each machine */
+#define RESTARTS_SPACES_MAX   3u
+#define RESTARTS_NONE         RESTARTS_MACHINES_MAX /* instead of a machine */
 
-enum c1_retired { C1_RETIRED_NONE, C1_RETIRED_REFUSES, C1_RETIRED_SILENT };
+enum swarm_retired { SWARM_RETIRED_NONE, SWARM_RETIRED_REFUSES, SWARM_RETIRED_SILENT };
 
-typedef struct c1_restarts {
-    c1_calm calm;     /* its nodes include the one that joins late */
+typedef struct restarts_run {
+    calm_run calm;    /* its nodes include the one that joins late */
     unsigned members; /* the first machines; fewer than calm.nodes until the last one has joined */
-    unsigned down;    /* the member that is down all the time, or C1_RESTARTS_NONE */
+    unsigned down;    /* the member that is down all the time, or RESTARTS_NONE */
     bool down_silent; /* no store learns that a connection to it has failed */
     bool hasty;
-    enum c1_retired retired;
+    enum swarm_retired retired;
     unsigned seed_count; /* the first members are seeds */
-    bool listens[C1_RESTARTS_MACHINES_MAX];
+    bool listens[RESTARTS_MACHINES_MAX];
     uint8_t durability;
-    kv_policy policies[C1_RESTARTS_SPACES_MAX];
+    kv_policy policies[RESTARTS_SPACES_MAX];
     uint64_t round_trip_ns, setup_ns; /* the longest of any link */
     uint32_t asking;                  /* a bit for each machine whose workers make requests */
     unsigned starts;
-} c1_restarts;
+} restarts_run;
 
 /** Runs a share of SEEDS, from SEED on. The test fails if any seed fails. */
-void c1_restarts_swarm(void);
+void restarts_run_seeds(void);
 
 /* --- restarts_cluster.c ----------------------------------------------------------------------- */
 
-/** Draws the plan, and creates the simulation. c1_calm_deinit() ends it. */
-void c1_restarts_init(c1_restarts *r, uint64_t seed);
+/** Draws the plan, and creates the simulation. calm_deinit() ends it. */
+void restarts_init(restarts_run *r, uint64_t seed);
 /** Open the store of a machine, and its other keyspaces. They return false after a violation. */
-bool c1_restarts_open(c1_restarts *r, unsigned machine);
-bool c1_restarts_open_spaces(c1_restarts *r, unsigned machine);
+bool restarts_open(restarts_run *r, unsigned machine);
+bool restarts_open_spaces(restarts_run *r, unsigned machine);
 /** Makes a machine silent, as if it were switched off. */
-void c1_restarts_silence(c1_restarts *r, unsigned machine);
+void restarts_silence(restarts_run *r, unsigned machine);
 /** Returns true if the open stores of the first `machines` list the running members as alive, and
  *  know their sessions. */
-bool c1_restarts_all_alive(const c1_restarts *r, unsigned machines);
+bool restarts_all_alive(const restarts_run *r, unsigned machines);
 /** Returns true if each keyspace has a quorum without one more node. */
-bool c1_restarts_can_spare_node(const c1_restarts *r);
+bool restarts_can_spare_node(const restarts_run *r);
 
 /* --- restarts_load.c -------------------------------------------------------------------------- */
 
 /** Lets `count` idle workers of a machine make a request each, as far as they find a key. */
-void c1_restarts_ask(c1_restarts *r, unsigned machine, unsigned count);
+void restarts_ask(restarts_run *r, unsigned machine, unsigned count);
 /** Lets a worker of one of the asking machines make a request, and runs for about gap_ns. */
-void c1_restarts_step(c1_restarts *r, uint64_t gap_ns);
+void restarts_step(restarts_run *r, uint64_t gap_ns);
 /** Stops the workers of these machines, and waits for their requests. The others continue. */
-void c1_restarts_drain(c1_restarts *r, uint32_t machines);
+void restarts_drain(restarts_run *r, uint32_t machines);
 /** Returns true if a request before the one with this number is in progress. */
-bool c1_restarts_has_older_requests(const c1_restarts *r, uint32_t number);
+bool restarts_has_older_requests(const restarts_run *r, uint32_t number);
 
 /** Returns the time between two requests that keeps several of them in progress. */
-static inline uint64_t c1_restarts_gap_ns(const c1_restarts *r)
+static inline uint64_t restarts_gap_ns(const restarts_run *r)
 {
     return r->round_trip_ns / 4;
 }

@@ -21,72 +21,71 @@
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
-static void draw_machines(c1_restarts *r, uint64_t seed)
+static void draw_machines(restarts_run *r, uint64_t seed)
 {
-    c1_calm *c = &r->calm;
-    bool has_down = seed % C1_RESTARTS_DOWN_EVERY == 0;
+    calm_run *c = &r->calm;
+    bool has_down = seed % RESTARTS_DOWN_EVERY == 0;
 
-    c->nodes = c1_calm_draw(c, 3) ? 1 + c1_calm_draw(c, C1_CALM_NODES_MAX) : 3;
+    c->nodes = calm_draw(c, 3) ? 1 + calm_draw(c, CALM_NODES_MAX) : 3;
     if (has_down && c->nodes < 3)
         c->nodes += 3;
-    c->machines = c->nodes + c1_calm_draw(c, C1_RESTARTS_CLIENTS_MAX + 1);
-    r->members = c->nodes - (!has_down && c->nodes > 2 && c1_calm_draw(c, 4) == 0);
-    r->down = has_down ? c1_calm_draw(c, c->nodes) : C1_RESTARTS_NONE;
-    r->seed_count = 1 + c1_calm_draw(c, r->members);
+    c->machines = c->nodes + calm_draw(c, RESTARTS_CLIENTS_MAX + 1);
+    r->members = c->nodes - (!has_down && c->nodes > 2 && calm_draw(c, 4) == 0);
+    r->down = has_down ? calm_draw(c, c->nodes) : RESTARTS_NONE;
+    r->seed_count = 1 + calm_draw(c, r->members);
     if (r->down == 0 && r->seed_count == 1)
         r->seed_count = 2;
-    r->retired = c1_calm_draw(c, 2) ? C1_RETIRED_NONE : (enum c1_retired)(1 + c1_calm_draw(c, 2));
-    r->durability = c1_calm_draw(c, 4) ? KV_DISK : c1_calm_draw(c, 2) ? KV_OS : KV_MEMORY;
+    r->retired = calm_draw(c, 2) ? SWARM_RETIRED_NONE : (enum swarm_retired)(1 + calm_draw(c, 2));
+    r->durability = calm_draw(c, 4) ? KV_DISK : calm_draw(c, 2) ? KV_OS : KV_MEMORY;
     for (unsigned i = 0; i < c->machines; i++)
-        r->listens[i] = i < c->nodes || c1_calm_draw(c, 3) == 0;
+        r->listens[i] = i < c->nodes || calm_draw(c, 3) == 0;
 }
 
-static void draw_requests(c1_restarts *r)
+static void draw_requests(restarts_run *r)
 {
-    c1_calm *c = &r->calm;
+    calm_run *c = &r->calm;
 
-    c->spaces = 1 + c1_calm_draw(c, C1_RESTARTS_SPACES_MAX);
+    c->spaces = 1 + calm_draw(c, RESTARTS_SPACES_MAX);
     for (unsigned i = 0; i < c->spaces; i++) {
         kv_policy *policy = &r->policies[i];
 
-        c->kinds[i] = (enum c1_calm_kind)(c1_calm_draw(c, C1_CALM_KINDS + 1) % C1_CALM_KINDS);
-        c->uses[i] = (enum c1_calm_use)c1_calm_draw(c, C1_CALM_ANY);
+        c->kinds[i] = (enum calm_kind)(calm_draw(c, CALM_KINDS + 1) % CALM_KINDS);
+        c->uses[i] = (enum calm_use)calm_draw(c, CALM_ANY);
         *policy = (kv_policy)KV_POLICY_INIT;
-        policy->mode = c->kinds[i] == C1_CALM_STRONG ? KV_STRONG : KV_AP;
-        if (c->kinds[i] == C1_CALM_LWW)
+        policy->mode = c->kinds[i] == CALM_STRONG ? KV_STRONG : KV_AP;
+        if (c->kinds[i] == CALM_LWW)
             policy->conflict = KV_LAST_WRITE_WINS;
         policy->n = 3;
-        if (r->down == C1_RESTARTS_NONE && c1_calm_draw(c, 5) == 0)
-            policy->n = (uint8_t)(1 + c1_calm_draw(c, 5));
+        if (r->down == RESTARTS_NONE && calm_draw(c, 5) == 0)
+            policy->n = (uint8_t)(1 + calm_draw(c, 5));
         if (policy->n == 1 && r->members < c->nodes)
             policy->n = 2;
         if (i == 0) /* a new cluster waits for that many nodes */
             policy->n = (uint8_t)kvi_min_size(policy->n, r->members);
     }
-    c->keys = 16 + c1_calm_draw(c, 33);
-    c->tagged = c1_calm_draw(c, 8) == 0;
-    c->get_percent = 30 + c1_calm_draw(c, 3) * 10;
-    c->delete_percent = c1_calm_draw(c, 3) * 10;
-    c->workers = c->machines * C1_RESTARTS_WORKERS;
+    c->keys = 16 + calm_draw(c, 33);
+    c->tagged = calm_draw(c, 8) == 0;
+    c->get_percent = 30 + calm_draw(c, 3) * 10;
+    c->delete_percent = calm_draw(c, 3) * 10;
+    c->workers = c->machines * RESTARTS_WORKERS;
     for (unsigned i = 0; i < c->workers; i++)
-        c->worker[i] = (c1_calm_worker){.run = c, .machine = i / C1_RESTARTS_WORKERS};
+        c->worker[i] = (calm_worker){.run = c, .machine = i / RESTARTS_WORKERS};
 }
 
 /* Returns up to most_ns. Half of the results are below a tenth of that. */
-static uint64_t draw_unequal_ns(c1_calm *c, uint64_t most_ns)
+static uint64_t draw_unequal_ns(calm_run *c, uint64_t most_ns)
 {
-    return kvt_rng_below(&c->rng, (c1_calm_draw(c, 2) ? most_ns : most_ns / 10) + 1);
+    return kvt_rng_below(&c->rng, (calm_draw(c, 2) ? most_ns : most_ns / 10) + 1);
 }
 
-static void draw_links(c1_restarts *r, uint64_t jitter_ns)
+static void draw_links(restarts_run *r, uint64_t jitter_ns)
 {
-    c1_calm *c = &r->calm;
+    calm_run *c = &r->calm;
     kvi_sim_links *links = &c->sim->net.links;
     bool far = c->judge.far;
-    uint64_t latency_max_ns = LATENCY_MAX_NS >> 2 * c1_calm_draw(c, 3);
-    uint64_t lookup_max_ns =
-        c1_calm_draw(c, 3) && !far ? LOOKUP_MAX_NS >> 2 * c1_calm_draw(c, 3) : 0;
-    unsigned handshakes = 1 + c1_calm_draw(c, 2); /* of TCP, and of TLS */
+    uint64_t latency_max_ns = LATENCY_MAX_NS >> 2 * calm_draw(c, 3);
+    uint64_t lookup_max_ns = calm_draw(c, 3) && !far ? LOOKUP_MAX_NS >> 2 * calm_draw(c, 3) : 0;
+    unsigned handshakes = 1 + calm_draw(c, 2); /* of TCP, and of TLS */
 
     cr_assert_eq(kvi_sim_links_shape(links, &(kvi_sim_link_shape){0}), KV_OK);
     for (unsigned a = 0; a <= c->machines; a++)
@@ -105,77 +104,76 @@ static void draw_links(c1_restarts *r, uint64_t jitter_ns)
         }
 }
 
-void c1_restarts_silence(c1_restarts *r, unsigned machine)
+void restarts_silence(restarts_run *r, unsigned machine)
 {
     for (unsigned i = 0; i < r->calm.machines; i++)
         kv_sim_cut(r->calm.sim, i, machine, 1);
 }
 
-void c1_restarts_init(c1_restarts *r, uint64_t seed)
+void restarts_init(restarts_run *r, uint64_t seed)
 {
-    c1_calm *c = &r->calm;
+    calm_run *c = &r->calm;
     kv_sim_network network = KV_SIM_NETWORK_INIT;
     kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
     kvt_rng_init(&c->rng, seed);
-    c1_calm_judge_init(&c->judge);
+    calm_judge_init(&c->judge);
     c->judge.restarts = true;
-    c->judge.far = seed % C1_RESTARTS_FAR_EVERY == 0;
+    c->judge.far = seed % RESTARTS_FAR_EVERY == 0;
     draw_machines(r, seed);
     draw_requests(r);
-    network.delay_max_ns = c1_calm_draw(c, 2) ? MS : MS / 5;
+    network.delay_max_ns = calm_draw(c, 2) ? MS : MS / 5;
     network.delay_min_ns = network.delay_max_ns / 5;
     o.seed = seed;
     o.machines = c->machines + 1; /* the last one is the retired seed */
     o.partitions_log2 = 7;
     o.network = &network;
-    o.log = getenv("LOG") ? c1_calm_print_event : NULL;
+    o.log = getenv("LOG") ? calm_print_event : NULL;
     o.user = c;
     cr_assert_eq(kv_sim_new(&o, &c->sim), KV_OK);
-    c->sim->workers = c1_calm_draw(c, 4) == 0;
-    c->sim->net.like_tcp = c1_calm_draw(c, 4) > 0;
-    r->down_silent = !c->sim->net.like_tcp || c1_calm_draw(c, 2);
+    c->sim->workers = calm_draw(c, 4) == 0;
+    c->sim->net.like_tcp = calm_draw(c, 4) > 0;
+    r->down_silent = !c->sim->net.like_tcp || calm_draw(c, 2);
     draw_links(r, network.delay_max_ns);
-    r->hasty = c1_calm_draw(c, 2);
-    if (r->retired == C1_RETIRED_SILENT)
-        c1_restarts_silence(r, c->machines);
+    r->hasty = calm_draw(c, 2);
+    if (r->retired == SWARM_RETIRED_SILENT)
+        restarts_silence(r, c->machines);
 }
 
 /* --- the stores ------------------------------------------------------------------------------- */
 
-bool c1_restarts_open(c1_restarts *r, unsigned machine)
+bool restarts_open(restarts_run *r, unsigned machine)
 {
-    c1_calm *c = &r->calm;
-    const char *seeds[C1_CALM_NODES_MAX + 1];
+    calm_run *c = &r->calm;
+    const char *seeds[CALM_NODES_MAX + 1];
     kv_options o = KV_OPTIONS_INIT;
 
     o.seeds = seeds;
-    if (r->retired != C1_RETIRED_NONE)
+    if (r->retired != SWARM_RETIRED_NONE)
         seeds[o.seed_count++] = c->sim->net.endpoints[c->machines].address;
     for (unsigned i = 0; i < r->seed_count; i++)
         seeds[o.seed_count++] = c->sim->net.endpoints[i].address;
     o.listen = r->listens[machine] ? "anything" : NULL;
-    if (r->members == 1 && r->retired == C1_RETIRED_SILENT) /* it waits for the silent seed */
+    if (r->members == 1 && r->retired == SWARM_RETIRED_SILENT) /* it waits for the silent seed */
         o.timeout_ms = KV_TIMEOUT_DEFAULT_MS + KVI_SIM_NET_CONNECT_NS / MS;
     o.policy = &r->policies[0];
     o.start = machine == 0 ? KV_CREATE : KV_JOIN;
     o.flags = machine < c->nodes ? 0 : KV_CLIENT;
     o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
     o.durability = machine < c->nodes ? r->durability : KV_DEFAULT;
-    return c1_calm_succeeds(c, kv_sim_open(c->sim, machine, &o, &c->db[machine][0]), "kv_open()");
+    return calm_succeeds(c, kv_sim_open(c->sim, machine, &o, &c->db[machine][0]), "kv_open()");
 }
 
-bool c1_restarts_open_spaces(c1_restarts *r, unsigned machine)
+bool restarts_open_spaces(restarts_run *r, unsigned machine)
 {
-    c1_calm *c = &r->calm;
+    calm_run *c = &r->calm;
     kv **db = c->db[machine];
 
     for (unsigned space = 1; space < c->spaces; space++) {
         char name[16];
 
         (void)snprintf(name, sizeof name, "s%u", space);
-        if (!c1_calm_succeeds(c, kv_space(db[0], name, &r->policies[space], &db[space]),
-                              "kv_space()"))
+        if (!calm_succeeds(c, kv_space(db[0], name, &r->policies[space], &db[space]), "kv_space()"))
             return false;
     }
     return true;
@@ -183,8 +181,8 @@ bool c1_restarts_open_spaces(c1_restarts *r, unsigned machine)
 
 static unsigned count_alive(kv *db)
 {
-    kv_member members[C1_CALM_NODES_MAX];
-    size_t count = C1_CALM_NODES_MAX;
+    kv_member members[CALM_NODES_MAX];
+    size_t count = CALM_NODES_MAX;
     unsigned alive = 0;
 
     for (size_t i = 0; i < count; i++)
@@ -196,7 +194,7 @@ static unsigned count_alive(kv *db)
     return alive;
 }
 
-static bool knows_sessions(const c1_restarts *r, const kv *db)
+static bool knows_sessions(const restarts_run *r, const kv *db)
 {
     const kvi_cluster *own = &db->store->node->cluster;
 
@@ -210,9 +208,9 @@ static bool knows_sessions(const c1_restarts *r, const kv *db)
     return true;
 }
 
-bool c1_restarts_all_alive(const c1_restarts *r, unsigned machines)
+bool restarts_all_alive(const restarts_run *r, unsigned machines)
 {
-    const c1_calm *c = &r->calm;
+    const calm_run *c = &r->calm;
     unsigned running = 0;
 
     for (unsigned i = 0; i < r->members; i++)
@@ -223,10 +221,10 @@ bool c1_restarts_all_alive(const c1_restarts *r, unsigned machines)
     return true;
 }
 
-bool c1_restarts_can_spare_node(const c1_restarts *r)
+bool restarts_can_spare_node(const restarts_run *r)
 {
     for (unsigned i = 0; i < r->calm.spaces; i++)
         if (r->policies[i].n < 3)
             return false;
-    return r->members >= 3 && r->down == C1_RESTARTS_NONE;
+    return r->members >= 3 && r->down == RESTARTS_NONE;
 }

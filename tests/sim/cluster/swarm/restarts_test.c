@@ -9,7 +9,7 @@
 
 #include "sim/cluster/swarm/restarts.h"
 
-Test(c1, restarts)
+Test(swarm, restarts)
 {
-    c1_restarts_swarm();
+    restarts_run_seeds();
 }

@@ -9,7 +9,8 @@
  *   again    No later write returns the context of a lost one.
  *   space    A write to the lost keyspace arrives in no other one.
  *   live     The clients go on working.
- *   truth 7  The history of the registers is linearizable. A node writes each of them after the
+ *   linearizable
+ *            The history of the registers is linearizable. A node writes each of them after the
  *            restore, so the history needs no entry for the restore itself.
  */
 #include <stdio.h>
@@ -29,8 +30,8 @@
 #define BACKUP   "restore"
 
 typedef struct restore {
-    c1_copies *x;
-    c1_cluster *cluster;
+    swarm_copies *x;
+    swarm_cluster *cluster;
     bool moves;
     kv *clients[CLIENTS];
     kv *spaces[CLIENTS + 1]; /* SPACE at each client, and at machine 0 */
@@ -46,8 +47,8 @@ typedef struct restore {
 static bool works(restore *r, int err, const char *what)
 {
     if (err)
-        c1_oracle_report(r->x->oracle, "restore: live: %s: %s: %s", what, kv_strerror(err),
-                         kv_error_detail());
+        oracle_report(r->x->oracle, "restore: live: %s: %s: %s", what, kv_strerror(err),
+                      kv_error_detail());
     return err == KV_OK;
 }
 
@@ -59,7 +60,7 @@ static int open_space(restore *r, kv *db, const char *name, bool strong, kv **ou
     policy.mode = strong ? KV_STRONG : policy.mode;
     policy.n = (uint8_t)r->x->plan->n;
     for (unsigned i = 0; err == KV_EUNAVAILABLE && i < TRIES; i++) {
-        kv_sim_run(r->cluster->sim, i * 100 * C1_MS);
+        kv_sim_run(r->cluster->sim, i * 100 * SWARM_MS);
         err = kv_space(db, name, &policy, out);
     }
     if (err)
@@ -77,8 +78,8 @@ static void close_handle(kv **handle)
 /* Opens a store whose seeds are the addresses of the nodes, before and after the restore. */
 static int open_store(restore *r, unsigned machine, uint32_t flags, kv **out)
 {
-    char moved[C1_MACHINES_MAX][16];
-    const char *seeds[2 * C1_MACHINES_MAX];
+    char moved[SWARM_MACHINES_MAX][16];
+    const char *seeds[2 * SWARM_MACHINES_MAX];
     kv_options o = KV_OPTIONS_INIT;
 
     for (unsigned i = 0; i < r->x->plan->machines; i++) {
@@ -90,7 +91,7 @@ static int open_store(restore *r, unsigned machine, uint32_t flags, kv **out)
     o.seeds = seeds;
     o.listen = "anything";
     o.flags = flags;
-    c1_keys_set(r->cluster->sim, machine, &o);
+    swarm_keys_set(r->cluster->sim, machine, &o);
     return kv_sim_open(r->cluster->sim, machine, &o, out);
 }
 
@@ -99,10 +100,10 @@ static void ask(restore *r, unsigned rounds)
 {
     for (unsigned i = 0; i < rounds; i++) {
         kvt_register_clients_ask(&r->registers, r->spaces);
-        kv_sim_run(r->cluster->sim, c1_between(&r->x->rng, 1, 40) * C1_MS);
+        kv_sim_run(r->cluster->sim, swarm_between(&r->x->rng, 1, 40) * SWARM_MS);
     }
     while (kvt_register_clients_busy(&r->registers))
-        kv_sim_run(r->cluster->sim, 20 * C1_MS);
+        kv_sim_run(r->cluster->sim, 20 * SWARM_MS);
 }
 
 /* Puts until that succeeds. history: records each attempt. */
@@ -116,7 +117,7 @@ static int put(restore *r, kv *space, const char *key, kv_history *history, kv_r
     for (unsigned i = 0; err && i < TRIES; i++) {
         uint64_t operation = 0;
 
-        kv_sim_run(r->cluster->sim, i * 100 * C1_MS);
+        kv_sim_run(r->cluster->sim, i * 100 * SWARM_MS);
         if (history && kv_history_begin(history, &q, 0, &operation))
             KVI_ASSERT(false);
         err = kv_put(space, key, q.key.len, key, q.value.len, NULL, result);
@@ -133,8 +134,9 @@ static bool begin(restore *r)
     bool good = true;
 
     for (unsigned i = 0; good && i < CLIENTS; i++)
-        good = works(r, kv_sim_wipe(r->cluster->sim, C1_COPIES_FIRST + i), "wipe") &&
-               works(r, open_store(r, C1_COPIES_FIRST + i, KV_CLIENT, &r->clients[i]), "a client");
+        good =
+            works(r, kv_sim_wipe(r->cluster->sim, SWARM_COPIES_FIRST + i), "wipe") &&
+            works(r, open_store(r, SWARM_COPIES_FIRST + i, KV_CLIENT, &r->clients[i]), "a client");
     for (unsigned i = 0; good && i <= CLIENTS; i++)
         good = works(r,
                      open_space(r, i < CLIENTS ? r->clients[i] : r->cluster->machines[0].db, SPACE,
@@ -142,7 +144,7 @@ static bool begin(restore *r)
                      "the keyspace");
     for (unsigned i = 0; good && i < r->x->plan->machines; i++) {
         ask(r, 4);
-        good = c1_copies_back_up(r->x, i, BACKUP);
+        good = swarm_copies_back_up(r->x, i, BACKUP);
     }
     return good;
 }
@@ -151,19 +153,19 @@ static bool begin(restore *r)
 static bool go_on(restore *r)
 {
     kvt_rng *rng = &r->x->rng;
-    unsigned renewals = c1_chance(rng, 70) ? RENEWALS : 1;
+    unsigned renewals = swarm_chance(rng, 70) ? RENEWALS : 1;
     bool good = true;
 
-    for (uint64_t i = c1_between(rng, 0, 1) * 8; good && i > 0; i--) {
-        unsigned machine = (unsigned)c1_between(rng, 1, r->x->plan->machines - 1);
+    for (uint64_t i = swarm_between(rng, 0, 1) * 8; good && i > 0; i--) {
+        unsigned machine = (unsigned)swarm_between(rng, 1, r->x->plan->machines - 1);
 
-        c1_cluster_kill(r->cluster, machine, true);
-        good = c1_cluster_open(r->cluster, machine);
-        kv_sim_run(r->cluster->sim, 2 * C1_S);
+        swarm_cluster_kill(r->cluster, machine, true);
+        good = swarm_cluster_open(r->cluster, machine);
+        kv_sim_run(r->cluster->sim, 2 * SWARM_S);
     }
-    if (good && c1_chance(rng, 50))
+    if (good && swarm_chance(rng, 50))
         good = works(r, open_space(r, r->clients[0], "late", false, &r->late), "a later keyspace");
-    good = good && c1_policies_change(r->x->policies, 0);
+    good = good && swarm_policies_change(r->x->policies, 0);
     ask(r, 20);
     while (good && r->lost_count < renewals) {
         /* Two keys, because the renewal after the restore raises the ballots of the lock. */
@@ -185,8 +187,8 @@ static void renewed(void *user, uint64_t ticket, int err, const kv_result *resul
     (void)result;
     r->renewing = false;
     if (err == KV_OK)
-        c1_oracle_report(r->x->oracle, "restore: lost: a lock that no backup has was renewed");
-    r->cluster->judged[C1_COUNT_LOST_CONTEXTS]++;
+        oracle_report(r->x->oracle, "restore: lost: a lock that no backup has was renewed");
+    r->cluster->judged[SWARM_COUNT_LOST_CONTEXTS]++;
 }
 
 static void begin_renewal(restore *r)
@@ -204,29 +206,29 @@ static void begin_renewal(restore *r)
 
 static bool restore_all(restore *r)
 {
-    c1_cluster *c = r->cluster;
-    bool early = c1_chance(&r->x->rng, 50), good = true;
+    swarm_cluster *c = r->cluster;
+    bool early = swarm_chance(&r->x->rng, 50), good = true;
 
     close_handle(&r->spaces[CLIENTS]);
     for (unsigned i = 0; i < c->plan->machines; i++) {
         char address[16];
 
-        c1_cluster_kill(c, i, false);
+        swarm_cluster_kill(c, i, false);
         kvt_copy_dir(c->sim, i, BACKUP, KVT_STORE_DIR);
         (void)snprintf(address, sizeof address, "moved%u", i);
-        good = good && (!r->moves || c1_cluster_rename(c, i, address));
+        good = good && (!r->moves || swarm_cluster_rename(c, i, address));
     }
     if (early)
         begin_renewal(r);
     for (unsigned i = 0; good && i < c->plan->machines; i++) {
         good = works(r, open_store(r, i, KV_RESTORED, &c->machines[i].db), "a backup");
-        kv_sim_run(c->sim, c1_between(&r->x->rng, 0, 200) * C1_MS);
+        kv_sim_run(c->sim, swarm_between(&r->x->rng, 0, 200) * SWARM_MS);
     }
     if (!early)
         begin_renewal(r);
     while (r->renewing)
-        kv_sim_run(c->sim, 100 * C1_MS);
-    c->judged[C1_COUNT_RESTORES]++;
+        kv_sim_run(c->sim, 100 * SWARM_MS);
+    c->judged[SWARM_COUNT_RESTORES]++;
     return good;
 }
 
@@ -240,8 +242,8 @@ static void check_contexts(restore *r)
          i++)
         for (unsigned k = 0; k < r->lost_count; k++)
             if (r->lost[k] == kvi_hash64(result.context.data, result.context.len, 0))
-                c1_oracle_report(r->x->oracle,
-                                 "restore: again: a write has the context of a lost one");
+                oracle_report(r->x->oracle,
+                              "restore: again: a write has the context of a lost one");
     kv_result_free(&result);
 }
 
@@ -252,12 +254,12 @@ static void check_late_space(restore *r)
     if (!r->late ||
         !works(r, open_space(r, r->cluster->machines[0].db, "other", false, &other), "a keyspace"))
         return;
-    kv_sim_run(r->cluster->sim, 2 * C1_S);
+    kv_sim_run(r->cluster->sim, 2 * SWARM_S);
     (void)!kv_put(r->late, "late", 4, "", 0, NULL, NULL);
     if (kv_get(other, "late", 4, NULL, NULL) == KV_OK)
-        c1_oracle_report(r->x->oracle, "restore: space: a put has gone to another keyspace");
+        oracle_report(r->x->oracle, "restore: space: a put has gone to another keyspace");
     close_handle(&other);
-    r->cluster->judged[C1_COUNT_LOST_SPACES]++;
+    r->cluster->judged[SWARM_COUNT_LOST_SPACES]++;
 }
 
 static void judge(restore *r)
@@ -277,17 +279,17 @@ static void judge(restore *r)
     kv_result_free(&result);
     if (!good)
         return;
-    kv_sim_run(r->cluster->sim, c1_between(&r->x->rng, 0, 10) * C1_S);
+    kv_sim_run(r->cluster->sim, swarm_between(&r->x->rng, 0, 10) * SWARM_S);
     check_contexts(r);
     check_late_space(r);
     ask(r, 30);
-    (void)works(r, put(r, r->clients[1], C1_GUEST_KEY "after", NULL, NULL), "the other client");
+    (void)works(r, put(r, r->clients[1], SWARM_GUEST_KEY "after", NULL, NULL), "the other client");
     wrong = kvt_register_clients_check(&r->registers);
     if (wrong)
-        c1_oracle_report(r->x->oracle, "restore: truth 7: %s", wrong);
+        oracle_report(r->x->oracle, "restore: linearizable: %s", wrong);
 }
 
-void c1_copies_restore(c1_copies *x)
+void swarm_copies_restore(swarm_copies *x)
 {
     restore *r;
 
@@ -298,13 +300,13 @@ void c1_copies_restore(c1_copies *x)
     x->restores = true;
     r->x = x;
     r->cluster = x->cluster;
-    r->moves = c1_chance(&x->rng, 40);
+    r->moves = swarm_chance(&x->rng, 40);
     r->lock = (kv_result)KV_RESULT_INIT;
     kvt_register_clients_init(&r->registers, x->plan->seed, CLIENTS + 1);
     if (begin(r) && go_on(r) && restore_all(r))
         judge(r);
     else if (x->oracle->violations == 0)
-        c1_oracle_report(x->oracle, "restore: %s", x->cluster->why);
+        oracle_report(x->oracle, "restore: %s", x->cluster->why);
     kv_result_free(&r->lock);
     close_handle(&r->late);
     for (unsigned i = 0; i <= CLIENTS; i++)

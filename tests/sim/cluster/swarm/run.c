@@ -29,7 +29,7 @@
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 
-#define CALM_STEP_NS (500 * C1_MS)
+#define CALM_STEP_NS (500 * SWARM_MS)
 #define CALM_STEPS   240u /* two minutes, for the long pauses between retries */
 /* Steps until a client is forgotten that died before any node knew its version. */
 #define LATER_STEPS  1300u
@@ -37,35 +37,35 @@
 #define SETTLE_STEPS 480u /* for changes to end, and old owners to delete data */
 #define DISK_PASSES  12u  /* I/Os of a value: log, flush, compactions, rebalancing */
 #define PAGE_PASSES  4u   /* the time of a page and of the pause after it, in times of the page */
-#define REPAIR_NS    (2 * C1_S)
-#define REQUESTS_NS  (15 * C1_S) /* more than twice the longest timeout */
-#define RETURN_NS    (50 * C1_MS)
+#define REPAIR_NS    (2 * SWARM_S)
+#define REQUESTS_NS  (15 * SWARM_S) /* more than twice the longest timeout */
+#define RETURN_NS    (50 * SWARM_MS)
 
 typedef struct run {
-    c1_plan plan;
-    c1_cluster cluster;
-    c1_oracle oracle;
-    c1_clients clients;
-    c1_nemesis nemesis;
-    c1_changes changes;
-    c1_policies policies;
-    c1_copies copies;
-    c1_days days;
-    c1_calls calls;
-    c1_watches watches;
-    c1_splits splits;
-    c1_collector collector;
-    c1_backups backups;
+    swarm_plan plan;
+    swarm_cluster cluster;
+    swarm_oracle oracle;
+    swarm_clients clients;
+    swarm_nemesis nemesis;
+    swarm_changes changes;
+    swarm_policies policies;
+    swarm_copies copies;
+    swarm_days days;
+    swarm_calls calls;
+    swarm_watches watches;
+    swarm_splits splits;
+    swarm_collector collector;
+    swarm_backups backups;
     kvt_register_clients registers; /* clients of the strong keyspace */
-    c1_counters counters;
-    c1_ranges ranges;
-    c1_leases leases;
+    swarm_counters counters;
+    swarm_ranges ranges;
+    swarm_leases leases;
     kvi_shortcuts shortcuts;
 } run;
 
 static void broken(run *r)
 {
-    c1_oracle_report(&r->oracle, "%s", r->cluster.why);
+    oracle_report(&r->oracle, "%s", r->cluster.why);
 }
 
 /* Changes the ring when that is due. Returns false if a machine does not start. */
@@ -75,7 +75,7 @@ static bool change(run *r, uint64_t *at)
 
     if (!r->plan.changes || now < *at)
         return true;
-    pause = c1_changes_step(&r->changes);
+    pause = swarm_changes_step(&r->changes);
     *at = now + pause;
     return pause != UINT64_MAX;
 }
@@ -88,11 +88,11 @@ static bool change(run *r, uint64_t *at)
  * strong_test moves machines and their disks, too. */
 static void ask_registers(run *r)
 {
-    kv *spaces[C1_MACHINES_MAX];
+    kv *spaces[SWARM_MACHINES_MAX];
 
     if (r->plan.days)
         return;
-    c1_cluster_open_strong(&r->cluster);
+    swarm_cluster_open_strong(&r->cluster);
     for (unsigned i = 0; i < r->plan.machines; i++)
         spaces[i] = r->cluster.machines[i].strong;
     kvt_register_clients_ask(&r->registers, spaces);
@@ -107,10 +107,10 @@ static void judge_registers(run *r)
          ns += CALM_STEP_NS)
         kv_sim_run(r->cluster.sim, CALM_STEP_NS);
     if (kvt_register_clients_busy(&r->registers))
-        c1_oracle_report(&r->oracle, "live: a request to the strong keyspace has not ended");
+        oracle_report(&r->oracle, "live: a request to the strong keyspace has not ended");
     wrong = kvt_register_clients_check(&r->registers);
     if (wrong)
-        c1_oracle_report(&r->oracle, "truth 7: the strong keyspace: %s", wrong);
+        oracle_report(&r->oracle, "linearizable: the strong keyspace: %s", wrong);
 }
 
 /* Steps of the other clients for each step of the adders. */
@@ -118,12 +118,12 @@ static void judge_registers(run *r)
 
 static void ask_counters(run *r)
 {
-    kv *const *spaces[C1_MACHINES_MAX];
+    kv *const *spaces[SWARM_MACHINES_MAX];
 
-    c1_cluster_open_strong(&r->cluster);
+    swarm_cluster_open_strong(&r->cluster);
     for (unsigned i = 0; i < r->plan.machines; i++)
         spaces[i] = &r->cluster.machines[i].strong;
-    c1_counters_ask(&r->counters, spaces, r->plan.machines);
+    swarm_counters_ask(&r->counters, spaces, r->plan.machines);
 }
 
 /* The last additions show what has become of all earlier ones. */
@@ -134,10 +134,10 @@ static void judge_counters(run *r)
     ask_counters(r);
     for (uint64_t ns = 0; ns < REQUESTS_NS && r->counters.running > 0; ns += RETURN_NS)
         kv_sim_run(r->cluster.sim, RETURN_NS);
-    wrong = c1_counters_check(&r->counters);
+    wrong = swarm_counters_check(&r->counters);
     if (wrong)
-        c1_oracle_report(&r->oracle, "truth 7: %s", wrong);
-    r->cluster.judged[C1_COUNT_SUMS] += r->counters.sums;
+        oracle_report(&r->oracle, "linearizable: %s", wrong);
+    r->cluster.judged[SWARM_COUNT_SUMS] += r->counters.sums;
 }
 
 /* Steps of the other clients for each step of the clients of the lease. */
@@ -145,12 +145,12 @@ static void judge_counters(run *r)
 
 static void ask_leases(run *r)
 {
-    kv *spaces[C1_MACHINES_MAX];
+    kv *spaces[SWARM_MACHINES_MAX];
 
-    c1_cluster_open_strong(&r->cluster);
+    swarm_cluster_open_strong(&r->cluster);
     for (unsigned i = 0; i < r->plan.machines; i++)
         spaces[i] = r->cluster.machines[i].strong;
-    c1_leases_ask(&r->leases, spaces, r->plan.machines);
+    swarm_leases_ask(&r->leases, spaces, r->plan.machines);
 }
 
 static void judge_leases(run *r)
@@ -160,18 +160,18 @@ static void judge_leases(run *r)
     ask_leases(r);
     for (uint64_t ns = 0; ns < REQUESTS_NS && r->leases.running > 0; ns += RETURN_NS)
         kv_sim_run(r->cluster.sim, RETURN_NS);
-    wrong = c1_leases_check(&r->leases);
+    wrong = swarm_leases_check(&r->leases);
     if (wrong)
-        c1_oracle_report(&r->oracle, "truth 7: %s", wrong);
-    r->cluster.judged[C1_COUNT_TOUCHES] += r->leases.touches;
+        oracle_report(&r->oracle, "linearizable: %s", wrong);
+    r->cluster.judged[SWARM_COUNT_TOUCHES] += r->leases.touches;
 }
 
 /* Alternates between clients, faults and simulated time. */
 static bool faulty(run *r)
 {
-    uint64_t begin = kv_sim_now(r->cluster.sim), end = begin + C1_FAULTY_NS;
-    uint64_t pause = 2 * C1_FAULTY_NS / r->plan.ops;
-    uint64_t client_at = begin, fault_at = begin + r->plan.pause_ms * C1_MS, now = begin;
+    uint64_t begin = kv_sim_now(r->cluster.sim), end = begin + SWARM_FAULTY_NS;
+    uint64_t pause = 2 * SWARM_FAULTY_NS / r->plan.ops;
+    uint64_t client_at = begin, fault_at = begin + r->plan.pause_ms * SWARM_MS, now = begin;
     uint64_t change_at = 0;
 
     while (now < end && r->oracle.violations == 0) {
@@ -181,25 +181,25 @@ static bool faulty(run *r)
         if (next > now)
             kv_sim_run(r->cluster.sim, next - now);
         now = kv_sim_now(r->cluster.sim);
-        if (!c1_nemesis_return(&r->nemesis))
+        if (!swarm_nemesis_return(&r->nemesis))
             return false;
-        c1_nemesis_fill(&r->nemesis);
+        swarm_nemesis_fill(&r->nemesis);
         if (now >= fault_at)
-            fault_at = now + c1_nemesis_step(&r->nemesis);
-        if (!c1_days_step(&r->days) || !c1_backups_step(&r->backups))
+            fault_at = now + swarm_nemesis_step(&r->nemesis);
+        if (!swarm_days_step(&r->days) || !swarm_backups_step(&r->backups))
             return false;
-        c1_policies_step(&r->policies);
+        swarm_policies_step(&r->policies);
         if (!change(r, &change_at))
             return false;
-        c1_collector_step(&r->collector);
-        c1_copies_step(&r->copies);
-        c1_calls_step(&r->calls);
-        c1_watches_step(&r->watches);
+        swarm_collector_step(&r->collector);
+        swarm_copies_step(&r->copies);
+        swarm_calls_step(&r->calls);
+        swarm_watches_step(&r->watches);
         if (now >= client_at) {
-            c1_splits_check(&r->splits, &r->oracle);
-            c1_splits_step(&r->splits);
-            c1_clients_step(&r->clients);
-            c1_ranges_step(&r->ranges);
+            swarm_splits_check(&r->splits, &r->oracle);
+            swarm_splits_step(&r->splits);
+            swarm_clients_step(&r->clients);
+            swarm_ranges_step(&r->ranges);
             if (kvt_rng_below(&r->registers.rng, REGISTERS_EVERY) == 0)
                 ask_registers(r);
             if (kvt_rng_below(&r->counters.rng, COUNTERS_EVERY) == 0)
@@ -218,7 +218,7 @@ static bool all_repaired(run *r)
     bool all = true;
 
     for (unsigned i = 0; i < r->plan.machines; i++)
-        all = c1_cluster_is_repaired(&r->cluster, i) && all;
+        all = swarm_cluster_is_repaired(&r->cluster, i) && all;
     return all;
 }
 
@@ -231,16 +231,16 @@ static unsigned disk_steps(const run *r)
     if (r->plan.slow_disks == 0)
         return 0;
     for (unsigned i = 0; i < r->days.guests.count; i++)
-        if (r->days.guests.puts[i].len > c1_plan_longest(&r->plan) / 2)
+        if (r->days.guests.puts[i].len > swarm_plan_longest(&r->plan) / 2)
             bytes += r->days.guests.puts[i].len;
-    return (unsigned)(bytes * DISK_PASSES / r->plan.disk_rate * (C1_S / CALM_STEP_NS));
+    return (unsigned)(bytes * DISK_PASSES / r->plan.disk_rate * (SWARM_S / CALM_STEP_NS));
 }
 
 /* Returns the steps that slow disks need for the repair of a damaged table, which a plan may have
  * to await. Its replicas read a block of each partition of each keyspace, and pause in between. */
 static unsigned repair_steps(const run *r)
 {
-    const kvi_ring *ring = c1_cluster_ring(&r->cluster);
+    const kvi_ring *ring = swarm_cluster_ring(&r->cluster);
     bool damaged = false;
     uint32_t spaces;
     uint64_t bytes;
@@ -250,8 +250,8 @@ static unsigned repair_steps(const run *r)
     if (!damaged || r->plan.slow_disks == 0 || !ring)
         return 0;
     (void)kvi_ring_spaces(ring, &spaces);
-    bytes = (uint64_t)spaces * c1_tiny.block_bytes << kvi_ring_bits(ring);
-    return (unsigned)(bytes * PAGE_PASSES * (C1_S / CALM_STEP_NS) / r->plan.disk_rate);
+    bytes = (uint64_t)spaces * swarm_tiny.block_bytes << kvi_ring_bits(ring);
+    return (unsigned)(bytes * PAGE_PASSES * (SWARM_S / CALM_STEP_NS) / r->plan.disk_rate);
 }
 
 /* Checks that the ring settles in a limited time, in whatever state the faults have left it. */
@@ -259,21 +259,21 @@ static bool settle(run *r)
 {
     char why[256] = "";
     uint64_t change_at = 0;
-    unsigned steps = r->plan.days & 1u << C1_DAY_CLIENTS ? LATER_STEPS : SETTLE_STEPS;
+    unsigned steps = r->plan.days & 1u << SWARM_DAY_CLIENTS ? LATER_STEPS : SETTLE_STEPS;
 
     if (!r->plan.changes)
         return true;
     steps += disk_steps(r) + repair_steps(r);
-    c1_changes_end(&r->changes);
+    swarm_changes_end(&r->changes);
     for (unsigned i = 0; i < steps; i++) {
-        if (!c1_backups_watch(&r->backups) || !change(r, &change_at))
+        if (!swarm_backups_watch(&r->backups) || !change(r, &change_at))
             return false;
-        c1_oracle_watch_only_member(&r->oracle);
-        if (c1_changes_settled(&r->changes, why, sizeof why))
+        oracle_watch_only_member(&r->oracle);
+        if (swarm_changes_settled(&r->changes, why, sizeof why))
             return true;
         kv_sim_run(r->cluster.sim, CALM_STEP_NS);
     }
-    c1_oracle_report(&r->oracle, "stuck: the ring is not settled: %s", why);
+    oracle_report(&r->oracle, "stuck: the ring is not settled: %s", why);
     return true;
 }
 
@@ -282,22 +282,22 @@ static bool settle(run *r)
 static bool calm(run *r)
 {
     uint64_t hints = 0, end = kv_sim_now(r->cluster.sim) + REQUESTS_NS;
-    unsigned steps = r->plan.days & 1u << C1_DAY_CLIENTS ? LATER_STEPS : CALM_STEPS;
+    unsigned steps = r->plan.days & 1u << SWARM_DAY_CLIENTS ? LATER_STEPS : CALM_STEPS;
 
-    c1_days_end(&r->days);
-    if (!c1_nemesis_end(&r->nemesis) || !settle(r))
+    swarm_days_end(&r->days);
+    if (!swarm_nemesis_end(&r->nemesis) || !settle(r))
         return false;
     for (unsigned i = 0; i < steps; i++) {
         kv_sim_run(r->cluster.sim, CALM_STEP_NS);
         if (i == LOSSY_STEPS)
-            c1_nemesis_set_network(&r->nemesis, false);
+            swarm_nemesis_set_network(&r->nemesis, false);
         if ((r->oracle.open > 0 || r->cluster.crashes + r->cluster.closes == 0) &&
             kv_sim_now(r->cluster.sim) < end)
             continue; /* writes in progress may take this long */
-        if (c1_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_repaired(r))
+        if (swarm_cluster_quiet(&r->cluster, &hints) && hints == 0 && all_repaired(r))
             break;
     }
-    c1_nemesis_set_network(&r->nemesis, false); /* the loop may have ended before that */
+    swarm_nemesis_set_network(&r->nemesis, false); /* the loop may have ended before that */
     return true;
 }
 
@@ -305,7 +305,7 @@ static bool calm(run *r)
  * earlier round would deliver the writes that their coordinators have failed to deliver. */
 static void set_next_round(run *r, uint64_t at_ns)
 {
-    for (unsigned i = 0; i < r->plan.machines && c1_plan_keeps_machines(&r->plan); i++)
+    for (unsigned i = 0; i < r->plan.machines && swarm_plan_keeps_machines(&r->plan); i++)
         if (r->cluster.machines[i].db) {
             kvi_node *n = r->cluster.machines[i].db->store->node;
 
@@ -314,38 +314,38 @@ static void set_next_round(run *r, uint64_t at_ns)
         }
 }
 
-/* C4: checks that replicas become equal without any reads. */
+/* Checks that replicas become equal without any reads. */
 static void converge(run *r)
 {
     char why[256];
 
-    kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
+    kv_sim_run(r->cluster.sim, REPAIR_ROUNDS_NS);
     if (!settle(r)) /* a late message may have left an object on a node that does not own it */
         broken(r);
     /* Writes with a clock that was ahead become recent once more when their time comes. */
-    if (r->plan.days && !c4_equal(&r->cluster, why, sizeof why))
-        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
-    if (c4_equal(&r->cluster, why, sizeof why))
+    if (r->plan.days && !replicas_are_equal(&r->cluster, why, sizeof why))
+        kv_sim_run(r->cluster.sim, REPAIR_ROUNDS_NS);
+    if (replicas_are_equal(&r->cluster, why, sizeof why))
         return;
-    if (c4_is_stripping(&r->cluster))
-        kv_sim_run(r->cluster.sim, C4_ROUNDS_NS);
-    if (!c4_equal(&r->cluster, why, sizeof why))
-        c1_oracle_report(&r->oracle, "C4: %s", why);
+    if (replicas_is_stripping(&r->cluster))
+        kv_sim_run(r->cluster.sim, REPAIR_ROUNDS_NS);
+    if (!replicas_are_equal(&r->cluster, why, sizeof why))
+        oracle_report(&r->oracle, "convergence: %s", why);
 }
 
 static void play(run *r)
 {
-    if (!c1_cluster_form(&r->cluster)) {
+    if (!swarm_cluster_form(&r->cluster)) {
         broken(r);
         return;
     }
-    if (!r->plan.cold && !c1_clients_warm(&r->clients)) {
-        c1_oracle_report(&r->oracle, "a cluster without faults takes no put");
+    if (!r->plan.cold && !swarm_clients_warm(&r->clients)) {
+        oracle_report(&r->oracle, "a cluster without faults takes no put");
         return;
     }
-    c1_watches_begin(&r->watches);
-    c1_copies_begin(&r->copies);
-    c1_nemesis_set_network(&r->nemesis, true);
+    swarm_watches_begin(&r->watches);
+    swarm_copies_begin(&r->copies);
+    swarm_nemesis_set_network(&r->nemesis, true);
     set_next_round(r, UINT64_MAX);
     if (!faulty(r) || r->oracle.violations > 0 || !calm(r) || r->oracle.violations > 0) {
         if (r->oracle.violations == 0)
@@ -353,43 +353,42 @@ static void play(run *r)
         return;
     }
     if (!all_repaired(r))
-        c1_oracle_report(&r->oracle,
-                         "truth 9: a disk has lost something, and it does not come back");
+        oracle_report(&r->oracle, "repaired: a disk has lost something, and it does not come back");
     if (r->cluster.crashes + r->cluster.closes + r->cluster.rots == 0 && !r->plan.changes &&
         !r->plan.fills)
-        c1_oracle_spread(&r->oracle);
-    c1_watches_finish(&r->watches);
+        oracle_spread(&r->oracle);
+    swarm_watches_finish(&r->watches);
     set_next_round(r, 0);
-    c1_copies_clone(&r->copies);
+    swarm_copies_clone(&r->copies);
     if (r->plan.copies && r->oracle.violations > 0)
         return; /* machines may be down */
     converge(r);
-    c1_clients_read_all(&r->clients, false);
+    swarm_clients_read_all(&r->clients, false);
     kv_sim_run(r->cluster.sim, REPAIR_NS);
-    c1_clients_read_all(&r->clients, true);
-    c4_await_removals(&r->cluster);
-    c1_splits_check(&r->splits, &r->oracle);
-    c1_oracle_final(&r->oracle);
-    c1_guests_judge(&r->days.guests, &r->oracle);
+    swarm_clients_read_all(&r->clients, true);
+    replicas_await_removals(&r->cluster);
+    swarm_splits_check(&r->splits, &r->oracle);
+    oracle_final(&r->oracle);
+    swarm_guests_judge(&r->days.guests, &r->oracle);
     judge_registers(r);
     judge_counters(r);
-    c1_ranges_judge(&r->ranges);
+    swarm_ranges_judge(&r->ranges);
     judge_leases(r);
     if (r->oracle.violations == 0)
-        c1_collector_finish(&r->collector);
-    c1_copies_restore(&r->copies);
+        swarm_collector_finish(&r->collector);
+    swarm_copies_restore(&r->copies);
 }
 
-static void add(c1_totals *f, const run *r)
+static void add(swarm_totals *f, const run *r)
 {
-    const kvi_ring *ring = c1_cluster_ring(&r->cluster);
-    uint64_t judged[C1_COUNTS];
+    const kvi_ring *ring = swarm_cluster_ring(&r->cluster);
+    uint64_t judged[SWARM_COUNTS];
 
     f->seeds++;
     memcpy(judged, r->cluster.judged, sizeof judged);
     for (unsigned i = 0; i < r->plan.machines; i++)
-        c1_cluster_count_session(&r->cluster, i, judged);
-    c1_tally_add(&f->judged, &r->plan, judged);
+        swarm_cluster_count_session(&r->cluster, i, judged);
+    swarm_tally_add(&f->judged, &r->plan, judged);
     f->splits += ring ? kvi_ring_splits(ring) : 0;
     f->events += kv_sim_events(r->cluster.sim);
     f->messages += r->oracle.messages;
@@ -398,7 +397,7 @@ static void add(c1_totals *f, const run *r)
     f->ops += r->oracle.count;
     f->batches += r->clients.batches;
     f->walks += r->clients.walks;
-    for (unsigned i = 0; i < C1_OUTCOMES; i++)
+    for (unsigned i = 0; i < SWARM_OUTCOMES; i++)
         f->outcomes[i] += r->oracle.outcomes[i];
     f->cuts += r->nemesis.cuts;
     f->heals += r->nemesis.heals;
@@ -415,7 +414,7 @@ static void add(c1_totals *f, const run *r)
     f->deaths += r->changes.deaths;
     f->joins += r->changes.joins;
     f->heirs += r->changes.heirs;
-    for (unsigned i = 0; i < C1_DAYS; i++)
+    for (unsigned i = 0; i < SWARM_DAYS; i++)
         f->days[i] += r->days.days[i];
     for (unsigned i = 0; i < KVI_SHORTCUTS; i++)
         f->shortcuts[i] += r->shortcuts.applied[i];
@@ -433,55 +432,55 @@ static uint64_t hash_stored(run *r)
     uint64_t hash = 0;
 
     for (unsigned i = 0; i < r->plan.machines; i++)
-        for (unsigned key = 0; r->cluster.machines[i].db && key < C1_KEYS; key++)
-            if (c1_cluster_object(&r->cluster, i, KVI_RING_SPACE_DEFAULT, c1_key_slice(key),
-                                  object) == KV_OK)
-                hash = kvi_hash64(object->data, object->len, hash + (uint64_t)i * C1_KEYS + key);
+        for (unsigned key = 0; r->cluster.machines[i].db && key < SWARM_KEYS; key++)
+            if (swarm_cluster_object(&r->cluster, i, KVI_RING_SPACE_DEFAULT, swarm_key_slice(key),
+                                     object) == KV_OK)
+                hash = kvi_hash64(object->data, object->len, hash + (uint64_t)i * SWARM_KEYS + key);
     return hash;
 }
 
-void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figures,
-            c1_verdict *out)
+void swarm_run(uint64_t seed, enum swarm_mode mode, enum swarm_turn turn, swarm_totals *figures,
+               swarm_verdict *out)
 {
     run *r = calloc(1, sizeof *r);
 
     KVI_ASSERT(r);
     memset(out, 0, sizeof *out);
-    c1_plan_draw(&r->plan, seed);
-    c1_plan_mode(&r->plan, mode);
-    if (!c1_cluster_init(&r->cluster, &r->plan)) {
+    swarm_plan_draw(&r->plan, seed);
+    swarm_plan_mode(&r->plan, mode);
+    if (!swarm_cluster_init(&r->cluster, &r->plan)) {
         (void)snprintf(out->why, sizeof out->why, "%s", r->cluster.why);
         free(r);
         return;
     }
-    c1_keys_begin(seed);
-    r->shortcuts.off = turn == C1_WITHOUT_SHORTCUTS;
+    swarm_keys_begin(seed);
+    r->shortcuts.off = turn == SWARM_WITHOUT_SHORTCUTS;
     for (unsigned i = 0; i < r->cluster.sim->count; i++)
         r->cluster.sim->machines[i].env.os.shortcuts = &r->shortcuts;
-    c1_oracle_init(&r->oracle, &r->cluster);
-    c1_clients_init(&r->clients, &r->cluster, &r->oracle, seed);
-    c1_collector_init(&r->collector, &r->clients, seed);
-    c1_nemesis_init(&r->nemesis, &r->cluster, seed);
-    c1_days_init(&r->days, &r->nemesis, seed);
-    c1_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
-    r->calls.no_stats = turn != C1_ONLY_RUN;
-    c1_watches_init(&r->watches, &r->cluster, &r->oracle, seed);
-    c1_changes_init(&r->changes, &r->cluster, seed);
-    c1_policies_init(&r->policies, &r->changes);
-    c1_splits_init(&r->splits, &r->cluster, seed);
+    oracle_init(&r->oracle, &r->cluster);
+    swarm_clients_init(&r->clients, &r->cluster, &r->oracle, seed);
+    swarm_collector_init(&r->collector, &r->clients, seed);
+    swarm_nemesis_init(&r->nemesis, &r->cluster, seed);
+    swarm_days_init(&r->days, &r->nemesis, seed);
+    swarm_calls_init(&r->calls, &r->cluster, &r->oracle, seed);
+    r->calls.no_stats = turn != SWARM_ONLY_RUN;
+    swarm_watches_init(&r->watches, &r->cluster, &r->oracle, seed);
+    swarm_changes_init(&r->changes, &r->cluster, seed);
+    swarm_policies_init(&r->policies, &r->changes);
+    swarm_splits_init(&r->splits, &r->cluster, seed);
     kvt_register_clients_init(&r->registers, seed, r->plan.machines);
-    c1_counters_init(&r->counters, seed);
-    c1_ranges_init(&r->ranges, &r->oracle, seed);
-    c1_leases_init(&r->leases, seed);
-    r->backups = (c1_backups){.clients = &r->clients,
-                              .collector = &r->collector,
-                              .nemesis = &r->nemesis,
-                              .changes = &r->changes,
-                              .policies = &r->policies,
-                              .registers = &r->registers};
-    c1_backups_init(&r->backups);
-    kvi_sim_net_tap(&r->cluster.sim->net, c1_oracle_tap, &r->oracle);
-    c1_copies_init(&r->copies, &r->plan, &r->oracle, &r->policies);
+    swarm_counters_init(&r->counters, seed);
+    swarm_ranges_init(&r->ranges, &r->oracle, seed);
+    swarm_leases_init(&r->leases, seed);
+    r->backups = (swarm_backups){.clients = &r->clients,
+                                 .collector = &r->collector,
+                                 .nemesis = &r->nemesis,
+                                 .changes = &r->changes,
+                                 .policies = &r->policies,
+                                 .registers = &r->registers};
+    swarm_backups_init(&r->backups);
+    kvi_sim_net_tap(&r->cluster.sim->net, oracle_tap, &r->oracle);
+    swarm_copies_init(&r->copies, &r->plan, &r->oracle, &r->policies);
     play(r);
     out->good = r->oracle.violations == 0;
     out->trace = kv_sim_trace(r->cluster.sim);
@@ -490,17 +489,17 @@ void c1_run(uint64_t seed, enum c1_mode mode, enum c1_turn turn, c1_totals *figu
     (void)snprintf(out->why, sizeof out->why, "%s", r->oracle.why);
     add(figures, r);
     out->stored = hash_stored(r);
-    c1_watches_end(&r->watches);
-    c1_guests_end(&r->days.guests);
-    c1_copies_deinit(&r->copies);
-    c1_backups_deinit(&r->backups);
-    c1_cluster_deinit(&r->cluster); /* requests in progress end here */
-    c1_watches_deinit(&r->watches);
-    c1_days_deinit(&r->days);
-    c1_changes_deinit(&r->changes);
+    swarm_watches_end(&r->watches);
+    swarm_guests_end(&r->days.guests);
+    swarm_copies_deinit(&r->copies);
+    swarm_backups_deinit(&r->backups);
+    swarm_cluster_deinit(&r->cluster); /* requests in progress end here */
+    swarm_watches_deinit(&r->watches);
+    swarm_days_deinit(&r->days);
+    swarm_changes_deinit(&r->changes);
     kvt_register_clients_deinit(&r->registers);
-    c1_clients_deinit(&r->clients);
-    c1_oracle_deinit(&r->oracle);
+    swarm_clients_deinit(&r->clients);
+    oracle_deinit(&r->oracle);
     kvt_secrecy_end();
     free(r);
 }

@@ -11,11 +11,11 @@
 #include "sim/sim_history.h"
 #include "system/base/check.h"
 
-#define EXPIRING      (C1_WATCHED_KEYS - 1)
-#define WRITE_GAP_MAX (2 * C1_S)
-#define WATCHED_NS    (12 * C1_S) /* the last part of the faults; in some seeds all of them */
+#define EXPIRING      (SWARM_WATCHED_KEYS - 1)
+#define WRITE_GAP_MAX (2 * SWARM_S)
+#define WATCHED_NS    (12 * SWARM_S) /* the last part of the faults; in some seeds all of them */
 #define LAST_WRITES   6u
-#define WAIT_STEP_NS  (500 * C1_MS)
+#define WAIT_STEP_NS  (500 * SWARM_MS)
 #define WAIT_STEPS    60u
 
 static bool is_recorded(bool strong, unsigned key)
@@ -23,7 +23,7 @@ static bool is_recorded(bool strong, unsigned key)
     return strong && key != EXPIRING;
 }
 
-static uint64_t record_begin(c1_watches *x, const kv_request *q)
+static uint64_t record_begin(swarm_watches *x, const kv_request *q)
 {
     uint64_t operation;
     int err = kv_history_begin(x->history, q, 0, &operation);
@@ -32,19 +32,19 @@ static uint64_t record_begin(c1_watches *x, const kv_request *q)
     return operation;
 }
 
-static void record_end(c1_watches *x, uint64_t operation, int err, const kv_result *result)
+static void record_end(swarm_watches *x, uint64_t operation, int err, const kv_result *result)
 {
     int recorded = kv_history_end(x->history, operation, err, result, 0);
 
     KVI_ASSERT(recorded == KV_OK);
 }
 
-static kv *space_at(c1_watches *x, unsigned machine, bool strong)
+static kv *space_at(swarm_watches *x, unsigned machine, bool strong)
 {
     if (machine == x->client)
         return strong ? x->strong : x->db;
     if (strong)
-        c1_cluster_open_strong(x->cluster);
+        swarm_cluster_open_strong(x->cluster);
     return strong ? x->cluster->machines[machine].strong : x->cluster->machines[machine].db;
 }
 
@@ -52,7 +52,7 @@ static kv *space_at(c1_watches *x, unsigned machine, bool strong)
 
 static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c1_watched_op *op = user;
+    swarm_watched_op *op = user;
 
     (void)ticket;
     op->refused = err != KV_OK && err != KV_EUNCERTAIN && err != KV_EIO;
@@ -61,29 +61,29 @@ static void ended(void *user, uint64_t ticket, int err, const kv_result *result)
 }
 
 /* The value of a put is its number. */
-static void ask(c1_watches *x)
+static void ask(swarm_watches *x)
 {
     unsigned what = (unsigned)kvt_rng_below(&x->rng, 10);
-    bool strong = c1_chance(&x->rng, 50);
+    bool strong = swarm_chance(&x->rng, 50);
     kv *db = space_at(x, (unsigned)kvt_rng_below(&x->rng, x->cluster->plan->machines), strong);
     char key[KVT_WATCHER_KEY_MAX], value[16];
     kv_request q = KV_REQUEST_INIT;
     kv_op o = KV_OP_INIT;
-    c1_watched_op *op;
+    swarm_watched_op *op;
     int err;
 
-    if (!db || x->count == C1_WATCHED_OPS)
+    if (!db || x->count == SWARM_WATCHED_OPS)
         return;
     op = &x->ops[x->count];
-    *op = (c1_watched_op){.all = x, .strong = strong};
-    op->key = (unsigned)kvt_rng_below(&x->rng, C1_WATCHED_KEYS);
+    *op = (swarm_watched_op){.all = x, .strong = strong};
+    op->key = (unsigned)kvt_rng_below(&x->rng, SWARM_WATCHED_KEYS);
     q.call = what < 2 ? KV_REQUEST_DELETE : what < 4 && strong ? KV_REQUEST_GET : KV_REQUEST_PUT;
     q.key = kvt_watcher_key(x->prefix, op->key, key);
     q.op = &o;
     if (q.call == KV_REQUEST_PUT) {
         q.value = (kv_slice){value, (size_t)snprintf(value, sizeof value, "%u", x->count)};
         o.flags = KV_OVERWRITE;
-        o.ttl_ms = op->key == EXPIRING ? c1_between(&x->rng, 1, 4000) : 0;
+        o.ttl_ms = op->key == EXPIRING ? swarm_between(&x->rng, 1, 4000) : 0;
     }
     x->count++;
     if (is_recorded(strong, op->key))
@@ -95,7 +95,7 @@ static void ask(c1_watches *x)
 
 /* --- the watchers ----------------------------------------------------------------------------- */
 
-static void begin_read(c1_watcher *w, unsigned key)
+static void begin_read(swarm_watcher *w, unsigned key)
 {
     char name[KVT_WATCHER_KEY_MAX];
     kv_request q = KV_REQUEST_INIT;
@@ -108,8 +108,8 @@ static void begin_read(c1_watcher *w, unsigned key)
 
 static void seen(kvt_watcher *host, unsigned key, const kv_result *result)
 {
-    c1_watcher *w = host->user;
-    c1_watches *x = w->all;
+    swarm_watcher *w = host->user;
+    swarm_watches *x = w->all;
 
     for (uint32_t i = 0; i < result->count; i++) {
         char text[16];
@@ -119,25 +119,25 @@ static void seen(kvt_watcher *host, unsigned key, const kv_result *result)
                        (const char *)result->values[i].data);
         put = strtoul(text, NULL, 10);
         if (put >= x->count || x->ops[put].key != key || x->ops[put].strong != host->strong)
-            c1_oracle_report(x->oracle, "watch: nobody has put \"%s\" to key %u", text, key);
+            oracle_report(x->oracle, "watch: nobody has put \"%s\" to key %u", text, key);
         else
             x->ops[put].shown = true;
     }
     if (is_recorded(host->strong, key))
         record_end(x, w->reads[key], result->count > 0 ? KV_OK : KV_ENOTFOUND, result);
     begin_read(w, key);
-    x->cluster->judged[C1_COUNT_EVENTS]++;
+    x->cluster->judged[SWARM_COUNT_EVENTS]++;
 }
 
-static void report(c1_watches *x, const c1_watcher *w, const char *why)
+static void report(swarm_watches *x, const swarm_watcher *w, const char *why)
 {
-    c1_oracle_report(x->oracle, "watch: at machine %u, %s, %u keys from %s%02u: %s", w->machine,
-                     w->host.strong ? "strong" : "available", w->host.count, x->prefix,
-                     w->host.first, why);
+    oracle_report(x->oracle, "watch: at machine %u, %s, %u keys from %s%02u: %s", w->machine,
+                  w->host.strong ? "strong" : "available", w->host.count, x->prefix, w->host.first,
+                  why);
 }
 
 /* Opens the watch, if its store runs and the last one has had its callback. */
-static void revive(c1_watches *x, c1_watcher *w)
+static void revive(swarm_watches *x, swarm_watcher *w)
 {
     bool paused = w->machine != x->client && x->cluster->machines[w->machine].paused;
     bool opens = !w->host.watch && !w->host.asking && !paused;
@@ -155,49 +155,49 @@ static void revive(c1_watches *x, c1_watcher *w)
 
 static void close_at(void *user, unsigned machine)
 {
-    c1_watches *x = user;
+    swarm_watches *x = user;
 
-    for (unsigned i = 0; i < C1_WATCHERS; i++)
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++)
         if (x->watchers[i].machine == machine)
             kvt_watcher_close(&x->watchers[i].host);
 }
 
 /* Breaks some links of the client, each in one direction; or none. */
-static void cut_client(c1_watches *x, unsigned percent)
+static void cut_client(swarm_watches *x, unsigned percent)
 {
     for (unsigned i = 0; i < x->cluster->plan->machines; i++) {
-        kv_sim_cut(x->cluster->sim, x->client, i, c1_chance(&x->rng, percent));
-        kv_sim_cut(x->cluster->sim, i, x->client, c1_chance(&x->rng, percent));
+        kv_sim_cut(x->cluster->sim, x->client, i, swarm_chance(&x->rng, percent));
+        kv_sim_cut(x->cluster->sim, i, x->client, swarm_chance(&x->rng, percent));
     }
 }
 
-void c1_watches_step(c1_watches *x)
+void swarm_watches_step(swarm_watches *x)
 {
     uint64_t now = kv_sim_now(x->cluster->sim);
 
     if (now < x->write_at)
         return;
-    x->write_at = now + (c1_chance(&x->rng, 30) ? 0 : kvt_rng_below(&x->rng, WRITE_GAP_MAX));
+    x->write_at = now + (swarm_chance(&x->rng, 30) ? 0 : kvt_rng_below(&x->rng, WRITE_GAP_MAX));
     ask(x);
     if (now >= x->cut_until) {
-        cut_client(x, x->cluster->plan->cuts && c1_chance(&x->rng, 30) ? 40 : 0);
-        x->cut_until = now + kvt_rng_below(&x->rng, 15 * C1_S);
+        cut_client(x, x->cluster->plan->cuts && swarm_chance(&x->rng, 30) ? 40 : 0);
+        x->cut_until = now + kvt_rng_below(&x->rng, 15 * SWARM_S);
     }
-    for (unsigned i = 0; i < C1_WATCHERS; i++) {
-        c1_watcher *w = &x->watchers[i];
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++) {
+        swarm_watcher *w = &x->watchers[i];
 
         if (now < w->due_ns)
             continue;
         revive(x, w);
-        w->host.sleeps = c1_chance(&x->rng, 10);
-        w->due_ns = now + kvt_rng_below(&x->rng, 4 * C1_S);
+        w->host.sleeps = swarm_chance(&x->rng, 10);
+        w->due_ns = now + kvt_rng_below(&x->rng, 4 * SWARM_S);
     }
 }
 
 /* --- the end ---------------------------------------------------------------------------------- */
 
 /* (4) */
-static void await_equal(c1_watches *x, c1_watcher *w)
+static void await_equal(swarm_watches *x, swarm_watcher *w)
 {
     char why[128];
     unsigned key = 0;
@@ -210,32 +210,32 @@ static void await_equal(c1_watches *x, c1_watcher *w)
         if (!w->host.watch)
             continue;
         if (w->machine != x->client)
-            c1_cluster_blocking(x->cluster, w->machine, true);
+            swarm_cluster_blocking(x->cluster, w->machine, true);
         err = kvt_watcher_compare(&w->host, &key);
         if (w->machine != x->client)
-            c1_cluster_blocking(x->cluster, w->machine, false);
+            swarm_cluster_blocking(x->cluster, w->machine, false);
         if (err && err != KV_ECONFLICT && w->host.err && w->machine == x->client &&
             (x->cluster->renames > 0 || x->cluster->plan->changes))
             return; /* the client may know no address of a present member */
     }
-    x->cluster->judged[C1_COUNT_EQUAL_COPIES] += !err;
+    x->cluster->judged[SWARM_COUNT_EQUAL_COPIES] += !err;
     (void)snprintf(why, sizeof why, "the copy is stale in the end: key %u: %s; the watch: %s", key,
                    kv_strerror(err), kv_strerror(w->host.err));
     if (err)
         report(x, w, why);
 }
 
-static void await_all_equal(c1_watches *x)
+static void await_all_equal(swarm_watches *x)
 {
-    for (unsigned i = 0; i < C1_WATCHERS; i++)
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++)
         revive(x, &x->watchers[i]);
-    kv_sim_run(x->cluster->sim, 100 * C1_MS);
-    for (unsigned i = 0; i < C1_WATCHERS && x->oracle->violations == 0; i++)
+    kv_sim_run(x->cluster->sim, 100 * SWARM_MS);
+    for (unsigned i = 0; i < SWARM_WATCHERS && x->oracle->violations == 0; i++)
         await_equal(x, &x->watchers[i]);
 }
 
 /* Returns true if the copy has the keys that gets find. *key: one that differs. */
-static bool has_readable_keys(c1_watcher *w, unsigned *key, unsigned *readable)
+static bool has_readable_keys(swarm_watcher *w, unsigned *key, unsigned *readable)
 {
     *readable = 0;
     for (*key = w->host.first; *key < w->host.first + w->host.count; ++*key) {
@@ -249,7 +249,7 @@ static bool has_readable_keys(c1_watcher *w, unsigned *key, unsigned *readable)
 }
 
 /* (5) */
-static void await_readable_equal(c1_watches *x, c1_watcher *w)
+static void await_readable_equal(swarm_watches *x, swarm_watcher *w)
 {
     unsigned key, readable, steps = 0;
     char why[128];
@@ -263,42 +263,43 @@ static void await_readable_equal(c1_watches *x, c1_watcher *w)
         kv_sim_run(x->cluster->sim, WAIT_STEP_NS);
         revive(x, w);
     }
-    x->cluster->judged[C1_COUNT_PARTIAL_COPIES] += readable > 0 && readable < w->host.count;
+    x->cluster->judged[SWARM_COUNT_PARTIAL_COPIES] += readable > 0 && readable < w->host.count;
 }
 
-static void write_some(c1_watches *x)
+static void write_some(swarm_watches *x)
 {
     for (unsigned i = 0; i < LAST_WRITES; i++) {
         ask(x);
-        kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 30 * C1_MS));
+        kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 30 * SWARM_MS));
     }
 }
 
 /* (5) */
-static void watch_from_a_partition(c1_watches *x)
+static void watch_from_a_partition(swarm_watches *x)
 {
-    unsigned machines = x->cluster->plan->machines, away = (machines + c1_chance(&x->rng, 50)) / 2;
+    unsigned machines = x->cluster->plan->machines,
+             away = (machines + swarm_chance(&x->rng, 50)) / 2;
     unsigned first = (unsigned)kvt_rng_below(&x->rng, machines);
 
     for (unsigned i = 0; i < away; i++) {
         kv_sim_cut(x->cluster->sim, x->client, (first + i) % machines, true);
         kv_sim_cut(x->cluster->sim, (first + i) % machines, x->client, true);
     }
-    kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 10 * C1_S));
+    kv_sim_run(x->cluster->sim, kvt_rng_below(&x->rng, 10 * SWARM_S));
     write_some(x);
-    for (c1_watcher *w = x->watchers; w < x->watchers + C1_WATCHERS; w++) {
+    for (swarm_watcher *w = x->watchers; w < x->watchers + SWARM_WATCHERS; w++) {
         if (w->machine != x->client || x->oracle->violations > 0)
             continue;
-        if (c1_chance(&x->rng, 30)) {
+        if (swarm_chance(&x->rng, 30)) {
             kvt_watcher_close(&w->host);
-            kv_sim_run(x->cluster->sim, 100 * C1_MS);
+            kv_sim_run(x->cluster->sim, 100 * SWARM_MS);
         }
         revive(x, w);
         await_readable_equal(x, w);
     }
 }
 
-void c1_watches_finish(c1_watches *x)
+void swarm_watches_finish(swarm_watches *x)
 {
     kv_history_report history = KV_HISTORY_REPORT_INIT;
 
@@ -312,15 +313,15 @@ void c1_watches_finish(c1_watches *x)
     await_all_equal(x);
     for (unsigned i = 0; i < x->count; i++)
         if (x->ops[i].shown && x->ops[i].refused)
-            c1_oracle_report(x->oracle, "watch: put %u was refused, and an event has it", i);
+            oracle_report(x->oracle, "watch: put %u was refused, and an event has it", i);
     if (kv_history_check(x->history, &history))
-        c1_oracle_report(x->oracle, "watch: the strong keyspace: %s", kv_error_detail());
-    c1_watches_end(x);
+        oracle_report(x->oracle, "watch: the strong keyspace: %s", kv_error_detail());
+    swarm_watches_end(x);
 }
 
-void c1_watches_end(c1_watches *x)
+void swarm_watches_end(swarm_watches *x)
 {
-    for (unsigned i = 0; i < C1_WATCHERS; i++)
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++)
         kvt_watcher_close(&x->watchers[i].host);
     if (kv_close(x->strong) || kv_close(x->db))
         KVI_ASSERT(false);
@@ -329,17 +330,17 @@ void c1_watches_end(c1_watches *x)
 
 /* --- the beginning ---------------------------------------------------------------------------- */
 
-void c1_watches_begin(c1_watches *x)
+void swarm_watches_begin(swarm_watches *x)
 {
-    c1_cluster *c = x->cluster;
-    const char *seeds[C1_MACHINES_MAX];
+    swarm_cluster *c = x->cluster;
+    const char *seeds[SWARM_MACHINES_MAX];
     kv_options o = KV_OPTIONS_INIT;
     int err = kv_sim_set_role(c->sim, x->client, KV_ROLE_READER);
 
     for (unsigned i = 0; i < c->plan->machines; i++)
         seeds[i] = c->machines[i].address;
     o.flags = KV_CLIENT;
-    o.listen = c1_chance(&x->rng, 50) ? "client" : NULL;
+    o.listen = swarm_chance(&x->rng, 50) ? "client" : NULL;
     o.seeds = seeds;
     o.seed_count = c->plan->machines;
     if (!err)
@@ -347,32 +348,33 @@ void c1_watches_begin(c1_watches *x)
     if (!err)
         err = kv_space(x->db, "strong", NULL, &x->strong);
     if (err)
-        c1_oracle_report(x->oracle, "watch: the client does not open: %s", kv_error_detail());
-    x->write_at = kv_sim_now(c->sim) + (c1_chance(&x->rng, 5) ? C1_S : C1_FAULTY_NS - WATCHED_NS);
-    for (unsigned i = 0; i < C1_WATCHERS; i++)
-        x->watchers[i].due_ns = x->write_at + kvt_rng_below(&x->rng, 4 * C1_S);
+        oracle_report(x->oracle, "watch: the client does not open: %s", kv_error_detail());
+    x->write_at =
+        kv_sim_now(c->sim) + (swarm_chance(&x->rng, 5) ? SWARM_S : SWARM_FAULTY_NS - WATCHED_NS);
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++)
+        x->watchers[i].due_ns = x->write_at + kvt_rng_below(&x->rng, 4 * SWARM_S);
 }
 
-void c1_watches_init(c1_watches *x, c1_cluster *c, c1_oracle *o, uint64_t seed)
+void swarm_watches_init(swarm_watches *x, swarm_cluster *c, swarm_oracle *o, uint64_t seed)
 {
     unsigned node;
     int err;
 
-    *x = (c1_watches){.cluster = c, .oracle = o, .client = c->sim->count - 1};
+    *x = (swarm_watches){.cluster = c, .oracle = o, .client = c->sim->count - 1};
     kvt_rng_init(&x->rng, seed ^ UINT64_C(0x3a7c4e5));
-    x->prefix = c1_chance(&x->rng, 75) ? "~{w}" : "~w";
+    x->prefix = swarm_chance(&x->rng, 75) ? "~{w}" : "~w";
     node = (unsigned)kvt_rng_below(&x->rng, c->plan->machines);
-    for (unsigned i = 0; i < C1_WATCHERS; i++) {
-        c1_watcher *w = &x->watchers[i];
+    for (unsigned i = 0; i < SWARM_WATCHERS; i++) {
+        swarm_watcher *w = &x->watchers[i];
 
         w->all = x;
         w->machine = i < 2 ? node : x->client;
-        w->host = (kvt_watcher){.prefix = x->prefix, .count = C1_WATCHED_KEYS, .strong = i % 2};
+        w->host = (kvt_watcher){.prefix = x->prefix, .count = SWARM_WATCHED_KEYS, .strong = i % 2};
         w->host.restamps = c->plan->lww && !w->host.strong;
         w->host.seen = seen;
         w->host.user = w;
-        if (c1_chance(&x->rng, 25)) {
-            w->host.first = (unsigned)kvt_rng_below(&x->rng, C1_WATCHED_KEYS);
+        if (swarm_chance(&x->rng, 25)) {
+            w->host.first = (unsigned)kvt_rng_below(&x->rng, SWARM_WATCHED_KEYS);
             w->host.count = 1;
         }
     }
@@ -383,7 +385,7 @@ void c1_watches_init(c1_watches *x, c1_cluster *c, c1_oracle *o, uint64_t seed)
     kvi_history_set_strong(x->history);
 }
 
-void c1_watches_deinit(c1_watches *x)
+void swarm_watches_deinit(swarm_watches *x)
 {
     kv_history_free(x->history);
 }

@@ -16,56 +16,56 @@
  *    still get. That holds for keys that change meanwhile, and for a watch that opens meanwhile.
  *    It is checked if the keys have no hash tag, because otherwise all have the same replicas.
  */
-#ifndef KVT_SIM_C1_WATCHES_H
-#define KVT_SIM_C1_WATCHES_H
+#ifndef KVT_SIM_SWARM_WATCHES_H
+#define KVT_SIM_SWARM_WATCHES_H
 
 #include "sim/cluster/swarm/oracle.h"
 #include "sim/cluster/watches/watcher.h"
 
-#define C1_WATCHERS     4u
-#define C1_WATCHED_KEYS 4u /* in each keyspace; the values of the last one expire */
-#define C1_WATCHED_OPS  256u
+#define SWARM_WATCHERS     4u
+#define SWARM_WATCHED_KEYS 4u /* in each keyspace; the values of the last one expire */
+#define SWARM_WATCHED_OPS  256u
 
-typedef struct c1_watched_op {
-    struct c1_watches *all;
+typedef struct swarm_watched_op {
+    struct swarm_watches *all;
     bool strong, refused, shown;
     unsigned key;
     uint64_t recorded; /* in the history; 0: it is not */
-} c1_watched_op;
+} swarm_watched_op;
 
-typedef struct c1_watcher {
+typedef struct swarm_watcher {
     kvt_watcher host;
-    struct c1_watches *all;
+    struct swarm_watches *all;
     unsigned machine;
-    uint64_t due_ns;                 /* when it opens, or wakes */
-    uint64_t reads[C1_WATCHED_KEYS]; /* in the history (3) */
-} c1_watcher;
+    uint64_t due_ns;                    /* when it opens, or wakes */
+    uint64_t reads[SWARM_WATCHED_KEYS]; /* in the history (3) */
+} swarm_watcher;
 
-typedef struct c1_watches {
-    c1_cluster *cluster;
-    c1_oracle *oracle;
+typedef struct swarm_watches {
+    swarm_cluster *cluster;
+    swarm_oracle *oracle;
     kvt_rng rng;
     const char *prefix;
     unsigned client; /* its machine */
     kv *db, *strong; /* of the client; NULL: it is closed */
     uint64_t write_at, cut_until;
-    c1_watcher watchers[C1_WATCHERS];
-    c1_watched_op ops[C1_WATCHED_OPS];
+    swarm_watcher watchers[SWARM_WATCHERS];
+    swarm_watched_op ops[SWARM_WATCHED_OPS];
     unsigned count;
     kv_history *history;
-} c1_watches;
+} swarm_watches;
 
-void c1_watches_init(c1_watches *x, c1_cluster *c, c1_oracle *o, uint64_t seed);
-/** Called after c1_watches_end(), and after the cluster has ended its requests. */
-void c1_watches_deinit(c1_watches *x);
+void swarm_watches_init(swarm_watches *x, swarm_cluster *c, swarm_oracle *o, uint64_t seed);
+/** Called after swarm_watches_end(), and after the cluster has ended its requests. */
+void swarm_watches_deinit(swarm_watches *x);
 
 /** Starts the client. The cluster has formed, and has no faults yet. */
-void c1_watches_begin(c1_watches *x);
+void swarm_watches_begin(swarm_watches *x);
 /** Does what is due, and reports violations. Called often while the faults go on. */
-void c1_watches_step(c1_watches *x);
+void swarm_watches_step(swarm_watches *x);
 /** Checks 3 to 5, and ends the watches. All faults have ended. */
-void c1_watches_finish(c1_watches *x);
+void swarm_watches_finish(swarm_watches *x);
 /** Closes the watches and the client, if they are still open. */
-void c1_watches_end(c1_watches *x);
+void swarm_watches_end(swarm_watches *x);
 
 #endif

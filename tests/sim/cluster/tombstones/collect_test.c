@@ -1,5 +1,5 @@
 /*
- * C3, tombstone collection: deleted keys never return, and their tombstones are removed in the end.
+ * Tombstone collection: deleted keys never return, and their tombstones are removed in the end.
  *
  * Clients write with the contexts of their gets, so the test knows which values each write has
  * replaced. Messages are duplicated and delayed by up to 90 seconds. Nodes are cut off or down
@@ -29,18 +29,18 @@
 #define KEY_MAX       12000u
 #define ROUNDS        4u
 #define OPS           120u /* writes in each half of a round */
-#define OPS_NS        (15 * C1_S)
+#define OPS_NS        (15 * SWARM_S)
 #define OPS_OF_ACTORS 20u
 #define TIMEOUT_MS    3000u
 #define VALUES        (2 * ROUNDS * OPS + 1)
-#define LATE_NS       (90 * C1_S)
+#define LATE_NS       (90 * SWARM_S)
 #define RIPE_MS       (KVI_GC_GRACE_MS + KVI_HLC_DRIFT_MAX_MS)
 #define WEEKS_MS      (KVI_HINTS_AGE_MAX_MS + RIPE_MS)
 #define COLLECTS      (2 * KVI_GC_PAUSE_NS)
 
-typedef struct world {
-    c1_plan plan;
-    c1_cluster cluster;
+typedef struct fixture {
+    swarm_plan plan;
+    swarm_cluster cluster;
     kvt_rng rng;
     bool renews; /* nodes restart all the time */
     /* Nodes stay offline for weeks, longer than hints for them are kept. */
@@ -51,16 +51,16 @@ typedef struct world {
     bool replaced[VALUES];        /* by a successful write, so it must never be seen again */
     unsigned puts, deletes, open; /* successful ones; requests in progress */
     uint64_t removed, pruned;
-} world;
+} fixture;
 
 /* A get, and the write that uses its context. */
 typedef struct op {
-    world *w;
+    fixture *w;
     unsigned key, machine, value, seen_count;
     unsigned seen[KVI_OBJECT_SIBLINGS_CLIENT_MAX];
 } op;
 
-static kvi_slice key_of(const world *w, unsigned key, char text[KEY_MAX])
+static kvi_slice key_of(const fixture *w, unsigned key, char text[KEY_MAX])
 {
     size_t len = (size_t)snprintf(text, KEY_MAX, "k%u", key);
 
@@ -82,7 +82,7 @@ static unsigned value_of(kvi_slice value)
 static void wrote(void *user, uint64_t ticket, int err, const kv_result *result)
 {
     op *o = user;
-    world *w = o->w;
+    fixture *w = o->w;
 
     (void)ticket;
     (void)result;
@@ -95,7 +95,7 @@ static void wrote(void *user, uint64_t ticket, int err, const kv_result *result)
 
 static void write_back(op *o, kvi_slice context)
 {
-    world *w = o->w;
+    fixture *w = o->w;
     kv *db = w->cluster.machines[o->machine].db;
     bool deletes = o->seen_count > 0 && kvt_rng_below(&w->rng, 100) < 60;
     kv_request q = KV_REQUEST_INIT;
@@ -145,7 +145,7 @@ static void got(void *user, uint64_t ticket, int err, const kv_result *result)
     write_back(o, result->context);
 }
 
-static void begin_op(world *w)
+static void begin_op(fixture *w)
 {
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
     kv *db = w->cluster.machines[machine].db;
@@ -172,7 +172,7 @@ static void begin_op(world *w)
     }
 }
 
-static void count_removed(world *w, unsigned machine)
+static void count_removed(fixture *w, unsigned machine)
 {
     kv_statistics s = KV_STATISTICS_INIT;
 
@@ -183,27 +183,27 @@ static void count_removed(world *w, unsigned machine)
     w->pruned += s.keys_folded;
 }
 
-static void reopen(world *w, unsigned machine)
+static void reopen(fixture *w, unsigned machine)
 {
     if (!w->cluster.machines[machine].db)
-        cr_assert(c1_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
+        cr_assert(swarm_cluster_open(&w->cluster, machine), "%s", w->cluster.why);
 }
 
 /* Restarts a node while no request is in progress. Afterwards other nodes coordinate the writes of
  * its keys. */
-static void change_actors(world *w)
+static void change_actors(fixture *w)
 {
     unsigned machine = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
 
-    kv_sim_run(w->cluster.sim, 2 * TIMEOUT_MS * C1_MS);
+    kv_sim_run(w->cluster.sim, 2 * TIMEOUT_MS * SWARM_MS);
     if (!w->cluster.machines[machine].db)
         return;
     count_removed(w, machine);
-    c1_cluster_kill(&w->cluster, machine, true);
+    swarm_cluster_kill(&w->cluster, machine, true);
     reopen(w, machine);
 }
 
-static void work(world *w)
+static void work(fixture *w)
 {
     for (unsigned i = 0; i < OPS; i++) {
         begin_op(w);
@@ -215,7 +215,7 @@ static void work(world *w)
 
 /* --- faults ----------------------------------------------------------------------------------- */
 
-static void set_weather(world *w, bool bad)
+static void set_weather(fixture *w, bool bad)
 {
     kv_sim_network net = KV_SIM_NETWORK_INIT;
 
@@ -228,7 +228,7 @@ static void set_weather(world *w, bool bad)
     cr_assert_eq(kv_sim_set_network(w->cluster.sim, &net), KV_OK);
 }
 
-static void ripen(world *w)
+static void ripen(fixture *w)
 {
     for (unsigned i = 0; i < w->plan.machines; i++)
         kv_sim_clock_jump(w->cluster.sim, i, w->weeks ? WEEKS_MS : RIPE_MS);
@@ -238,7 +238,7 @@ static void ripen(world *w)
 
 /* Checks that an object has no value that was replaced. Counts it in *dead if it has no value at
  * all. */
-static void check_reports_at(const world *w, uint64_t seed, unsigned machine, kvi_slice key,
+static void check_reports_at(const fixture *w, uint64_t seed, unsigned machine, kvi_slice key,
                              kvi_slice bytes, unsigned *dead)
 {
     kvi_object o;
@@ -258,7 +258,7 @@ static void check_reports_at(const world *w, uint64_t seed, unsigned machine, kv
 
 /* Checks the stores of all nodes after a long time without faults. Returns the number of
  * tombstones. */
-static unsigned check(const world *w, uint64_t seed)
+static unsigned check(const fixture *w, uint64_t seed)
 {
     unsigned dead = 0;
 
@@ -285,7 +285,7 @@ static unsigned check(const world *w, uint64_t seed)
 
 /* --- a run ------------------------------------------------------------------------------------ */
 
-static void round_of(world *w, uint64_t seed)
+static void round_of(fixture *w, uint64_t seed)
 {
     unsigned away = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
     unsigned next = (unsigned)kvt_rng_below(&w->rng, w->plan.machines);
@@ -295,7 +295,7 @@ static void round_of(world *w, uint64_t seed)
         kvt_cut_off(w->cluster.sim, away, w->plan.machines);
     if (fault == 2) {
         count_removed(w, away);
-        c1_cluster_kill(&w->cluster, away, false);
+        swarm_cluster_kill(&w->cluster, away, false);
     }
     work(w);
     ripen(w);
@@ -306,16 +306,16 @@ static void round_of(world *w, uint64_t seed)
     work(w);
     kv_sim_run(w->cluster.sim, COLLECTS / 2 + kvt_rng_below(&w->rng, COLLECTS));
     count_removed(w, next);
-    c1_cluster_kill(&w->cluster, next, false);
+    swarm_cluster_kill(&w->cluster, next, false);
     reopen(w, next);
-    kv_sim_run(w->cluster.sim, C4_ROUNDS_NS);
+    kv_sim_run(w->cluster.sim, REPAIR_ROUNDS_NS);
     (void)check(w, seed);
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     memset(w, 0, sizeof *w);
-    c1_plan_draw(&w->plan, seed);
+    swarm_plan_draw(&w->plan, seed);
     w->plan.machines = 3 + (unsigned)(seed % 3);
     w->plan.durability = KV_DISK;
     w->plan.large = false;
@@ -324,11 +324,11 @@ static void begin(world *w, uint64_t seed)
     w->renews = seed % 2 == 0;
     w->padding = seed % 5 == 3 ? (KEY_MAX - 16) >> seed % 4 : 0;
     kvt_rng_init(&w->rng, seed ^ 0xc3);
-    cr_assert(c1_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
-    cr_assert(c1_cluster_form(&w->cluster), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_init(&w->cluster, &w->plan), "%s", w->cluster.why);
+    cr_assert(swarm_cluster_form(&w->cluster), "%s", w->cluster.why);
 }
 
-static void run(world *w, uint64_t seed)
+static void run(fixture *w, uint64_t seed)
 {
     char why[256];
 
@@ -339,30 +339,30 @@ static void run(world *w, uint64_t seed)
     set_weather(w, false);
     kv_sim_run(w->cluster.sim, LATE_NS);
     ripen(w);
-    kv_sim_run(w->cluster.sim, KVI_GC_SCAN_FIRST_NS + 2 * COLLECTS + C4_ROUNDS_NS);
+    kv_sim_run(w->cluster.sim, KVI_GC_SCAN_FIRST_NS + 2 * COLLECTS + REPAIR_ROUNDS_NS);
     cr_assert_eq(check(w, seed), 0, "SEED=%llu: tombstones are left", (unsigned long long)seed);
-    cr_assert(c4_equal(&w->cluster, why, sizeof why), "SEED=%llu: %s", (unsigned long long)seed,
-              why);
+    cr_assert(replicas_are_equal(&w->cluster, why, sizeof why), "SEED=%llu: %s",
+              (unsigned long long)seed, why);
     for (unsigned i = 0; i < w->plan.machines; i++)
         count_removed(w, i);
     cr_assert_eq(w->open, 0);
     cr_assert_gt(w->removed, 0, "SEED=%llu: nothing was collected", (unsigned long long)seed);
-    c1_cluster_deinit(&w->cluster);
+    swarm_cluster_deinit(&w->cluster);
 }
 
-Test(c3_collect, deleted_keys_never_return)
+Test(tombstone_collection, deleted_keys_never_return)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS), pruned = 0;
-    static world w;
+    static fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         run(&w, seed);
         pruned += w.pruned;
-        fprintf(
-            stderr,
-            "c3: SEED=%llu: %u machines, %u puts, %u deletes, %llu keys collected, %llu folded\n",
-            (unsigned long long)seed, w.plan.machines, w.puts, w.deletes,
-            (unsigned long long)w.removed, (unsigned long long)w.pruned);
+        fprintf(stderr,
+                "tombstone_collection: SEED=%llu: %u machines, %u puts, %u deletes, %llu keys "
+                "collected, %llu folded\n",
+                (unsigned long long)seed, w.plan.machines, w.puts, w.deletes,
+                (unsigned long long)w.removed, (unsigned long long)w.pruned);
     }
     cr_assert(pruned > 0 || seeds < 10, "no key was ever folded");
 }
@@ -371,7 +371,7 @@ Test(c3_collect, deleted_keys_never_return)
 
 #define POWER_SEEDS KVT_SCALED(10u)
 
-static uint64_t removed_now(world *w)
+static uint64_t removed_now(fixture *w)
 {
     w->removed = 0;
     for (unsigned i = 0; i < w->plan.machines; i++)
@@ -381,7 +381,7 @@ static uint64_t removed_now(world *w)
 
 /* A node agrees to a collection for good. Here its versions of the keys were not durable before
  * that, and it loses power when the others have removed the tombstones. */
-static void lose_power(world *w, uint64_t seed)
+static void lose_power(fixture *w, uint64_t seed)
 {
     kv_op unsynced = KV_OP_INIT;
     char text[KEY_MAX];
@@ -404,22 +404,22 @@ static void lose_power(world *w, uint64_t seed)
                      KV_OK);
     }
     ripen(w);
-    for (uint64_t ns = 0; removed_now(w) == 0; ns += C1_MS) {
+    for (uint64_t ns = 0; removed_now(w) == 0; ns += SWARM_MS) {
         cr_assert_lt(ns, 2 * COLLECTS, "SEED=%llu: nothing was collected",
                      (unsigned long long)seed);
-        kv_sim_run(w->cluster.sim, C1_MS);
+        kv_sim_run(w->cluster.sim, SWARM_MS);
     }
-    c1_cluster_kill(&w->cluster, machine, false);
+    swarm_cluster_kill(&w->cluster, machine, false);
     reopen(w, machine);
-    kv_sim_run(w->cluster.sim, C4_ROUNDS_NS);
+    kv_sim_run(w->cluster.sim, REPAIR_ROUNDS_NS);
     (void)check(w, seed);
-    c1_cluster_deinit(&w->cluster);
+    swarm_cluster_deinit(&w->cluster);
 }
 
-Test(c3_collect, member_agrees_only_to_durable_tombstones)
+Test(tombstone_collection, member_agrees_only_to_durable_tombstones)
 {
     uint64_t first = kvt_env_u64("SEED", 1);
-    static world w;
+    static fixture w;
 
     for (uint64_t seed = first; seed < first + POWER_SEEDS; seed++)
         lose_power(&w, seed);

@@ -1,5 +1,6 @@
 /*
- * C3 in a ring with bounded preference lists: deletions are confirmed only by the nodes that may
+ * Tombstone collection in a ring with bounded preference lists: deletions are confirmed only by the
+ * nodes that may
  *    hold
  * the key, and deleted keys still never return (tombstones/holders.h).
  *
@@ -10,7 +11,7 @@
 
 #include "cluster/ring/preference.h"
 #include "sim/cluster/copied_dirs.h"
-#include "sim/cluster/tombstones/world.h"
+#include "sim/cluster/tombstones/holders_cluster.h"
 #include "sim/scale.h"
 #include "support/check.h"
 
@@ -21,9 +22,9 @@
 #define STRONG_KEYS 40u
 #define AWAY        5u
 
-static c3_world w;
+static holders_cluster w;
 
-static void expect_all(enum c3_state state)
+static void expect_all(enum holders_state state)
 {
     for (unsigned key = 0; key < w.key_count; key++)
         cr_assert_eq(w.keys[key].state, state, "a request for key %u has failed", key);
@@ -31,10 +32,10 @@ static void expect_all(enum c3_state state)
 
 static void begin_with_keys(void)
 {
-    c3_begin(&w, kvt_env_u64("SEED", 1));
-    c3_put(&w, KEYS, 0);
-    c3_run(&w, 5);
-    expect_all(C3_PUT);
+    holders_begin(&w, kvt_env_u64("SEED", 1));
+    holders_put(&w, KEYS, 0);
+    holders_run(&w, 5);
+    expect_all(HOLDERS_PUT);
 }
 
 /* Has db start a plan that changes the weight of a running member. */
@@ -46,7 +47,7 @@ static int reweight(kv *db, unsigned machine, uint16_t weight)
     int err;
 
     change.what = KV_RING_WEIGHT;
-    change.node = c3_node(&w, machine);
+    change.node = holders_node(&w, machine);
     change.weight = weight;
     plan.changes = &change;
     plan.change_count = 1;
@@ -60,8 +61,8 @@ static int reweight(kv *db, unsigned machine, uint16_t weight)
 static void reweight_any(void)
 {
     static const uint16_t WEIGHTS[] = {1, 1, 50, 300};
-    kv *db = w.db[c3_any(&w)];
-    unsigned machine = c3_any(&w);
+    kv *db = w.db[holders_any(&w)];
+    unsigned machine = holders_any(&w);
 
     (void)reweight(db, machine, WEIGHTS[kvt_rng_below(&w.rng, sizeof WEIGHTS / sizeof *WEIGHTS)]);
 }
@@ -70,86 +71,88 @@ static void reweight_any(void)
 static void restore(unsigned machine)
 {
     if (w.db[machine])
-        c3_crash(&w, machine);
+        holders_crash(&w, machine);
     kvt_copy_dir(w.sim, machine, "backup", KVT_STORE_DIR);
-    c3_open(&w, machine);
+    holders_open(&w, machine);
 }
 
 /* Requires that exactly the keys marked in `blocked` have tombstones, and that some have none. */
-static void expect_blocked(const bool blocked[C3_KEYS])
+static void expect_blocked(const bool blocked[HOLDERS_KEYS])
 {
-    bool left[C3_KEYS];
+    bool left[HOLDERS_KEYS];
 
-    cr_assert_lt(c3_tombstones(&w, left), w.key_count, "an offline member blocks all partitions");
+    cr_assert_lt(holders_tombstones(&w, left), w.key_count,
+                 "an offline member blocks all partitions");
     for (unsigned key = 0; key < w.key_count; key++)
         cr_assert_eq(left[key], blocked[key], "the tombstone of key %u is %s", key,
                      left[key] ? "blocked by a member that cannot hold it" : "removed too early");
 }
 
 /* Another machine gets the address and the place of the member, and all others restart. */
-Test(c3_holders, a_missed_member_blocks_only_the_partitions_that_it_had)
+Test(tombstone_holders, a_missed_member_blocks_only_the_partitions_that_it_had)
 {
-    bool blocked[C3_KEYS];
+    bool blocked[HOLDERS_KEYS];
     uint64_t node;
 
     begin_with_keys();
-    node = c3_node(&w, AWAY);
+    node = holders_node(&w, AWAY);
     for (unsigned key = 0; key < w.key_count; key++)
-        blocked[key] = kvi_preference_names(c3_ring(&w), c3_partition(c3_ring(&w), key), node);
-    c3_crash(&w, AWAY);
+        blocked[key] =
+            kvi_preference_names(holders_ring(&w), holders_partition(holders_ring(&w), key), node);
+    holders_crash(&w, AWAY);
     OK(kv_sim_move(w.sim, AWAY, "elsewhere"));
-    OK(kv_sim_move(w.sim, C3_FOUNDERS, "m5"));
-    c3_open(&w, C3_FOUNDERS);
-    c3_settle(&w);
-    cr_assert(kvi_ring_is_missed(c3_ring(&w), node));
-    c3_delete(&w, 100);
-    c3_run(&w, 20);
-    expect_all(C3_DELETED);
-    for (unsigned i = 0; i <= C3_FOUNDERS; i++)
+    OK(kv_sim_move(w.sim, HOLDERS_FOUNDERS, "m5"));
+    holders_open(&w, HOLDERS_FOUNDERS);
+    holders_settle(&w);
+    cr_assert(kvi_ring_is_missed(holders_ring(&w), node));
+    holders_delete(&w, 100);
+    holders_run(&w, 20);
+    expect_all(HOLDERS_DELETED);
+    for (unsigned i = 0; i <= HOLDERS_FOUNDERS; i++)
         if (i != AWAY)
-            c3_crash(&w, i);
-    c3_ripen(&w);
-    for (unsigned i = 0; i <= C3_FOUNDERS; i++)
+            holders_crash(&w, i);
+    holders_ripen(&w);
+    for (unsigned i = 0; i <= HOLDERS_FOUNDERS; i++)
         if (i != AWAY)
-            c3_open(&w, i);
-    c3_run(&w, COLLECT_S);
+            holders_open(&w, i);
+    holders_run(&w, COLLECT_S);
     expect_blocked(blocked);
     cr_assert(w.asked_listed > 0 && w.asked_unlisted == 0, "a leader asks nodes of other lists");
-    c3_open(&w, AWAY);
-    c3_settle(&w);
-    c3_judge(&w);
-    c3_end(&w);
+    holders_open(&w, AWAY);
+    holders_settle(&w);
+    holders_judge(&w);
+    holders_end(&w);
 }
 
-Test(c3_holders, a_copy_learns_of_collections_from_the_lists)
+Test(tombstone_holders, a_copy_learns_of_collections_from_the_lists)
 {
     begin_with_keys();
     OK(kv_checkpoint(w.db[AWAY], "backup"));
-    c3_delete(&w, 70);
-    c3_run(&w, 5);
-    c3_ripen(&w);
-    c3_judge(&w);
+    holders_delete(&w, 70);
+    holders_run(&w, 5);
+    holders_ripen(&w);
+    holders_judge(&w);
     restore(AWAY);
-    c3_settle(&w);
-    c3_run(&w, 20);
-    c3_judge(&w);
-    c3_end(&w);
+    holders_settle(&w);
+    holders_run(&w, 20);
+    holders_judge(&w);
+    holders_end(&w);
 }
 
 /* With the lowest weight, the member leads no partition with garbage, so its collection rests. */
-Test(c3_holders, an_idle_leader_collects_its_new_partitions)
+Test(tombstone_holders, an_idle_leader_collects_its_new_partitions)
 {
     begin_with_keys();
     OK(reweight(w.db[0], AWAY, 1));
-    c3_settle(&w);
-    c3_delete(&w, 100);
-    c3_run(&w, 2 * COLLECT_S);
-    expect_all(C3_DELETED);
+    holders_settle(&w);
+    holders_delete(&w, 100);
+    holders_run(&w, 2 * COLLECT_S);
+    expect_all(HOLDERS_DELETED);
     OK(reweight(w.db[0], AWAY, 300));
-    c3_settle(&w);
-    c3_ripen(&w);
-    c3_judge(&w);
-    c3_end(&w);
+    holders_settle(&w);
+    holders_ripen(&w);
+    holders_judge(&w);
+    holders_end(&w);
 }
 
 /* Runs a call for each key of a strong keyspace, each at another machine. */
@@ -162,11 +165,11 @@ static void for_strong_keys(unsigned call, int expected)
     absent.condition = KV_IF_ABSENT;
     for (unsigned key = 0; key < STRONG_KEYS; key++) {
         char name[16];
-        size_t len = (size_t)snprintf(name, sizeof name, "%u", C3_KEYS - 1 - key);
+        size_t len = (size_t)snprintf(name, sizeof name, "%u", HOLDERS_KEYS - 1 - key);
         kv *space;
         int err;
 
-        OK(kv_space(w.db[c3_any(&w)], "strong", &policy, &space));
+        OK(kv_space(w.db[holders_any(&w)], "strong", &policy, &space));
         if (call == KV_REQUEST_PUT)
             err = kv_put(space, name, len, name, len, &absent, NULL);
         else if (call == KV_REQUEST_DELETE)
@@ -180,26 +183,26 @@ static void for_strong_keys(unsigned call, int expected)
 
 /* The proposers have not taken part in the collections, and some replicas have entered their lists
  * afterwards. */
-Test(c3_holders, strong_keys_are_written_again_at_once_after_a_collection)
+Test(tombstone_holders, strong_keys_are_written_again_at_once_after_a_collection)
 {
     uint64_t began;
 
-    c3_begin(&w, kvt_env_u64("SEED", 1));
+    holders_begin(&w, kvt_env_u64("SEED", 1));
     for_strong_keys(KV_REQUEST_PUT, KV_OK);
     for_strong_keys(KV_REQUEST_DELETE, KV_OK);
-    c3_run(&w, 1);
-    c3_ripen(&w);
-    c3_judge(&w);
-    for (unsigned i = C3_FOUNDERS; i < C3_MACHINES; i++)
-        c3_open(&w, i);
-    c3_settle(&w);
+    holders_run(&w, 1);
+    holders_ripen(&w);
+    holders_judge(&w);
+    for (unsigned i = HOLDERS_FOUNDERS; i < HOLDERS_MACHINES; i++)
+        holders_open(&w, i);
+    holders_settle(&w);
     began = kv_sim_now(w.sim);
     for_strong_keys(KV_REQUEST_GET, KV_ENOTFOUND);
     for_strong_keys(KV_REQUEST_PUT, KV_OK);
     for_strong_keys(KV_REQUEST_GET, KV_OK);
-    cr_assert_lt(kv_sim_now(w.sim) - began, STRONG_KEYS * C3_S / 20,
+    cr_assert_lt(kv_sim_now(w.sim) - began, STRONG_KEYS * HOLDERS_S / 20,
                  "requests wait for generations");
-    c3_end(&w);
+    holders_end(&w);
 }
 
 /* --- random faults ---------------------------------------------------------------------------- */
@@ -217,7 +220,7 @@ static void set_weather(bool bad)
         net.loss_ppm = 5000;
         net.duplicate_ppm = 50000;
         net.slow_ppm = 10000;
-        net.slow_ns = 120 * C3_S;
+        net.slow_ns = 120 * HOLDERS_S;
     }
     OK(kv_sim_set_network(w.sim, &net));
 }
@@ -225,12 +228,12 @@ static void set_weather(bool bad)
 /* Separates about this percentage of the machines from the others. */
 static void cut_network(unsigned percent)
 {
-    bool apart[C3_MACHINES];
+    bool apart[HOLDERS_MACHINES];
 
-    for (unsigned i = 0; i < C3_MACHINES; i++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
         apart[i] = chance(percent);
-    for (unsigned i = 0; i < C3_MACHINES; i++)
-        for (unsigned k = 0; k < C3_MACHINES; k++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
+        for (unsigned k = 0; k < HOLDERS_MACHINES; k++)
             kv_sim_cut(w.sim, i, k, apart[i] != apart[k]);
 }
 
@@ -241,33 +244,33 @@ static void round_of_faults(unsigned *machines)
     unsigned down;
 
     cut_network(chance(70) ? 25 : 0);
-    c3_run(&w, 8);
-    c3_put(&w, KEYS, chance(50) ? 1 : 2);
-    c3_run(&w, 4);
+    holders_run(&w, 8);
+    holders_put(&w, KEYS, chance(50) ? 1 : 2);
+    holders_run(&w, 4);
     kv_sim_heal(w.sim);
-    if (chance(30) && *machines < C3_MACHINES)
-        c3_open(&w, (*machines)++);
+    if (chance(30) && *machines < HOLDERS_MACHINES)
+        holders_open(&w, (*machines)++);
     else
         reweight_any();
     if (chance(70))
-        c3_settle(&w);
-    kv_sim_run(w.sim, kvt_rng_below(&w.rng, chance(50) ? C3_S : 10 * C3_S));
-    down = c3_any(&w);
-    c3_crash(&w, down);
-    c3_delete(&w, 60);
-    c3_run(&w, 5);
-    c3_ripen(&w);
-    c3_run(&w, 30 + (unsigned)kvt_rng_below(&w.rng, 60));
-    c3_open(&w, down);
-    c3_run(&w, (unsigned)kvt_rng_below(&w.rng, 20));
+        holders_settle(&w);
+    kv_sim_run(w.sim, kvt_rng_below(&w.rng, chance(50) ? HOLDERS_S : 10 * HOLDERS_S));
+    down = holders_any(&w);
+    holders_crash(&w, down);
+    holders_delete(&w, 60);
+    holders_run(&w, 5);
+    holders_ripen(&w);
+    holders_run(&w, 30 + (unsigned)kvt_rng_below(&w.rng, 60));
+    holders_open(&w, down);
+    holders_run(&w, (unsigned)kvt_rng_below(&w.rng, 20));
 }
 
 static void run_seed(uint64_t seed)
 {
-    unsigned machines = C3_FOUNDERS, copied, backup_round;
+    unsigned machines = HOLDERS_FOUNDERS, copied, backup_round;
 
-    c3_begin(&w, seed);
-    copied = c3_any(&w);
+    holders_begin(&w, seed);
+    copied = holders_any(&w);
     backup_round = (unsigned)kvt_rng_below(&w.rng, ROUNDS);
     set_weather(true);
     for (unsigned round = 0; round < ROUNDS; round++) {
@@ -276,26 +279,27 @@ static void run_seed(uint64_t seed)
             OK(kv_checkpoint(w.db[copied], "backup"));
     }
     set_weather(false);
-    c3_settle(&w);
-    c3_judge(&w);
+    holders_settle(&w);
+    holders_judge(&w);
     if (chance(50)) {
-        uint64_t former = c3_node(&w, copied);
+        uint64_t former = holders_node(&w, copied);
 
-        c3_run(&w, 60); /* no key is left that only this machine has */
+        holders_run(&w, 60); /* no key is left that only this machine has */
         restore(copied);
-        c3_settle(&w);
-        OK(kv_ring_lose(w.db[c3_any(&w)], former, NULL));
-        c3_settle(&w);
+        holders_settle(&w);
+        OK(kv_ring_lose(w.db[holders_any(&w)], former, NULL));
+        holders_settle(&w);
     }
-    c3_run(&w, 60);
-    c3_judge(&w);
-    printf("c3_holders: SEED=%llu: %u machines, %llu requests to listed nodes, %llu to others\n",
+    holders_run(&w, 60);
+    holders_judge(&w);
+    printf("tombstone_holders: SEED=%llu: %u machines, %llu requests to listed nodes, %llu to "
+           "others\n",
            (unsigned long long)seed, machines, (unsigned long long)w.asked_listed,
            (unsigned long long)w.asked_unlisted);
-    c3_end(&w);
+    holders_end(&w);
 }
 
-Test(c3_holders, no_fault_brings_a_deleted_key_back)
+Test(tombstone_holders, no_fault_brings_a_deleted_key_back)
 {
     kvt_each_seed(WORTH, 1, run_seed);
 }

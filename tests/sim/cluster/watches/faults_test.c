@@ -7,107 +7,107 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "sim/cluster/watches/world.h"
+#include "sim/cluster/watches/watch_cluster.h"
 #include "sim/sim_cluster.h"
 #include "support/rng.h"
 
 #define PROMPT_MS 25u
 #define LATE_MS   2500u /* a lost message is repeated, or the watch polls */
 
-static kvi_streams *streams_at(const watch_world *w, unsigned machine)
+static kvi_streams *streams_at(const watch_cluster *w, unsigned machine)
 {
     return &w->db[machine]->store->node->replication->replica.streams;
 }
 
 /* Starts three nodes and a watch of the client on the key "k", which has the value "old". */
-static kv_watch *begin(watch_world *w, kv_policy policy)
+static kv_watch *begin(watch_cluster *w, kv_policy policy)
 {
     kv_watch *watch;
 
-    *w = (watch_world){.nodes = 3, .policy = policy};
-    watch_world_begin(w);
-    watch_world_put(w, 0, "k", "old");
-    watch_world_run(w, 100);
-    watch = watch_world_watch(w->space[w->client], "k", 0);
-    watch_world_expect(w, watch, PROMPT_MS, "k=old .");
-    watch_world_expect_none(w, watch, 100);
+    *w = (watch_cluster){.nodes = 3, .policy = policy};
+    watch_cluster_begin(w);
+    watch_cluster_put(w, 0, "k", "old");
+    watch_cluster_run(w, 100);
+    watch = watch_cluster_watch(w->space[w->client], "k", 0);
+    watch_cluster_expect(w, watch, PROMPT_MS, "k=old .");
+    watch_cluster_expect_none(w, watch, 100);
     return watch;
 }
 
-static void end(watch_world *w, kv_watch *watch)
+static void end(watch_cluster *w, kv_watch *watch)
 {
     kv_watch_close(watch);
-    watch_world_end(w);
+    watch_cluster_end(w);
 }
 
 Test(watch_faults, a_version_that_one_voter_has_accepted_is_not_reported)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.mode = KV_STRONG});
 
     kv_watch_close(watch);
-    watch = watch_world_watch(w.space[0], "k", 0);
-    watch_world_expect(&w, watch, PROMPT_MS, "k=old .");
-    watch_world_lose(&w, 0, WATCH_ANY, WATCH_LOSE_ALL);
+    watch = watch_cluster_watch(w.space[0], "k", 0);
+    watch_cluster_expect(&w, watch, PROMPT_MS, "k=old .");
+    watch_cluster_lose(&w, 0, WATCH_ANY, WATCH_LOSE_ALL);
     cr_assert_eq(kv_put(w.space[0], "k", 1, "undecided", 9, NULL, NULL), KV_EUNCERTAIN);
     cr_assert_eq(kv_watch_next(watch, 10000, &w.result), KV_EUNAVAILABLE,
                  "the watch shows an undecided version");
-    watch_world_put(&w, 1, "k", "new");
-    watch_world_lose(&w, 0, WATCH_ANY, 0);
-    watch_world_expect(&w, watch, 20000, "k=new .");
+    watch_cluster_put(&w, 1, "k", "new");
+    watch_cluster_lose(&w, 0, WATCH_ANY, 0);
+    watch_cluster_expect(&w, watch, 20000, "k=new .");
     end(&w, watch);
 }
 
 /* Two replicas report a write. The third one lacks it, and answers the gets. */
-static kv_watch *begin_with_stale_reader(watch_world *w, unsigned stale)
+static kv_watch *begin_with_stale_reader(watch_cluster *w, unsigned stale)
 {
     kv_watch *watch = begin(w, (kv_policy){.r = 1});
 
-    watch_world_lose(w, WATCH_ANY, stale, WATCH_LOSE_WRITES);
-    watch_world_lose(w, w->client, WATCH_ANY, WATCH_LOSE_READS);
-    watch_world_lose(w, w->client, stale, 0);
-    if (watch_world_owner(w, "k") == stale) { /* it would coordinate the write */
-        watch_world_lose(w, (stale + 1) % 3, stale, WATCH_LOSE_ALL);
-        watch_world_lose(w, (stale + 2) % 3, stale, WATCH_LOSE_ALL);
-        watch_world_run(w, 5000);
-        watch_world_expect_none(w, watch, 100);
+    watch_cluster_lose(w, WATCH_ANY, stale, WATCH_LOSE_WRITES);
+    watch_cluster_lose(w, w->client, WATCH_ANY, WATCH_LOSE_READS);
+    watch_cluster_lose(w, w->client, stale, 0);
+    if (watch_cluster_owner(w, "k") == stale) { /* it would coordinate the write */
+        watch_cluster_lose(w, (stale + 1) % 3, stale, WATCH_LOSE_ALL);
+        watch_cluster_lose(w, (stale + 2) % 3, stale, WATCH_LOSE_ALL);
+        watch_cluster_run(w, 5000);
+        watch_cluster_expect_none(w, watch, 100);
     }
-    watch_world_put(w, (stale + 1) % 3, "k", "new");
-    watch_world_expect_none(w, watch, 1000);
+    watch_cluster_put(w, (stale + 1) % 3, "k", "new");
+    watch_cluster_expect_none(w, watch, 1000);
     return watch;
 }
 
 Test(watch_faults, each_replica_reports_a_write_that_reaches_it_late)
 {
     for (unsigned stale = 0; stale < 3; stale++) {
-        watch_world w;
+        watch_cluster w;
         kv_watch *watch = begin_with_stale_reader(&w, stale);
 
-        watch_world_lose(&w, WATCH_ANY, stale, 0);
-        watch_world_expect(&w, watch, 30000, "k=new .");
+        watch_cluster_lose(&w, WATCH_ANY, stale, 0);
+        watch_cluster_expect(&w, watch, 30000, "k=new .");
         end(&w, watch);
     }
 }
 
 Test(watch_faults, the_end_of_a_replica_that_lacks_a_write_causes_a_read)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){0});
-    unsigned stale = (watch_world_owner(&w, "k") + 1) % 3;
+    unsigned stale = (watch_cluster_owner(&w, "k") + 1) % 3;
 
     end(&w, watch);
     watch = begin_with_stale_reader(&w, stale);
-    watch_world_close(&w, stale);
-    watch_world_lose(&w, w.client, WATCH_ANY, 0);
-    watch_world_expect(&w, watch, 10000, "k=new .");
+    watch_cluster_close(&w, stale);
+    watch_cluster_lose(&w, w.client, WATCH_ANY, 0);
+    watch_cluster_expect(&w, watch, 10000, "k=new .");
     end(&w, watch);
 }
 
 Test(watch_faults, a_watch_follows_its_key_to_another_node)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
-    unsigned owner = watch_world_owner(&w, "k");
+    unsigned owner = watch_cluster_owner(&w, "k");
     kv_ring_change change = KV_RING_CHANGE_INIT;
     kv_plan plan = KV_PLAN_INIT;
 
@@ -117,123 +117,123 @@ Test(watch_faults, a_watch_follows_its_key_to_another_node)
     plan.change_count = 1;
     OK(kv_ring_plan(w.db[0], &plan, NULL));
     OK(kv_ring_commit(w.db[0], &plan, NULL));
-    watch_world_put(&w, 0, "k", "moving");
-    watch_world_expect(&w, watch, LATE_MS, "k=moving .");
-    watch_world_expect_none(&w, watch, 30000);
-    cr_assert_neq(watch_world_owner(&w, "k"), owner);
-    watch_world_put(&w, 0, "k", "new");
-    watch_world_expect(&w, watch, PROMPT_MS, "k=new .");
+    watch_cluster_put(&w, 0, "k", "moving");
+    watch_cluster_expect(&w, watch, LATE_MS, "k=moving .");
+    watch_cluster_expect_none(&w, watch, 30000);
+    cr_assert_neq(watch_cluster_owner(&w, "k"), owner);
+    watch_cluster_put(&w, 0, "k", "new");
+    watch_cluster_expect(&w, watch, PROMPT_MS, "k=new .");
     cr_assert_eq(kvi_map_count(&streams_at(&w, owner)->by_origin), 0);
     end(&w, watch);
 }
 
 Test(watch_faults, a_write_between_a_restart_and_the_new_stream_is_reported)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
-    unsigned owner = watch_world_owner(&w, "k");
+    unsigned owner = watch_cluster_owner(&w, "k");
 
     kv_sim_pause(w.sim, w.client, 1); /* so it does not see the node unreachable */
-    watch_world_close(&w, owner);
-    watch_world_open(&w, owner);
-    watch_world_put(&w, owner, "k", "new");
+    watch_cluster_close(&w, owner);
+    watch_cluster_open(&w, owner);
+    watch_cluster_put(&w, owner, "k", "new");
     kv_sim_pause(w.sim, w.client, 0);
-    watch_world_expect(&w, watch, LATE_MS, "k=new .");
+    watch_cluster_expect(&w, watch, LATE_MS, "k=new .");
     end(&w, watch);
 }
 
 Test(watch_faults, a_replica_that_skips_the_messages_is_polled)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
 
     kv_watch_close(watch);
-    watch_world_run(&w, 100);
-    watch_world_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
-    watch = watch_world_watch(w.space[w.client], "k", 0);
-    watch_world_expect(&w, watch, LATE_MS, "k=old .");
+    watch_cluster_run(&w, 100);
+    watch_cluster_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
+    watch = watch_cluster_watch(w.space[w.client], "k", 0);
+    watch_cluster_expect(&w, watch, LATE_MS, "k=old .");
     w.reads = 0;
-    watch_world_expect_none(&w, watch, 10000);
+    watch_cluster_expect_none(&w, watch, 10000);
     cr_assert_leq(w.reads, 15);
-    watch_world_put(&w, 0, "k", "new");
-    watch_world_expect(&w, watch, LATE_MS, "k=new .");
-    watch_world_lose(&w, w.client, WATCH_ANY, 0);
-    watch_world_expect_none(&w, watch, LATE_MS);
+    watch_cluster_put(&w, 0, "k", "new");
+    watch_cluster_expect(&w, watch, LATE_MS, "k=new .");
+    watch_cluster_lose(&w, w.client, WATCH_ANY, 0);
+    watch_cluster_expect_none(&w, watch, LATE_MS);
     w.reads = 0;
-    watch_world_expect_none(&w, watch, 10000);
+    watch_cluster_expect_none(&w, watch, 10000);
     cr_assert_eq(w.reads, 0, "it goes on polling");
     end(&w, watch);
 }
 
 Test(watch_faults, a_range_for_which_a_replica_has_no_memory_is_polled_until_it_fits)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *first = begin(&w, (kv_policy){.n = 1}), *second, *third;
-    kvi_streams *streams = streams_at(&w, watch_world_owner(&w, "k"));
+    kvi_streams *streams = streams_at(&w, watch_cluster_owner(&w, "k"));
 
-    second = watch_world_watch(w.space[w.client], "{k}2", 0);
-    watch_world_expect(&w, second, PROMPT_MS, ".");
+    second = watch_cluster_watch(w.space[w.client], "{k}2", 0);
+    watch_cluster_expect(&w, second, PROMPT_MS, ".");
     streams->pool.limit = streams->pool.used;
-    third = watch_world_watch(w.space[w.client], "{k}3", 0);
-    watch_world_expect(&w, third, LATE_MS, ".");
-    watch_world_put(&w, 0, "k", "new");
-    watch_world_expect(&w, first, PROMPT_MS, "k=new .");
-    watch_world_put(&w, 0, "{k}3", "polled");
-    watch_world_expect(&w, third, LATE_MS, "{k}3=polled .");
+    third = watch_cluster_watch(w.space[w.client], "{k}3", 0);
+    watch_cluster_expect(&w, third, LATE_MS, ".");
+    watch_cluster_put(&w, 0, "k", "new");
+    watch_cluster_expect(&w, first, PROMPT_MS, "k=new .");
+    watch_cluster_put(&w, 0, "{k}3", "polled");
+    watch_cluster_expect(&w, third, LATE_MS, "{k}3=polled .");
     kv_watch_close(second);
-    watch_world_expect_none(&w, third, LATE_MS);
-    watch_world_put(&w, 0, "{k}3", "noticed");
-    watch_world_expect(&w, third, PROMPT_MS, "{k}3=noticed .");
+    watch_cluster_expect_none(&w, third, LATE_MS);
+    watch_cluster_put(&w, 0, "{k}3", "noticed");
+    watch_cluster_expect(&w, third, PROMPT_MS, "{k}3=noticed .");
     kv_watch_close(third);
     end(&w, first);
 }
 
 Test(watch_faults, a_notice_that_is_lost_is_sent_again)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
 
-    watch_world_lose(&w, WATCH_ANY, w.client, WATCH_LOSE_NOTICES);
-    watch_world_put(&w, 0, "k", "new");
-    watch_world_expect_none(&w, watch, 100);
-    watch_world_lose(&w, WATCH_ANY, w.client, 0);
-    watch_world_expect(&w, watch, LATE_MS, "k=new .");
+    watch_cluster_lose(&w, WATCH_ANY, w.client, WATCH_LOSE_NOTICES);
+    watch_cluster_put(&w, 0, "k", "new");
+    watch_cluster_expect_none(&w, watch, 100);
+    watch_cluster_lose(&w, WATCH_ANY, w.client, 0);
+    watch_cluster_expect(&w, watch, LATE_MS, "k=new .");
     end(&w, watch);
 }
 
 Test(watch_faults, a_key_that_changes_again_before_its_acknowledgement_is_reported_again)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
 
-    watch_world_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
-    watch_world_put(&w, 0, "k", "first");
-    watch_world_expect(&w, watch, 500, "k=first .");
-    watch_world_put(&w, 0, "k", "second");
-    watch_world_lose(&w, w.client, WATCH_ANY, 0);
-    watch_world_expect(&w, watch, LATE_MS, "k=second .");
+    watch_cluster_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
+    watch_cluster_put(&w, 0, "k", "first");
+    watch_cluster_expect(&w, watch, 500, "k=first .");
+    watch_cluster_put(&w, 0, "k", "second");
+    watch_cluster_lose(&w, w.client, WATCH_ANY, 0);
+    watch_cluster_expect(&w, watch, LATE_MS, "k=second .");
     end(&w, watch);
 }
 
 Test(watch_faults, a_burst_that_exceeds_a_stream_loses_no_key)
 {
     enum { KEYS = 100, KEY_LEN = 1000 };
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){.n = 1});
-    const kvi_streams *streams = streams_at(&w, watch_world_owner(&w, "k"));
+    const kvi_streams *streams = streams_at(&w, watch_cluster_owner(&w, "k"));
     char key[KEY_LEN + 1];
     unsigned values = 0;
 
     kv_watch_close(watch);
-    watch = watch_world_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
-    watch_world_expect(&w, watch, PROMPT_MS, ".");
-    watch_world_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
+    watch = watch_cluster_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
+    watch_cluster_expect(&w, watch, PROMPT_MS, ".");
+    watch_cluster_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_QUESTIONS);
     for (unsigned i = 0; i < KEYS; i++) {
         (void)snprintf(key, sizeof key, "{k}%0*u", KEY_LEN - 3, i);
-        watch_world_put(&w, 0, key, "v");
+        watch_cluster_put(&w, 0, key, "v");
     }
     cr_assert_leq(streams->pool.used, KVI_STREAM_KEYS_BYTES + 1024);
-    watch_world_lose(&w, w.client, WATCH_ANY, 0);
+    watch_cluster_lose(&w, w.client, WATCH_ANY, 0);
     while (kv_watch_next(watch, LATE_MS, &w.result) == KV_OK)
         values += w.result.event == KV_EVENT_VALUE;
     cr_assert_eq(values, KEYS, "%u keys of the burst were reported", values);
@@ -244,24 +244,24 @@ Test(watch_faults, a_watch_that_is_cut_off_says_so_once_and_catches_up)
 {
     static const uint32_t flags[] = {0, KV_WATCH_PREFIX, KV_WATCH_CHANGES};
     static const char *const events[] = {"-k .", "-k .", "?"};
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){0});
 
     for (unsigned i = 0; i < 3; i++) {
         kv_watch_close(watch);
-        watch_world_put(&w, 0, "k", "old");
-        watch = watch_world_watch(w.space[w.client], "k", flags[i]);
-        watch_world_expect(&w, watch, LATE_MS, i < 2 ? "k=old ." : ".");
-        watch_world_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_ALL);
-        watch_world_lose(&w, WATCH_ANY, w.client, WATCH_LOSE_ALL);
-        watch_world_put(&w, 0, "k", NULL);
+        watch_cluster_put(&w, 0, "k", "old");
+        watch = watch_cluster_watch(w.space[w.client], "k", flags[i]);
+        watch_cluster_expect(&w, watch, LATE_MS, i < 2 ? "k=old ." : ".");
+        watch_cluster_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_ALL);
+        watch_cluster_lose(&w, WATCH_ANY, w.client, WATCH_LOSE_ALL);
+        watch_cluster_put(&w, 0, "k", NULL);
         cr_assert_eq(kv_watch_next(watch, 15000, &w.result), KV_EUNAVAILABLE);
-        watch_world_expect_none(&w, watch, 15000);
+        watch_cluster_expect_none(&w, watch, 15000);
         for (unsigned k = 0; k < w.nodes; k++) /* the leases have ended */
             cr_assert_eq(streams_at(&w, k)->pool.used, 0);
-        watch_world_lose(&w, WATCH_ANY, WATCH_ANY, 0);
-        watch_world_expect(&w, watch, 15000, events[i]);
-        watch_world_run(&w, 5000);
+        watch_cluster_lose(&w, WATCH_ANY, WATCH_ANY, 0);
+        watch_cluster_expect(&w, watch, 15000, events[i]);
+        watch_cluster_run(&w, 5000);
     }
     end(&w, watch);
 }
@@ -270,25 +270,25 @@ Test(watch_faults, a_value_that_is_too_large_for_the_watcher_is_named_and_ends_n
 {
     enum { LEN = 65536 };
     static const char key[] = "k\n\"";
-    watch_world w = {.nodes = 3};
+    watch_cluster w = {.nodes = 3};
     char *value = calloc(1, LEN);
     kv_watch *early, *late;
 
     cr_assert_not_null(value);
-    watch_world_begin(&w);
+    watch_cluster_begin(&w);
     /* As with a small budget. The simulator has no values that exceed the smallest one. */
     w.db[w.client]->store->node->peers.reassembly_bytes_max = LEN / 2;
-    early = watch_world_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
-    watch_world_expect(&w, early, LATE_MS, ".");
+    early = watch_cluster_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
+    watch_cluster_expect(&w, early, LATE_MS, ".");
     OK(kv_put(w.space[0], key, sizeof key - 1, value, LEN, NULL, NULL));
     FAILS(kv_watch_next(early, 10000, &w.result), KV_EUNAVAILABLE,
           "key \"k\\x0a\\x22\": a value is too large");
-    late = watch_world_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
+    late = watch_cluster_watch(w.space[w.client], "k", KV_WATCH_PREFIX);
     FAILS(kv_watch_next(late, 10000, &w.result), KV_EUNAVAILABLE,
           "prefix \"k\": a value is too large");
-    watch_world_put(&w, 0, key, "small");
-    watch_world_expect(&w, early, 10000, "k\n\"=small .");
-    watch_world_expect(&w, late, 10000, "k\n\"=small .");
+    watch_cluster_put(&w, 0, key, "small");
+    watch_cluster_expect(&w, early, 10000, "k\n\"=small .");
+    watch_cluster_expect(&w, late, 10000, "k\n\"=small .");
     kv_watch_close(late);
     end(&w, early);
     free(value);
@@ -297,43 +297,43 @@ Test(watch_faults, a_value_that_is_too_large_for_the_watcher_is_named_and_ends_n
 Test(watch_faults, a_listing_goes_on_after_a_value_that_is_too_large)
 {
     static const char value[65536];
-    watch_world w = {.nodes = 3};
+    watch_cluster w = {.nodes = 3};
     kv_watch *watch;
 
-    watch_world_begin(&w);
+    watch_cluster_begin(&w);
     w.db[w.client]->store->node->peers.reassembly_bytes_max = sizeof value / 2;
     OK(kv_put(w.space[0], "{k}1", 4, value, sizeof value, NULL, NULL));
-    watch_world_put(&w, 0, "{k}2", "small");
-    watch = watch_world_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
+    watch_cluster_put(&w, 0, "{k}2", "small");
+    watch = watch_cluster_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
     FAILS(kv_watch_next(watch, 10000, &w.result), KV_EUNAVAILABLE, "a value is too large");
-    watch_world_expect(&w, watch, LATE_MS, "{k}2=small");
-    watch_world_expect_none(&w, watch, 5000);
-    watch_world_put(&w, 0, "{k}1", NULL);
-    watch_world_expect(&w, watch, LATE_MS, ".");
+    watch_cluster_expect(&w, watch, LATE_MS, "{k}2=small");
+    watch_cluster_expect_none(&w, watch, 5000);
+    watch_cluster_put(&w, 0, "{k}1", NULL);
+    watch_cluster_expect(&w, watch, LATE_MS, ".");
     end(&w, watch);
 }
 
 Test(watch_faults, a_value_that_returns_with_the_clock_is_reported_again)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){0});
     kv_op op = KV_OP_INIT;
 
     op.ttl_ms = 50000;
     OK(kv_put(w.space[0], "k", 1, "brief", 5, &op, NULL));
-    watch_world_expect(&w, watch, PROMPT_MS, "k=brief .");
+    watch_cluster_expect(&w, watch, PROMPT_MS, "k=brief .");
     for (unsigned i = 0; i <= w.client; i++)
         kv_sim_clock_jump(w.sim, i, 60000);
-    watch_world_expect(&w, watch, 10000, "-k .");
+    watch_cluster_expect(&w, watch, 10000, "-k .");
     for (unsigned i = 0; i <= w.client; i++)
         kv_sim_clock_jump(w.sim, i, -60000);
-    watch_world_expect(&w, watch, 10000, "k=brief .");
+    watch_cluster_expect(&w, watch, 10000, "k=brief .");
     end(&w, watch);
 }
 
 /* Writes a key at another node while one allocation of the watcher's store fails. Returns false if
  * the store has made fewer allocations. */
-static bool follow_without_memory(watch_world *w, unsigned machine, size_t fail_at)
+static bool follow_without_memory(watch_cluster *w, unsigned machine, size_t fail_at)
 {
     kvi_sim_alloc *alloc = &w->sim->machines[machine].env.alloc;
     kv_watch_options o = KV_WATCH_OPTIONS_INIT;
@@ -349,7 +349,7 @@ static bool follow_without_memory(watch_world *w, unsigned machine, size_t fail_
         cr_assert_eq(err, KV_ENOMEM);
     for (unsigned i = 0; i < 2; i++) {
         (void)snprintf(value, sizeof value, "%zu.%u", fail_at, i);
-        watch_world_put(w, 1, "{k}1", value);
+        watch_cluster_put(w, 1, "{k}1", value);
         while (strcmp(last, value) != 0 || w->result.event != KV_EVENT_CURRENT) {
             err = kv_watch_next(watch, 10000, &w->result);
             cr_assert(err == KV_OK || err == KV_ENOMEM || err == KV_EUNAVAILABLE,
@@ -360,7 +360,7 @@ static bool follow_without_memory(watch_world *w, unsigned machine, size_t fail_
         }
     }
     kv_watch_close(watch);
-    watch_world_run(w, 5);
+    watch_cluster_run(w, 5);
     failed = alloc->calls > fail_at;
     kvi_sim_alloc_reset(alloc, KVI_SIM_ALLOC_NEVER, false);
     return failed;
@@ -368,16 +368,16 @@ static bool follow_without_memory(watch_world *w, unsigned machine, size_t fail_
 
 Test(watch_faults, any_allocation_may_fail_and_no_event_is_lost)
 {
-    watch_world w = {.nodes = 3, .policy = {.conflict = KV_LAST_WRITE_WINS}};
+    watch_cluster w = {.nodes = 3, .policy = {.conflict = KV_LAST_WRITE_WINS}};
     size_t fail_at = 0;
 
-    watch_world_begin(&w);
+    watch_cluster_begin(&w);
     while (follow_without_memory(&w, w.client, fail_at))
         fail_at++;
     cr_assert_gt(fail_at, 20);
     for (fail_at = 0; follow_without_memory(&w, 0, fail_at);)
         fail_at++;
-    watch_world_end(&w);
+    watch_cluster_end(&w);
 }
 
 /* Has a replica take a question of its own node, whose fields are likely to match the stream. */
@@ -413,7 +413,7 @@ static void keep_answer(void *user, const kvi_wire_watch_answer *answer)
 
 Test(watch_faults, an_origin_that_asks_nonsense_stays_within_the_memory_and_disturbs_no_other)
 {
-    watch_world w;
+    watch_cluster w;
     kv_watch *watch = begin(&w, (kv_policy){0});
     kvi_streams *streams = streams_at(&w, 0);
     kvi_wire_watch_answer last = {0};
@@ -429,12 +429,12 @@ Test(watch_faults, an_origin_that_asks_nonsense_stays_within_the_memory_and_dist
         ask_at_random(streams, &rng, &last);
         (void)snprintf(key, sizeof key, "k%u", (unsigned)kvt_rng_below(&rng, 30));
         if (i % 4 == 0)
-            watch_world_put(&w, 0, key, "v");
+            watch_cluster_put(&w, 0, key, "v");
         cr_assert_leq(streams->pool.used, 8000);
         numbers += last.number > 0;
     }
     cr_assert_gt(numbers, 100);
-    watch_world_put(&w, 1, "k", "new");
-    watch_world_expect(&w, watch, PROMPT_MS, "k=new .");
+    watch_cluster_put(&w, 1, "k", "new");
+    watch_cluster_expect(&w, watch, PROMPT_MS, "k=new .");
     end(&w, watch);
 }

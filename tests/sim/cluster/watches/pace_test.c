@@ -7,7 +7,7 @@
 
 #include "api/store.h"
 #include "cluster/coordinator/watch/watch.h"
-#include "sim/cluster/watches/world.h"
+#include "sim/cluster/watches/watch_cluster.h"
 #include "support/tags.h"
 
 #define KEYS_MAX  4000u
@@ -15,7 +15,7 @@
 #define SCATTER   7919u /* a prime, so the puts go through all keys */
 
 typedef struct host {
-    watch_world w;
+    watch_cluster w;
     const char *prefix;
     unsigned keys;
     size_t value_len;
@@ -64,9 +64,9 @@ static void put_all(host *h)
 {
     for (unsigned key = 0; key < h->keys; key++)
         for (put(h, key); h->in_flight > 50;)
-            watch_world_run(&h->w, 1);
+            watch_cluster_run(&h->w, 1);
     while (h->in_flight > 0)
-        watch_world_run(&h->w, 1);
+        watch_cluster_run(&h->w, 1);
 }
 
 static void ask(host *h);
@@ -106,10 +106,10 @@ static void ask(host *h)
 static void open_watch(host *h, uint32_t flags)
 {
     kv_watch_close(h->watch);
-    watch_world_run(&h->w, 10);
+    watch_cluster_run(&h->w, 10);
     memset(h->copy_ns, 0, sizeof h->copy_ns);
     h->errors = 0;
-    h->watch = watch_world_watch(h->w.space[h->w.client], h->prefix, KV_WATCH_PREFIX | flags);
+    h->watch = watch_cluster_watch(h->w.space[h->w.client], h->prefix, KV_WATCH_PREFIX | flags);
     ask(h);
 }
 
@@ -124,7 +124,7 @@ static host *begin(unsigned nodes, const char *prefix, unsigned keys, size_t val
     h->prefix = prefix;
     h->keys = keys;
     h->value_len = value_len;
-    watch_world_begin(&h->w);
+    watch_cluster_begin(&h->w);
     put_all(h);
     return h;
 }
@@ -132,8 +132,8 @@ static host *begin(unsigned nodes, const char *prefix, unsigned keys, size_t val
 static void end(host *h)
 {
     kv_watch_close(h->watch);
-    watch_world_run(&h->w, 10);
-    watch_world_end(&h->w);
+    watch_cluster_run(&h->w, 10);
+    watch_cluster_end(&h->w);
     free(h);
 }
 
@@ -143,7 +143,7 @@ static void set_round_trip(host *h, uint64_t ms)
 
     network.delay_min_ns = network.delay_max_ns = ms * KVI_MS_NS / 2;
     kv_sim_set_network(h->w.sim, &network);
-    watch_world_run(&h->w, 3000);
+    watch_cluster_run(&h->w, 3000);
 }
 
 static void write_steadily(host *h, unsigned per_second, unsigned seconds)
@@ -160,7 +160,7 @@ static void require_pace(host *h, unsigned per_second, unsigned seconds, uint64_
     h->since_ns = kv_sim_now(h->w.sim);
     h->delay_ns = 0;
     write_steadily(h, per_second, seconds);
-    watch_world_run(&h->w, delay_ms);
+    watch_cluster_run(&h->w, delay_ms);
     cr_assert_leq(h->delay_ns, delay_ms * KVI_MS_NS, "an event is late: %u ms",
                   (unsigned)(h->delay_ns / KVI_MS_NS));
     for (unsigned key = 0; key < h->keys; key++)
@@ -187,8 +187,8 @@ Test(watch_pace, a_listing_delays_no_change_and_causes_no_other_listing, TAGS(sl
 
     open_watch(h, 0);
     set_round_trip(h, 40);
-    watch_world_close(&h->w, 2);
-    watch_world_open(&h->w, 2);
+    watch_cluster_close(&h->w, 2);
+    watch_cluster_open(&h->w, 2);
     h->w.surveys = 0;
     require_pace(h, 400, 14, 1000);
     cr_assert_gt(h->w.surveys, 100);
@@ -204,18 +204,18 @@ Test(watch_pace, values_that_are_larger_than_expected_take_little_memory)
     kv_statistics s = KV_STATISTICS_INIT;
     unsigned values = 0;
 
-    h->watch = watch_world_watch(h->w.space[h->w.client], h->prefix, KV_WATCH_PREFIX);
-    watch_world_run(&h->w, 1000);
+    h->watch = watch_cluster_watch(h->w.space[h->w.client], h->prefix, KV_WATCH_PREFIX);
+    watch_cluster_run(&h->w, 1000);
     for (unsigned i = 0; i < 4; i++) { /* the batches grow */
         do
             OK(kv_watch_next(h->watch, 1000, &h->w.result));
         while (h->w.result.event != KV_EVENT_CURRENT);
         h->value_len = i < 3 ? h->value_len : VALUE_MAX;
         put_all(h);
-        watch_world_run(&h->w, 100);
+        watch_cluster_run(&h->w, 100);
     }
     OK(kv_watch_next(h->watch, 1000, &h->w.result));
-    watch_world_run(&h->w, 6000);
+    watch_cluster_run(&h->w, 6000);
     OK(kv_stats(h->w.db[h->w.client], &s));
     cr_assert_lt(s.memory_other, 12 * KVI_WATCH_BATCH_BYTES, "a slow host holds %u bytes",
                  (unsigned)s.memory_other);
@@ -250,28 +250,28 @@ static void keep_up_without_two_nodes(unsigned losses, uint64_t listing_ms, uint
 
     open_watch(h, 0);
     for (unsigned node = 4; node < 6; node++) {
-        watch_world_lose(&h->w, h->w.client, node, losses);
-        watch_world_lose(&h->w, node, h->w.client, losses);
+        watch_cluster_lose(&h->w, h->w.client, node, losses);
+        watch_cluster_lose(&h->w, node, h->w.client, losses);
         if (losses == 0)
-            watch_world_close(&h->w, node);
+            watch_cluster_close(&h->w, node);
     }
-    watch_world_run(&h->w, 15000);
+    watch_cluster_run(&h->w, 15000);
     put_all(h);
-    watch_world_run(&h->w, 30000);
+    watch_cluster_run(&h->w, 30000);
     find_unreadable(h);
     require_pace(h, 20, 5, delay_ms);
     open_watch(h, KV_WATCH_CHANGES);
     put_all(h);
     require_pace(h, 20, 5, delay_ms);
     open_watch(h, 0);
-    watch_world_run(&h->w, listing_ms);
+    watch_cluster_run(&h->w, listing_ms);
     require_pace(h, 1, 1, delay_ms);
     cr_assert(h->errors == 1 && !h->current);
-    watch_world_lose(&h->w, WATCH_ANY, WATCH_ANY, 0);
+    watch_cluster_lose(&h->w, WATCH_ANY, WATCH_ANY, 0);
     for (unsigned node = 4; node < 6 && losses == 0; node++)
-        watch_world_open(&h->w, node);
+        watch_cluster_open(&h->w, node);
     memset(h->unreadable, 0, sizeof h->unreadable);
-    watch_world_run(&h->w, 30000);
+    watch_cluster_run(&h->w, 30000);
     require_pace(h, 1, 1, 25);
     cr_assert(h->errors == 1 && h->current);
     end(h);

@@ -113,7 +113,7 @@ static void run(uint64_t seed)
     kvt_machine_deinit(&m);
 }
 
-Test(s5_power, damage_before_the_newest_synced_writes_is_reported)
+Test(damage_after_power_loss, damage_before_the_newest_synced_writes_is_reported)
 {
     kvt_each_seed(WORTH, 4, run);
 }

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "engine/manifest/file_names.h"
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 #include "sim/scale.h"
 #include "support/check.h"
 #include "support/secrecy.h"
@@ -46,7 +46,7 @@ static void note_table(void *names, const char *name)
 
 static void open_with(kvt_stage *g, uint32_t flags)
 {
-    g->scene->plan.options.flags = flags;
+    g->sample->plan.options.flags = flags;
     OK(kvt_machine_open(&g->m));
 }
 
@@ -58,7 +58,7 @@ static int verify(kv *db)
 /** Returns whether a get has failed. */
 static bool read_all(kvt_stage *g)
 {
-    const kvt_history *h = &g->scene->h;
+    const kvt_history *h = &g->sample->h;
     bool failed = false;
 
     for (size_t i = 0; i < h->key_count; i++)
@@ -105,7 +105,7 @@ static bool harm(kvt_stage *g, const char *table, enum harm how, uint32_t flags)
 /** Returns false, and sets g->why, if the checkpoint breaks a rule. */
 static bool judge(kvt_stage *g, enum harm how, unsigned *refused)
 {
-    kv_options options = g->scene->plan.options;
+    kv_options options = g->sample->plan.options;
     kv *copy;
     int r = kv_checkpoint(g->m.db, "copy");
 
@@ -115,7 +115,7 @@ static bool judge(kvt_stage *g, enum harm how, unsigned *refused)
                kvt_stage_fail(g, "the checkpoint says %d (%s)", r, kv_error_detail());
     }
     options.flags = KV_READ_ONLY;
-    r = kvi_api_open("copy", &options, &g->m.env.os, &g->scene->plan.shape, &copy);
+    r = kvi_api_open("copy", &options, &g->m.env.os, &g->sample->plan.shape, &copy);
     if (r == KV_OK) {
         r = verify(copy);
         if (r != KV_OK)
@@ -126,7 +126,7 @@ static bool judge(kvt_stage *g, enum harm how, unsigned *refused)
     return kvt_stage_fail(g, "the copy does not open: %s", kv_error_detail());
 }
 
-static void try_table(kvt_scene *scene, const char *table, uint32_t flags, unsigned *refused)
+static void try_table(kvt_sample *sample, const char *table, uint32_t flags, unsigned *refused)
 {
     for (unsigned n = 0; n < 2 * HARMS; n++) {
         const kvi_sim_fs_faults no_links = {
@@ -134,58 +134,58 @@ static void try_table(kvt_scene *scene, const char *table, uint32_t flags, unsig
         enum harm how = (enum harm)(n % HARMS);
         kvt_stage g;
 
-        kvt_stage_begin(&g, scene);
+        kvt_stage_begin(&g, sample);
         kvi_sim_fs_set_faults(g.m.env.fs, n / HARMS ? &no_links : NULL);
         if (harm(&g, table, how, flags))
-            cr_assert(judge(&g, how, refused), "s5: SEED=%llu, flags %u, case %u of %s: %s",
-                      (unsigned long long)scene->seed, (unsigned)flags, n, table, g.why);
+            cr_assert(judge(&g, how, refused), "damage: SEED=%llu, flags %u, case %u of %s: %s",
+                      (unsigned long long)sample->seed, (unsigned)flags, n, table, g.why);
         kvt_stage_end(&g);
     }
 }
 
-/** Completes the key change of the scene's store, without which a reader makes no checkpoint. */
-static void convert(kvt_scene *scene)
+/** Completes the key change of the sample store, without which a reader makes no checkpoint. */
+static void convert(kvt_sample *sample)
 {
     kvt_stage g;
 
-    kvt_stage_begin(&g, scene);
+    kvt_stage_begin(&g, sample);
     open_with(&g, 0);
     OK(kv_checkpoint(g.m.db, "converted"));
     OK(kvt_stage_close(&g));
-    kvi_sim_fs_free(scene->disk);
-    OK(kvi_sim_fs_crash_copy(g.m.env.fs, KVI_SIM_KEEP, scene->seed, &scene->disk));
+    kvi_sim_fs_free(sample->disk);
+    OK(kvi_sim_fs_crash_copy(g.m.env.fs, KVI_SIM_KEEP, sample->seed, &sample->disk));
     kvt_stage_end(&g);
 }
 
 /** sessions: the number of FLAGS to try. Returns how many checkpoints have failed. */
-static unsigned try_tables(kvt_scene *scene, unsigned sessions)
+static unsigned try_tables(kvt_sample *sample, unsigned sessions)
 {
     unsigned refused = 0;
     kvi_buf names;
 
     kvi_buf_init(&names, kvt_machine_mem());
-    OK(kvi_sim_fs_each_file(scene->disk, KVT_STORE_PATH, note_table, &names));
+    OK(kvi_sim_fs_each_file(sample->disk, KVT_STORE_PATH, note_table, &names));
     for (size_t at = 0; at < names.len; at += sizeof(kvi_file_name))
         for (unsigned i = 0; i < sessions; i++)
-            try_table(scene, (const char *)names.data + at, FLAGS[i], &refused);
+            try_table(sample, (const char *)names.data + at, FLAGS[i], &refused);
     kvi_buf_deinit(&names);
     return refused;
 }
 
-Test(s5_backup, is_whole_or_an_error)
+Test(damage_backup, is_whole_or_an_error)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2);
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        kvt_scene scene;
+        kvt_sample sample;
 
-        kvt_scene_init(&scene, seed, true);
+        kvt_sample_init(&sample, seed, true);
         if (kvt_secrecy_is_on()) {
-            cr_assert_gt(try_tables(&scene, 1), 0);
-            convert(&scene);
+            cr_assert_gt(try_tables(&sample, 1), 0);
+            convert(&sample);
         }
-        cr_assert_gt(try_tables(&scene, sizeof FLAGS / sizeof *FLAGS), 0);
-        scene.plan.options.flags = 0;
-        kvt_scene_deinit(&scene);
+        cr_assert_gt(try_tables(&sample, sizeof FLAGS / sizeof *FLAGS), 0);
+        sample.plan.options.flags = 0;
+        kvt_sample_deinit(&sample);
     }
 }

@@ -94,7 +94,7 @@ static void check_keyspaces(kvi_sim_env *env, uint32_t flags)
     o.mode = KV_STEPPED;
     OK(kvi_api_open(KVT_STORE_PATH, &o, &env->os, NULL, &db));
     OK(kv_spaces(db, spaces, &count));
-    cr_assert_eq(count, space_count, "s5: %zu of %zu keyspaces are listed", count, space_count);
+    cr_assert_eq(count, space_count, "damage: %zu of %zu keyspaces are listed", count, space_count);
     for (size_t i = 0; i < count; i++) {
         cr_assert(i == 0 || strcmp(spaces[i - 1].name, spaces[i].name) < 0);
         OK(kv_space(db, spaces[i].name, NULL, &space));
@@ -128,7 +128,7 @@ static void try_byte(const char *table, size_t at, uint8_t byte)
     for (const record *r = records; r < records + record_count; r++)
         cr_assert(has_value(l, &r->own, &r->value, &found) ||
                       has_value(l, &r->copy, &r->value, &found),
-                  "s5: byte %zu of %s takes both copies of record %#x: %s", at, table,
+                  "damage: byte %zu of %s takes both copies of record %#x: %s", at, table,
                   r->copy.data[KVI_KEYSPACE_PREFIX_MAX], kv_error_detail());
     OK(kvi_lsm_close(l));
     kvi_buf_deinit(&found);
@@ -235,22 +235,22 @@ static void check_store(bool encrypted, bool node)
     }
 }
 
-Test(s5_copies, of_a_plain_store)
+Test(damage_copies, of_a_plain_store)
 {
     check_store(false, false);
 }
 
-Test(s5_copies, of_an_encrypted_store)
+Test(damage_copies, of_an_encrypted_store)
 {
     check_store(true, false);
 }
 
-Test(s5_copies, of_a_plain_node)
+Test(damage_copies, of_a_plain_node)
 {
     check_store(false, true);
 }
 
-Test(s5_copies, of_an_encrypted_node)
+Test(damage_copies, of_an_encrypted_node)
 {
     check_store(true, true);
 }

@@ -13,13 +13,13 @@
 #include <string.h>
 
 #include "engine/manifest/file_names.h"
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 #include "sim/scale.h"
 
 #define WORTH      2000u
 #define EACH       24u
 #define FILES_MAX  64u
-#define BLOCK_KEYS 32u /* more than any block in this scene has */
+#define BLOCK_KEYS 32u /* more than any block in the sample store has */
 
 typedef struct tables {
     kvi_file_name names[FILES_MAX];
@@ -38,14 +38,14 @@ static void note_table(void *user, const char *name)
 }
 
 /** Returns the number of lost keys in both spaces, or SIZE_MAX if a result is wrong. */
-static size_t lost_keys(kvt_stage *g, kv *const spaces[KVT_SCENE_SPACES])
+static size_t lost_keys(kvt_stage *g, kv *const spaces[KVT_SAMPLE_SPACES])
 {
-    const kvt_history *h = &g->scene->h;
+    const kvt_history *h = &g->sample->h;
     const char *keys_from =
         kvt_secrecy_is_on() ? "it has the keys from (" : "it has the keys from \"";
     size_t lost = 0;
 
-    for (unsigned s = 0; s < KVT_SCENE_SPACES; s++)
+    for (unsigned s = 0; s < KVT_SAMPLE_SPACES; s++)
         for (size_t i = 0; i < h->key_count; i++) {
             const kv_slice key = {h->keys[i].data, h->keys[i].len};
             int alone = kv_get(spaces[s], key.data, key.len, NULL, NULL), code;
@@ -70,7 +70,7 @@ static bool check_copy(kvt_stage *g, size_t lost)
 {
     const kvt_plan *plan = g->m.plan;
     kv_options options = plan->options;
-    kv *spaces[KVT_SCENE_SPACES];
+    kv *spaces[KVT_SAMPLE_SPACES];
     size_t also;
     kv_statistics stats = KV_STATISTICS_INIT;
     int r = kv_checkpoint(g->m.db, "copy");
@@ -83,7 +83,7 @@ static bool check_copy(kvt_stage *g, size_t lost)
     if (r == KV_OK || r == KV_ECORRUPT)
         r = kvi_api_open("copy", &options, &g->m.env.os, &plan->shape, &spaces[0]);
     if (r == KV_OK)
-        r = kv_space(spaces[0], KVT_SCENE_OTHER, NULL, &spaces[1]);
+        r = kv_space(spaces[0], KVT_SAMPLE_OTHER, NULL, &spaces[1]);
     if (r != KV_OK)
         return kvt_stage_fail(g, "a checkpoint came to %d (%s)", r, kv_error_detail());
     also = lost_keys(g, spaces);
@@ -117,25 +117,25 @@ static void read_table(kvi_sim_fs *disk, const char *name, kvi_buf *out)
     cr_assert_eq(kvi_sim_fs_file_bytes(disk, KVT_STORE_PATH, name, out), KV_OK);
 }
 
-static void try_bits(kvt_scene *scene, const char *name, size_t *trials)
+static void try_bits(kvt_sample *sample, const char *name, size_t *trials)
 {
-    /* A page of an encrypted table has several of the scene's small blocks. Its cost is
+    /* A page of an encrypted table has several of the sample's small blocks. Its cost is
      * bounded by encryption/tampering_test.c. */
     size_t most = kvt_secrecy_is_on() ? SIZE_MAX - 1 : BLOCK_KEYS;
     kvi_buf bytes;
 
     kvi_buf_init(&bytes, kvt_machine_mem());
-    read_table(scene->disk, name, &bytes);
-    for (size_t at = scene->seed % EACH; at < bytes.len; at += (size_t)EACH * KVT_STRIDE) {
+    read_table(sample->disk, name, &bytes);
+    for (size_t at = sample->seed % EACH; at < bytes.len; at += (size_t)EACH * KVT_STRIDE) {
         uint8_t byte = bytes.data[at] ^ (uint8_t)(1u << at % 8);
         kvt_stage g;
 
-        scene->plan.options.flags = ++*trials % 2 ? 0 : KV_READ_ONLY;
-        scene->plan.options.flags |= *trials % 3 ? 0 : KV_MAP_FILES;
-        kvt_stage_begin(&g, scene);
+        sample->plan.options.flags = ++*trials % 2 ? 0 : KV_READ_ONLY;
+        sample->plan.options.flags |= *trials % 3 ? 0 : KV_MAP_FILES;
+        kvt_stage_begin(&g, sample);
         cr_assert_eq(kvi_sim_fs_patch(g.m.env.fs, KVT_STORE_PATH, name, at, &byte, 1), KV_OK);
-        cr_assert(judge(&g, most, *trials / 2), "s5: SEED=%llu, byte %zu of %zu of %s: %s",
-                  (unsigned long long)scene->seed, at, bytes.len, name, g.why);
+        cr_assert(judge(&g, most, *trials / 2), "damage: SEED=%llu, byte %zu of %zu of %s: %s",
+                  (unsigned long long)sample->seed, at, bytes.len, name, g.why);
         kvt_stage_end(&g);
     }
     kvi_buf_deinit(&bytes);
@@ -160,7 +160,7 @@ static void damage_file(kvi_sim_fs *disk, const char *name, const char *other, u
     kvi_buf_deinit(&bytes);
 }
 
-/** A writer waits for a table that is missing, or was replaced by a shorter file (S11). */
+/** A writer waits for a table that is missing, or was replaced by a shorter file. */
 static bool is_incomplete(kvt_stage *g, const char *name)
 {
     kvi_buf before, now;
@@ -168,7 +168,7 @@ static bool is_incomplete(kvt_stage *g, const char *name)
 
     kvi_buf_init(&before, kvt_machine_mem());
     kvi_buf_init(&now, kvt_machine_mem());
-    read_table(g->scene->disk, name, &before);
+    read_table(g->sample->disk, name, &before);
     shorter = kvi_sim_fs_file_bytes(g->m.env.fs, KVT_STORE_PATH, name, &now) != KV_OK ||
               now.len < before.len;
     kvi_buf_deinit(&before);
@@ -176,41 +176,41 @@ static bool is_incomplete(kvt_stage *g, const char *name)
     return shorter;
 }
 
-static void try_files(kvt_scene *scene, const tables *t, size_t i)
+static void try_files(kvt_sample *sample, const tables *t, size_t i)
 {
     for (unsigned n = 0; n < 2 * KINDS; n++) {
         kvt_stage g;
 
-        scene->plan.options.flags = n % 2 ? KV_MAP_FILES : KV_READ_ONLY;
-        kvt_stage_begin(&g, scene);
+        sample->plan.options.flags = n % 2 ? KV_MAP_FILES : KV_READ_ONLY;
+        kvt_stage_begin(&g, sample);
         damage_file(g.m.env.fs, t->names[i], t->names[(i + 1) % t->count], n / 2);
         if (is_incomplete(&g, t->names[i]) && n / 2 != EMPTY && n / 2 != HALF)
-            scene->plan.options.flags |= KV_READ_ONLY;
-        cr_assert(judge(&g, SIZE_MAX - 1, 0), "s5: SEED=%llu, damage %u of %s: %s",
-                  (unsigned long long)scene->seed, n / 2, t->names[i], g.why);
+            sample->plan.options.flags |= KV_READ_ONLY;
+        cr_assert(judge(&g, SIZE_MAX - 1, 0), "damage: SEED=%llu, damage %u of %s: %s",
+                  (unsigned long long)sample->seed, n / 2, t->names[i], g.why);
         kvt_stage_end(&g);
     }
 }
 
-Test(s5_cost, of_a_damaged_table)
+Test(damage_cost, of_a_damaged_table)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 1);
     size_t trials = 0;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         tables t = {.count = 0};
-        kvt_scene scene;
+        kvt_sample sample;
 
-        kvt_scene_init(&scene, seed, true);
-        cr_assert_eq(kvi_sim_fs_each_file(scene.disk, KVT_STORE_PATH, note_table, &t), KV_OK);
+        kvt_sample_init(&sample, seed, true);
+        cr_assert_eq(kvi_sim_fs_each_file(sample.disk, KVT_STORE_PATH, note_table, &t), KV_OK);
         cr_assert_gt(t.count, 1);
         for (size_t i = 0; i < t.count; i++) {
-            try_bits(&scene, t.names[i], &trials);
-            try_files(&scene, &t, i);
+            try_bits(&sample, t.names[i], &trials);
+            try_files(&sample, &t, i);
         }
-        scene.plan.options.flags = 0;
-        kvt_scene_deinit(&scene);
+        sample.plan.options.flags = 0;
+        kvt_sample_deinit(&sample);
     }
-    fprintf(stderr, "s5: cost: SEED=%llu to %llu: %zu bits\n", (unsigned long long)first,
+    fprintf(stderr, "damage: cost: SEED=%llu to %llu: %zu bits\n", (unsigned long long)first,
             (unsigned long long)(first + seeds - 1), trials);
 }

@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "engine/journal/journal_format.h"
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 #include "sim/scale.h"
 #include "support/tags.h"
 
@@ -83,7 +83,7 @@ static uint64_t hash_of(kvt_stage *g)
 static bool open_other(kvt_stage *g)
 {
     uint64_t seq = kvt_machine_last_seq(&g->m);
-    int r = kv_space(g->m.db, KVT_SCENE_OTHER, NULL, &g->other);
+    int r = kv_space(g->m.db, KVT_SAMPLE_OTHER, NULL, &g->other);
 
     if (r != KV_OK && r != KV_ECORRUPT)
         return kvt_stage_fail(g, "a space answered %d (%s)", r, kv_error_detail());
@@ -114,7 +114,7 @@ static bool judge_as(kvt_stage *g, figures *sum, bool tables_only, uint32_t flag
     uint64_t before = hash_of(g);
     int r;
 
-    g->scene->plan.options.flags = flags;
+    g->sample->plan.options.flags = flags;
     r = kvt_machine_open(&g->m);
     if (r == KV_ECORRUPT && !tables_only) {
         sum->refused++;
@@ -170,15 +170,15 @@ static bool damage(kvi_sim_fs *disk, const file *f, size_t at, unsigned kind, kv
     return true;
 }
 
-static void try_byte(kvt_scene *scene, const file *f, size_t at, unsigned kind, kvt_rng *rng,
+static void try_byte(kvt_sample *sample, const file *f, size_t at, unsigned kind, kvt_rng *rng,
                      figures *sum)
 {
     kvt_stage g;
 
-    kvt_stage_begin(&g, scene);
+    kvt_stage_begin(&g, sample);
     if (damage(g.m.env.fs, f, at, kind, rng))
-        cr_assert(judge(&g, sum, is_table(f)), "s5: SEED=%llu, byte %zu of %s %s: %s",
-                  (unsigned long long)scene->seed, at, f->name, kind_names[kind], g.why);
+        cr_assert(judge(&g, sum, is_table(f)), "damage: SEED=%llu, byte %zu of %s %s: %s",
+                  (unsigned long long)sample->seed, at, f->name, kind_names[kind], g.why);
     kvt_stage_end(&g);
 }
 
@@ -192,11 +192,11 @@ static bool is_idle(const file *f, size_t at)
     return from == to;
 }
 
-static void try_bytes(kvt_scene *scene, const files *all, uint64_t round, figures *sum)
+static void try_bytes(kvt_sample *sample, const files *all, uint64_t round, figures *sum)
 {
     kvt_rng rng;
 
-    kvt_rng_init(&rng, scene->seed + round);
+    kvt_rng_init(&rng, sample->seed + round);
     for (size_t i = 0; i < all->count; i++) {
         const file *f = &all->at[i];
         bool is_large = f->bytes.len > WHOLE && is_table(f);
@@ -205,44 +205,44 @@ static void try_bytes(kvt_scene *scene, const files *all, uint64_t round, figure
             uint64_t every = is_idle(f, at) ? IDLE : is_large ? LARGE : 1;
 
             if ((at + round / KINDS) % (every * KVT_STRIDE) == 0)
-                try_byte(scene, f, at, (at / every + round) % KINDS, &rng, sum);
+                try_byte(sample, f, at, (at / every + round) % KINDS, &rng, sum);
         }
     }
 }
 
-static void run(void (*try)(kvt_scene *, const files *, uint64_t, figures *), const char *name,
+static void run(void (*try)(kvt_sample *, const files *, uint64_t, figures *), const char *name,
                 uint64_t seed)
 {
     uint64_t first = kvt_env_u64("ROUND", 0), rounds = kvt_seeds(WORTH, 1);
-    kvt_scene scene;
+    kvt_sample sample;
     figures sum = {0};
     files all;
 
-    kvt_scene_init(&scene, seed, true);
-    files_init(&all, scene.disk);
+    kvt_sample_init(&sample, seed, true);
+    files_init(&all, sample.disk);
     for (uint64_t round = first; round < first + rounds; round++)
-        try(&scene, &all, round, &sum);
+        try(&sample, &all, round, &sum);
     files_deinit(&all);
-    kvt_scene_deinit(&scene);
+    kvt_sample_deinit(&sample);
     fprintf(stderr,
-            "s5: %s: SEED=%llu, ROUND=%llu to %llu: %zu places in %zu files; %zu refused, "
+            "damage: %s: SEED=%llu, ROUND=%llu to %llu: %zu places in %zu files; %zu refused, "
             "%zu found by kv_verify()\n",
-            name, (unsigned long long)scene.seed, (unsigned long long)first,
+            name, (unsigned long long)sample.seed, (unsigned long long)first,
             (unsigned long long)(first + rounds - 1), sum.trials, all.count, sum.refused,
             sum.found);
 }
 
 /* Regression test: with this seed, too many of the first keys are equal. */
-Test(s5, every_seed_has_a_scene)
+Test(damage, every_seed_has_a_sample_store)
 {
-    kvt_scene scene;
+    kvt_sample sample;
 
-    kvt_scene_init(&scene, 1799561166, true);
-    cr_assert_geq(scene.h.key_count, KVT_SCENE_KEYS);
-    kvt_scene_deinit(&scene);
+    kvt_sample_init(&sample, 1799561166, true);
+    cr_assert_geq(sample.h.key_count, KVT_SAMPLE_KEYS);
+    kvt_sample_deinit(&sample);
 }
 
-Test(s5, bytes)
+Test(damage, bytes)
 {
     run(try_bytes, "bytes", kvt_env_u64("SEED", 1));
 }
@@ -262,11 +262,11 @@ static bool hides_itself(const file *from, size_t a, const file *to, size_t b)
 
 /** Copies the bytes of one place to another, in the same file or in any. In every other round the
  *  two places are exchanged. */
-static void try_places(kvt_scene *scene, const files *all, uint64_t round, figures *sum)
+static void try_places(kvt_sample *sample, const files *all, uint64_t round, figures *sum)
 {
     kvt_rng rng;
 
-    kvt_rng_init(&rng, scene->seed + round);
+    kvt_rng_init(&rng, sample->seed + round);
     for (unsigned i = 0; i < PLACES; i++) {
         const file *from = &all->at[kvt_rng_below(&rng, all->count)];
         const file *to = kvt_rng_below(&rng, 2) ? from : &all->at[kvt_rng_below(&rng, all->count)];
@@ -277,7 +277,7 @@ static void try_places(kvt_scene *scene, const files *all, uint64_t round, figur
             continue;
         a = (size_t)kvt_rng_below(&rng, from->bytes.len / len) * len;
         b = (size_t)kvt_rng_below(&rng, to->bytes.len / len) * len;
-        kvt_stage_begin(&g, scene);
+        kvt_stage_begin(&g, sample);
         cr_assert_eq(
             kvi_sim_fs_patch(g.m.env.fs, KVT_STORE_PATH, to->name, b, from->bytes.data + a, len),
             KV_OK);
@@ -286,26 +286,26 @@ static void try_places(kvt_scene *scene, const files *all, uint64_t round, figur
                                           to->bytes.data + b, len),
                          KV_OK);
         cr_assert(judge(&g, sum, is_table(to) && (is_table(from) || round % 2 == 0)),
-                  "s5: SEED=%llu ROUND=%llu: %zu bytes at %zu of %s in place of "
+                  "damage: SEED=%llu ROUND=%llu: %zu bytes at %zu of %s in place of "
                   "those at %zu of %s: %s",
-                  (unsigned long long)scene->seed, (unsigned long long)round, len, a, from->name, b,
-                  to->name, g.why);
+                  (unsigned long long)sample->seed, (unsigned long long)round, len, a, from->name,
+                  b, to->name, g.why);
         kvt_stage_end(&g);
     }
 }
 
-Test(s5, places)
+Test(damage, places)
 {
     run(try_places, "places", kvt_env_u64("SEED", 1));
 }
 
 /* The tests above have one store, which is plain with the usual seed. */
-Test(s5, encrypted_places)
+Test(damage, encrypted_places)
 {
     run(try_places, "encrypted places", kvt_secrecy_seed(kvt_env_u64("SEED", 1)));
 }
 
-Test(s5, encrypted_bytes, TAGS(slow))
+Test(damage, encrypted_bytes, TAGS(slow))
 {
     run(try_bytes, "encrypted bytes", kvt_secrecy_seed(kvt_env_u64("SEED", 1)));
 }
@@ -313,7 +313,7 @@ Test(s5, encrypted_bytes, TAGS(slow))
 /* --- outdated data ------------------------------------------------------------------------ */
 
 /** Restores an earlier version of one sector, as if its last write had been lost. */
-static void try_stale(kvt_scene *scene, const file *earlier, const file *now, size_t sector,
+static void try_stale(kvt_sample *sample, const file *earlier, const file *now, size_t sector,
                       figures *sum)
 {
     size_t at = sector * SECTOR;
@@ -322,16 +322,16 @@ static void try_stale(kvt_scene *scene, const file *earlier, const file *now, si
 
     if (memcmp(earlier->bytes.data + at, now->bytes.data + at, len) == 0)
         return;
-    kvt_stage_begin(&g, scene);
+    kvt_stage_begin(&g, sample);
     cr_assert_eq(
         kvi_sim_fs_patch(g.m.env.fs, KVT_STORE_PATH, now->name, at, earlier->bytes.data + at, len),
         KV_OK);
-    cr_assert(judge(&g, sum, is_table(now)), "s5: SEED=%llu, what was earlier at %zu of %s: %s",
-              (unsigned long long)scene->seed, at, now->name, g.why);
+    cr_assert(judge(&g, sum, is_table(now)), "damage: SEED=%llu, what was earlier at %zu of %s: %s",
+              (unsigned long long)sample->seed, at, now->name, g.why);
     kvt_stage_end(&g);
 }
 
-Test(s5, times)
+Test(damage, times)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 4);
     figures sum = {0};
@@ -339,12 +339,12 @@ Test(s5, times)
     for (uint64_t seed = first; seed < first + seeds; seed++) {
         files earlier, now;
         kvi_sim_fs *disk;
-        kvt_scene scene;
+        kvt_sample sample;
 
-        kvt_scene_init(&scene, seed, seed % 2 == 0);
-        kvt_scene_go_on(&scene, &disk);
+        kvt_sample_init(&sample, seed, seed % 2 == 0);
+        kvt_sample_go_on(&sample, &disk);
         files_init(&earlier, disk);
-        files_init(&now, scene.disk);
+        files_init(&now, sample.disk);
         for (size_t i = 0; i < earlier.count; i++)
             for (size_t k = 0; k < now.count; k++) {
                 size_t len = kvi_min_size(earlier.at[i].bytes.len, now.at[k].bytes.len);
@@ -352,14 +352,14 @@ Test(s5, times)
                 for (size_t sector = 0;
                      strcmp(earlier.at[i].name, now.at[k].name) == 0 && sector * SECTOR < len;
                      sector++)
-                    try_stale(&scene, &earlier.at[i], &now.at[k], sector, &sum);
+                    try_stale(&sample, &earlier.at[i], &now.at[k], sector, &sum);
             }
         files_deinit(&earlier);
         files_deinit(&now);
         kvi_sim_fs_free(disk);
-        kvt_scene_deinit(&scene);
+        kvt_sample_deinit(&sample);
     }
-    fprintf(stderr, "s5: times: SEED=%llu to %llu: %zu places; %zu refused\n",
+    fprintf(stderr, "damage: times: SEED=%llu to %llu: %zu places; %zu refused\n",
             (unsigned long long)first, (unsigned long long)(first + seeds - 1), sum.trials,
             sum.refused);
     cr_assert(sum.trials > 0);

@@ -124,7 +124,7 @@ static void run(void)
     kvt_secrecy_end();
 }
 
-Test(s5, writes_go_on_above_many_damaged_tables)
+Test(damage, writes_go_on_above_many_damaged_tables)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
 

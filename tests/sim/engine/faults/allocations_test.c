@@ -72,7 +72,7 @@ static bool end_well(kvt_stage *g)
     if (!g->m.db && !expect(g, "an open", kvt_machine_open(&g->m), KV_OK))
         return false;
     if (!g->other &&
-        !expect(g, "a space", kv_space(g->m.db, KVT_SCENE_OTHER, NULL, &g->other), KV_OK))
+        !expect(g, "a space", kv_space(g->m.db, KVT_SAMPLE_OTHER, NULL, &g->other), KV_OK))
         return false;
     if (!kvt_stage_check(g) || !expect(g, "a flush", kv_flush(g->m.db), KV_OK))
         return false;
@@ -83,19 +83,19 @@ static bool end_well(kvt_stage *g)
     return expect(g, "an open", kvt_stage_open(g), KV_OK) && kvt_stage_check(g);
 }
 
-static void run(kvt_scene *scene, trial *t)
+static void run(kvt_sample *sample, trial *t)
 {
     kvt_stage g;
     int r = KV_OK;
     bool good;
 
-    kvt_stage_begin(&g, scene);
+    kvt_stage_begin(&g, sample);
     good = t->deed->opens || expect(&g, "an open", kvt_stage_open(&g), KV_OK);
     if (good && t->deed->before)
         t->deed->before(&g);
     good = good && act(&g, t, &r) && go_on(&g, t, r) && end_well(&g);
-    cr_assert(good, "s3: SEED=%llu ALLOCATION=%zu, %s of \"%s\": %s",
-              (unsigned long long)scene->seed, t->fail_at,
+    cr_assert(good, "allocation_failures: SEED=%llu ALLOCATION=%zu, %s of \"%s\": %s",
+              (unsigned long long)sample->seed, t->fail_at,
               t->from_then_on ? "this one and all later ones" : "this one", t->deed->name, g.why);
     kvt_stage_end(&g);
 }
@@ -104,29 +104,30 @@ static void run_all(bool from_then_on, bool synced)
 {
     uint64_t only = kvt_env_u64("ALLOCATION", UINT64_MAX);
     size_t trials = 0;
-    kvt_scene scene;
+    kvt_sample sample;
 
-    kvt_scene_init(&scene, kvt_env_u64("SEED", 1), synced);
+    kvt_sample_init(&sample, kvt_env_u64("SEED", 1), synced);
     for (size_t i = 0; i < kvt_deed_count; i++) {
         trial t = {&kvt_deeds[i], only == UINT64_MAX ? 0 : (size_t)only, from_then_on, true};
 
         for (; t.failed; t.fail_at += KVT_STRIDE, trials++) {
-            run(&scene, &t);
+            run(&sample, &t);
             if (only != UINT64_MAX)
                 break;
         }
     }
-    kvt_scene_deinit(&scene);
-    fprintf(stderr, "s3: %zu allocations failed in %zu calls\n", trials, kvt_deed_count);
+    kvt_sample_deinit(&sample);
+    fprintf(stderr, "allocation_failures: %zu allocations failed in %zu calls\n", trials,
+            kvt_deed_count);
     cr_assert(only != UINT64_MAX || trials > 10 / KVT_STRIDE * kvt_deed_count);
 }
 
-Test(s3, one_allocation_fails)
+Test(allocation_failures, one_allocation_fails)
 {
     run_all(false, false);
 }
 
-Test(s3, all_allocations_fail_from_one_on)
+Test(allocation_failures, all_allocations_fail_from_one_on)
 {
     run_all(true, true);
 }

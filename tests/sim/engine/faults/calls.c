@@ -29,7 +29,7 @@ static void must(int result)
 
 static kvi_slice key_of(const kvt_stage *g, size_t key)
 {
-    return g->scene->h.keys[key];
+    return g->sample->h.keys[key];
 }
 
 /** Checks a call that returns an object through *out, and returns its result. After a failure *out
@@ -61,20 +61,20 @@ static int open_store(kvt_stage *g)
 {
     g->m.db = NOTHING;
     return given(g,
-                 kvi_api_open(KVT_STORE_PATH, &g->scene->plan.options, &g->m.env.os,
-                              &g->scene->plan.shape, &g->m.db),
+                 kvi_api_open(KVT_STORE_PATH, &g->sample->plan.options, &g->m.env.os,
+                              &g->sample->plan.shape, &g->m.db),
                  &g->m.db, "the handle of a store");
 }
 
 /* Opens a second, read-only handle, which replays the log into memory. */
 static int open_reader(kvt_stage *g, uint32_t flag)
 {
-    kv_options options = g->scene->plan.options;
+    kv_options options = g->sample->plan.options;
     kv *db = NOTHING;
     int r;
 
     options.flags |= flag;
-    r = given(g, kvi_api_open(KVT_STORE_PATH, &options, &g->m.env.os, &g->scene->plan.shape, &db),
+    r = given(g, kvi_api_open(KVT_STORE_PATH, &options, &g->m.env.os, &g->sample->plan.shape, &db),
               &db, "the handle of a store that is only read");
     return r == KV_OK ? kv_close(db) : r;
 }
@@ -94,7 +94,7 @@ static int create_store(kvt_stage *g)
     kv *db = NOTHING;
     int r = given(
         g,
-        kvi_api_open(NEW_PATH, &g->scene->plan.options, &g->m.env.os, &g->scene->plan.shape, &db),
+        kvi_api_open(NEW_PATH, &g->sample->plan.options, &g->m.env.os, &g->sample->plan.shape, &db),
         &db, "the handle of a new store");
 
     return r == KV_OK ? kv_close(db) : r;
@@ -108,13 +108,13 @@ static int close_store(kvt_stage *g)
 static int space_known(kvt_stage *g)
 {
     g->extra = NOTHING;
-    return given(g, kv_space(g->m.db, KVT_SCENE_OTHER, NULL, &g->extra), &g->extra, "a space");
+    return given(g, kv_space(g->m.db, KVT_SAMPLE_OTHER, NULL, &g->extra), &g->extra, "a space");
 }
 
 static int space_new(kvt_stage *g)
 {
     /* The store's own records of the new space. */
-    kvt_history_begin(&g->scene->h, KVT_SEQ_NEW_SPACE);
+    kvt_history_begin(&g->sample->h, KVT_SEQ_NEW_SPACE);
     g->extra = NOTHING;
     return given(g, kv_space(g->m.db, "new", NULL, &g->extra), &g->extra, "a new space");
 }
@@ -130,19 +130,19 @@ static int get(kvt_stage *g, size_t key, const kv_op *op)
 
 static int get_large(kvt_stage *g)
 {
-    return get(g, KVT_SCENE_KEY_LARGE, NULL);
+    return get(g, KVT_SAMPLE_KEY_LARGE, NULL);
 }
 
 static int get_missing(kvt_stage *g)
 {
-    return get(g, KVT_SCENE_KEY_MISSING, NULL);
+    return get(g, KVT_SAMPLE_KEY_MISSING, NULL);
 }
 
 static int get_any(kvt_stage *g)
 {
     int r = KV_OK;
 
-    for (size_t key = KVT_SCENE_KEY_LOGGED; r == KV_OK && key < g->scene->h.key_count; key++)
+    for (size_t key = KVT_SAMPLE_KEY_LOGGED; r == KV_OK && key < g->sample->h.key_count; key++)
         r = get(g, key, NULL);
     return r;
 }
@@ -157,7 +157,7 @@ static int get_then(kvt_stage *g)
     kv_op op = KV_OP_INIT;
 
     op.snapshot = g->snap;
-    return get(g, KVT_SCENE_KEYS - 1, &op);
+    return get(g, KVT_SAMPLE_KEYS - 1, &op);
 }
 
 static int put(kvt_stage *g)
@@ -176,7 +176,7 @@ static int put_on_disk(kvt_stage *g)
 /* Needs more space than the log segment and the memtable have left. */
 static int put_large(kvt_stage *g)
 {
-    return kvt_deed_answered(g, kvt_stage_put(g, 11, KVT_SCENE_LARGE, NULL));
+    return kvt_deed_answered(g, kvt_stage_put(g, 11, KVT_SAMPLE_LARGE, NULL));
 }
 
 static int put_absent(kvt_stage *g)
@@ -184,7 +184,7 @@ static int put_absent(kvt_stage *g)
     kv_op op = KV_OP_INIT;
 
     op.condition = KV_IF_ABSENT;
-    return kvt_deed_answered(g, kvt_stage_put(g, KVT_SCENE_KEY_MISSING, 50, &op));
+    return kvt_deed_answered(g, kvt_stage_put(g, KVT_SAMPLE_KEY_MISSING, 50, &op));
 }
 
 static int put_seen(kvt_stage *g)
@@ -220,7 +220,7 @@ static int batch_new(kvt_stage *g)
  * these. */
 static int batch_put(kvt_stage *g, size_t key, uint32_t len)
 {
-    uint8_t value[KVT_SCENE_LARGE];
+    uint8_t value[KVT_SAMPLE_LARGE];
     kvi_slice k = key_of(g, key);
 
     kvt_value_fill(value, g->acked + 1, key, len);
@@ -243,19 +243,19 @@ static void begin_batch(kvt_stage *g)
 static void fill_batch(kvt_stage *g)
 {
     begin_batch(g);
-    must(batch_put(g, 21, KVT_SCENE_LARGE));
+    must(batch_put(g, 21, KVT_SAMPLE_LARGE));
     must(batch_delete(g, 22));
 }
 
 /* Commits the batch. A failure must leave it unchanged, so that it can be committed again. */
 static int commit(kvt_stage *g)
 {
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
     int r;
 
     kvt_history_begin(h, 3);
     kvt_history_put(h, 0, 20, 100, 0);
-    kvt_history_put(h, 0, 21, KVT_SCENE_LARGE, 0);
+    kvt_history_put(h, 0, 21, KVT_SAMPLE_LARGE, 0);
     kvt_history_delete(h, 0, 22);
     r = kvt_deed_answered(g, kv_batch_commit(g->batch, NULL, &g->result));
     return r == KV_ENOMEM ? kvt_deed_answered(g, kv_batch_commit(g->batch, NULL, &g->result)) : r;
@@ -264,15 +264,15 @@ static int commit(kvt_stage *g)
 /* Adds to the batch while memory fails. Entries that failed are not in it, and later ones are. */
 static int batch_add(kvt_stage *g)
 {
-    kvt_history *h = &g->scene->h;
-    bool large = batch_put(g, 21, KVT_SCENE_LARGE) == KV_OK;
+    kvt_history *h = &g->sample->h;
+    bool large = batch_put(g, 21, KVT_SAMPLE_LARGE) == KV_OK;
     bool small = batch_put(g, 23, 30) == KV_OK;
     bool deleted = batch_delete(g, 22) == KV_OK;
 
     kvt_history_begin(h, 1u + large + small + deleted);
     kvt_history_put(h, 0, 20, 100, 0);
     if (large)
-        kvt_history_put(h, 0, 21, KVT_SCENE_LARGE, 0);
+        kvt_history_put(h, 0, 21, KVT_SAMPLE_LARGE, 0);
     if (small)
         kvt_history_put(h, 0, 23, 30, 0);
     if (deleted)
@@ -299,9 +299,9 @@ static int submit(kvt_stage *g)
     uint8_t value[60];
     int ended = KVT_DEED_WRONG, r;
 
-    kvt_history_begin(&g->scene->h, 1);
-    kvt_history_put(&g->scene->h, 0, 14, sizeof value, 0);
-    kvt_value_fill(value, g->scene->h.writes, 14, sizeof value);
+    kvt_history_begin(&g->sample->h, 1);
+    kvt_history_put(&g->sample->h, 0, 14, sizeof value, 0);
+    kvt_value_fill(value, g->sample->h.writes, 14, sizeof value);
     request.call = KV_REQUEST_PUT;
     request.key = (kv_slice){k.data, k.len};
     request.value = (kv_slice){value, sizeof value};
@@ -326,7 +326,7 @@ static int snapshot(kvt_stage *g)
 static int iter_open(kvt_stage *g)
 {
     kv_range range = KV_RANGE_INIT;
-    kvi_slice from = key_of(g, 2), to = key_of(g, KVT_SCENE_KEYS - 1);
+    kvi_slice from = key_of(g, 2), to = key_of(g, KVT_SAMPLE_KEYS - 1);
 
     range.from = (kv_slice){from.data, from.len};
     range.to = (kv_slice){to.data, to.len};
@@ -343,7 +343,7 @@ static void begin_walk(kvt_stage *g)
  *  would have returned. */
 static int walk(kvt_stage *g, bool back)
 {
-    const kvt_history *h = &g->scene->h;
+    const kvt_history *h = &g->sample->h;
     int failed = KV_OK, r = KV_OK;
 
     for (size_t i = 0; i < h->key_count; i++) {
@@ -387,7 +387,7 @@ static int walk_down(kvt_stage *g)
 
 static int seek(kvt_stage *g)
 {
-    kvi_slice k = key_of(g, KVT_SCENE_KEYS / 2);
+    kvi_slice k = key_of(g, KVT_SAMPLE_KEYS / 2);
 
     return kv_iter_seek(g->iter, k.data, k.len);
 }

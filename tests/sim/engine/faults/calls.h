@@ -1,5 +1,5 @@
 /*
- * Every public call of an ordered store that can fail, as a step on a stage (scene.h). The
+ * Every public call of an ordered store that can fail, as a step on a stage (sample_store.h). The
  * preparation runs without failures. Then the call runs while memory or the disk fail.
  *
  * 1. A call that fails must leave its outputs unchanged. Otherwise the step returns KVT_DEED_WRONG
@@ -9,7 +9,7 @@
 #ifndef KVT_SIM_DEEDS_H
 #define KVT_SIM_DEEDS_H
 
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 
 #define KVT_DEED_WRONG 1
 

@@ -12,12 +12,12 @@
 
 static kvi_slice key_of(const kvt_stage *g, size_t key)
 {
-    return g->scene->h.keys[key];
+    return g->sample->h.keys[key];
 }
 
 static const kvt_version *version_of(kvt_stage *g, unsigned space, size_t key)
 {
-    const kvt_history *h = &g->scene->h;
+    const kvt_history *h = &g->sample->h;
 
     return kvt_history_get(h, space, key, h->writes, kvt_machine_now_ms(&g->m));
 }
@@ -39,23 +39,23 @@ static bool is_right(kvt_stage *g, size_t key, int r, int code, const kv_result 
 
 int kvt_deed_get_many(kvt_stage *g)
 {
-    kv_slice keys[KVT_SCENE_KEYS];
-    kv_result results[KVT_SCENE_KEYS];
-    int codes[KVT_SCENE_KEYS], r;
-    size_t wrong = KVT_SCENE_KEYS;
+    kv_slice keys[KVT_SAMPLE_KEYS];
+    kv_result results[KVT_SAMPLE_KEYS];
+    int codes[KVT_SAMPLE_KEYS], r;
+    size_t wrong = KVT_SAMPLE_KEYS;
 
-    for (size_t key = 0; key < KVT_SCENE_KEYS; key++) {
+    for (size_t key = 0; key < KVT_SAMPLE_KEYS; key++) {
         keys[key] = (kv_slice){key_of(g, key).data, key_of(g, key).len};
         results[key] = (kv_result)KV_RESULT_INIT;
         codes[key] = KVT_DEED_WRONG;
     }
-    r = kv_get_many(g->m.db, keys, KVT_SCENE_KEYS, NULL, results, codes);
-    for (size_t key = 0; key < KVT_SCENE_KEYS; key++) {
+    r = kv_get_many(g->m.db, keys, KVT_SAMPLE_KEYS, NULL, results, codes);
+    for (size_t key = 0; key < KVT_SAMPLE_KEYS; key++) {
         if (!is_right(g, key, r, codes[key], &results[key]))
             wrong = key;
         kv_result_free(&results[key]);
     }
-    if (wrong == KVT_SCENE_KEYS)
+    if (wrong == KVT_SAMPLE_KEYS)
         return r;
     (void)kvt_stage_fail(g, "of many gets, which came to %d, that of key %zu answered %d, not so",
                          r, wrong, codes[wrong]);
@@ -77,8 +77,8 @@ int kvt_deed_delete_range(kvt_stage *g)
 {
     kv_range range = some_range(g);
 
-    kvt_history_begin(&g->scene->h, 1);
-    kvt_history_delete_range(&g->scene->h, 0, RANGE_LOW, RANGE_HIGH);
+    kvt_history_begin(&g->sample->h, 1);
+    kvt_history_delete_range(&g->sample->h, 0, RANGE_LOW, RANGE_HIGH);
     return kvt_deed_answered(g, kv_delete_range(g->m.db, &range, NULL, &g->result));
 }
 
@@ -94,7 +94,7 @@ void kvt_deed_begin_batch(kvt_stage *g)
 int kvt_deed_commit_range(kvt_stage *g)
 {
     enum { VALUE_LEN = 30 };
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
     kv_range range = some_range(g);
     uint8_t value[VALUE_LEN];
     bool cleared = kv_batch_delete_range(g->batch, &range) == KV_OK, put;
@@ -179,7 +179,7 @@ static uint32_t keys_in(kvt_stage *g, unsigned space)
 {
     uint32_t count = 0;
 
-    for (size_t key = 0; key < g->scene->h.key_count; key++)
+    for (size_t key = 0; key < g->sample->h.key_count; key++)
         count += version_of(g, space, key) != NULL;
     return count;
 }
@@ -189,15 +189,15 @@ static uint32_t keys_in(kvt_stage *g, unsigned space)
  * the uncertain ones, it gets all. */
 int kvt_deed_load(kvt_stage *g)
 {
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
     kv_dump_report report = KV_DUMP_REPORT_INIT;
-    uint32_t counts[KVT_SCENE_SPACES] = {keys_in(g, 0), keys_in(g, 1)};
+    uint32_t counts[KVT_SAMPLE_SPACES] = {keys_in(g, 0), keys_in(g, 1)};
     uint64_t loaded = 0;
     int r;
 
     kept.at = 0;
     r = kv_load(g->m.db, give, &kept, &report);
-    for (unsigned i = 0; i < KVT_SCENE_SPACES; i++) {
+    for (unsigned i = 0; i < KVT_SAMPLE_SPACES; i++) {
         bool refused = loaded == report.entries && r < 0 && r != KV_EIO;
 
         loaded += counts[i];
@@ -249,9 +249,9 @@ void kvt_deed_make_space(kvt_stage *g)
     int r = kv_spaces(g->m.db, NULL, &count);
 
     KVI_ASSERT(r == KV_OK);
-    if (count == KVT_SCENE_SPACES) /* a drop that failed has left it */
+    if (count == KVT_SAMPLE_SPACES) /* a drop that failed has left it */
         return;
-    kvt_history_begin(&g->scene->h, KVT_SEQ_NEW_SPACE);
+    kvt_history_begin(&g->sample->h, KVT_SEQ_NEW_SPACE);
     r = kv_space(g->m.db, "doomed", NULL, &space);
     KVI_ASSERT(r == KV_OK && kv_close(space) == KV_OK);
     kvt_stage_settle(g, r);
@@ -259,6 +259,6 @@ void kvt_deed_make_space(kvt_stage *g)
 
 int kvt_deed_drop_space(kvt_stage *g)
 {
-    kvt_history_begin(&g->scene->h, KVT_SEQ_DROP_SPACE);
+    kvt_history_begin(&g->sample->h, KVT_SEQ_DROP_SPACE);
     return kv_space_drop(g->m.db, "doomed");
 }

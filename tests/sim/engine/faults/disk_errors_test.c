@@ -40,7 +40,7 @@ typedef struct trial {
 static void cut(kvt_stage *g, kvt_power *p)
 {
     kvt_power_cut(p, g->m.env.fs, kvi_sim_fs_get_counts(g->m.env.fs)->mutations,
-                  g->m.env.clock.now_ns, g->synced, g->synced, g->scene->h.writes);
+                  g->m.env.clock.now_ns, g->synced, g->synced, g->sample->h.writes);
 }
 
 static bool is_answer(const trial *t, int r)
@@ -72,7 +72,7 @@ static bool act(kvt_stage *g, trial *t, int *r)
  *  checked again only after a pause. */
 static int put_more(kvt_stage *g, size_t value_len)
 {
-    kvi_slice key = g->scene->h.keys[40];
+    kvi_slice key = g->sample->h.keys[40];
     kv_op op = KV_OP_INIT;
     uint8_t value[64];
     int r;
@@ -91,7 +91,7 @@ static int put_more(kvt_stage *g, size_t value_len)
 static bool write_on(kvt_stage *g, const trial *t)
 {
     enum { VALUE_LEN = 40 };
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
     bool was_full = t->faults.fail_with == KV_ENOSPC;
     int synced, r;
 
@@ -157,18 +157,18 @@ static bool run_stage(kvt_stage *g, trial *t, kvt_power *p)
     return kvt_power_judge(p) || kvt_stage_fail(g, "%s", p->why);
 }
 
-static void run(kvt_scene *scene, trial *t, uint64_t round)
+static void run(kvt_sample *sample, trial *t, uint64_t round)
 {
     kvt_stage g;
     kvt_power p;
     bool good;
 
-    kvt_power_init(&p, &scene->plan, &scene->h, scene->seed);
+    kvt_power_init(&p, &sample->plan, &sample->h, sample->seed);
     p.shallow = true;
-    kvt_stage_begin(&g, scene);
+    kvt_stage_begin(&g, sample);
     good = run_stage(&g, t, &p);
-    cr_assert(good, "s4: SEED=%llu ROUND=%llu CALL=%llu%s with %d in \"%s\": %s",
-              (unsigned long long)scene->seed, (unsigned long long)round,
+    cr_assert(good, "disk_errors: SEED=%llu ROUND=%llu CALL=%llu%s with %d in \"%s\": %s",
+              (unsigned long long)sample->seed, (unsigned long long)round,
               (unsigned long long)t->faults.fail_at,
               t->faults.from_then_on ? " and all later ones" : "", t->faults.fail_with,
               t->deed->name, g.why);
@@ -177,7 +177,7 @@ static void run(kvt_scene *scene, trial *t, uint64_t round)
 }
 
 /** Makes each file system call of the step fail, each in one of the ways. */
-static size_t run_deed(kvt_scene *scene, const kvt_deed *deed, uint64_t round)
+static size_t run_deed(kvt_sample *sample, const kvt_deed *deed, uint64_t round)
 {
     uint64_t only = kvt_env_u64("CALL", UINT64_MAX), n = only == UINT64_MAX ? 0 : only;
     trial t = {.deed = deed, .failed = true};
@@ -193,7 +193,7 @@ static size_t run_deed(kvt_scene *scene, const kvt_deed *deed, uint64_t round)
             .uncertain = true,
             .evict = way / ERRORS / 2 == 1,
         };
-        run(scene, &t, round);
+        run(sample, &t, round);
         if (only != UINT64_MAX)
             break;
     }
@@ -207,24 +207,24 @@ static void run_all(bool synced)
 
     for (uint64_t round = first; round < first + rounds; round++) {
         size_t calls = 0;
-        kvt_scene scene;
+        kvt_sample sample;
 
-        kvt_scene_init(&scene, seed + round / WAYS, synced);
+        kvt_sample_init(&sample, seed + round / WAYS, synced);
         for (size_t i = 0; i < kvt_deed_count; i++)
-            calls += run_deed(&scene, &kvt_deeds[i], round % WAYS);
-        kvt_scene_deinit(&scene);
-        fprintf(stderr, "s4: SEED=%llu ROUND=%llu: %zu calls failed in %zu deeds\n",
-                (unsigned long long)scene.seed, (unsigned long long)round % WAYS, calls,
+            calls += run_deed(&sample, &kvt_deeds[i], round % WAYS);
+        kvt_sample_deinit(&sample);
+        fprintf(stderr, "disk_errors: SEED=%llu ROUND=%llu: %zu calls failed in %zu deeds\n",
+                (unsigned long long)sample.seed, (unsigned long long)round % WAYS, calls,
                 kvt_deed_count);
     }
 }
 
-Test(s4, synced)
+Test(disk_errors, synced)
 {
     run_all(true);
 }
 
-Test(s4, unsynced)
+Test(disk_errors, unsynced)
 {
     run_all(false);
 }

@@ -1,5 +1,5 @@
 /*
- * S11: no copy, link, restore or cleaner loses the data of a store.
+ * No copy, link, restore or cleaner loses the data of a store.
  *
  * A trial takes the directory of a store (original.h) as it is, as a copy that was not synced, or
  * with hard links to all its files in another directory. Then something happens to the files, which
@@ -25,7 +25,7 @@
 #define WHOLE  SIZE_MAX
 
 #define REQUIRE(t, holds, format, ...)                                                \
-    cr_assert(holds, "s11: SEED=%llu, trial %u (%s, %s; %s): " format,                \
+    cr_assert(holds, "store_files: SEED=%llu, trial %u (%s, %s; %s): " format,        \
               (unsigned long long)(t)->o->seed, (t)->number, ENDINGS[(t)->o->ending], \
               PLACES[(t)->place], (t)->done, __VA_ARGS__)
 
@@ -424,42 +424,42 @@ static void run(void (*harm)(trial *t))
         }
 }
 
-Test(s11, whole_copies_and_links)
+Test(store_files, whole_copies_and_links)
 {
     run(nothing);
 }
 
-Test(s11, one_file_is_missing_or_short)
+Test(store_files, one_file_is_missing_or_short)
 {
     run(one_is_late);
 }
 
-Test(s11, a_copy_has_only_begun)
+Test(store_files, a_copy_has_only_begun)
 {
     run(many_are_late);
 }
 
-Test(s11, a_cleaner_deletes_logs)
+Test(store_files, a_cleaner_deletes_logs)
 {
     run(clean);
 }
 
-Test(s11, a_bit_flips_in_a_synced_log)
+Test(store_files, a_bit_flips_in_a_synced_log)
 {
     run(flip);
 }
 
-Test(s11, an_older_file_comes_back)
+Test(store_files, an_older_file_comes_back)
 {
     run(one_is_older);
 }
 
-Test(s11, a_backup_is_restored_over_the_store)
+Test(store_files, a_backup_is_restored_over_the_store)
 {
     run(restore_over);
 }
 
-Test(s11, rsync_makes_a_second_pass)
+Test(store_files, rsync_makes_a_second_pass)
 {
     run(second_pass);
 }

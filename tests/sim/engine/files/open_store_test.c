@@ -1,5 +1,5 @@
 /*
- * S11 for a store that is open: other programs delete, truncate, damage or replace its files,
+ * The files of a store that is open: other programs delete, truncate, damage or replace its files,
  * while it goes on writing.
  *
  * 1. If that happens to a log, the manifest or CURRENT, the store closes with KV_OK, and opens
@@ -31,7 +31,7 @@ static uint64_t draw(uint64_t below)
 static void write_some(void)
 {
     for (uint64_t left = draw(draw(2) ? 100 : 2); left > 0; left--)
-        cr_assert_eq(kvt_original_write(&o, m.db, NULL), KV_OK, "s11: SEED=%llu: %s",
+        cr_assert_eq(kvt_original_write(&o, m.db, NULL), KV_OK, "store_files: SEED=%llu: %s",
                      (unsigned long long)o.seed, kv_error_detail());
     (void)kvi_sim_exec_run_all(&m.env.exec, draw(2) ? 1000 : 0);
 }
@@ -57,14 +57,14 @@ static void check(unsigned how)
     const char *wrong = kvt_history_compare(&o.h, 0, o.h.writes, 0, m.db, NULL, how | KVT_SCAN_GETS,
                                             why, sizeof why);
 
-    cr_assert(!wrong, "s11: SEED=%llu: %s", (unsigned long long)o.seed, wrong);
+    cr_assert(!wrong, "store_files: SEED=%llu: %s", (unsigned long long)o.seed, wrong);
 }
 
 /** Closes the store, and requires that it then opens with all writes. */
 static void end(void)
 {
-    cr_assert(kvt_machine_close(&m) == KV_OK && kvt_machine_open(&m) == KV_OK, "s11: SEED=%llu: %s",
-              (unsigned long long)o.seed, kv_error_detail());
+    cr_assert(kvt_machine_close(&m) == KV_OK && kvt_machine_open(&m) == KV_OK,
+              "store_files: SEED=%llu: %s", (unsigned long long)o.seed, kv_error_detail());
     check(0);
     OK(kvt_machine_close(&m));
     kvt_machine_deinit(&m);
@@ -93,7 +93,7 @@ static void lose_journals(uint64_t seed)
     end();
 }
 
-Test(s11, the_close_rewrites_lost_logs_and_manifests)
+Test(store_files, the_close_rewrites_lost_logs_and_manifests)
 {
     kvt_each_seed(WORTH, 200, lose_journals);
 }
@@ -118,7 +118,7 @@ static void damage_manifest(uint64_t seed)
     end();
 }
 
-Test(s11, the_close_rewrites_a_manifest_that_was_found_damaged)
+Test(store_files, the_close_rewrites_a_manifest_that_was_found_damaged)
 {
     kvt_each_seed(WORTH, 100, damage_manifest);
 }
@@ -151,12 +151,12 @@ static void lose_logs_of_reader(uint64_t seed)
     for (const kvt_file *f = files.at; f < files.at + files.count; f++)
         kvt_tool_copy(m.env.fs, KVT_STORE_PATH, f, f->bytes.len, false);
     o.plan.options.flags = 0;
-    cr_assert_eq(kvt_machine_open(&m), KV_OK, "s11: SEED=%llu: %s", (unsigned long long)seed,
-                 kv_error_detail());
+    cr_assert_eq(kvt_machine_open(&m), KV_OK, "store_files: SEED=%llu: %s",
+                 (unsigned long long)seed, kv_error_detail());
     end();
 }
 
-Test(s11, the_checkpoint_of_a_reader_has_all_logs_or_fails)
+Test(store_files, the_checkpoint_of_a_reader_has_all_logs_or_fails)
 {
     kvt_each_seed(WORTH, 200, lose_logs_of_reader);
 }
@@ -190,7 +190,7 @@ static void delay_table(uint64_t seed)
     end();
 }
 
-Test(s11, a_table_that_comes_back_is_used_again)
+Test(store_files, a_table_that_comes_back_is_used_again)
 {
     kvt_each_seed(WORTH, 200, delay_table);
 }
@@ -225,14 +225,15 @@ static void return_after_quarantine(uint64_t seed)
     kvi_file_name_kept(kept, table->number);
     cr_assert(kvt_file_equals(table, kvt_files_find(&later, kept)) ||
                   kvt_file_equals(table, kvt_files_find(&later, table->name)),
-              "s11: SEED=%llu: the intact %s is gone", (unsigned long long)seed, table->name);
+              "store_files: SEED=%llu: the intact %s is gone", (unsigned long long)seed,
+              table->name);
     kvt_files_free(&later);
     kvt_files_free(&files);
     kvt_machine_deinit(&m);
     kvt_original_deinit(&o);
 }
 
-Test(s11, a_table_that_comes_back_after_its_quarantine_is_not_deleted)
+Test(store_files, a_table_that_comes_back_after_its_quarantine_is_not_deleted)
 {
     kvt_each_seed(WORTH, 100, return_after_quarantine);
 }

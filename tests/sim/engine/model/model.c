@@ -260,7 +260,7 @@ static bool sweep_operation(kvt_twin *m, const operation *o, uint64_t most)
     /* Whether the engine takes a key depends on the session and on the drawn keys. */
     for (unsigned i = 0; good && o->run == kvt_twin_ingest && m->ingested == 0 && i < 100; i++)
         good = kvt_twin_restart(m, 0) && prepare(m, o, most) && run(m, o, most);
-    fprintf(stderr, "s6: %s: %zu sizes around %zu numbers, up to %llu\n", o->sizes, sizes, count,
+    fprintf(stderr, "model: %s: %zu sizes around %zu numbers, up to %llu\n", o->sizes, sizes, count,
             (unsigned long long)next - 1);
     return good;
 }

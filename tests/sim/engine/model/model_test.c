@@ -34,7 +34,7 @@ static const char *const out_of_reach[] = {
     /* Not sizes; puts use them as their time to live. */
     "KV_TTL_MAX",
     "KV_TTL_NONE",
-    /* A date; s6/clocks sets the clock to both sides of it. */
+    /* A date; model/clocks sets the clock to both sides of it. */
     "SET_FROM",
     /* A distance in the commit log of a serializable cluster, which no standalone store has. */
     "ERA_SPAN",
@@ -89,7 +89,7 @@ static const char *report(const kvt_twin *m, double begin)
     }
     fprintf(
         stderr,
-        "s6: SEED=%llu: %llu operations, %zu of %zu calls, %llu writes, values up to %zu bytes, "
+        "model: SEED=%llu: %llu operations, %zu of %zu calls, %llu writes, values up to %zu bytes, "
         "%llu checks, %llu scans, %llu failed reads, %llu reopened, %llu flushes, "
         "%llu compactions, %llu keys ingested, level %llu; %.1f s\n",
         (unsigned long long)m->seed, (unsigned long long)m->ops, made, all,
@@ -127,28 +127,28 @@ static void run_kind(enum kvt_twin_kind kind)
     }
 }
 
-Test(s6, log_a)
+Test(model, log_a)
 {
     run_kind(KVT_TWIN_TINY);
 }
 
-Test(s6, log_b)
+Test(model, log_b)
 {
     run_kind(KVT_TWIN_ANY_SHAPE);
 }
 
-Test(s6, no_log)
+Test(model, no_log)
 {
     run_kind(KVT_TWIN_NO_LOG);
 }
 
-Test(s6, in_memory)
+Test(model, in_memory)
 {
     run_kind(KVT_TWIN_IN_MEMORY);
 }
 
 /* Each seed is a store of another kind, with transactions between all other operations. */
-Test(s6, transactions)
+Test(model, transactions)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
 
@@ -159,7 +159,7 @@ Test(s6, transactions)
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KINDS), seed);
         m.transacts = true;
         run(&m, WORK / 2);
-        fprintf(stderr, "s6: %llu commits, %llu conflicts, %llu disturbed in their middle\n",
+        fprintf(stderr, "model: %llu commits, %llu conflicts, %llu disturbed in their middle\n",
                 (unsigned long long)m.commits, (unsigned long long)m.conflicts,
                 (unsigned long long)m.disturbed);
         cr_assert(m.commits > 0 && m.conflicts > 0 && m.disturbed > 0);
@@ -168,7 +168,7 @@ Test(s6, transactions)
 
 /* Each seed is a store of another kind. Watches follow all operations, in half of the seeds also
  * transactions. */
-Test(s6, watches)
+Test(model, watches)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS), currents = 0;
 
@@ -180,7 +180,7 @@ Test(s6, watches)
         m.watches = true;
         m.transacts = seed / KINDS % 2 == 1;
         run(&m, WORK / 2);
-        fprintf(stderr, "s6: %llu events, %llu of them KV_EVENT_CURRENT\n",
+        fprintf(stderr, "model: %llu events, %llu of them KV_EVENT_CURRENT\n",
                 (unsigned long long)m.events, (unsigned long long)m.currents);
         currents += m.currents;
     }
@@ -188,7 +188,7 @@ Test(s6, watches)
 }
 
 /* Each seed is a store of another kind, which is mostly used by submitted requests. */
-Test(s6, requests)
+Test(model, requests)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
 
@@ -205,7 +205,7 @@ Test(s6, requests)
 
 /* Each seed is a store of another kind. In half of the seeds, transactions and watches meet the
  * counters. */
-Test(s6, additions)
+Test(model, additions)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
 
@@ -217,7 +217,8 @@ Test(s6, additions)
         m.counts = true;
         m.transacts = m.watches = seed / KINDS % 2 == 1;
         run(&m, WORK / 4);
-        fprintf(stderr, "s6: %llu sums, %llu KV_ERANGE, %llu conflicts with the current version\n",
+        fprintf(stderr,
+                "model: %llu sums, %llu KV_ERANGE, %llu conflicts with the current version\n",
                 (unsigned long long)m.sums, (unsigned long long)m.out_of_range,
                 (unsigned long long)m.returned);
         cr_assert(m.sums > 0 && m.out_of_range > 0 && m.returned > 0);
@@ -226,7 +227,7 @@ Test(s6, additions)
 
 /* The sizes are those of a host, and follow a quota that each session draws. Half of the seeds have
  * the least budget. */
-Test(s6, small_rooms)
+Test(model, small_rooms)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
 
@@ -241,7 +242,7 @@ Test(s6, small_rooms)
     }
 }
 
-Test(s6, clocks)
+Test(model, clocks)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, 2 * KINDS);
 
@@ -259,7 +260,7 @@ Test(s6, clocks)
 }
 
 /* Each seed is a store of another kind, except in memory. */
-Test(s6, frozen_views, TAGS(clock))
+Test(model, frozen_views, TAGS(clock))
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(20 * WORTH, 2 * KINDS);
 
@@ -271,7 +272,8 @@ Test(s6, frozen_views, TAGS(clock))
         kvt_twin_init(&m, (enum kvt_twin_kind)(seed % KVT_TWIN_IN_MEMORY), seed);
         m.freezes = true;
         good = kvt_twin_run(&m, WORK / 4);
-        fprintf(stderr, "s6: SEED=%llu: %llu frozen views, %llu spoiled attempts, %llu reopened\n",
+        fprintf(stderr,
+                "model: SEED=%llu: %llu frozen views, %llu spoiled attempts, %llu reopened\n",
                 (unsigned long long)seed, (unsigned long long)m.views,
                 (unsigned long long)m.spoiled, (unsigned long long)m.reopened);
         kvt_twin_deinit(&m);
@@ -280,7 +282,7 @@ Test(s6, frozen_views, TAGS(clock))
     }
 }
 
-Test(s6, sweep_makes_every_call_with_every_size, TAGS(slow))
+Test(model, sweep_makes_every_call_with_every_size, TAGS(slow))
 {
     double begin = kvt_seconds();
     const char *missing;
@@ -297,7 +299,7 @@ Test(s6, sweep_makes_every_call_with_every_size, TAGS(slow))
     cr_assert_gt(m.ingested, 0, "the engine has taken no key of any ingestion");
 }
 
-Test(s6, every_number_is_within_reach)
+Test(model, every_number_is_within_reach)
 {
     const kvt_sources *s = sources();
     size_t reached = 0;
@@ -308,7 +310,7 @@ Test(s6, every_number_is_within_reach)
                       is_listed(n->name, out_of_reach, sizeof out_of_reach / sizeof *out_of_reach),
                   "no operation of the twin reaches %s of %s", n->name, n->file);
     }
-    fprintf(stderr, "s6: %zu of the %zu numbers in the sources are within reach\n", reached,
+    fprintf(stderr, "model: %zu of the %zu numbers in the sources are within reach\n", reached,
             s->number_count);
     cr_assert_gt(reached, 0);
 }

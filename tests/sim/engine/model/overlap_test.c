@@ -232,7 +232,7 @@ static void check_scans(void)
                   t.runs * ((64 << 10) + entry * 5 * SHORT_SCAN));
 }
 
-Test(s6, cold_reads_overlap)
+Test(model, cold_reads_overlap)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = KINDS * kvt_seeds(WORTH, 1);
 

@@ -181,7 +181,7 @@ static void run(uint64_t seed)
     free(l.value);
 }
 
-Test(s6_peak, largest_writes_stay_within_the_budget)
+Test(model_peak, largest_writes_stay_within_the_budget)
 {
     kvt_each_seed(WORTH, 6, run);
 }

@@ -355,7 +355,7 @@ static void run(routine *r, uint64_t seed, bool queue)
     kvt_machine_deinit(&r->m);
 }
 
-Test(s6, routines)
+Test(model, routines)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     static routine r;
@@ -365,7 +365,7 @@ Test(s6, routines)
 }
 
 /* Queues come closest to bound 3, because their small deletes hide large values. */
-Test(s6, routines_of_queues)
+Test(model, routines_of_queues)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(10 * WORTH, SEEDS / 20);
     static routine r;

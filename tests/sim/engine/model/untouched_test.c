@@ -229,7 +229,7 @@ static cost run(trial *t, uint64_t seed, uint32_t records)
     return c;
 }
 
-Test(s6, untouched_data_costs_no_io)
+Test(model, untouched_data_costs_no_io)
 {
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(WORTH, SEEDS);
     static trial t;

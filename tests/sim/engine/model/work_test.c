@@ -270,13 +270,13 @@ static void run(uint64_t seed)
     end();
 }
 
-Test(s6_work, queues_cost_the_same_after_any_history)
+Test(model_work, queues_cost_the_same_after_any_history)
 {
     kvt_each_seed(WORTH, 2 * DISCIPLINES * TXN_USES, run);
 }
 
 /* Adds a tenth to the number of queues, until the store has forgotten most of them at each turn. */
-Test(s6_work, work_rises_gradually_past_the_memory_limit)
+Test(model_work, work_rises_gradually_past_the_memory_limit)
 {
     enum { DELETED = 80 };
     uint64_t before = 0;

@@ -28,18 +28,19 @@ static void report(const char *name, const kvt_workload *w, double begin)
 {
     const kvt_power *p = &w->power;
 
-    fprintf(stderr,
-            "s1: %s, SEED=%llu: %llu mutations, %llu points, %llu copies, %llu distinct, %llu "
-            "opened; recovery cut short of %llu (%llu copies); %llu lives, %llu crashes, %llu "
-            "flushes, %llu compactions, %llu renames, %llu lives with a roll, level %llu; %.1f s\n",
-            name, (unsigned long long)w->seed, (unsigned long long)w->mutations,
-            (unsigned long long)p->points, (unsigned long long)p->copies,
-            (unsigned long long)p->distinct, (unsigned long long)p->opened,
-            (unsigned long long)p->nested, (unsigned long long)p->nested_copies,
-            (unsigned long long)w->lives, (unsigned long long)w->crashes,
-            (unsigned long long)w->flushes, (unsigned long long)w->compactions,
-            (unsigned long long)w->renames, (unsigned long long)w->rolls,
-            (unsigned long long)w->deepest, kvt_seconds() - begin);
+    fprintf(
+        stderr,
+        "power_loss: %s, SEED=%llu: %llu mutations, %llu points, %llu copies, %llu distinct, %llu "
+        "opened; recovery cut short of %llu (%llu copies); %llu lives, %llu crashes, %llu "
+        "flushes, %llu compactions, %llu renames, %llu lives with a roll, level %llu; %.1f s\n",
+        name, (unsigned long long)w->seed, (unsigned long long)w->mutations,
+        (unsigned long long)p->points, (unsigned long long)p->copies,
+        (unsigned long long)p->distinct, (unsigned long long)p->opened,
+        (unsigned long long)p->nested, (unsigned long long)p->nested_copies,
+        (unsigned long long)w->lives, (unsigned long long)w->crashes,
+        (unsigned long long)w->flushes, (unsigned long long)w->compactions,
+        (unsigned long long)w->renames, (unsigned long long)w->rolls,
+        (unsigned long long)w->deepest, kvt_seconds() - begin);
 }
 
 /** durability KV_DEFAULT: each session uses another plan. */
@@ -77,22 +78,22 @@ static void run(const char *name, int compression, uint8_t durability)
         run_seed(seed, name, compression, durability);
 }
 
-Test(s1, synced, TAGS(slow))
+Test(power_loss, synced, TAGS(slow))
 {
     run("synced", 1, KV_DISK);
 }
 
-Test(s1, unsynced, TAGS(slow))
+Test(power_loss, unsynced, TAGS(slow))
 {
     run("unsynced", KV_COMPRESS_NONE, KV_OS);
 }
 
-Test(s1, no_log)
+Test(power_loss, no_log)
 {
     run("no log", 1, KV_MEMORY);
 }
 
-Test(s1, changing, TAGS(slow))
+Test(power_loss, changing, TAGS(slow))
 {
     run("changing", KV_COMPRESS_NONE, KV_DEFAULT);
 }
@@ -124,23 +125,23 @@ static void run_short(enum extra extra, const char *name)
 }
 
 /* The engine takes only keys that it does not know, so a short run has most of the ingestions. */
-Test(s1, ingestions)
+Test(power_loss, ingestions)
 {
     run_short(INGESTIONS, "ingestions");
 }
 
-Test(s1, transactions)
+Test(power_loss, transactions)
 {
     run_short(TRANSACTIONS, "transactions");
 }
 
-Test(s1, additions)
+Test(power_loss, additions)
 {
     run_short(ADDITIONS, "additions");
 }
 
 /* Short sessions, so that the power fails at each step of many key changes. */
-Test(s1, key_changes)
+Test(power_loss, key_changes)
 {
     uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 4, 2);
 
@@ -160,7 +161,7 @@ Test(s1, key_changes)
 
 /* Short sessions, so that the power fails at each step of upgrades to table format 2, and of the
  * recoveries after them. Half of these stores have keys. */
-Test(s1, upgrades)
+Test(power_loss, upgrades)
 {
     uint64_t seed = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 20, 4), upgraded = 0;
 
@@ -187,7 +188,7 @@ Test(s1, upgrades)
 
 /* The sizes are those of a host. They change with the disk space, and the log shrinks at rest and
  * at a close. In most seeds, mishaps take the place of the cuts, which are slow. */
-Test(s1, small_disks)
+Test(power_loss, small_disks)
 {
     uint64_t first = kvt_env_u64("SEED", 1), runs = kvt_seeds(WORTH / 100, KVT_SCALED(40u));
 
@@ -236,23 +237,24 @@ static void run_mishaps(bool ingests, bool transacts, uint64_t runs)
         kvt_workload_deinit(&w);
         cr_assert(good, "%s", w.why);
     }
-    fprintf(stderr, "s1: mishaps, SEED=%llu: %llu runs, %llu sessions, %llu with a mishap\n",
+    fprintf(stderr,
+            "power_loss: mishaps, SEED=%llu: %llu runs, %llu sessions, %llu with a mishap\n",
             (unsigned long long)first, (unsigned long long)runs, (unsigned long long)all,
             (unsigned long long)met);
     cr_assert(runs < 20 || met > all / 5, "too few sessions have met their mishap");
 }
 
-Test(s1, mishaps)
+Test(power_loss, mishaps)
 {
     run_mishaps(false, false, kvt_seeds(1, SHORT_RUNS));
 }
 
-Test(s1, mishaps_in_ingestions)
+Test(power_loss, mishaps_in_ingestions)
 {
     run_mishaps(true, false, kvt_seeds(10, SHORT_RUNS / 10));
 }
 
-Test(s1, mishaps_in_transactions)
+Test(power_loss, mishaps_in_transactions)
 {
     run_mishaps(false, true, kvt_seeds(10, SHORT_RUNS / 10));
 }
@@ -289,7 +291,7 @@ static void check_traces(void)
         free(in_the_way[i]);
 }
 
-Test(s1, same_seed_same_trace)
+Test(power_loss, same_seed_same_trace)
 {
     check_traces();
 }

@@ -131,12 +131,12 @@ static void run_all(enum kvi_sim_fs_call call)
     cr_assert(reached > 0 || seeds < 5, "no recovery has made such a sync");
 }
 
-Test(s1_recovery, at_each_sync_of_a_file)
+Test(power_loss_recovery, at_each_sync_of_a_file)
 {
     run_all(KVI_SIM_CALL_SYNC);
 }
 
-Test(s1_recovery, at_each_sync_of_the_directory)
+Test(power_loss_recovery, at_each_sync_of_the_directory)
 {
     run_all(KVI_SIM_CALL_SYNC_DIR);
 }

@@ -103,7 +103,7 @@ static void run_keys(const key_load *load)
     end();
 }
 
-Test(s3_budget, holds_with_long_keys)
+Test(memory_budget, holds_with_long_keys)
 {
     run_keys(&(key_load){.len = 32000, .bytes = 48 << 20});
     run_keys(&(key_load){.len = 32000, .bytes = 48 << 20, .in_order = true});
@@ -186,7 +186,7 @@ static void write_and_read(kv *space)
     kv_result_free(&got);
 }
 
-Test(s3_budget, holds_with_many_keyspaces)
+Test(memory_budget, holds_with_many_keyspaces)
 {
     static kv *handles[SPACES];
     char name[NAME_LEN + 1];

@@ -322,18 +322,20 @@ static void run_seeds(bool copies_on_write)
         kvt_power_deinit(&t.power);
         kvt_history_deinit(&t.h);
     }
-    fprintf(stderr, "s9: %llu seeds: %llu writes refused, %llu in doubt, %llu power losses\n",
-            (unsigned long long)seeds, (unsigned long long)refused, (unsigned long long)doubted,
-            (unsigned long long)copies);
+    fprintf(
+        stderr,
+        "full_disk_recovery: %llu seeds: %llu writes refused, %llu in doubt, %llu power losses\n",
+        (unsigned long long)seeds, (unsigned long long)refused, (unsigned long long)doubted,
+        (unsigned long long)copies);
     cr_assert(refused > 0 || seeds < 5, "the disk was never full");
 }
 
-Test(s9, disk_that_copies_on_write)
+Test(full_disk_recovery, disk_that_copies_on_write)
 {
     run_seeds(true);
 }
 
-Test(s9, disk_that_refuses_any_change)
+Test(full_disk_recovery, disk_that_refuses_any_change)
 {
     run_seeds(false);
 }

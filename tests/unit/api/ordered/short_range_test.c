@@ -1,6 +1,6 @@
 /*
- * Short ranges that are deleted key by key (api/ordered/short_range.c). S6 compares their results
- * with a model; these tests say when a range still gets its tombstone.
+ * Short ranges that are deleted key by key (api/ordered/short_range.c). The model test compares
+ * their results with a model; these tests say when a range still gets its tombstone.
  */
 #include "support/text.h"
 #include "unit/api/one_store.h"

@@ -1,6 +1,6 @@
 /*
- * Transactions (api/txn*.c): the known anomalies, keyspaces, limits and refusals. S6 compares all
- * their calls with a model (model/txn.c).
+ * Transactions (api/txn*.c): the known anomalies, keyspaces, limits and refusals. The model test
+ * compares all their calls with a model (model/txn.c).
  */
 #include <stdlib.h>
 

@@ -34,7 +34,7 @@ typedef struct attempt {
     uint64_t ended_ns;
 } attempt;
 
-typedef struct world {
+typedef struct fixture {
     kvt_cluster *cl;
     uint64_t seed;
     attempt writes[WRITES];
@@ -44,12 +44,12 @@ typedef struct world {
     bool changes;        /* the ring changes all the time */
     uint64_t generation; /* the highest one that any node knows */
     kvt_driver driver;
-} world;
+} fixture;
 
 #define MUST(x, ...) cr_assert(x, "SEED=%llu: " __VA_ARGS__)
 #define SEED(w)      (unsigned long long)(w)->seed
 
-static kvi_vv clock_of(world *w, const cl_request *q, kvi_slice sealed)
+static kvi_vv clock_of(fixture *w, const cl_request *q, kvi_slice sealed)
 {
     kvi_buf physical;
     kvi_vv seen;
@@ -80,7 +80,7 @@ static bool holds(const kvi_object *o, const kvi_vv *made)
 static void check_acks(cl_request *q)
 {
     attempt *wr = KVI_CONTAINER_OF(q, attempt, q);
-    world *w = q->user;
+    fixture *w = q->user;
     unsigned holders = 0;
     kvi_vv made;
 
@@ -117,7 +117,7 @@ static void check_acks(cl_request *q)
          holders);
 }
 
-static void begin_write(world *w)
+static void begin_write(fixture *w)
 {
     kvt_cluster *cl = w->cl;
     unsigned node = (unsigned)kvt_rng_below(&cl->rng, cl->count);
@@ -162,14 +162,14 @@ static void begin_write(world *w)
 
 /* Tells the nodes from `first` to `last` of a new generation of all keys. Does nothing if the ring
  * changes. */
-static void begin_generation(world *w, unsigned first, unsigned last)
+static void begin_generation(fixture *w, unsigned first, unsigned last)
 {
     for (unsigned i = first; i <= last && w->generation > 0 && !w->changes; i++)
         for (unsigned k = 0; w->cl->nodes[i].up && k < sizeof keys / sizeof *keys; k++)
             cl_set_generation(w->cl, i, keys[k], w->generation);
 }
 
-static void trouble(world *w)
+static void trouble(fixture *w)
 {
     kvt_cluster *cl = w->cl;
     unsigned a = (unsigned)kvt_rng_below(&cl->rng, cl->count);
@@ -224,7 +224,7 @@ static void trouble(world *w)
         cl_post(cl, i);
 }
 
-static void heal(world *w)
+static void heal(fixture *w)
 {
     kvt_cluster *cl = w->cl;
 
@@ -249,7 +249,7 @@ static void heal(world *w)
 }
 
 /* Returns true if reads of the key ask this node. */
-static bool is_asked(const world *w, const cl_request *q, unsigned node)
+static bool is_asked(const fixture *w, const cl_request *q, unsigned node)
 {
     const kvi_ring *ring = kvt_driver_ring(&w->driver);
 
@@ -258,7 +258,7 @@ static bool is_asked(const world *w, const cl_request *q, unsigned node)
 }
 
 /* Merges the objects of all owners of a key into one, which borrows from the stores. */
-static void merge_all(world *w, const cl_request *q, kvi_object *all)
+static void merge_all(fixture *w, const cl_request *q, kvi_object *all)
 {
     for (unsigned i = 0; i < w->cl->count; i++) {
         kvi_object o;
@@ -272,7 +272,7 @@ static void merge_all(world *w, const cl_request *q, kvi_object *all)
     }
 }
 
-static void check_end(world *w, attempt *wr)
+static void check_end(fixture *w, attempt *wr)
 {
     kvi_object all;
     kvi_vv made;
@@ -313,7 +313,7 @@ static bool is_counted(const attempt *wr)
 
 /* Of two acknowledged writes with a primary in common, of which one began when the other had ended,
  * the later one wins, whatever the clocks say. */
-static void check_order(world *w, const attempt *last)
+static void check_order(fixture *w, const attempt *last)
 {
     kvi_object all;
     bool wins;
@@ -333,7 +333,7 @@ static void check_order(world *w, const attempt *last)
 
 static void schedule(uint64_t seed)
 {
-    world *w = calloc(1, sizeof *w);
+    fixture *w = calloc(1, sizeof *w);
     kvi_mem mem;
     kvt_cluster *cl;
 

@@ -10,7 +10,7 @@
 enum { KEYS = 12, OWNERS = 2, WRITES = 60, FIRST_OWNER = 2 };
 
 /* The objects that each owner has, and those that it was promised. */
-typedef struct world {
+typedef struct fixture {
     kvt_replica t;
     kvt_rng rng;
     char keys[KEYS][16];
@@ -26,9 +26,9 @@ typedef struct world {
         uint64_t from;
     } answers[4096]; /* answers of the owners, in flight */
     size_t answer_count;
-} world;
+} fixture;
 
-static void learn(world *w, kvi_buf *known, kvi_slice object)
+static void learn(fixture *w, kvi_buf *known, kvi_slice object)
 {
     kvi_buf copy;
 
@@ -43,7 +43,7 @@ static void learn(world *w, kvi_buf *known, kvi_slice object)
 }
 
 /* Returns true if an object covers all versions of another one. */
-static bool covers(world *w, const kvi_buf *known, const kvi_buf *part)
+static bool covers(fixture *w, const kvi_buf *known, const kvi_buf *part)
 {
     kvi_buf both;
     bool same;
@@ -60,7 +60,7 @@ static bool covers(world *w, const kvi_buf *known, const kvi_buf *part)
     return same;
 }
 
-static unsigned key_of(world *w, kvi_slice key)
+static unsigned key_of(fixture *w, kvi_slice key)
 {
     unsigned k = 0;
 
@@ -69,7 +69,7 @@ static unsigned key_of(world *w, kvi_slice key)
     return k;
 }
 
-static void begin(world *w, uint64_t seed)
+static void begin(fixture *w, uint64_t seed)
 {
     memset(w, 0, sizeof *w);
     kvt_replica_start(&w->t, seed);
@@ -83,7 +83,7 @@ static void begin(world *w, uint64_t seed)
     }
 }
 
-static void end(world *w)
+static void end(fixture *w)
 {
     for (unsigned k = 0; k < KEYS; k++) {
         for (unsigned o = 0; o < OWNERS; o++) {
@@ -96,7 +96,7 @@ static void end(world *w)
     kvt_replica_end(&w->t);
 }
 
-static void write_one(world *w)
+static void write_one(fixture *w)
 {
     unsigned owner, key;
     char value[16];
@@ -115,7 +115,7 @@ static void write_one(world *w)
 }
 
 /* Merges a delivered hint into the objects of its owner. */
-static void owner_takes(world *w, uint64_t owner, const kvi_wire_apply *m)
+static void owner_takes(fixture *w, uint64_t owner, const kvi_wire_apply *m)
 {
     kvi_wire_items_iter it;
     kvi_wire_object item;
@@ -126,7 +126,7 @@ static void owner_takes(world *w, uint64_t owner, const kvi_wire_apply *m)
         learn(w, &w->owned[owner - FIRST_OWNER][key_of(w, item.key)], item.object);
 }
 
-static void acked(world *w, const kvi_wire_apply_ack *m)
+static void acked(fixture *w, const kvi_wire_apply_ack *m)
 {
     for (unsigned i = 0; i < w->writes; i++) {
         if (w->asked[i].id != m->id)
@@ -140,7 +140,7 @@ static void acked(world *w, const kvi_wire_apply_ack *m)
 
 /* Simulates the network: delivers the messages that were sent, or loses or duplicates them. Nothing
  * reaches an unreachable owner. */
-static void carry(world *w, bool lossy)
+static void carry(fixture *w, bool lossy)
 {
     for (size_t i = 0; i < w->t.fx.sent_count; i++) {
         const kvt_sent *sent = kvt_effects_sent(&w->t.fx, i);
@@ -160,7 +160,7 @@ static void carry(world *w, bool lossy)
     kvt_effects_forget_sent(&w->t.fx);
 }
 
-static void answer_one(world *w, bool lossy)
+static void answer_one(fixture *w, bool lossy)
 {
     size_t at;
     int err;
@@ -174,7 +174,7 @@ static void answer_one(world *w, bool lossy)
         w->answers[at] = w->answers[--w->answer_count];
 }
 
-static void crash(world *w)
+static void crash(fixture *w)
 {
     kvt_effects_cancel(&w->t.fx);
     carry(w, true); /* messages sent before the crash still arrive */
@@ -186,7 +186,7 @@ static void crash(world *w)
     kvt_replica_open(&w->t);
 }
 
-static void one_event(world *w)
+static void one_event(fixture *w)
 {
     uint64_t owner = FIRST_OWNER + kvt_rng_below(&w->rng, OWNERS);
 
@@ -229,7 +229,7 @@ static void one_event(world *w)
 }
 
 /* Ends all failures. */
-static void heal(world *w)
+static void heal(fixture *w)
 {
     kvt_effects_fail(&w->t.fx, 0, 0, 0, 0);
     for (unsigned o = 0; o < OWNERS; o++)
@@ -246,7 +246,7 @@ static void heal(world *w)
     }
 }
 
-static void check(world *w, unsigned long long seed)
+static void check(fixture *w, unsigned long long seed)
 {
     kvi_slice found;
 
@@ -264,7 +264,7 @@ static void check(world *w, unsigned long long seed)
 
 Test(handoff_delivery, acknowledged_hints_reach_their_owners)
 {
-    static world w;
+    static fixture w;
     uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_env_u64("SEEDS", 100);
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {

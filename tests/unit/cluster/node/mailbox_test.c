@@ -16,34 +16,34 @@
 #define MESSAGE_MAX 1000u
 #define BYTES_MAX   8000u
 
-typedef struct scene {
+typedef struct fixture {
     kvt_failmem fail;
     kvi_mem mem;
     kvi_mailbox box;
     _Atomic unsigned woken;
-} scene;
+} fixture;
 
 static void wake(void *user)
 {
-    scene *s = user;
+    fixture *s = user;
 
     atomic_fetch_add(&s->woken, 1);
 }
 
-static void begin(scene *s, bool trusted)
+static void begin(fixture *s, bool trusted)
 {
     kvt_failmem_init(&s->fail, &s->mem);
     atomic_store(&s->woken, 0);
     kvi_mailbox_init(&s->box, &s->mem, MESSAGE_MAX, BYTES_MAX, trusted, wake, s);
 }
 
-static void end(scene *s)
+static void end(fixture *s)
 {
     kvi_mailbox_deinit(&s->box);
     cr_assert_eq(kvt_failmem_live(&s->fail), 0);
 }
 
-static int say(scene *s, const char *address, const char *identity, const void *bytes, size_t len)
+static int say(fixture *s, const char *address, const char *identity, const void *bytes, size_t len)
 {
     kv_peer from = KV_PEER_INIT;
 
@@ -53,7 +53,7 @@ static int say(scene *s, const char *address, const char *identity, const void *
 }
 
 /* Delivers messages from this address until one is refused. Returns how many were accepted. */
-static unsigned fill(scene *s, const char *address)
+static unsigned fill(fixture *s, const char *address)
 {
     static const char BYTES[500];
     unsigned count = 0;
@@ -66,7 +66,7 @@ static unsigned fill(scene *s, const char *address)
 }
 
 /* Takes all messages, and returns their number. */
-static unsigned take(scene *s)
+static unsigned take(fixture *s)
 {
     unsigned count = 0;
     kvi_list all;
@@ -88,7 +88,7 @@ Test(node_mailbox, refuses_invalid_arguments)
     static const char BYTES[MESSAGE_MAX + 1];
     kv_peer from = KV_PEER_INIT;
     char address[300];
-    scene s;
+    fixture s;
 
     begin(&s, true);
     memset(address, 'a', sizeof address);
@@ -115,7 +115,7 @@ Test(node_mailbox, refuses_invalid_arguments)
 
 Test(node_mailbox, accepts_authenticated_senders_or_all_if_trusted)
 {
-    scene s;
+    fixture s;
     kvi_list all;
 
     begin(&s, false);
@@ -146,7 +146,7 @@ Test(node_mailbox, queue_is_bounded_and_refused_senders_are_resumed_once)
 {
     unsigned count;
     char *address;
-    scene s;
+    fixture s;
 
     begin(&s, false);
     count = fill(&s, "a");
@@ -169,7 +169,7 @@ Test(node_mailbox, queue_is_bounded_and_refused_senders_are_resumed_once)
 Test(node_mailbox, message_over_the_bound_fits_an_empty_mailbox)
 {
     static const char BYTES[MESSAGE_MAX];
-    scene s;
+    fixture s;
 
     kvt_failmem_init(&s.fail, &s.mem);
     kvi_mailbox_init(&s.box, &s.mem, MESSAGE_MAX, 100, false, wake, &s);
@@ -182,7 +182,7 @@ Test(node_mailbox, sender_that_cannot_be_resumed_loses_its_message)
 {
     unsigned count, busy = 0, lost = 0;
     char *address;
-    scene s;
+    fixture s;
 
     begin(&s, false);
     count = fill(&s, "a");
@@ -216,7 +216,7 @@ Test(node_mailbox, sender_that_cannot_be_resumed_loses_its_message)
 Test(node_mailbox, without_memory_a_peer_waits_or_its_message_is_lost)
 {
     char *address;
-    scene s;
+    fixture s;
 
     begin(&s, false);
     kvt_failmem_arm(&s.fail, 0, false);
@@ -240,7 +240,7 @@ Test(node_mailbox, without_memory_a_peer_waits_or_its_message_is_lost)
 #define MESSAGES 2000u
 
 typedef struct sender {
-    scene *s;
+    fixture *s;
     unsigned index;
 } sender;
 
@@ -267,7 +267,7 @@ Test(node_mailbox, many_deliver_while_the_owner_takes, TAGS(clock))
     unsigned next[THREADS] = {0}, got = 0;
     sender x[THREADS];
     pthread_t id[THREADS];
-    scene s;
+    fixture s;
 
     begin(&s, false);
     for (unsigned i = 0; i < THREADS; i++) {
@@ -304,7 +304,7 @@ Test(node_mailbox, unreachable_peers_are_reported_once_and_bounded)
 {
     char name[16];
     char *address;
-    scene s;
+    fixture s;
 
     begin(&s, true);
     cr_assert_null(kvi_mailbox_take_unreachable(&s.box));

@@ -16,7 +16,7 @@
 /* What a silent peer costs at most. */
 #define PER_ONE (sizeof(kvi_peer) + sizeof(kvi_wire_reassembler) + (8u << 10))
 
-typedef struct scene {
+typedef struct fixture {
     kvi_mem mem, lent;
     kvi_budget budget;
     kvi_transport_allocator lender;
@@ -24,7 +24,7 @@ typedef struct scene {
     kv_transport t;
     kvi_peer *peers[PEERS];
     uint8_t *value;
-} scene;
+} fixture;
 
 /* A link that takes everything and delivers nothing. */
 static int swallow(void *self, const char *address, const kv_slice *parts, size_t count,
@@ -34,9 +34,9 @@ static int swallow(void *self, const char *address, const kv_slice *parts, size_
     return KV_OK;
 }
 
-static scene *begin(void)
+static fixture *begin(void)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
     cr_assert_not_null(s);
     s->value = calloc(1, LARGE);
@@ -56,7 +56,7 @@ static scene *begin(void)
     return s;
 }
 
-static void finish(scene *s)
+static void finish(fixture *s)
 {
     kvi_peers_deinit(&s->p);
     cr_assert_eq(kvi_budget_held(&s->budget, KVI_BUDGET_NET), 0);
@@ -64,12 +64,12 @@ static void finish(scene *s)
     free(s);
 }
 
-static size_t held(const scene *s)
+static size_t held(const fixture *s)
 {
     return kvi_budget_held(&s->budget, KVI_BUDGET_NET);
 }
 
-static void say(scene *s, unsigned i, size_t len)
+static void say(fixture *s, unsigned i, size_t len)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {{s->value, len}}};
 
@@ -78,7 +78,7 @@ static void say(scene *s, unsigned i, size_t len)
 
 Test(peers_budget, large_values_to_slow_peers_have_one_limit)
 {
-    scene *s = begin();
+    fixture *s = begin();
 
     for (unsigned i = 0; i < PEERS; i++) {
         say(s, i, LARGE - 1000);
@@ -97,7 +97,7 @@ Test(peers_budget, large_values_to_slow_peers_have_one_limit)
 
 Test(peers_budget, one_slow_peer_leaves_memory_to_the_others)
 {
-    scene *s = begin();
+    fixture *s = begin();
 
     for (unsigned i = 0; i < 6; i++)
         say(s, 0, LARGE - 1000);
@@ -108,7 +108,7 @@ Test(peers_budget, one_slow_peer_leaves_memory_to_the_others)
 }
 
 /* The first fragment of an envelope from peer i. */
-static int fragment(scene *s, unsigned i, uint64_t now_ns)
+static int fragment(fixture *s, unsigned i, uint64_t now_ns)
 {
     kvi_wire_fragment f = {.id = i + 1, .count = 20, .total_len = LARGE - 1000};
     kvi_buf whole;
@@ -123,7 +123,7 @@ static int fragment(scene *s, unsigned i, uint64_t now_ns)
 Test(peers_budget, large_values_from_slow_peers_have_one_limit)
 {
     unsigned taken = 0;
-    scene *s = begin();
+    fixture *s = begin();
 
     for (unsigned i = 0; i < PEERS; i++) {
         int err = fragment(s, i, SECOND);
@@ -142,7 +142,7 @@ Test(peers_budget, large_values_from_slow_peers_have_one_limit)
 
 Test(peers_budget, outboxes_give_their_memory_back)
 {
-    scene *s = begin();
+    fixture *s = begin();
     size_t before = held(s);
 
     for (unsigned i = 0; i < PEERS; i++)

@@ -24,7 +24,7 @@ typedef struct flight {
 } flight;
 
 typedef struct end {
-    struct scene *scene;
+    struct fixture *fixture;
     kvi_peers p;
     kv_transport t;
     kvi_peer *other;
@@ -35,7 +35,7 @@ typedef struct end {
     size_t longest; /* length of the longest message */
 } end;
 
-typedef struct scene {
+typedef struct fixture {
     kvi_mem mem;
     end a, b;
     uint64_t now_ns, delay_ns; /* one way */
@@ -43,13 +43,13 @@ typedef struct scene {
     unsigned wholes, smalls; /* long and short messages that have arrived */
     unsigned others;         /* further messages that have arrived without fragments */
     kvi_buf whole;
-} scene;
+} fixture;
 
 static int put_on_link(void *self, const char *address, const kv_slice *parts, size_t count,
                        int urgency)
 {
     end *e = self;
-    scene *s = e->scene;
+    fixture *s = e->fixture;
     flight *f = &e->flights[e->last++ % FLIGHTS];
 
     (void)address, (void)urgency;
@@ -62,10 +62,10 @@ static int put_on_link(void *self, const char *address, const kv_slice *parts, s
     return KV_OK;
 }
 
-static void end_begin(scene *s, end *e, uint64_t node)
+static void end_begin(fixture *s, end *e, uint64_t node)
 {
     kvi_peers_init(&e->p, &s->mem, (size_t)64 << 20);
-    e->scene = s;
+    e->fixture = s;
     e->t = (kv_transport)KV_TRANSPORT_INIT;
     e->t.max_message = (size_t)1 << 20;
     e->t.self = e;
@@ -76,9 +76,9 @@ static void end_begin(scene *s, end *e, uint64_t node)
     OK(kvi_peers_add(&e->p, 3 - node, "other", true, &e->other));
 }
 
-static scene *begin(uint64_t delay_ns, uint64_t ns_per_byte)
+static fixture *begin(uint64_t delay_ns, uint64_t ns_per_byte)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
     cr_assert_not_null(s);
     kvi_mem_init(&s->mem, NULL);
@@ -91,7 +91,7 @@ static scene *begin(uint64_t delay_ns, uint64_t ns_per_byte)
     return s;
 }
 
-static void finish(scene *s)
+static void finish(fixture *s)
 {
     end *ends[2] = {&s->a, &s->b};
 
@@ -104,7 +104,7 @@ static void finish(scene *s)
     free(s);
 }
 
-static void take(scene *s, end *to, const flight *f)
+static void take(fixture *s, end *to, const flight *f)
 {
     kvi_wire_header h;
     kvi_wire_reader reader;
@@ -125,7 +125,7 @@ static void take(scene *s, end *to, const flight *f)
 }
 
 /* Runs both ends and the links until this time. */
-static void run(scene *s, uint64_t until_ns)
+static void run(fixture *s, uint64_t until_ns)
 {
     for (;;) {
         end *ends[2] = {&s->a, &s->b};
@@ -154,7 +154,7 @@ static void run(scene *s, uint64_t until_ns)
 }
 
 /* Sends an object of len bytes from a to b, as the answer to a read with this id. */
-static void send_long(scene *s, uint64_t id, size_t len)
+static void send_long(fixture *s, uint64_t id, size_t len)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_READ_ANSWER};
     uint8_t *bytes = calloc(1, len);
@@ -167,7 +167,7 @@ static void send_long(scene *s, uint64_t id, size_t len)
     free(bytes);
 }
 
-static void send_small(scene *s)
+static void send_small(fixture *s)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {{"x", 1}}};
 
@@ -179,7 +179,7 @@ Test(peers_fragments, long_message_is_sent_once_at_any_latency)
     static const uint64_t delays[] = {MS / 10, 50 * MS, 500 * MS, 1500 * MS};
 
     for (unsigned i = 0; i < sizeof delays / sizeof *delays; i++) {
-        scene *s = begin(delays[i], 0);
+        fixture *s = begin(delays[i], 0);
         size_t len = (size_t)8 << 20;
 
         /* The first fragments may be repeated until a round trip was measured. */
@@ -198,7 +198,7 @@ Test(peers_fragments, long_message_is_sent_once_at_any_latency)
 }
 
 /* Sends a COLLECT with keys of len bytes in all. Unlike an answer to a read, it has no label. */
-static void send_keys(scene *s, uint64_t id, size_t len)
+static void send_keys(fixture *s, uint64_t id, size_t len)
 {
     static const uint8_t key[KVI_WIRE_KEY_MAX];
     kvi_wire_message m = {.kind = KVI_WIRE_COLLECT, .u.collect = {.id = id, .generation = 1}};
@@ -221,7 +221,7 @@ Test(peers_fragments, message_of_any_length_and_purpose_arrives)
 
     for (unsigned i = 0; i < 2 * sizeof ids / sizeof *ids; i++)
         for (size_t len = 1000; len < 3 * KVI_PEERS_FRAGMENT_MAX; len += len / 4) {
-            scene *s = begin(MS, 1);
+            fixture *s = begin(MS, 1);
             uint64_t id = ids[i / 2], window = kvi_link_window(&s->a.other->link, s->now_ns);
 
             (i % 2 ? send_keys : send_long)(s, id, len);
@@ -234,7 +234,7 @@ Test(peers_fragments, message_of_any_length_and_purpose_arrives)
 }
 
 /* Sends an APPLY with these objects, and returns when it has arrived. */
-static void apply(scene *s, kvi_slice objects, kvi_shared *shared)
+static void apply(fixture *s, kvi_slice objects, kvi_shared *shared)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
     unsigned before = s->wholes;
@@ -251,7 +251,7 @@ Test(peers_fragments, shared_objects_arrive_like_copied_ones_and_are_released)
     static uint8_t value[3 * KVI_PEERS_FRAGMENT_MAX];
     const kvi_wire_object object = {1, {"key", 3}, {value, sizeof value}};
     kvi_wire_message m = {.kind = KVI_WIRE_APPLY};
-    scene *s = begin(MS, 1);
+    fixture *s = begin(MS, 1);
     kvi_buf objects, copied;
     kvi_shared *shared;
 
@@ -282,7 +282,7 @@ Test(peers_fragments, shared_objects_arrive_like_copied_ones_and_are_released)
 /* The link carries 2 MB per second. */
 Test(peers_fragments, a_long_message_leaves_the_link_to_short_ones)
 {
-    scene *s = begin(10 * MS, 500);
+    fixture *s = begin(10 * MS, 500);
     size_t len = (size_t)16 << 20;
     uint64_t begun, longest = 0, most_ns;
 
@@ -316,7 +316,7 @@ Test(peers_fragments, a_long_message_leaves_the_link_to_short_ones)
 /* Each value would fit into one message of the transport. */
 Test(peers_fragments, no_message_is_longer_than_a_fragment)
 {
-    scene *s = begin(MS, 10);
+    fixture *s = begin(MS, 10);
 
     for (unsigned i = 0; i < 20; i++)
         send_long(s, LONG_ID + i, (size_t)300 << 10);
@@ -334,7 +334,7 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
     static const uint64_t ns_per_byte[] = {20, 100, 2000}; /* 50, 10 and 0.5 MB per second */
 
     for (unsigned i = 0; i < sizeof ns_per_byte / sizeof *ns_per_byte; i++) {
-        scene *s = begin(5 * MS, ns_per_byte[i]);
+        fixture *s = begin(5 * MS, ns_per_byte[i]);
         uint64_t real = ns_per_byte[i] * 1000 * 1000, reported;
 
         for (unsigned k = 0; k < 3; k++) {
@@ -354,7 +354,7 @@ Test(peers_fragments, the_rate_of_the_link_is_measured)
 /* The receiver has too little memory for the message. */
 Test(peers_fragments, message_too_large_for_the_peer_is_sent_once)
 {
-    scene *s = begin(MS, 10);
+    fixture *s = begin(MS, 10);
     size_t len = (size_t)4 << 20;
 
     s->b.p.reassembly_bytes_max = (size_t)3 << 20;
@@ -391,7 +391,7 @@ Test(peers_fragments, message_too_large_for_the_peer_is_sent_once)
 /* Merged siblings can be longer than all messages that this node may send in fragments. */
 Test(peers_fragments, message_too_large_for_this_node_is_reported)
 {
-    scene *s = begin(MS, 10);
+    fixture *s = begin(MS, 10);
     size_t len = (size_t)4 << 20;
 
     s->a.p.fragmenter_bytes_max = (size_t)3 << 20;
@@ -409,7 +409,7 @@ Test(peers_fragments, message_too_large_for_this_node_is_reported)
 
 Test(peers_fragments, message_in_flight_is_not_sent_again)
 {
-    scene *s = begin(100 * MS, 100);
+    fixture *s = begin(100 * MS, 100);
     size_t len = (size_t)4 << 20;
 
     cr_assert_not(kvi_peer_in_transit(s->b.other, LONG_ID, s->now_ns));
@@ -436,7 +436,7 @@ Test(peers_fragments, message_in_flight_is_not_sent_again)
 /* A link may carry short messages only. */
 Test(peers_fragments, unacknowledged_message_is_counted_as_lost)
 {
-    scene *s = begin(100 * SECOND, 0);
+    fixture *s = begin(100 * SECOND, 0);
 
     send_long(s, LONG_ID, (size_t)1 << 20);
     run(s, s->now_ns + 40 * SECOND);
@@ -447,7 +447,7 @@ Test(peers_fragments, unacknowledged_message_is_counted_as_lost)
 
 Test(peers_fragments, an_answer_that_has_stalled_is_not_awaited)
 {
-    scene *s = begin(100 * MS, 100);
+    fixture *s = begin(100 * MS, 100);
 
     send_long(s, LONG_ID, (size_t)16 << 20);
     run(s, s->now_ns + 400 * MS);

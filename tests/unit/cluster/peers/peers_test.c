@@ -32,11 +32,11 @@ typedef struct end {
     int answer; /* result of the transport's send() */
 } end;
 
-typedef struct scene {
+typedef struct fixture {
     kvt_failmem fail;
     kvi_mem mem;
     end a, b;
-} scene;
+} fixture;
 
 static int note(void *self, const char *address, const kv_slice *parts, size_t count, int urgency)
 {
@@ -90,9 +90,9 @@ static void forget(end *e)
 }
 
 /* Makes two ends: node 1 at address "a", and node 2 at "b". */
-static scene *begin(void)
+static fixture *begin(void)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
     cr_assert_not_null(s);
     kvt_failmem_init(&s->fail, &s->mem);
@@ -101,7 +101,7 @@ static scene *begin(void)
     return s;
 }
 
-static void finish(scene *s)
+static void finish(fixture *s)
 {
     forget(&s->a);
     forget(&s->b);
@@ -151,7 +151,7 @@ Test(peers_peers, one_step_sends_one_envelope_to_each_peer)
 {
     kvi_wire_header h;
     kvi_wire_reader reader;
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b"), *c = peer(&s->a, 3, "c");
 
     b->session_id = 200;
@@ -183,7 +183,7 @@ Test(peers_peers, the_urgent_leaves_at_once_and_is_flushed)
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP, .u.gossip = {{"ping", 4}}};
     static const uint8_t LONG[2 * MAX_MESSAGE];
     kvi_wire_reader reader;
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     b->session_id = 200;
@@ -209,7 +209,7 @@ Test(peers_peers, an_urgent_one_may_fill_a_message)
 {
     static const uint8_t LONG[2 * MAX_MESSAGE];
     kvi_wire_message m = {.kind = KVI_WIRE_GOSSIP};
-    scene *s = begin();
+    fixture *s = begin();
     size_t len = MAX_MESSAGE;
 
     do {
@@ -225,7 +225,7 @@ Test(peers_peers, a_full_outbox_leaves_earlier)
 {
     static const uint8_t BYTES[500];
     unsigned total = 0;
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     for (unsigned i = 0; i < 20; i++)
@@ -241,7 +241,7 @@ Test(peers_peers, a_full_outbox_leaves_earlier)
 
 Test(peers_peers, more_messages_than_an_envelope_takes)
 {
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     s->a.p.transport = NULL; /* only the limit of envelopes remains */
@@ -256,7 +256,7 @@ Test(peers_peers, more_messages_than_an_envelope_takes)
 
 Test(peers_peers, transport_errors_are_counted_and_reported)
 {
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     s->a.answer = KV_EBUSY;
@@ -289,7 +289,7 @@ Test(peers_peers, transport_errors_are_counted_and_reported)
 
 Test(peers_peers, an_address_that_was_lost_is_refused)
 {
-    scene *s = begin();
+    fixture *s = begin();
 
     (void)peer(&s->a, 2, "b");
     (void)peer(&s->a, 3, "c");
@@ -304,7 +304,7 @@ Test(peers_peers, an_address_that_was_lost_is_refused)
 
 Test(peers_peers, strangers_are_few_and_forgotten)
 {
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *p;
 
     for (unsigned i = 0; i < KVI_PEERS_STRANGERS_MAX; i++)
@@ -355,7 +355,7 @@ static unsigned carry(end *from, end *to, kvi_peer *back, uint64_t now, kvt_rng 
 
 static void fragments(unsigned loss, uint64_t seed)
 {
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b"), *a = peer(&s->b, 1, "a");
     size_t len = 300000;
     uint8_t *bytes = malloc(len);
@@ -415,7 +415,7 @@ Test(peers_peers, fragments_are_sent_until_acknowledged)
 Test(peers_peers, a_new_session_drops_messages_for_the_one_before)
 {
     static const uint8_t LONG[5000];
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     say(&s->a, b, "x", 1);
@@ -445,7 +445,7 @@ Test(peers_peers, a_peer_that_never_answers_is_given_up)
 {
     static const uint8_t LONG[KVI_PEERS_FRAGMENTERS_BYTES / KVI_PEERS_FRAGMENTERS_MAX - 1000];
     unsigned rounds = 0;
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer *b = peer(&s->a, 2, "b");
 
     for (unsigned i = 0; i < KVI_PEERS_FRAGMENTERS_MAX + 3; i++)
@@ -467,7 +467,7 @@ Test(peers_peers, without_memory_messages_are_lost_and_nothing_else)
     static const uint8_t LONG[5000];
 
     for (size_t n = 0;; n++) {
-        scene *s = begin();
+        fixture *s = begin();
         kvi_peer *p;
 
         kvt_failmem_arm(&s->fail, n, false);
@@ -490,7 +490,7 @@ Test(peers_peers, without_memory_messages_are_lost_and_nothing_else)
 Test(peers_peers, parts_start_as_zero_and_share_no_byte_with_each_other_or_the_peer)
 {
     static const uint8_t zero[3] = {0, 0, 0};
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer_part odd = kvi_peers_add_part(&s->a.p, sizeof zero);
     kvi_peer_part wide = kvi_peers_add_part(&s->a.p, sizeof(uint64_t));
     kvi_peer *b = peer(&s->a, 2, "b"), *c = peer(&s->a, 3, "c");
@@ -510,7 +510,7 @@ Test(peers_peers, parts_start_as_zero_and_share_no_byte_with_each_other_or_the_p
 
 Test(peers_peers, a_part_outlives_a_session_but_not_its_peer)
 {
-    scene *s = begin();
+    fixture *s = begin();
     kvi_peer_part part = kvi_peers_add_part(&s->a.p, sizeof(uint64_t));
     kvi_peer *b = peer(&s->a, 2, "b");
     uint64_t *number = kvi_peer_part_of(b, part);

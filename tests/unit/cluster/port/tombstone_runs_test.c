@@ -26,7 +26,7 @@ typedef struct reader {
     uint32_t snapshot[KEYS];
 } reader;
 
-typedef struct world {
+typedef struct fixture {
     kvt_rng rng;
     kvt_failmem failmem;
     kvi_mem mem;
@@ -35,14 +35,14 @@ typedef struct world {
     uint32_t keys[KEYS], versions;
     reader readers[READERS];
     uint64_t skips;
-} world;
+} fixture;
 
-static unsigned draw(world *w, unsigned n)
+static unsigned draw(fixture *w, unsigned n)
 {
     return (unsigned)kvt_rng_below(&w->rng, n);
 }
 
-static void change(world *w)
+static void change(fixture *w)
 {
     uint8_t key = (uint8_t)draw(w, KEYS), to = (uint8_t)(key + 1 + draw(w, KEYS - key));
     unsigned kind = draw(w, 100);
@@ -73,7 +73,7 @@ static void judge(const reader *x, const kvi_run *run)
     cr_assert(!run->facts.summed || run->facts.sum == sum, "a run has an old sum");
 }
 
-static void scan(world *w, reader *x)
+static void scan(fixture *w, reader *x)
 {
     const kvi_run *skipped = NULL;
     unsigned step = 0;
@@ -101,7 +101,7 @@ static void scan(world *w, reader *x)
     }
 }
 
-static void step_reader(world *w, reader *x)
+static void step_reader(fixture *w, reader *x)
 {
     x->open = !x->open;
     if (!x->open) {
@@ -120,7 +120,7 @@ static void step_reader(world *w, reader *x)
 
 static uint64_t run_seed(uint64_t seed)
 {
-    static world w;
+    static fixture w;
 
     memset(&w, 0, sizeof w);
     kvt_rng_init(&w.rng, seed);

@@ -34,7 +34,7 @@ static int visit(kvi_store_scan *c, kvi_slice key, kvi_slice value, kvi_slice *s
     return KV_OK;
 }
 
-static void begin_visits(scene *s, visiting *x, bool reverse)
+static void begin_visits(fixture *s, visiting *x, bool reverse)
 {
     *x = (visiting){.c = {.from = {"k", 1},
                           .to = {"l", 1},
@@ -50,7 +50,7 @@ static void begin_visits(scene *s, visiting *x, bool reverse)
     kvi_storage_scan(&s->s, &x->c);
 }
 
-static void fill(scene *s, unsigned count, const char *value)
+static void fill(fixture *s, unsigned count, const char *value)
 {
     for (unsigned i = 0; i < count; i++) {
         char key[16];
@@ -62,7 +62,7 @@ static void fill(scene *s, unsigned count, const char *value)
 }
 
 /* Scans all keys, and returns how many of them the owner thread has visited. */
-static unsigned visited_at_once(scene *s, bool reverse, unsigned keys)
+static unsigned visited_at_once(fixture *s, bool reverse, unsigned keys)
 {
     unsigned at_once;
     visiting x;
@@ -77,7 +77,7 @@ static unsigned visited_at_once(scene *s, bool reverse, unsigned keys)
 Test(storage_scan, owner_visits_only_cached_blocks)
 {
     for (unsigned reverse = 0; reverse < 2; reverse++) {
-        scene *s = begin(false);
+        fixture *s = begin(false);
 
         fill(s, 300, "v");
         to_disk(s);
@@ -90,7 +90,7 @@ Test(storage_scan, owner_visits_only_cached_blocks)
 Test(storage_scan, job_continues_a_long_scan_at_its_snapshot)
 {
     for (unsigned reverse = 0; reverse < 2; reverse++) {
-        scene *s = begin(true);
+        fixture *s = begin(true);
         visiting x;
         writing w;
 
@@ -110,7 +110,7 @@ Test(storage_scan, job_continues_a_long_scan_at_its_snapshot)
 Test(storage_scan, no_run_includes_a_write_that_its_scan_has_missed)
 {
     for (unsigned moment = 0; moment < 3; moment++) {
-        scene *s = begin(false);
+        fixture *s = begin(false);
         visiting x;
         writing w;
 

@@ -8,7 +8,7 @@
 Test(storage_storage, read_from_memory_completes_in_the_next_iteration)
 {
     reading a, b, c;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     put(s, "key", "value");
     s->count = 0;
@@ -36,7 +36,7 @@ Test(storage_storage, read_from_disk_is_a_job)
 {
     char big[9000];
     reading a, b;
-    scene *s = begin(false);
+    fixture *s = begin(false);
 
     memset(big, 'b', sizeof big - 1);
     big[sizeof big - 1] = '\0';
@@ -67,7 +67,7 @@ Test(storage_storage, a_read_that_fails_is_no_absence)
 {
     kvi_sim_fs_faults faults = {.error_ppm = {[KVI_SIM_CALL_READ] = 1000000}};
     reading a;
-    scene *s = begin(false);
+    fixture *s = begin(false);
 
     put(s, "key", "value");
     to_disk(s);
@@ -90,7 +90,7 @@ Test(storage_storage, writes_are_readable_in_their_order_also_through_a_stall)
     writing *w = calloc(WRITES, sizeof *w);
     uint64_t seq = 0;
     reading r;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     cr_assert_not_null(w);
     for (unsigned i = 0; i < WRITES; i++)
@@ -128,7 +128,7 @@ Test(storage_storage, a_range_is_removed_by_one_put)
     writing w = {.w = {.puts = puts, .count = 4, .done = write_done}};
     static const int left[3] = {KV_ENOTFOUND, KV_OK, KV_OK};
     reading r[3];
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     w.s = s;
     kvi_storage_write(&s->s, &w.w);
@@ -148,7 +148,7 @@ Test(storage_storage, a_put_keeps_its_expiry)
 {
     kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false, 5000}, {{"b", 1}, {"2", 1}, false, 0}};
     writing w = {.w = {.puts = puts, .count = 2, .done = write_done}};
-    scene *s = begin(true);
+    fixture *s = begin(true);
     kvi_lsm_value v;
 
     w.s = s;
@@ -172,7 +172,7 @@ Test(storage_storage, several_puts_are_one_write)
                              {{"a", 1}, {NULL, 0}, true, 0}};
     writing w = {.w = {.puts = puts, .count = 3, .done = write_done}};
     reading a, b;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     w.s = s;
     kvi_storage_write(&s->s, &w.w);
@@ -194,7 +194,7 @@ Test(storage_storage, oversized_write_blocks_no_other)
     static const char small[20];
     size_t len = SIZE_MAX / 8; /* refused before any of its bytes is read */
     writing w[5];
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     for (unsigned i = 0; i < 5; i++)
         begin_write(s, &w[i], "key", small, i == 2 ? len : 10 + i); /* all before the next turn() */
@@ -211,7 +211,7 @@ Test(storage_storage, group_refused_as_one_write_is_retried_one_by_one)
 {
     static const char large[2000]; /* three of them need a larger buffer for the log */
     writing w[6];
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     for (unsigned i = 0; i < 3; i++)
         begin_write(s, &w[i], "key", "old", 3); /* allocates the array of operations */
@@ -235,7 +235,7 @@ Test(storage_storage, writes_of_an_iteration_are_one_engine_write_with_own_seque
 {
     kvi_store_put puts[2] = {{{"a", 1}, {"1", 1}, false, 0}, {{"b", 1}, {"2", 1}, false, 0}};
     writing first, pair = {.w = {.puts = puts, .count = 2, .done = write_done}}, last;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     pair.s = s;
     begin_write(s, &first, "a", "0", 1);
@@ -259,7 +259,7 @@ static void run_nothing(kvi_storage_job *job)
 
 static void count_back(kvi_storage_job *job)
 {
-    scene *s = KVI_CONTAINER_OF(job->storage, scene, s);
+    fixture *s = KVI_CONTAINER_OF(job->storage, fixture, s);
 
     s->count++;
 }
@@ -268,7 +268,7 @@ static void count_back(kvi_storage_job *job)
  * in it for the time at which the job is due. */
 Test(storage_storage, a_job_is_due_at_once_whatever_its_memory_held)
 {
-    scene *s = begin(false);
+    fixture *s = begin(false);
     kvi_os_env env = s->env.os;
     kvi_storage_job job;
 

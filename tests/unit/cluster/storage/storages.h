@@ -20,7 +20,7 @@
 
 #define ENDED_MAX 512
 
-typedef struct scene {
+typedef struct fixture {
     kvi_mem real;
     kvi_sim_env env;
     kvi_budget budget;
@@ -30,11 +30,11 @@ typedef struct scene {
     const void *ended[ENDED_MAX]; /* completed requests, in order */
     unsigned count;
     bool log;
-} scene;
+} fixture;
 
 typedef struct reading {
     kvi_store_read r;
-    scene *s;
+    fixture *s;
     kvi_buf value;
     struct reading *next; /* read that the callback begins; NULL: none */
 } reading;
@@ -42,29 +42,29 @@ typedef struct reading {
 typedef struct writing {
     kvi_store_write w;
     kvi_store_put put;
-    scene *s;
+    fixture *s;
     char key[16];
 } writing;
 
 typedef struct syncing {
     kvi_store_sync y;
-    scene *s;
+    fixture *s;
 } syncing;
 
 typedef struct scanning {
     kvi_store_scan c;
-    scene *s;
+    fixture *s;
     kvi_buf entries;
 } scanning;
 
 static inline void wake(void *user)
 {
-    scene *s = user;
+    fixture *s = user;
 
     kvi_os_notifier_set(&s->wake);
 }
 
-static inline void open_engine(scene *s)
+static inline void open_engine(fixture *s)
 {
     const kvi_lsm_options o = {
         .env = &s->env.os,
@@ -81,9 +81,9 @@ static inline void open_engine(scene *s)
     kvi_storage_init(&s->s, &s->env.os, s->lsm, s->log, wake, s);
 }
 
-static inline scene *begin(bool log)
+static inline fixture *begin(bool log)
 {
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
 
     cr_assert_not_null(s);
     s->log = log;
@@ -95,7 +95,7 @@ static inline scene *begin(bool log)
     return s;
 }
 
-static inline int close_engine(scene *s)
+static inline int close_engine(fixture *s)
 {
     int err;
 
@@ -105,7 +105,7 @@ static inline int close_engine(scene *s)
     return err;
 }
 
-static inline void end(scene *s)
+static inline void end(fixture *s)
 {
     (void)close_engine(s);
     kvi_sim_env_deinit(&s->env);
@@ -113,13 +113,13 @@ static inline void end(scene *s)
     free(s);
 }
 
-static inline void note(scene *s, const void *what)
+static inline void note(fixture *s, const void *what)
 {
     cr_assert_lt(s->count, ENDED_MAX);
     s->ended[s->count++] = what;
 }
 
-static inline bool turn(scene *s)
+static inline bool turn(fixture *s)
 {
     bool any = kvi_storage_complete(&s->s);
 
@@ -128,7 +128,7 @@ static inline bool turn(scene *s)
 }
 
 /* Runs until all requests have completed. */
-static inline void settle(scene *s)
+static inline void settle(fixture *s)
 {
     for (unsigned i = 0; !kvi_storage_idle(&s->s); i++) {
         cr_assert_lt(i, 100000);
@@ -146,7 +146,7 @@ static inline void read_done(kvi_store_read *r)
         kvi_storage_read(&x->s->s, &x->next->r);
 }
 
-static inline void reading_init(scene *s, reading *x, const char *key)
+static inline void reading_init(fixture *s, reading *x, const char *key)
 {
     memset(x, 0, sizeof *x);
     x->s = s;
@@ -163,7 +163,8 @@ static inline void write_done(kvi_store_write *w)
     note(x->s, x);
 }
 
-static inline void begin_write(scene *s, writing *x, const char *key, const void *value, size_t len)
+static inline void begin_write(fixture *s, writing *x, const char *key, const void *value,
+                               size_t len)
 {
     memset(x, 0, sizeof *x);
     x->s = s;
@@ -182,7 +183,7 @@ static inline void sync_done(kvi_store_sync *y)
     note(x->s, x);
 }
 
-static inline void begin_sync(scene *s, syncing *x, uint64_t seq)
+static inline void begin_sync(fixture *s, syncing *x, uint64_t seq)
 {
     memset(x, 0, sizeof *x);
     x->s = s;
@@ -199,7 +200,7 @@ static inline void scan_done(kvi_store_scan *c)
     note(x->s, x);
 }
 
-static inline void begin_scan(scene *s, scanning *x, const char *from, const char *to,
+static inline void begin_scan(fixture *s, scanning *x, const char *from, const char *to,
                               uint32_t limit, size_t bytes_max)
 {
     memset(x, 0, sizeof *x);
@@ -214,7 +215,7 @@ static inline void begin_scan(scene *s, scanning *x, const char *from, const cha
     kvi_storage_scan(&s->s, &x->c);
 }
 
-static inline void put(scene *s, const char *key, const char *value)
+static inline void put(fixture *s, const char *key, const char *value)
 {
     writing w;
 
@@ -224,7 +225,7 @@ static inline void put(scene *s, const char *key, const char *value)
 }
 
 /* Reopens the engine, so that all data is in tables and none in memory. */
-static inline void to_disk(scene *s)
+static inline void to_disk(fixture *s)
 {
     OK(close_engine(s));
     open_engine(s);

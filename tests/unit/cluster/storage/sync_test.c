@@ -11,7 +11,7 @@ Test(storage_storage, one_sync_serves_all_that_were_asked_before_it)
     uint64_t before;
     syncing y[10];
     writing w[10];
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     settle(s);
     (void)kvi_sim_exec_run_all(&s->env.exec, 100);
@@ -33,7 +33,7 @@ Test(storage_storage, seq_0_waits_for_nothing)
 {
     syncing y, zero;
     writing w;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     begin_write(s, &w, "key", "x", 1);
     (void)turn(s);
@@ -62,7 +62,7 @@ Test(storage_storage, sync_without_a_log_flushes_to_tables)
     syncing y, failed;
     writing w;
     reading r;
-    scene *s = begin(false);
+    fixture *s = begin(false);
 
     begin_write(s, &w, "key", "x", 1);
     settle(s);
@@ -89,7 +89,7 @@ Test(storage_storage, failed_sync_is_reported_to_all_waiters)
     syncing y[3];
     writing w, later;
     reading r;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     begin_write(s, &w, "key", "x", 1);
     settle(s);
@@ -136,7 +136,7 @@ Test(storage_storage, scans_end_by_limit_by_bytes_or_by_the_range)
     static const char VALUE[100];
     scanning x;
     writing w;
-    scene *s = begin(true);
+    fixture *s = begin(true);
 
     for (unsigned i = 0; i < 20; i++) {
         char key[8];
@@ -183,7 +183,7 @@ Test(storage_storage, without_memory_an_effect_fails_and_the_next_does_not)
 {
     reading r;
     scanning x;
-    scene *s = begin(false);
+    fixture *s = begin(false);
 
     put(s, "key", "value");
     to_disk(s);
@@ -210,7 +210,7 @@ Test(storage_storage, over_a_pool_of_threads, TAGS(clock))
     writing *w = calloc(N, sizeof *w);
     syncing *y = calloc(N, sizeof *y);
     reading *r = calloc(N, sizeof *r);
-    scene *s = calloc(1, sizeof *s);
+    fixture *s = calloc(1, sizeof *s);
     kvi_lsm_options options = {.path = "store",
                                .may_create = true,
                                .log = true,

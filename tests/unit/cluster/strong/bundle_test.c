@@ -14,15 +14,15 @@
 #define ASKED    8u
 
 /* A cluster of six nodes, of which five have replicas of "k". */
-typedef struct scene {
+typedef struct fixture {
     kvt_cluster *cl;
     uint32_t space;
     unsigned replica[REPLICAS], writer; /* the writer has none */
     cl_request asked[ASKED];            /* at the writer */
     unsigned count;
-} scene;
+} fixture;
 
-static void begin(scene *s, const kvi_mem *mem)
+static void begin(fixture *s, const kvi_mem *mem)
 {
     kvi_ring_policy policy = {.n = REPLICAS, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
     unsigned nodes[KVI_RING_LIST_MAX];
@@ -40,7 +40,7 @@ static void begin(scene *s, const kvi_mem *mem)
     s->writer = nodes[REPLICAS];
 }
 
-static void end(scene *s)
+static void end(fixture *s)
 {
     for (unsigned i = 0; i < s->count; i++)
         cl_request_deinit(&s->asked[i]);
@@ -48,7 +48,7 @@ static void end(scene *s)
 }
 
 /* Prepares the next request of the writer: a put, or without a value an addition. */
-static kvi_request *prepare(scene *s, const char *value, int64_t delta)
+static kvi_request *prepare(fixture *s, const char *value, int64_t delta)
 {
     cl_request *q = &s->asked[s->count++];
 
@@ -61,14 +61,14 @@ static kvi_request *prepare(scene *s, const char *value, int64_t delta)
     return &q->r;
 }
 
-static void start(scene *s, unsigned from)
+static void start(fixture *s, unsigned from)
 {
     for (unsigned i = from; i < s->count; i++)
         kvt_cluster_begin(s->cl, s->writer, &s->asked[i]);
 }
 
 /* Starts additions of 1, 10 and 100. */
-static void start_three(scene *s)
+static void start_three(fixture *s)
 {
     for (int64_t delta = 1; delta <= 100; delta *= 10)
         (void)prepare(s, NULL, delta);
@@ -76,13 +76,13 @@ static void start_three(scene *s)
 }
 
 /* Connects the writer to these replicas only. */
-static void reach(scene *s, unsigned replicas)
+static void reach(fixture *s, unsigned replicas)
 {
     for (unsigned i = 0; i < REPLICAS; i++)
         s->cl->cut[s->writer][s->replica[i]] = !(replicas >> i & 1);
 }
 
-static bool is_proposing(const scene *s)
+static bool is_proposing(const fixture *s)
 {
     for (size_t i = 0; i < s->cl->parcel_count; i++) {
         const cl_parcel *p = &s->cl->parcels[i];
@@ -95,7 +95,7 @@ static bool is_proposing(const scene *s)
 }
 
 /* Delivers or drops the messages in flight. */
-static void flush(scene *s)
+static void flush(fixture *s)
 {
     for (size_t i = 0; i < s->cl->parcel_count; i++)
         s->cl->parcels[i].at_ns = s->cl->now_ns;
@@ -104,7 +104,7 @@ static void flush(scene *s)
 
 /* The writer gets its promises from some replicas, and its proposal reaches only others. Then it
  * reaches none. */
-static void propose(scene *s, unsigned promising, unsigned accepting)
+static void propose(fixture *s, unsigned promising, unsigned accepting)
 {
     reach(s, promising);
     while (!is_proposing(s))
@@ -117,14 +117,14 @@ static void propose(scene *s, unsigned promising, unsigned accepting)
 }
 
 /* Makes the writer begin another attempt (strong.h, 11). */
-static void interrupt(scene *s)
+static void interrupt(fixture *s)
 {
     s->cl->nodes[s->writer].fx.cluster.restarts++;
     kvi_coordinator_ring_changed(s->cl->nodes[s->writer].c);
 }
 
 /* Adds at replica 0, which asks the first three replicas. Returns the sum. */
-static int64_t add_at_replica(scene *s, int64_t delta)
+static int64_t add_at_replica(fixture *s, int64_t delta)
 {
     cl_request q;
 
@@ -136,7 +136,7 @@ static int64_t add_at_replica(scene *s, int64_t delta)
     return q.r.sum;
 }
 
-static void finish(scene *s, unsigned replicas)
+static void finish(fixture *s, unsigned replicas)
 {
     reach(s, replicas);
     for (unsigned i = 0; i < s->count; i++)
@@ -144,7 +144,7 @@ static void finish(scene *s, unsigned replicas)
             cr_assert(kvt_cluster_step(s->cl));
 }
 
-static void expect_sum(const scene *s, unsigned i, int64_t sum)
+static void expect_sum(const fixture *s, unsigned i, int64_t sum)
 {
     const kvi_request *r = &s->asked[i].r;
 
@@ -153,7 +153,7 @@ static void expect_sum(const scene *s, unsigned i, int64_t sum)
                  (long long)sum);
 }
 
-static void expect_number(scene *s, int64_t number)
+static void expect_number(fixture *s, int64_t number)
 {
     int64_t found = add_at_replica(s, 0);
 
@@ -161,7 +161,7 @@ static void expect_number(scene *s, int64_t number)
 }
 
 /* The proposal of three additions reaches one replica. Another node completes it, and adds 1000. */
-static void begin_completed_by_another(scene *s)
+static void begin_completed_by_another(fixture *s)
 {
     begin(s, NULL);
     start_three(s);
@@ -171,7 +171,7 @@ static void begin_completed_by_another(scene *s)
 
 Test(strong_bundle, a_proposal_that_another_node_completes_is_not_applied_again)
 {
-    scene s;
+    fixture s;
 
     begin_completed_by_another(&s);
     finish(&s, ALL);
@@ -185,7 +185,7 @@ Test(strong_bundle, a_proposal_that_another_node_completes_is_not_applied_again)
 Test(strong_bundle, the_end_of_the_leader_ends_no_other_member)
 {
     for (unsigned canceled = 0; canceled < 2; canceled++) {
-        scene s;
+        fixture s;
 
         begin(&s, NULL);
         prepare(&s, NULL, 1)->timeout_ns = 1000 * MS;
@@ -208,7 +208,7 @@ Test(strong_bundle, the_end_of_the_leader_ends_no_other_member)
 
 Test(strong_bundle, a_member_that_has_ended_is_not_proposed_again)
 {
-    scene s;
+    fixture s;
 
     begin(&s, NULL);
     start_three(&s);
@@ -225,7 +225,7 @@ Test(strong_bundle, a_member_that_has_ended_is_not_proposed_again)
  * one does, and the third attempt finds the first proposal. */
 Test(strong_bundle, the_sums_are_those_of_the_proposal_that_has_taken_effect)
 {
-    scene s;
+    fixture s;
 
     begin(&s, NULL);
     prepare(&s, NULL, 1000)->timeout_ns = 1000 * MS;
@@ -247,7 +247,7 @@ Test(strong_bundle, the_sums_are_those_of_the_proposal_that_has_taken_effect)
 /* The first proposal reaches one replica, the second none. The third attempt finds the first. */
 Test(strong_bundle, no_request_joins_a_pending_proposal)
 {
-    scene s;
+    fixture s;
 
     begin(&s, NULL);
     start_three(&s);
@@ -266,7 +266,7 @@ Test(strong_bundle, no_request_joins_a_pending_proposal)
 
 Test(strong_bundle, the_remembered_number_refuses_no_addition)
 {
-    scene s;
+    fixture s;
 
     begin(&s, NULL);
     (void)prepare(&s, NULL, INT64_MAX);
@@ -280,7 +280,7 @@ Test(strong_bundle, the_remembered_number_refuses_no_addition)
     end(&s);
 }
 
-static int put_with_context_of(scene *s, unsigned i)
+static int put_with_context_of(fixture *s, unsigned i)
 {
     prepare(s, "0", 0)->context = kvi_buf_slice(&s->asked[i].r.sealed);
     return kvt_cluster_call(s->cl, s->writer, &s->asked[s->count - 1]);
@@ -288,7 +288,7 @@ static int put_with_context_of(scene *s, unsigned i)
 
 Test(strong_bundle, puts_and_refusals_take_their_place_in_one_proposal)
 {
-    scene s;
+    fixture s;
 
     begin(&s, NULL);
     (void)prepare(&s, NULL, 1);
@@ -315,7 +315,7 @@ Test(strong_bundle, puts_and_refusals_take_their_place_in_one_proposal)
 Test(strong_bundle, answers_that_are_not_kept_are_uncertain)
 {
     for (unsigned more = KVI_STRONG_PROPOSALS_MAX - 1; more <= KVI_STRONG_PROPOSALS_MAX; more++) {
-        scene s;
+        fixture s;
 
         begin(&s, NULL);
         prepare(&s, NULL, 1)->timeout_ns = 600000 * MS;
@@ -340,7 +340,7 @@ Test(strong_bundle, additions_without_memory_take_effect_as_they_say)
         kvt_failmem fail;
         kvi_mem mem;
         int64_t number;
-        scene s;
+        fixture s;
 
         kvt_failmem_init(&fail, &mem);
         begin(&s, &mem);

@@ -26,7 +26,7 @@ typedef struct client {
     size_t context_len;
 } client;
 
-typedef struct scene {
+typedef struct fixture {
     kvt_cluster *cl;
     uint32_t space;
     kv_history *history;
@@ -37,9 +37,9 @@ typedef struct scene {
     unsigned sums, refusals; /* additions that have succeeded; those with KV_ERANGE */
     uint64_t undecided;      /* keys */
     client clients[CLIENTS];
-} scene;
+} fixture;
 
-static uint64_t draw(scene *s, uint64_t n)
+static uint64_t draw(fixture *s, uint64_t n)
 {
     return kvt_rng_below(&s->cl->rng, n);
 }
@@ -47,7 +47,7 @@ static uint64_t draw(scene *s, uint64_t n)
 /* --- clients ---------------------------------------------------------------------------------- */
 
 /* Records the answer to a request that is done. */
-static void end(scene *s, client *c)
+static void end(fixture *s, client *c)
 {
     int err = c->q.lost ? KV_EUNCERTAIN : c->q.r.err;
     bool known = err == KV_OK || err == KV_ENOTFOUND ||
@@ -79,7 +79,7 @@ static void end(scene *s, client *c)
     c->busy = false;
 }
 
-static void end_all(scene *s)
+static void end_all(fixture *s)
 {
     for (unsigned i = 0; i < CLIENTS; i++)
         if (s->clients[i].busy && s->clients[i].q.dones > 0)
@@ -88,7 +88,7 @@ static void end_all(scene *s)
 
 /* Sends a request of a random kind. Half of the writes use the context of the client's last answer,
  * and keep the key. */
-static void ask(scene *s, unsigned i, unsigned number)
+static void ask(fixture *s, unsigned i, unsigned number)
 {
     static const enum kvi_request_call calls[] = {KVI_REQUEST_GET, KVI_REQUEST_DELETE,
                                                   KVI_REQUEST_PUT, KVI_REQUEST_PUT};
@@ -127,7 +127,7 @@ static void ask(scene *s, unsigned i, unsigned number)
 }
 
 /* Sends a request to the counter "a". Most are additions. Some puts make it refuse them. */
-static void ask_counter(scene *s, unsigned i, unsigned number)
+static void ask_counter(fixture *s, unsigned i, unsigned number)
 {
     static const char *const odd_values[] = {"text", "9223372036854775800"};
     client *c = &s->clients[i];
@@ -179,7 +179,7 @@ static void heal(kvt_cluster *cl)
         kvt_cluster_notice(cl, i);
 }
 
-static void disturb(scene *s)
+static void disturb(fixture *s)
 {
     kvt_cluster *cl = s->cl;
     unsigned a = (unsigned)draw(s, cl->count), b = (unsigned)draw(s, cl->count);
@@ -225,7 +225,7 @@ static void disturb(scene *s)
 
 /* --- a run ------------------------------------------------------------------------------------ */
 
-static void begin(scene *s, uint64_t seed)
+static void begin(fixture *s, uint64_t seed)
 {
     static const uint8_t sizes[][2] = {{3, 3}, {4, 3}, {6, 5}, {6, 3}, {5, 4}, {3, 2}};
     const uint8_t *size = sizes[seed % (sizeof sizes / sizeof *sizes)];
@@ -234,7 +234,7 @@ static void begin(scene *s, uint64_t seed)
     kvi_ring *ring = NULL;
     uint32_t count;
 
-    *s = (scene){.keys = 2, .kinds = {0, 1, 2, 3}};
+    *s = (fixture){.keys = 2, .kinds = {0, 1, 2, 3}};
     s->cl = kvt_cluster_new(seed, size[0], size[1], NULL);
     cr_assert_eq(kvi_ring_add_space(s->cl->ring, "strong", &policy, &ring), KV_OK);
     cl_set_ring(s->cl, ring);
@@ -252,7 +252,7 @@ static void begin(scene *s, uint64_t seed)
 }
 
 /* Returns the number of tombstones that were removed. */
-static uint64_t finish(scene *s, uint64_t seed)
+static uint64_t finish(fixture *s, uint64_t seed)
 {
     kv_history_report report = KV_HISTORY_REPORT_INIT;
     uint64_t removed = 0;
@@ -272,7 +272,7 @@ static uint64_t finish(scene *s, uint64_t seed)
     return removed;
 }
 
-static void play(scene *s, unsigned steps)
+static void play(fixture *s, unsigned steps)
 {
     for (unsigned number = 0; number < steps; number++) {
         unsigned i = (unsigned)draw(s, CLIENTS);
@@ -290,7 +290,7 @@ Test(strong_history, it_is_linearizable)
     uint64_t first = kvt_env_u64("SEED", 1), removed = 0;
 
     for (uint64_t seed = first; seed < first + SEEDS; seed++) {
-        scene s;
+        fixture s;
 
         begin(&s, seed);
         play(&s, STEPS);
@@ -306,7 +306,7 @@ Test(strong_history, it_is_so_with_any_mix_of_requests)
     uint64_t first = kvt_env_u64("SEED", 1);
 
     for (uint64_t seed = first; seed < first + SEEDS; seed++) {
-        scene s;
+        fixture s;
 
         begin(&s, seed);
         s.keys = 8 + (unsigned)draw(&s, 18);
@@ -319,7 +319,7 @@ Test(strong_history, it_is_so_with_any_mix_of_requests)
 }
 
 /* Several requests wait at each of two or three nodes, so bundles compete. Some are canceled. */
-static void count(scene *s)
+static void count(fixture *s)
 {
     for (unsigned number = 0; number < 4 * STEPS; number++) {
         unsigned i = (unsigned)draw(s, CLIENTS);
@@ -343,7 +343,7 @@ Test(strong_history, it_is_so_with_additions)
     unsigned sums = 0, refusals = 0;
 
     for (uint64_t seed = first; seed < first + seeds; seed++) {
-        scene s;
+        fixture s;
 
         begin(&s, seed);
         s.nodes = 2 + (unsigned)draw(&s, 2);

@@ -89,13 +89,13 @@ Test(strong_outcome, a_tombstone_for_an_expired_value_is_not_taken_for_the_own_w
 #define ALL 0x1fu /* replicas */
 
 /* A cluster of six nodes, of which five have replicas of "k". */
-typedef struct scene {
+typedef struct fixture {
     kvt_cluster *cl;
     uint32_t space;
     unsigned replica[5], writer; /* the writer has none */
-} scene;
+} fixture;
 
-static void begin(scene *s, uint64_t seed)
+static void begin(fixture *s, uint64_t seed)
 {
     unsigned nodes[KVI_RING_LIST_MAX];
 
@@ -106,7 +106,7 @@ static void begin(scene *s, uint64_t seed)
 }
 
 /* Connects all nodes except these replicas, given as a bit for each. */
-static void cut_off(scene *s, unsigned replicas)
+static void cut_off(fixture *s, unsigned replicas)
 {
     for (unsigned i = 0; i < 5; i++)
         cl_isolate(s->cl, s->replica[i], false);
@@ -116,7 +116,7 @@ static void cut_off(scene *s, unsigned replicas)
 }
 
 /* Returns true if the writer has sent a proposal that has not arrived yet. */
-static bool is_proposing(const scene *s)
+static bool is_proposing(const fixture *s)
 {
     for (size_t i = 0; i < s->cl->parcel_count; i++) {
         const cl_parcel *p = &s->cl->parcels[i];
@@ -130,7 +130,7 @@ static bool is_proposing(const scene *s)
 
 /* Starts a request of the writer. Its proposal reaches only one replica, then all are cut
  * off. */
-static void propose_to_one(scene *s, cl_request *q, unsigned away, unsigned replica)
+static void propose_to_one(fixture *s, cl_request *q, unsigned away, unsigned replica)
 {
     cut_off(s, away);
     kvt_cluster_begin(s->cl, s->writer, q);
@@ -146,7 +146,7 @@ static void propose_to_one(scene *s, cl_request *q, unsigned away, unsigned repl
  * completes, so the key is not absent after all. */
 Test(strong_outcome, a_write_that_was_refused_never_takes_effect)
 {
-    scene s;
+    fixture s;
     cl_request old, del, put, other;
 
     begin(&s, 5);

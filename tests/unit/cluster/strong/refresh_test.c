@@ -17,15 +17,15 @@
 #define HELD     (UINT64_MAX / 2) /* when a parcel arrives that the test holds back */
 
 /* A cluster of four nodes, three of which have a replica of "k". */
-typedef struct scene {
+typedef struct fixture {
     kvt_cluster *cl;
     uint32_t space;
     unsigned replica[KVI_RING_LIST_MAX], writer; /* the writer has none */
     kvt_failmem fail;
-} scene;
+} fixture;
 
 /* behind: the last replica misses the value. */
-static void begin(scene *s, uint64_t seed, const char *value, bool behind)
+static void begin(fixture *s, uint64_t seed, const char *value, bool behind)
 {
     kvi_ring_policy policy = {.n = REPLICAS, .r = KV_QUORUM, .w = KV_QUORUM, .mode = KV_STRONG};
     kvi_ring *ring = NULL;
@@ -54,7 +54,7 @@ static void begin(scene *s, uint64_t seed, const char *value, bool behind)
 
 /* Lets a put fail that has reached only this voter, and has asked it for a high promise. late: it
  * asks for a still higher one, and the request stays on the network. */
-static void fail_put(scene *s, unsigned voter, bool late)
+static void fail_put(fixture *s, unsigned voter, bool late)
 {
     kvt_cluster *cl = s->cl;
     unsigned asked = 0;
@@ -83,7 +83,7 @@ static void fail_put(scene *s, unsigned voter, bool late)
     kvt_cluster_run_ns(cl, KVI_STRONG_PROMISE_NS);
 }
 
-static void leave_promise(scene *s, unsigned voter)
+static void leave_promise(fixture *s, unsigned voter)
 {
     fail_put(s, voter, false);
 }
@@ -111,7 +111,7 @@ static void note_end(kvi_refresh *refresh)
 }
 
 /* Returns true if another voter has refused the first attempt. */
-static bool refresh_at(scene *s, unsigned voter, bool patient)
+static bool refresh_at(fixture *s, unsigned voter, bool patient)
 {
     bool refused = false;
     kvi_refresh refresh = {
@@ -127,7 +127,7 @@ static bool refresh_at(scene *s, unsigned voter, bool patient)
 }
 
 /* Returns how many replicas have accepted a version above the promise that was left. */
-static unsigned count_refreshed(const scene *s)
+static unsigned count_refreshed(const fixture *s)
 {
     unsigned count = 0;
 
@@ -151,7 +151,7 @@ static void refresh_past_a_promise(const char *value, bool behind)
 {
     for (unsigned run = 0; run < 2 * SEEDS * REPLICAS * REPLICAS; run++) {
         unsigned promiser = run % REPLICAS, proposer = run / REPLICAS % REPLICAS;
-        scene s;
+        fixture s;
 
         begin(&s, run + 1, value, behind);
         leave_promise(&s, promiser);
@@ -189,7 +189,7 @@ Test(strong_refresh, a_second_attempt_passes_a_promise_at_its_own_node)
 
     memset(value, 'x', sizeof value - 1);
     for (unsigned run = 0; run < 8 * SEEDS; run++) {
-        scene s;
+        fixture s;
 
         begin(&s, run + 1, value, true);
         leave_promise(&s, REPLICAS - 1);
@@ -205,7 +205,7 @@ Test(strong_refresh, a_second_attempt_passes_a_promise_at_its_own_node)
 Test(strong_refresh, a_voter_from_a_backup_gets_the_version_past_its_promise)
 {
     for (unsigned run = 0; run < SEEDS * REPLICAS * 2; run++) {
-        scene s;
+        fixture s;
 
         begin(&s, run + 1, "value", true);
         leave_promise(&s, REPLICAS - 1);
@@ -217,7 +217,7 @@ Test(strong_refresh, a_voter_from_a_backup_gets_the_version_past_its_promise)
     }
 }
 
-static bool has_accepted(const scene *s, unsigned node, uint64_t counter)
+static bool has_accepted(const fixture *s, unsigned node, uint64_t counter)
 {
     kvi_register ballots;
     kvi_object o;
@@ -230,7 +230,7 @@ static bool has_accepted(const scene *s, unsigned node, uint64_t counter)
 }
 
 /* Returns true for a proposal. promising: a voter was asked for a promise. */
-static bool judge_long(const scene *s, const cl_parcel *p, bool *promising)
+static bool judge_long(const fixture *s, const cl_parcel *p, bool *promising)
 {
     const kvi_wire_message *m = &p->sent.m;
     uint8_t what = m->kind == KVI_WIRE_REGISTER ? m->u.reg.what : 0;
@@ -252,7 +252,7 @@ Test(strong_refresh, a_long_version_travels_only_when_it_is_needed)
     for (unsigned seed = 1; seed <= SEEDS; seed++) {
         kvi_refresh refresh = {.key = kvi_slice_of("k", 1), .patient = true, .done = note_end};
         bool promising = false, proposed = false;
-        scene s;
+        fixture s;
 
         begin(&s, seed, value, true);
         kvt_cluster_run_ns(s.cl, KVI_STRONG_PROMISE_NS);
@@ -277,7 +277,7 @@ static bool regain(const char *value, unsigned restored, size_t allocation)
     kvi_refresh refresh = {.key = kvi_slice_of("k", 1), .regains = true, .done = note_end};
     cl_node *damaged;
     bool failed;
-    scene s;
+    fixture s;
 
     begin(&s, 1, value, true);
     damaged = &s.cl->nodes[s.replica[0]];

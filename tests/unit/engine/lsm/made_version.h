@@ -10,15 +10,15 @@
 
 #define LAST KVI_LSM_LAST_LEVEL
 
-typedef struct world {
+typedef struct fixture {
     kvi_mem mem;
     owner owner;
     kvi_version_edit edit;
     kvi_version *base, *version;
     uint64_t next_number;
-} world;
+} fixture;
 
-static world w;
+static fixture w;
 
 static inline void setup(void)
 {

@@ -1,6 +1,6 @@
 /*
  * A store's time, through the public calls, in the cases in which the true time is not the whole
- * answer: crashes, and downtime that a store learns late. s6/clocks has the others.
+ * answer: crashes, and downtime that a store learns late. model/clocks has the others.
  */
 #include "unit/api/one_store.h"
 

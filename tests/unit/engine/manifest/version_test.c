@@ -133,7 +133,7 @@ static void check_search(const kvi_version *v, const model *m, kvt_rng *rng)
 
 /* --- random edits ------------------------------------------------------------------------- */
 
-typedef struct world {
+typedef struct fixture {
     kvt_rng rng;
     owner owner;
     size_t made;
@@ -141,10 +141,10 @@ typedef struct world {
     model model;
     kvi_version *version;
     kvi_version_builder builder;
-} world;
+} fixture;
 
 /* Adds a new file to the edit and to the model. */
-static bool random_add(world *w, kvi_version_edit *e, model *after)
+static bool random_add(fixture *w, kvi_version_edit *e, model *after)
 {
     uint64_t from = kvt_rng_below(&w->rng, KEYS);
     model_file f = {
@@ -165,7 +165,7 @@ static bool random_add(world *w, kvi_version_edit *e, model *after)
     return model_add(after, f);
 }
 
-static bool random_remove(world *w, kvi_version_edit *e, model *after)
+static bool random_remove(fixture *w, kvi_version_edit *e, model *after)
 {
     model_file f = {.number = w->next_file + 7};
 
@@ -178,7 +178,7 @@ static bool random_remove(world *w, kvi_version_edit *e, model *after)
 }
 
 /* Moves a file to another level. Its object stays the same. */
-static bool random_move(world *w, kvi_version_edit *e, model *after)
+static bool random_move(fixture *w, kvi_version_edit *e, model *after)
 {
     const kvi_version *v = w->version;
     uint32_t level = (uint32_t)kvt_rng_below(&w->rng, KVI_LSM_LEVELS - 1);
@@ -198,7 +198,7 @@ static bool random_move(world *w, kvi_version_edit *e, model *after)
 
 /* Makes a random edit. Returns whether the model accepts it. An edit can remove only files of the
  * version, so the model does all removals, including that of a move, before it adds new files. */
-static bool random_edit(world *w, kvi_version_edit *e, model *after)
+static bool random_edit(fixture *w, kvi_version_edit *e, model *after)
 {
     uint64_t removes = kvt_rng_below(&w->rng, w->model.count > 60 ? 8 : 3);
     bool good = true;
@@ -214,7 +214,7 @@ static bool random_edit(world *w, kvi_version_edit *e, model *after)
 }
 
 /* Builds a new version from the current version and this edit, with a version builder. */
-static int rebuild(world *w, const kvi_version_edit *e, kvi_version **out)
+static int rebuild(fixture *w, const kvi_version_edit *e, kvi_version **out)
 {
     kvi_version_builder b;
     kvi_version_edit all;
@@ -236,7 +236,7 @@ static int rebuild(world *w, const kvi_version_edit *e, kvi_version **out)
     return err;
 }
 
-static void check_builder(world *w)
+static void check_builder(fixture *w)
 {
     kvi_version *built;
 
@@ -248,7 +248,7 @@ static void check_builder(world *w)
     kvi_version_unref(built);
 }
 
-static void step(world *w, size_t *good, size_t *bad)
+static void step(fixture *w, size_t *good, size_t *bad)
 {
     static model after;
     kvi_version *next = NULL, *other = NULL;
@@ -282,7 +282,7 @@ static void step(world *w, size_t *good, size_t *bad)
 
 Test(version, random_edits_are_as_in_the_model, .init = setup)
 {
-    static world w;
+    static fixture w;
     size_t good = 0, bad = 0;
 
     memset(&w, 0, sizeof w);

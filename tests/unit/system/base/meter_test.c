@@ -97,15 +97,15 @@ Test(meter, counts_blocks_of_a_host)
 
 #define LARGE ((size_t)256 << 10)
 
-typedef struct scene {
+typedef struct fixture {
     kvi_recycler recycler;
     kvi_mem below;
     kvi_budget budget;
     kvi_meter meter;
-} scene;
+} fixture;
 
 /* Returns the allocator of a meter that keeps large blocks with 2 * small_bytes. */
-static const kvi_mem *enter(scene *s, size_t small_bytes)
+static const kvi_mem *enter(fixture *s, size_t small_bytes)
 {
     kvi_mem_init(&s->below, NULL);
     kvi_mem_recycle(&s->below, &s->recycler, small_bytes);
@@ -117,7 +117,7 @@ static const kvi_mem *enter(scene *s, size_t small_bytes)
     return &s->meter.mem;
 }
 
-static size_t charged(scene *s)
+static size_t charged(fixture *s)
 {
     kvi_meter_settle(&s->meter, 0);
     return atomic_load(&s->budget.used);
@@ -125,7 +125,7 @@ static size_t charged(scene *s)
 
 Test(meter, a_large_block_serves_requests_of_about_its_size)
 {
-    scene s;
+    fixture s;
     const kvi_mem *mem = enter(&s, 2 * LARGE);
     void *block = kvi_mem_alloc(mem, LARGE), *larger, *smaller;
 
@@ -144,7 +144,7 @@ Test(meter, a_large_block_serves_requests_of_about_its_size)
 Test(meter, large_blocks_are_kept_within_both_limits)
 {
     for (size_t limit = 4 * LARGE; limit <= 64 * LARGE; limit *= 16) {
-        scene s;
+        fixture s;
         const kvi_mem *mem = enter(&s, limit / 2);
         void *blocks[2 * KVI_RECYCLER_LARGES];
         size_t most = kvi_min_size(limit, KVI_RECYCLER_LARGES * LARGE);
@@ -161,7 +161,7 @@ Test(meter, large_blocks_are_kept_within_both_limits)
 
 Test(meter, large_blocks_are_freed_when_idle_or_when_memory_is_scarce)
 {
-    scene s;
+    fixture s;
     const kvi_mem *mem = enter(&s, LARGE);
 
     kvi_mem_free(mem, kvi_mem_alloc(mem, LARGE));

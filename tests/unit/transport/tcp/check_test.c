@@ -19,15 +19,15 @@
 
 #define ENDS KV_TRANSPORT_CHECK_ENDPOINTS
 
-typedef struct world {
+typedef struct fixture {
     kv_tcp_options options;
     kv_tcp *tcp[ENDS];
     char address[ENDS + 1][64]; /* the last address: nothing listens there */
-} world;
+} fixture;
 
 static int make(void *user, unsigned index, kv_transport *out)
 {
-    world *w = user;
+    fixture *w = user;
     int err = kv_tcp_new(&w->options, &w->tcp[index]);
 
     return err ? err : kv_tcp_transport(w->tcp[index], out);
@@ -36,7 +36,7 @@ static int make(void *user, unsigned index, kv_transport *out)
 static void release(void *user, unsigned index, kv_transport *transport)
 {
     (void)transport;
-    kv_tcp_free(((world *)user)->tcp[index]);
+    kv_tcp_free(((fixture *)user)->tcp[index]);
 }
 
 /* Returns whether libuv has a descriptor for its loop on this system. */
@@ -62,7 +62,7 @@ static void report(void *user, const char *clause, int passed, const char *detai
 static void check(const char *host, const kv_tcp_options *options)
 {
     kv_transport_check_config config = KV_TRANSPORT_CHECK_CONFIG_INIT;
-    world w;
+    fixture w;
     uint16_t ports[ENDS + 1];
 
     memset(&w, 0, sizeof w);

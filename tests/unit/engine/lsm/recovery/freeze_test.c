@@ -1,5 +1,5 @@
 /*
- * The errors and the limits of KV_FROZEN. S6 judges the contents of views.
+ * The errors and the limits of KV_FROZEN. The model test judges the contents of views.
  */
 #include "api/store.h"
 #include "engine/lsm/recovery/freeze.h"
@@ -98,7 +98,8 @@ static void begin_log(kvt_reader_fs *unused, const char *name)
     }
 }
 
-/* A reused log gets its name before its header. S6 too seldom pauses a reader just then. */
+/* A reused log gets its name before its header. The model test too seldom pauses a reader just
+ * then. */
 TEST(log_that_gets_its_header_during_the_copy_is_no_damage)
 {
     switch_log();

@@ -1,7 +1,7 @@
 /*
- * See world.h.
+ * See holders_cluster.h.
  */
-#include "sim/cluster/tombstones/world.h"
+#include "sim/cluster/tombstones/holders_cluster.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -25,46 +25,46 @@
 
 #define REQUIRE(w, condition, format, ...)                                            \
     cr_assert(condition, "SEED=%llu at %u s: " format, (unsigned long long)(w)->seed, \
-              (unsigned)(kv_sim_now((w)->sim) / C3_S), __VA_ARGS__)
+              (unsigned)(kv_sim_now((w)->sim) / HOLDERS_S), __VA_ARGS__)
 
 static kvi_slice name_of(unsigned key, char text[16])
 {
     return kvi_slice_of(text, (size_t)snprintf(text, 16, "%u", key));
 }
 
-static const kvi_ring *ring_of(const c3_world *w, unsigned machine)
+static const kvi_ring *ring_of(const holders_cluster *w, unsigned machine)
 {
     return w->db[machine] ? kvi_node_ring(w->db[machine]->store->node) : NULL;
 }
 
-uint64_t c3_node(const c3_world *w, unsigned machine)
+uint64_t holders_node(const holders_cluster *w, unsigned machine)
 {
     return w->db[machine]->store->node->cluster.self;
 }
 
-const kvi_ring *c3_ring(const c3_world *w)
+const kvi_ring *holders_ring(const holders_cluster *w)
 {
     const kvi_ring *newest = NULL;
 
-    for (unsigned i = 0; i < C3_MACHINES; i++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
         if (ring_of(w, i) && (!newest || kvi_ring_epoch(ring_of(w, i)) > kvi_ring_epoch(newest)))
             newest = ring_of(w, i);
     return newest;
 }
 
-uint32_t c3_partition(const kvi_ring *ring, unsigned key)
+uint32_t holders_partition(const kvi_ring *ring, unsigned key)
 {
     char text[16];
 
     return kvi_ring_partition(ring, kvi_ring_token(ring, name_of(key, text)));
 }
 
-unsigned c3_any(c3_world *w)
+unsigned holders_any(holders_cluster *w)
 {
     unsigned machine;
 
     do
-        machine = (unsigned)kvt_rng_below(&w->rng, C3_MACHINES);
+        machine = (unsigned)kvt_rng_below(&w->rng, HOLDERS_MACHINES);
     while (!ring_of(w, machine));
     return machine;
 }
@@ -83,7 +83,7 @@ static unsigned key_of(kvi_slice name)
 }
 
 /* Finds what the store of a machine has of each key. */
-static void read_store(const c3_world *w, unsigned machine, uint8_t has[C3_KEYS])
+static void read_store(const holders_cluster *w, unsigned machine, uint8_t has[HOLDERS_KEYS])
 {
     const kvi_node *node = w->db[machine]->store->node;
     kvi_lsm_bounds all = {0};
@@ -91,7 +91,7 @@ static void read_store(const c3_world *w, unsigned machine, uint8_t has[C3_KEYS]
     kvi_lsm_entry e;
     kvi_object o;
 
-    memset(has, NOTHING, C3_KEYS);
+    memset(has, NOTHING, HOLDERS_KEYS);
     kvi_object_init(&o, node->env->mem);
     OK(kvi_lsm_iter_open(w->db[machine]->store->lsm, &all, KVI_LSM_SEQ_LATEST, &it));
     while (kvi_lsm_iter_next(it, &e) == KV_OK) {
@@ -109,19 +109,19 @@ static void read_store(const c3_world *w, unsigned machine, uint8_t has[C3_KEYS]
 }
 
 /* Requires that a leader would ask the machine about each key that it has. */
-static void check_knowledge(const c3_world *w, unsigned leader, unsigned machine,
-                            const uint8_t has[C3_KEYS])
+static void check_knowledge(const holders_cluster *w, unsigned leader, unsigned machine,
+                            const uint8_t has[HOLDERS_KEYS])
 {
     const kvi_ring *ring = ring_of(w, leader);
     const kvi_holders *h = &w->db[leader]->store->node->replication->gc.reports.holders;
-    const kvi_ring_member *member = kvi_ring_member_of(ring, c3_node(w, machine));
+    const kvi_ring_member *member = kvi_ring_member_of(ring, holders_node(w, machine));
     uint32_t count;
 
     if (!member || kvi_ring_target(ring) || h->epoch != kvi_ring_epoch(ring) ||
         h->epoch < kvi_ring_epoch(ring_of(w, machine)))
         return;
     for (unsigned key = 0; key < w->key_count; key++) {
-        uint32_t p = has[key] == NOTHING ? 0 : c3_partition(ring, key);
+        uint32_t p = has[key] == NOTHING ? 0 : holders_partition(ring, key);
 
         if (has[key] != NOTHING && !kvi_preference_names(ring, p, member->node_id) &&
             !kvi_holders_may_hold(h, (uint32_t)(member - kvi_ring_members(ring, &count)), p))
@@ -130,15 +130,15 @@ static void check_knowledge(const c3_world *w, unsigned leader, unsigned machine
     }
 }
 
-void c3_run(c3_world *w, unsigned seconds)
+void holders_run(holders_cluster *w, unsigned seconds)
 {
     for (unsigned passed = 0; passed < seconds; passed += CHECK_S) {
         unsigned leader;
 
-        kv_sim_run(w->sim, kvi_min_u64(CHECK_S, seconds - passed) * C3_S);
-        leader = c3_any(w);
-        for (unsigned i = 0; i < C3_MACHINES; i++) {
-            uint8_t has[C3_KEYS];
+        kv_sim_run(w->sim, kvi_min_u64(CHECK_S, seconds - passed) * HOLDERS_S);
+        leader = holders_any(w);
+        for (unsigned i = 0; i < HOLDERS_MACHINES; i++) {
+            uint8_t has[HOLDERS_KEYS];
 
             if (!ring_of(w, i))
                 continue;
@@ -149,32 +149,32 @@ void c3_run(c3_world *w, unsigned seconds)
 }
 
 /* Finds the greatest of NOTHING, TOMBSTONE and VALUE that the running machines have of each key. */
-static void read_stores(const c3_world *w, uint8_t all[C3_KEYS])
+static void read_stores(const holders_cluster *w, uint8_t all[HOLDERS_KEYS])
 {
-    memset(all, NOTHING, C3_KEYS);
-    for (unsigned i = 0; i < C3_MACHINES; i++) {
-        uint8_t has[C3_KEYS];
+    memset(all, NOTHING, HOLDERS_KEYS);
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++) {
+        uint8_t has[HOLDERS_KEYS];
 
         if (!ring_of(w, i))
             continue;
         read_store(w, i, has);
-        for (unsigned key = 0; key < C3_KEYS; key++)
+        for (unsigned key = 0; key < HOLDERS_KEYS; key++)
             all[key] = has[key] > all[key] ? has[key] : all[key];
     }
 }
 
-unsigned c3_tombstones(const c3_world *w, bool has[C3_KEYS])
+unsigned holders_tombstones(const holders_cluster *w, bool has[HOLDERS_KEYS])
 {
     unsigned count = 0;
 
-    memset(has, 0, C3_KEYS);
-    for (unsigned i = 0; i < C3_MACHINES; i++) {
-        uint8_t own[C3_KEYS];
+    memset(has, 0, HOLDERS_KEYS);
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++) {
+        uint8_t own[HOLDERS_KEYS];
 
         if (!ring_of(w, i))
             continue;
         read_store(w, i, own);
-        for (unsigned key = 0; key < C3_KEYS; key++) {
+        for (unsigned key = 0; key < HOLDERS_KEYS; key++) {
             count += own[key] == TOMBSTONE && !has[key];
             has[key] = has[key] || own[key] == TOMBSTONE;
         }
@@ -182,21 +182,21 @@ unsigned c3_tombstones(const c3_world *w, bool has[C3_KEYS])
     return count;
 }
 
-void c3_judge(c3_world *w)
+void holders_judge(holders_cluster *w)
 {
-    bool tombstones[C3_KEYS];
-    uint8_t has[C3_KEYS];
+    bool tombstones[HOLDERS_KEYS];
+    uint8_t has[HOLDERS_KEYS];
     unsigned left;
 
-    for (unsigned passed = 0; (left = c3_tombstones(w, tombstones)) > 0; passed += CHECK_S) {
+    for (unsigned passed = 0; (left = holders_tombstones(w, tombstones)) > 0; passed += CHECK_S) {
         REQUIRE(w, passed < COLLECT_S, "%u tombstones are never removed", left);
-        c3_run(w, CHECK_S);
+        holders_run(w, CHECK_S);
     }
     read_stores(w, has);
     for (unsigned key = 0; key < w->key_count; key++) {
-        REQUIRE(w, w->keys[key].state != C3_DELETED || has[key] == NOTHING,
+        REQUIRE(w, w->keys[key].state != HOLDERS_DELETED || has[key] == NOTHING,
                 "a deleted value is back: key %u", key);
-        REQUIRE(w, w->keys[key].state != C3_PUT || has[key] == VALUE, "key %u is lost", key);
+        REQUIRE(w, w->keys[key].state != HOLDERS_PUT || has[key] == VALUE, "key %u is lost", key);
     }
 }
 
@@ -204,12 +204,12 @@ void c3_judge(c3_world *w)
 
 static void count_requests(void *user, unsigned from, unsigned to, kvi_slice envelope)
 {
-    c3_world *w = user;
+    holders_cluster *w = user;
     kvi_wire_header header;
     kvi_wire_reader reader;
     kvi_wire_message m;
 
-    if (to >= C3_MACHINES || !w->db[to] || kvi_wire_open(envelope, &header, &reader))
+    if (to >= HOLDERS_MACHINES || !w->db[to] || kvi_wire_open(envelope, &header, &reader))
         return;
     while (kvi_wire_next(&reader, &m) == KV_OK) {
         const kvi_ring *ring = m.kind == KVI_WIRE_COLLECT ? ring_of(w, from) : NULL;
@@ -220,14 +220,15 @@ static void count_requests(void *user, unsigned from, unsigned to, kvi_slice env
             continue;
         kvi_wire_items_begin(&it, m.u.collect.items);
         cr_assert(kvi_wire_digests_next(&it, &item));
-        if (kvi_preference_names(ring, c3_partition(ring, key_of(item.key)), c3_node(w, to)))
+        if (kvi_preference_names(ring, holders_partition(ring, key_of(item.key)),
+                                 holders_node(w, to)))
             w->asked_listed++;
         else
             w->asked_unlisted++;
     }
 }
 
-void c3_open(c3_world *w, unsigned machine)
+void holders_open(holders_cluster *w, unsigned machine)
 {
     static const char *const seeds[] = {"m0", "m1", "m2"};
     kv_options o = KV_OPTIONS_INIT;
@@ -242,60 +243,60 @@ void c3_open(c3_world *w, unsigned machine)
     OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
 }
 
-void c3_crash(c3_world *w, unsigned machine)
+void holders_crash(holders_cluster *w, unsigned machine)
 {
     OK(kv_sim_crash(w->sim, machine, KV_SIM_POWER_LOSS));
     w->db[machine] = NULL;
 }
 
-static bool is_settled(const c3_world *w)
+static bool is_settled(const holders_cluster *w)
 {
-    const kvi_ring *ring = c3_ring(w);
+    const kvi_ring *ring = holders_ring(w);
 
-    for (unsigned i = 0; i < C3_MACHINES; i++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
         if (w->db[i] && (!ring_of(w, i) || kvi_ring_epoch(ring_of(w, i)) != kvi_ring_epoch(ring) ||
-                         kvi_ring_is_missed(ring, c3_node(w, i))))
+                         kvi_ring_is_missed(ring, holders_node(w, i))))
             return false;
     return !kvi_ring_target(ring) && !kvi_ring_has_waiting(ring);
 }
 
-void c3_settle(c3_world *w)
+void holders_settle(holders_cluster *w)
 {
     for (unsigned passed = 0; !is_settled(w); passed++) {
         REQUIRE(w, passed < SETTLE_S, "the ring does not settle at epoch %u",
-                (unsigned)kvi_ring_epoch(c3_ring(w)));
-        c3_run(w, 1);
+                (unsigned)kvi_ring_epoch(holders_ring(w)));
+        holders_run(w, 1);
     }
 }
 
-void c3_ripen(c3_world *w)
+void holders_ripen(holders_cluster *w)
 {
-    for (unsigned i = 0; i < C3_MACHINES; i++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
         kv_sim_clock_jump(w->sim, i, KVI_GC_GRACE_MS + KVI_HLC_DRIFT_MAX_MS);
 }
 
-void c3_begin(c3_world *w, uint64_t seed)
+void holders_begin(holders_cluster *w, uint64_t seed)
 {
     memset(w, 0, sizeof *w);
     w->seed = seed;
     kvt_rng_init(&w->rng, seed);
-    w->sim = kvt_sim_new(seed, C3_MACHINES, 7); /* The partitions suffice for 8 members. */
+    w->sim = kvt_sim_new(seed, HOLDERS_MACHINES, 7); /* The partitions suffice for 8 members. */
     kvi_sim_net_tap(&w->sim->net, count_requests, w);
-    for (unsigned i = 0; i < C3_FOUNDERS; i++)
-        c3_open(w, i);
-    kv_sim_run(w->sim, C3_S);
-    c3_settle(w);
-    cr_assert(kvi_preference_is_bounded(c3_ring(w)));
-    c3_put(w, 1, 0);
-    c3_run(w, 10);
+    for (unsigned i = 0; i < HOLDERS_FOUNDERS; i++)
+        holders_open(w, i);
+    kv_sim_run(w->sim, HOLDERS_S);
+    holders_settle(w);
+    cr_assert(kvi_preference_is_bounded(holders_ring(w)));
+    holders_put(w, 1, 0);
+    holders_run(w, 10);
 }
 
-void c3_end(c3_world *w)
+void holders_end(holders_cluster *w)
 {
     kvi_sim_net_tap(&w->sim->net, NULL, NULL);
-    for (unsigned i = 0; i < C3_MACHINES; i++)
+    for (unsigned i = 0; i < HOLDERS_MACHINES; i++)
         if (w->db[i])
-            c3_crash(w, i);
+            holders_crash(w, i);
     kv_sim_free(w->sim);
 }
 
@@ -303,7 +304,7 @@ void c3_end(c3_world *w)
 
 static void was_put(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c3_key *key = user;
+    holders_key *key = user;
 
     (void)ticket;
     if (err)
@@ -311,23 +312,23 @@ static void was_put(void *user, uint64_t ticket, int err, const kv_result *resul
     cr_assert_leq(result->context.len, sizeof key->context);
     memcpy(key->context, result->context.data, result->context.len);
     key->context_len = result->context.len;
-    key->state = C3_PUT;
+    key->state = HOLDERS_PUT;
 }
 
 static void was_deleted(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    c3_key *key = user;
+    holders_key *key = user;
 
     (void)ticket;
     (void)result;
     if (!err)
-        key->state = C3_DELETED;
+        key->state = HOLDERS_DELETED;
 }
 
-static void submit(c3_world *w, unsigned key, uint8_t quorum)
+static void submit(holders_cluster *w, unsigned key, uint8_t quorum)
 {
-    c3_key *k = &w->keys[key];
-    bool puts = k->state == C3_UNUSED;
+    holders_key *k = &w->keys[key];
+    bool puts = k->state == HOLDERS_UNUSED;
     kv_request q = KV_REQUEST_INIT;
     kv_op op = KV_OP_INIT;
     char text[16];
@@ -342,20 +343,20 @@ static void submit(c3_world *w, unsigned key, uint8_t quorum)
     op.w = quorum;
     op.durability = KV_DISK;
     op.timeout_ms = TIMEOUT_MS;
-    k->state = C3_UNCERTAIN;
-    OK(kv_submit(w->db[c3_any(w)], &q, puts ? was_put : was_deleted, k, NULL));
+    k->state = HOLDERS_UNCERTAIN;
+    OK(kv_submit(w->db[holders_any(w)], &q, puts ? was_put : was_deleted, k, NULL));
 }
 
-void c3_put(c3_world *w, unsigned count, uint8_t quorum)
+void holders_put(holders_cluster *w, unsigned count, uint8_t quorum)
 {
-    cr_assert_leq(w->key_count + count, C3_KEYS);
+    cr_assert_leq(w->key_count + count, HOLDERS_KEYS);
     while (count-- > 0)
         submit(w, w->key_count++, quorum);
 }
 
-void c3_delete(c3_world *w, unsigned percent)
+void holders_delete(holders_cluster *w, unsigned percent)
 {
     for (unsigned key = 0; key < w->key_count; key++)
-        if (w->keys[key].state == C3_PUT && kvt_rng_below(&w->rng, 100) < percent)
+        if (w->keys[key].state == HOLDERS_PUT && kvt_rng_below(&w->rng, 100) < percent)
             submit(w, key, 0);
 }

@@ -1,5 +1,5 @@
-/* See scene.h. */
-#include "integration/cluster/scene.h"
+/* See threaded_cluster.h. */
+#include "integration/cluster/threaded_cluster.h"
 
 #include <poll.h>
 #include <stdlib.h>
@@ -18,12 +18,12 @@ static uint64_t now_ms(void)
     return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / KVI_MS_NS;
 }
 
-bool is_late(const scene *s)
+bool is_late(const threaded_cluster *s)
 {
     return now_ms() > s->deadline_ms;
 }
 
-void turn(scene *s, int most_ms)
+void turn(threaded_cluster *s, int most_ms)
 {
     kv *db = s->nodes[LAST];
     struct pollfd p = {.fd = kv_pollfd(db), .events = POLLIN};
@@ -38,7 +38,7 @@ void turn(scene *s, int most_ms)
 }
 
 /* Lets a short time pass. Returns false if the test must stop waiting. */
-static bool wait_on(scene *s, const char *what)
+static bool wait_on(threaded_cluster *s, const char *what)
 {
     if (is_late(s))
         VIOLATION(s, "waited too long: %s", what);
@@ -52,7 +52,7 @@ static bool wait_on(scene *s, const char *what)
 /* --- Calls ------------------------------------------------------------------------------------ */
 
 /* Returns whether a correct request may end with this result now. */
-static bool may_end(const scene *s, int err)
+static bool may_end(const threaded_cluster *s, int err)
 {
     return !err || err == KV_ENOTFOUND ||
            ((err == KV_EUNAVAILABLE || err == KV_EUNCERTAIN) && atomic_load(&s->closing));
@@ -70,8 +70,9 @@ static void take(actor *a, int err, const kv_result *r)
     a->context_len = r->context.len <= CONTEXT_MAX ? r->context.len : 0;
     if (a->context_len > 0)
         memcpy(a->context, r->context.data, a->context_len);
-    if (!may_end(a->scene, err))
-        VIOLATION(a->scene, "thread %d: %s: %s", a->number, kv_strerror(err), kv_error_detail());
+    if (!may_end(a->threaded_cluster, err))
+        VIOLATION(a->threaded_cluster, "thread %d: %s: %s", a->number, kv_strerror(err),
+                  kv_error_detail());
 }
 
 static void on_reply(void *user, uint64_t number, int err, const kv_result *r)
@@ -94,7 +95,7 @@ static void submit_and_wait(actor *a, kv *db, const kv_request *q)
     a->has_reply = false;
     err = kv_submit(db, q, on_reply, a, NULL); /* from here on the callback updates the actor */
     if (err) {
-        VIOLATION(a->scene, "submitting: %s", kv_error_detail());
+        VIOLATION(a->threaded_cluster, "submitting: %s", kv_error_detail());
         return;
     }
     pthread_mutex_lock(&a->lock);
@@ -105,11 +106,11 @@ static void submit_and_wait(actor *a, kv *db, const kv_request *q)
 
 void call(actor *a, int node, const kv_request *q)
 {
-    kv *db = a->scene->nodes[node];
+    kv *db = a->threaded_cluster->nodes[node];
     kv_result r = KV_RESULT_INIT;
     int err;
 
-    if (a->scene->stepped && node == LAST && a->number != HOST) {
+    if (a->threaded_cluster->stepped && node == LAST && a->number != HOST) {
         submit_and_wait(a, db, q);
         return;
     }
@@ -133,11 +134,11 @@ static void on_end(void *user, uint64_t number, int err, const kv_result *r)
     (void)number;
     t->err = err;
     if (!r || atomic_fetch_add(&t->runs, 1) != 0)
-        VIOLATION(t->scene, "a callback ran again, or without a result");
-    if (err == KV_ENOTFOUND || !may_end(t->scene, err)) {
-        if (!given_up || !(t->canceled || atomic_load(&t->scene->closing)))
-            VIOLATION(t->scene, "submitted to node %d: %s: %s", t->node, kv_strerror(err),
-                      kv_error_detail());
+        VIOLATION(t->threaded_cluster, "a callback ran again, or without a result");
+    if (err == KV_ENOTFOUND || !may_end(t->threaded_cluster, err)) {
+        if (!given_up || !(t->canceled || atomic_load(&t->threaded_cluster->closing)))
+            VIOLATION(t->threaded_cluster, "submitted to node %d: %s: %s", t->node,
+                      kv_strerror(err), kv_error_detail());
     }
 }
 
@@ -153,26 +154,26 @@ void submit_one(actor *a, int node, bool cancel)
 
     if (a->ticket_count == TICKETS)
         return;
-    op.timeout_ms = patience(a->scene);
+    op.timeout_ms = patience(a->threaded_cluster);
     q.call = KV_REQUEST_PUT;
     q.key = (kv_slice){key, key_of(key, sizeof key, "once", a->number, a->ticket_count)};
     q.value = (kv_slice){&one, sizeof one};
     q.op = &op;
-    t->scene = a->scene;
+    t->threaded_cluster = a->threaded_cluster;
     t->node = node;
     t->canceled = cancel;
-    err = kv_submit(a->scene->nodes[node], &q, on_end, t, &number);
+    err = kv_submit(a->threaded_cluster->nodes[node], &q, on_end, t, &number);
     if (err || number == 0)
-        VIOLATION(a->scene, "submitting: %s", kv_strerror(err));
+        VIOLATION(a->threaded_cluster, "submitting: %s", kv_strerror(err));
     else
         a->ticket_count++;
     if (!err && cancel)
-        err = kv_cancel(a->scene->nodes[node], number);
+        err = kv_cancel(a->threaded_cluster->nodes[node], number);
     if (err && err != KV_ENOTFOUND)
-        VIOLATION(a->scene, "canceling: %s", kv_strerror(err));
+        VIOLATION(a->threaded_cluster, "canceling: %s", kv_strerror(err));
 }
 
-static int running(const scene *s)
+static int running(const threaded_cluster *s)
 {
     int n = 0;
 
@@ -182,7 +183,7 @@ static int running(const scene *s)
     return n;
 }
 
-void wait_for_tickets(scene *s)
+void wait_for_tickets(threaded_cluster *s)
 {
     while (running(s) > 0 && wait_on(s, "for the callbacks"))
         ;
@@ -190,7 +191,7 @@ void wait_for_tickets(scene *s)
 
 /* --- Threads ---------------------------------------------------------------------------------- */
 
-void start(scene *s, int usable, int steps, void *(*what)(void *actor))
+void start(threaded_cluster *s, int usable, int steps, void *(*what)(void *actor))
 {
     s->usable = usable;
     s->steps = steps;
@@ -203,7 +204,7 @@ void start(scene *s, int usable, int steps, void *(*what)(void *actor))
     }
 }
 
-void join(scene *s)
+void join(threaded_cluster *s)
 {
     for (int i = 0; i < THREADS; i++)
         (void)pthread_join(s->threads[i], NULL);
@@ -211,7 +212,7 @@ void join(scene *s)
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
-void open_node(scene *s, int node)
+void open_node(threaded_cluster *s, int node)
 {
     static const char *const names[NODES] = {"n0", "n1", "n2"};
     kv_options o = KV_OPTIONS_INIT;
@@ -230,7 +231,7 @@ void open_node(scene *s, int node)
         VIOLATION(s, "opening node %d: %s", node, kv_error_detail());
 }
 
-static bool all_see_all(scene *s)
+static bool all_see_all(threaded_cluster *s)
 {
     for (int i = 0; i < NODES; i++) {
         kv_member m[NODES] = {KV_MEMBER_INIT, KV_MEMBER_INIT, KV_MEMBER_INIT};
@@ -247,7 +248,7 @@ static bool all_see_all(scene *s)
     return true;
 }
 
-void see_each_other(scene *s)
+void see_each_other(threaded_cluster *s)
 {
     while (!atomic_load(&s->failed) && !all_see_all(s) && wait_on(s, "for all to see all"))
         ;
@@ -260,11 +261,11 @@ static void check_ended(const actor *a, int node)
         int runs = atomic_load(&a->tickets[t].runs);
 
         if (a->tickets[t].node == node && runs != 1)
-            VIOLATION(a->scene, "a request to node %d ended %d times", node, runs);
+            VIOLATION(a->threaded_cluster, "a request to node %d ended %d times", node, runs);
     }
 }
 
-void close_in_flight(scene *s, int node)
+void close_in_flight(threaded_cluster *s, int node)
 {
     actor *a = &s->actors[HOST];
     int err;
@@ -285,20 +286,20 @@ void close_in_flight(scene *s, int node)
         check_ended(&s->actors[i], node);
 }
 
-/* --- The scene -------------------------------------------------------------------------------- */
+/* --- The cluster ------------------------------------------------------------------------------ */
 
-static void actor_init(actor *a, scene *s, int number)
+static void actor_init(actor *a, threaded_cluster *s, int number)
 {
-    a->scene = s;
+    a->threaded_cluster = s;
     a->number = number;
     kvt_rng_init(&a->rng, kvt_env_u64("SEED", 1) * 100 + (uint64_t)number);
     (void)pthread_mutex_init(&a->lock, NULL);
     (void)pthread_cond_init(&a->replied, NULL);
 }
 
-scene *scene_new(bool on_disk, bool stepped)
+threaded_cluster *threaded_cluster_new(bool on_disk, bool stepped)
 {
-    scene *s = calloc(1, sizeof *s);
+    threaded_cluster *s = calloc(1, sizeof *s);
 
     if (!s || kv_loop_new(NULL, &s->loop))
         abort();
@@ -319,7 +320,7 @@ scene *scene_new(bool on_disk, bool stepped)
     return s;
 }
 
-char *scene_free(scene *s)
+char *threaded_cluster_free(threaded_cluster *s)
 {
     char *why;
 

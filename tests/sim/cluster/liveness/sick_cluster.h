@@ -4,8 +4,8 @@
  *
  * LOG=1 prints the logs of the machines, with the decisions about each request.
  */
-#ifndef KVT_SIM_LIVENESS_WARD_H
-#define KVT_SIM_LIVENESS_WARD_H
+#ifndef KVT_SIM_SICK_CLUSTER_H
+#define KVT_SIM_SICK_CLUSTER_H
 
 #include <criterion/criterion.h>
 #include <kv_sim.h>
@@ -17,11 +17,11 @@
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
-#define WARD_NODES_MAX 5u
+#define SICK_NODES_MAX 5u
 #define MS             KVI_MS_NS
 #define SECOND         KVI_SECOND_NS
 
-typedef struct ward {
+typedef struct sick_cluster {
     uint64_t seed;
     kvt_rng rng;
     kv_sim *sim;
@@ -30,23 +30,23 @@ typedef struct ward {
     bool has_visitor; /* one more machine follows, for other clients that the test opens */
     size_t memory;    /* of each store, which then has real sizes; 0: small ones */
     kv_policy policy;
-    kv *db[WARD_NODES_MAX + 2];
+    kv *db[SICK_NODES_MAX + 2];
     const kv_op *op;          /* of all requests; may be NULL */
     unsigned running, failed; /* requests */
     char error[200];          /* of the last one that has failed */
     char plan[200];           /* what the seed has drawn */
-} ward;
+} sick_cluster;
 
-#define WARD_ASSERT(w, holds, format, ...)                                                \
+#define SICK_ASSERT(w, holds, format, ...)                                                \
     cr_assert(holds, "SEED=%llu (%s): " format, (unsigned long long)(w)->seed, (w)->plan, \
               __VA_ARGS__)
 
-static inline unsigned ward_draw(ward *w, unsigned below)
+static inline unsigned sick_draw(sick_cluster *w, unsigned below)
 {
     return (unsigned)kvt_rng_below(&w->rng, below);
 }
 
-static inline void ward_note(ward *w, const char *what, unsigned one, unsigned other)
+static inline void sick_note(sick_cluster *w, const char *what, unsigned one, unsigned other)
 {
     size_t len = strlen(w->plan);
 
@@ -54,17 +54,17 @@ static inline void ward_note(ward *w, const char *what, unsigned one, unsigned o
 }
 
 /** Draws the size of the cluster, its zones, and the mode of its keyspace. */
-static inline void ward_init(ward *w, uint64_t seed)
+static inline void sick_init(sick_cluster *w, uint64_t seed)
 {
-    *w = (ward){.seed = seed, .policy = KV_POLICY_INIT};
+    *w = (sick_cluster){.seed = seed, .policy = KV_POLICY_INIT};
     kvt_rng_init(&w->rng, seed);
-    w->nodes = 3 + ward_draw(w, WARD_NODES_MAX - 2);
-    w->zones = ward_draw(w, 2);
-    w->policy.mode = ward_draw(w, 2) ? KV_STRONG : KV_AP;
+    w->nodes = 3 + sick_draw(w, SICK_NODES_MAX - 2);
+    w->zones = sick_draw(w, 2);
+    w->policy.mode = sick_draw(w, 2) ? KV_STRONG : KV_AP;
     w->policy.n = 3;
 }
 
-static inline void ward_open(ward *w, unsigned i)
+static inline void sick_open(sick_cluster *w, unsigned i)
 {
     static const char *const SEED_NODES[] = {"m0", "m1"}, *const ZONES[] = {"a", "b", "c"};
     kv_options o = KV_OPTIONS_INIT;
@@ -81,7 +81,7 @@ static inline void ward_open(ward *w, unsigned i)
                  : kv_sim_open(w->sim, i, &o, &w->db[i]));
 }
 
-static inline void ward_begin(ward *w)
+static inline void sick_begin(sick_cluster *w)
 {
     const kv_policy *p = &w->policy;
 
@@ -90,21 +90,21 @@ static inline void ward_begin(ward *w)
                    p->r, p->w);
     w->sim = kvt_sim_new(w->seed, w->nodes + 1 + w->has_visitor, 7);
     for (unsigned i = 0; i < w->nodes; i++)
-        ward_open(w, i);
+        sick_open(w, i);
     kv_sim_run(w->sim, 10 * SECOND);
-    ward_open(w, w->nodes);
+    sick_open(w, w->nodes);
     OK(kv_put(w->db[w->nodes], "first", 5, "", 0, NULL, NULL));
     kv_sim_run(w->sim, 10 * SECOND);
 }
 
-static inline void ward_end(ward *w)
+static inline void sick_end(sick_cluster *w)
 {
     kvt_sim_end(w->sim, w->db, w->nodes + 1);
 }
 
-static inline void ward_done(void *user, uint64_t ticket, int err, const kv_result *result)
+static inline void sick_done(void *user, uint64_t ticket, int err, const kv_result *result)
 {
-    ward *w = user;
+    sick_cluster *w = user;
 
     (void)ticket;
     (void)result;
@@ -116,7 +116,7 @@ static inline void ward_done(void *user, uint64_t ticket, int err, const kv_resu
 }
 
 /** Starts a request for a numbered key. value_len: of a put, at most 4096. */
-static inline void ward_submit(ward *w, unsigned machine, uint8_t call, unsigned key,
+static inline void sick_submit(sick_cluster *w, unsigned machine, uint8_t call, unsigned key,
                                size_t value_len)
 {
     static const char value[4096];
@@ -128,11 +128,11 @@ static inline void ward_submit(ward *w, unsigned machine, uint8_t call, unsigned
     q.key = (kv_slice){text, (size_t)snprintf(text, sizeof text, "%u", key)};
     if (call == KV_REQUEST_PUT)
         q.value = (kv_slice){value, value_len};
-    OK(kv_submit(w->db[machine], &q, ward_done, w, NULL));
+    OK(kv_submit(w->db[machine], &q, sick_done, w, NULL));
     w->running++;
 }
 
-static inline void ward_await(ward *w)
+static inline void sick_await(sick_cluster *w)
 {
     while (w->running > 0)
         kv_sim_run(w->sim, 10 * MS);

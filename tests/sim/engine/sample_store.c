@@ -1,7 +1,7 @@
 /*
- * See scene.h.
+ * See sample_store.h.
  */
-#include "sim/engine/scene.h"
+#include "sim/engine/sample_store.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,19 +14,19 @@
 
 static const kvt_key_shape key_shape = {.count = 60, .len_max = 12, .long_len = 150, .letters = 4};
 
-/* --- making a scene ----------------------------------------------------------------------- */
+/* --- making a sample ---------------------------------------------------------------------- */
 
 static void need(int result, const char *what)
 {
     if (result == KV_OK)
         return;
-    (void)fprintf(stderr, "scene: %s: %d: %s\n", what, result, kv_error_detail());
+    (void)fprintf(stderr, "sample: %s: %d: %s\n", what, result, kv_error_detail());
     KVI_ASSERT(false);
 }
 
 static void put_other(kvt_stage *g, size_t key, uint32_t len)
 {
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
     uint8_t value[VALUE_MAX];
 
     kvt_history_begin(h, 1);
@@ -43,22 +43,22 @@ static void change_key(kvt_stage *g)
     kvt_secrecy_change(1);
     need(kvt_stage_open(g), "open with a new key");
     kvt_secrecy_settle();
-    g->scene->plan.options.store_key = kvt_secrecy_keys().key;
+    g->sample->plan.options.store_key = kvt_secrecy_keys().key;
 }
 
 static void upgrade_tables(kvt_stage *g)
 {
     need(kvt_stage_close(g), "close");
-    kvt_table_formats_draw(&g->scene->plan.formats, 1);
+    kvt_table_formats_draw(&g->sample->plan.formats, 1);
     need(kvt_stage_open(g), "open with an upgrade");
-    kvt_table_formats_settle(&g->scene->plan.formats, g->m.db);
+    kvt_table_formats_settle(&g->sample->plan.formats, g->m.db);
 }
 
 /* Each round overwrites some keys, so that there are versions in several levels. */
 static void fill(kvt_stage *g, kvt_rng *rng)
 {
     for (unsigned round = 0; round < ROUNDS; round++) {
-        for (size_t key = KVT_SCENE_KEY_LOGGED + 1; key < g->scene->h.key_count; key++) {
+        for (size_t key = KVT_SAMPLE_KEY_LOGGED + 1; key < g->sample->h.key_count; key++) {
             uint32_t len = (uint32_t)kvt_rng_below(rng, VALUE_MAX);
 
             if (round > 0 && kvt_rng_below(rng, 2) == 0)
@@ -68,23 +68,23 @@ static void fill(kvt_stage *g, kvt_rng *rng)
                 put_other(g, key, len);
         }
         if (round == 0) {
-            kvt_stage_settle(g, kvt_stage_put(g, KVT_SCENE_KEY_LARGE, KVT_SCENE_LARGE, NULL));
-            kvt_stage_settle(g, kvt_stage_put(g, KVT_SCENE_KEY_MISSING, 10, NULL));
+            kvt_stage_settle(g, kvt_stage_put(g, KVT_SAMPLE_KEY_LARGE, KVT_SAMPLE_LARGE, NULL));
+            kvt_stage_settle(g, kvt_stage_put(g, KVT_SAMPLE_KEY_MISSING, 10, NULL));
         }
-        kvt_stage_settle(g, kvt_stage_delete(g, KVT_SCENE_KEY_MISSING, NULL));
+        kvt_stage_settle(g, kvt_stage_delete(g, KVT_SAMPLE_KEY_MISSING, NULL));
         need(kv_flush(g->m.db), "flush");
         (void)kvi_sim_exec_run_all(&g->m.env.exec, SIZE_MAX);
         if (round == 1 && kvt_secrecy_is_on())
             change_key(g);
-        if (round == 1 && g->scene->plan.formats.upgrades)
+        if (round == 1 && g->sample->plan.formats.upgrades)
             upgrade_tables(g);
     }
-    for (size_t key = KVT_SCENE_KEY_LOGGED; key < g->scene->h.key_count; key += 5)
+    for (size_t key = KVT_SAMPLE_KEY_LOGGED; key < g->sample->h.key_count; key += 5)
         kvt_stage_settle(g, kvt_stage_put(g, key, VALUE_MAX, NULL));
 }
 
-/** Makes the current state of the stage the scene's state. */
-static void keep(kvt_scene *s, kvt_stage *g)
+/** Makes the current state of the stage the sample's state. */
+static void keep(kvt_sample *s, kvt_stage *g)
 {
     KVI_ASSERT(g->acked == s->h.writes);
     if (!kvt_stage_check(g))
@@ -97,7 +97,7 @@ static void keep(kvt_scene *s, kvt_stage *g)
     kvt_stage_end(g);
 }
 
-void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced)
+void kvt_sample_init(kvt_sample *s, uint64_t seed, bool synced)
 {
     kvt_stage g;
     kvt_rng rng;
@@ -111,12 +111,12 @@ void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced)
     s->plan.shape.table_bytes = 4 << 10;
     kvt_rng_init(&rng, seed);
     /* The store's own records: two for the default space, four for the other. */
-    kvt_history_init(&s->h, &rng, &key_shape, KVT_SCENE_SPACES,
+    kvt_history_init(&s->h, &rng, &key_shape, KVT_SAMPLE_SPACES,
                      KVT_SEQ_CREATED + KVT_SEQ_NEW_SPACE);
     /* Duplicate keys are dropped, so there may be too few. */
-    while (s->h.key_count < KVT_SCENE_KEYS) {
+    while (s->h.key_count < KVT_SAMPLE_KEYS) {
         kvt_history_deinit(&s->h);
-        kvt_history_init(&s->h, &rng, &key_shape, KVT_SCENE_SPACES,
+        kvt_history_init(&s->h, &rng, &key_shape, KVT_SAMPLE_SPACES,
                          KVT_SEQ_CREATED + KVT_SEQ_NEW_SPACE);
     }
     kvt_machine_begin_secrecy(seed, &s->h);
@@ -131,13 +131,13 @@ void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced)
 }
 
 /* Flushes before and after that moment, so that the manifest is written as well. */
-void kvt_scene_go_on(kvt_scene *s, kvi_sim_fs **earlier)
+void kvt_sample_go_on(kvt_sample *s, kvi_sim_fs **earlier)
 {
     kvt_stage g;
 
     kvt_stage_begin(&g, s);
     need(kvt_stage_open(&g), "open");
-    for (size_t key = 10; key < KVT_SCENE_KEYS; key++) {
+    for (size_t key = 10; key < KVT_SAMPLE_KEYS; key++) {
         kvt_stage_settle(&g, kvt_stage_put(&g, key, VALUE_MAX, NULL));
         if (key == 20 || key == 40)
             need(kv_flush(g.m.db), "flush");
@@ -147,7 +147,7 @@ void kvt_scene_go_on(kvt_scene *s, kvi_sim_fs **earlier)
     keep(s, &g);
 }
 
-void kvt_scene_deinit(kvt_scene *s)
+void kvt_sample_deinit(kvt_sample *s)
 {
     kvi_sim_fs_free(s->disk);
     kvt_history_deinit(&s->h);
@@ -156,16 +156,16 @@ void kvt_scene_deinit(kvt_scene *s)
 
 /* --- stages ------------------------------------------------------------------------------- */
 
-void kvt_stage_begin(kvt_stage *g, kvt_scene *scene)
+void kvt_stage_begin(kvt_stage *g, kvt_sample *sample)
 {
     kvi_sim_fs *copy;
 
     memset(g, 0, sizeof *g);
-    g->scene = scene;
-    g->acked = g->synced = scene->writes;
+    g->sample = sample;
+    g->acked = g->synced = sample->writes;
     g->result = (kv_result)KV_RESULT_INIT;
-    need(kvi_sim_fs_crash_copy(scene->disk, KVI_SIM_KEEP, scene->seed, &copy), "copy");
-    kvt_machine_init_on(&g->m, &scene->plan, scene->seed, copy, scene->now_ns);
+    need(kvi_sim_fs_crash_copy(sample->disk, KVI_SIM_KEEP, sample->seed, &copy), "copy");
+    kvt_machine_init_on(&g->m, &sample->plan, sample->seed, copy, sample->now_ns);
     kvt_secrecy_apply(&g->m.env, kvt_secrecy_keys(), NULL);
 }
 
@@ -174,14 +174,14 @@ void kvt_stage_end(kvt_stage *g)
     if (g->m.db)
         (void)kvt_stage_close(g);
     kvt_machine_deinit(&g->m);
-    kvt_history_cut(&g->scene->h, g->scene->writes);
+    kvt_history_cut(&g->sample->h, g->sample->writes);
 }
 
 int kvt_stage_open(kvt_stage *g)
 {
     int r = kvt_machine_open(&g->m);
 
-    return r < 0 ? r : kv_space(g->m.db, KVT_SCENE_OTHER, NULL, &g->other);
+    return r < 0 ? r : kv_space(g->m.db, KVT_SAMPLE_OTHER, NULL, &g->other);
 }
 
 void kvt_stage_release(kvt_stage *g)
@@ -229,8 +229,8 @@ bool kvt_stage_is_clean(kvt_stage *g)
 
 int kvt_stage_put(kvt_stage *g, size_t key, uint32_t len, const kv_op *op)
 {
-    kvt_history *h = &g->scene->h;
-    uint8_t value[KVT_SCENE_LARGE];
+    kvt_history *h = &g->sample->h;
+    uint8_t value[KVT_SAMPLE_LARGE];
 
     KVI_ASSERT(len <= sizeof value);
     kvt_history_begin(h, 1);
@@ -241,7 +241,7 @@ int kvt_stage_put(kvt_stage *g, size_t key, uint32_t len, const kv_op *op)
 
 int kvt_stage_delete(kvt_stage *g, size_t key, const kv_op *op)
 {
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
 
     kvt_history_begin(h, 1);
     kvt_history_delete(h, 0, key);
@@ -250,31 +250,32 @@ int kvt_stage_delete(kvt_stage *g, size_t key, const kv_op *op)
 
 void kvt_stage_settle(kvt_stage *g, int result)
 {
-    kvt_history *h = &g->scene->h;
+    kvt_history *h = &g->sample->h;
 
     if (result == KV_OK)
         g->acked = h->writes;
     else if (result != KV_EIO && h->writes > g->acked)
         kvt_history_cut(h, h->writes - 1);
-    if (g->scene->plan.options.durability == KV_DISK)
+    if (g->sample->plan.options.durability == KV_DISK)
         g->synced = g->acked;
 }
 
 bool kvt_stage_look(kvt_stage *g, unsigned how)
 {
-    kv *spaces[KVT_SCENE_SPACES] = {g->m.db, g->other};
+    kv *spaces[KVT_SAMPLE_SPACES] = {g->m.db, g->other};
     uint64_t seq = kvt_machine_last_seq(&g->m);
     const char *wrong = NULL;
     char why[384];
 
-    if (!kvt_history_find_seq(&g->scene->h, seq, &g->shown) || g->shown < g->acked)
+    if (!kvt_history_find_seq(&g->sample->h, seq, &g->shown) || g->shown < g->acked)
         return kvt_stage_fail(g, "at sequence %llu it holds state %llu, not %llu to %llu",
                               (unsigned long long)seq, (unsigned long long)g->shown,
-                              (unsigned long long)g->acked, (unsigned long long)g->scene->h.writes);
+                              (unsigned long long)g->acked,
+                              (unsigned long long)g->sample->h.writes);
     how |= g->shown > g->acked ? KVT_SCAN_UNSYNCED : 0;
-    for (unsigned i = 0; !wrong && i < KVT_SCENE_SPACES; i++)
+    for (unsigned i = 0; !wrong && i < KVT_SAMPLE_SPACES; i++)
         if (spaces[i] || !(how & KVT_SCAN_DAMAGED)) /* the damage may be in the space's record */
-            wrong = kvt_history_compare(&g->scene->h, i, g->shown, kvt_machine_now_ms(&g->m),
+            wrong = kvt_history_compare(&g->sample->h, i, g->shown, kvt_machine_now_ms(&g->m),
                                         spaces[i], NULL, how, why, sizeof why);
     return wrong ? kvt_stage_fail(g, "it does not hold what it held: %s", wrong) : true;
 }

@@ -1,19 +1,19 @@
 /*
  * Three nodes in one process on a kv_loop, and the threads of a host application that call them.
  *
- *     s = scene_new(on_disk, stepped);      the nodes see each other
+ *     s = threaded_cluster_new(on_disk, stepped);      the nodes see each other
  *     call(&s->actors[i], node, &request);  any thread, with its own actor
  *     submit_one(&s->actors[i], node, cancel);
  *     close_in_flight(s, node); open_node(s, node);
- *     why = scene_free(s);                  NULL, or the first violation
+ *     why = threaded_cluster_free(s);                  NULL, or the first violation
  *
  * 1. Threads only record violations, of which the first one counts. Only the test's own thread,
  *    actor number HOST, may end the test.
- * 2. Every wait is for a condition, and ends at the latest LIMIT_MS after the start of the scene.
+ * 2. Every wait is for a condition, and ends at the latest LIMIT_MS after the cluster's start.
  * 3. While `closing` is set, and only then, a request may fail because its node is gone.
  */
-#ifndef KVT_INTEGRATION_CLUSTER_SCENE_H
-#define KVT_INTEGRATION_CLUSTER_SCENE_H
+#ifndef KVT_INTEGRATION_THREADED_CLUSTER_H
+#define KVT_INTEGRATION_THREADED_CLUSTER_H
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -36,7 +36,7 @@
 #define HASTY_MS    400   /* timeout while a node is closed */
 #define LIMIT_MS    60000
 
-struct scene;
+struct threaded_cluster;
 
 typedef struct state {
     uint64_t version; /* of the last write */
@@ -53,7 +53,7 @@ typedef struct record {
 
 /* A submitted request, which writes version 1 of a key of its own. */
 typedef struct ticket {
-    struct scene *scene;
+    struct threaded_cluster *threaded_cluster;
     int node;
     _Atomic int runs;
     int err; /* valid once runs is not 0 */
@@ -62,7 +62,7 @@ typedef struct ticket {
 
 /* A thread, and the last result that it got. */
 typedef struct actor {
-    struct scene *scene;
+    struct threaded_cluster *threaded_cluster;
     int number;
     kvt_rng rng;
     record records[KEYS];
@@ -80,7 +80,7 @@ typedef struct actor {
     uint8_t context[CONTEXT_MAX];
 } actor;
 
-typedef struct scene {
+typedef struct threaded_cluster {
     bool on_disk, stepped; /* stepped: HOST steps the last node */
     char dir[256];
     kv_loop *loop;
@@ -94,7 +94,7 @@ typedef struct scene {
     char why[400]; /* written only by the thread that set `failed` */
     pthread_t threads[THREADS];
     actor actors[THREADS + 1];
-} scene;
+} threaded_cluster;
 
 #define VIOLATION(s, ...)                                          \
     do {                                                           \
@@ -103,30 +103,30 @@ typedef struct scene {
     } while (0)
 
 /* Starts the nodes. A failure is recorded as a violation. */
-scene *scene_new(bool on_disk, bool stepped);
+threaded_cluster *threaded_cluster_new(bool on_disk, bool stepped);
 
 /* Closes everything. Returns a copy of the first violation, which the caller frees, or NULL. */
-char *scene_free(scene *s);
+char *threaded_cluster_free(threaded_cluster *s);
 
 /* Waits until every node sees all nodes as alive. */
-void see_each_other(scene *s);
+void see_each_other(threaded_cluster *s);
 
-void open_node(scene *s, int node);
+void open_node(threaded_cluster *s, int node);
 
 /* Closes a node with many requests in progress. When it returns, all requests that HOST submitted
  * to the node have ended, and all that the threads submitted before their start. */
-void close_in_flight(scene *s, int node);
+void close_in_flight(threaded_cluster *s, int node);
 
 /* Starts the threads, each with its actor. They use the first `usable` nodes. */
-void start(scene *s, int usable, int steps, void *(*what)(void *actor));
-void join(scene *s);
+void start(threaded_cluster *s, int usable, int steps, void *(*what)(void *actor));
+void join(threaded_cluster *s);
 
 /* HOST only: steps the node once, as a host application's event loop would. Waits for at most
  * most_ms. */
-void turn(scene *s, int most_ms);
+void turn(threaded_cluster *s, int most_ms);
 
 /* Returns whether the time limit has passed. */
-bool is_late(const scene *s);
+bool is_late(const threaded_cluster *s);
 
 /* Makes a request and waits for the result, which is then in the actor. */
 void call(actor *a, int node, const kv_request *q);
@@ -135,9 +135,9 @@ void call(actor *a, int node, const kv_request *q);
 void submit_one(actor *a, int node, bool cancel);
 
 /* HOST only: waits until all submitted requests have ended. */
-void wait_for_tickets(scene *s);
+void wait_for_tickets(threaded_cluster *s);
 
-static inline uint32_t patience(const scene *s)
+static inline uint32_t patience(const threaded_cluster *s)
 {
     return atomic_load(&s->closing) ? HASTY_MS : PATIENT_MS;
 }

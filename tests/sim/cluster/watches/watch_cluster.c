@@ -1,7 +1,7 @@
 /*
  * The cluster of the tests of watches; see the header.
  */
-#include "sim/cluster/watches/world.h"
+#include "sim/cluster/watches/watch_cluster.h"
 
 #include <stdio.h>
 
@@ -33,7 +33,7 @@ static unsigned loss_of(const kvi_wire_message *m)
 /* The network looks for a cut after it has shown the envelope. */
 static void tap(void *user, unsigned from, unsigned to, kvi_slice envelope)
 {
-    watch_world *w = user;
+    watch_cluster *w = user;
     unsigned has = WATCH_LOSE_ALL;
     kvi_wire_header header;
     kvi_wire_reader reader;
@@ -51,7 +51,7 @@ static void tap(void *user, unsigned from, unsigned to, kvi_slice envelope)
         kv_sim_cut(w->sim, from, to, (has & w->losses[from][to]) != 0);
 }
 
-void watch_world_lose(watch_world *w, unsigned from, unsigned to, unsigned losses)
+void watch_cluster_lose(watch_cluster *w, unsigned from, unsigned to, unsigned losses)
 {
     for (unsigned i = 0; i <= w->client; i++)
         for (unsigned k = 0; k <= w->client; k++)
@@ -59,7 +59,7 @@ void watch_world_lose(watch_world *w, unsigned from, unsigned to, unsigned losse
                 w->losses[i][k] = (uint8_t)losses;
 }
 
-static void open_store(watch_world *w, unsigned machine)
+static void open_store(watch_cluster *w, unsigned machine)
 {
     static const char *const seeds[] = {"m0", "m1"};
     kv_options o = KV_OPTIONS_INIT;
@@ -74,21 +74,21 @@ static void open_store(watch_world *w, unsigned machine)
     OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
 }
 
-void watch_world_open(watch_world *w, unsigned machine)
+void watch_cluster_open(watch_cluster *w, unsigned machine)
 {
     if (!w->db[machine])
         open_store(w, machine);
     OK(kv_space(w->db[machine], "watched", &w->policy, &w->space[machine]));
 }
 
-void watch_world_close(watch_world *w, unsigned machine)
+void watch_cluster_close(watch_cluster *w, unsigned machine)
 {
     OK(kv_close(w->space[machine]));
     OK(kv_close(w->db[machine]));
     w->space[machine] = w->db[machine] = NULL;
 }
 
-static bool has_formed(const watch_world *w)
+static bool has_formed(const watch_cluster *w)
 {
     for (unsigned i = 0; i < w->nodes; i++) {
         const kvi_ring *ring = kvi_node_ring(w->db[i]->store->node);
@@ -99,7 +99,7 @@ static bool has_formed(const watch_world *w)
     return true;
 }
 
-void watch_world_begin(watch_world *w)
+void watch_cluster_begin(watch_cluster *w)
 {
     w->client = w->nodes;
     w->policy.size = sizeof w->policy;
@@ -109,26 +109,26 @@ void watch_world_begin(watch_world *w)
         open_store(w, i);
     for (unsigned i = 0; !has_formed(w); i++) {
         cr_assert_lt(i, 600, "the cluster does not form");
-        watch_world_run(w, 200);
+        watch_cluster_run(w, 200);
     }
-    watch_world_run(w, 3000);
+    watch_cluster_run(w, 3000);
     for (unsigned i = 0; i <= w->client; i++)
-        watch_world_open(w, i);
+        watch_cluster_open(w, i);
     if (!w->unused)
-        watch_world_put(w, 0, "~", "the ring serves");
-    watch_world_run(w, 2000);
+        watch_cluster_put(w, 0, "~", "the ring serves");
+    watch_cluster_run(w, 2000);
     kvi_sim_net_tap(&w->sim->net, tap, w);
 }
 
-void watch_world_end(watch_world *w)
+void watch_cluster_end(watch_cluster *w)
 {
     kv_result_free(&w->result);
     for (unsigned i = 0; i <= w->client; i++)
-        watch_world_close(w, i);
+        watch_cluster_close(w, i);
     kv_sim_free(w->sim);
 }
 
-unsigned watch_world_owner(const watch_world *w, const char *key)
+unsigned watch_cluster_owner(const watch_cluster *w, const char *key)
 {
     const kvi_ring *ring = kvi_node_ring(w->db[w->client]->store->node);
     uint64_t token = kvi_ring_token(ring, kvi_slice_of(key, strlen(key)));
@@ -140,7 +140,7 @@ unsigned watch_world_owner(const watch_world *w, const char *key)
     return machine;
 }
 
-void watch_world_put(watch_world *w, unsigned machine, const char *key, const char *value)
+void watch_cluster_put(watch_cluster *w, unsigned machine, const char *key, const char *value)
 {
     kv_op op = KV_OP_INIT;
 
@@ -151,7 +151,7 @@ void watch_world_put(watch_world *w, unsigned machine, const char *key, const ch
         OK(kv_delete(w->space[machine], key, strlen(key), NULL, NULL));
 }
 
-kv_watch *watch_world_watch(kv *space, const char *key, uint32_t flags)
+kv_watch *watch_cluster_watch(kv *space, const char *key, uint32_t flags)
 {
     kv_watch_options o = KV_WATCH_OPTIONS_INIT;
     kv_watch *watch;
@@ -174,7 +174,7 @@ static void print_event(FILE *out, const kv_result *r)
                 (const char *)r->values[i].data);
 }
 
-void watch_world_expect(watch_world *w, kv_watch *watch, uint32_t wait_ms, const char *events)
+void watch_cluster_expect(watch_cluster *w, kv_watch *watch, uint32_t wait_ms, const char *events)
 {
     char text[256] = "";
     FILE *out = fmemopen(text, sizeof text - 1, "w");
@@ -193,7 +193,7 @@ void watch_world_expect(watch_world *w, kv_watch *watch, uint32_t wait_ms, const
               events, kv_strerror(err));
 }
 
-void watch_world_expect_none(watch_world *w, kv_watch *watch, uint32_t wait_ms)
+void watch_cluster_expect_none(watch_cluster *w, kv_watch *watch, uint32_t wait_ms)
 {
     int err = kv_watch_next(watch, wait_ms, &w->result);
 

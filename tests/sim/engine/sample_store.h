@@ -2,47 +2,47 @@
  * A small store with data in every place where a store can have them, and copies of it on which
  * failures are tried.
  *
- *     kvt_scene_init                      fills it once: tables in levels, a log, two spaces
+ *     kvt_sample_init                      fills it once: tables in levels, a log, two spaces
  *     kvt_stage_begin, …, kvt_stage_end   a machine with a copy of its disk, any number of times
  *
- * 1. The same seed makes the same scene. The same calls on a stage make the same allocations and
+ * 1. The same seed makes the same sample. The same calls on a stage make the same allocations and
  *    the same file system calls.
- * 2. The writes of a stage are recorded in the scene's history, and removed from it at the end of
+ * 2. The writes of a stage are recorded in the sample's history, and removed from it at the end of
  *    the stage. So there can be only one stage at a time.
  * 3. States of the history: all writes up to acked are acknowledged; later ones may be present or
  *    not.
  * 4. Half of the seeds make an encrypted store, whose key was changed once (support/secrecy.h).
  * One thread.
  */
-#ifndef KVT_SIM_SCENE_H
-#define KVT_SIM_SCENE_H
+#ifndef KVT_SIM_SAMPLE_STORE_H
+#define KVT_SIM_SAMPLE_STORE_H
 
 #include "sim/engine/history.h"
 #include "sim/engine/machine.h"
 
-#define KVT_SCENE_SPACES 2u
-#define KVT_SCENE_OTHER  "other" /* name of the second space */
+#define KVT_SAMPLE_SPACES 2u
+#define KVT_SAMPLE_OTHER  "other" /* name of the second space */
 /* In bytes. A value of this length is lent, not copied, and is larger than the rest of a log
  * segment. */
-#define KVT_SCENE_LARGE  6000u
+#define KVT_SAMPLE_LARGE  6000u
 
-typedef struct kvt_scene {
+typedef struct kvt_sample {
     kvt_plan plan;
     kvt_history h;
     uint64_t seed, writes, now_ns;
     kvi_sim_fs *disk; /* of a closed store */
-} kvt_scene;
+} kvt_sample;
 
-/** Keys of the first space with a special purpose. There are at least KVT_SCENE_KEYS keys. */
+/** Keys of the first space with a special purpose. There are at least KVT_SAMPLE_KEYS keys. */
 enum {
-    KVT_SCENE_KEY_LARGE,   /* has a value of KVT_SCENE_LARGE bytes, in a table */
-    KVT_SCENE_KEY_MISSING, /* deleted, in a table */
-    KVT_SCENE_KEY_LOGGED,  /* only in the log */
-    KVT_SCENE_KEYS = 52
+    KVT_SAMPLE_KEY_LARGE,   /* has a value of KVT_SAMPLE_LARGE bytes, in a table */
+    KVT_SAMPLE_KEY_MISSING, /* deleted, in a table */
+    KVT_SAMPLE_KEY_LOGGED,  /* only in the log */
+    KVT_SAMPLE_KEYS = 52
 };
 
 typedef struct kvt_stage {
-    kvt_scene *scene;
+    kvt_sample *sample;
     kvt_machine m;
     kv *other;              /* the second space; NULL: not open */
     uint64_t acked, synced; /* acked: survives the end of the process; synced: also a power loss */
@@ -57,15 +57,15 @@ typedef struct kvt_stage {
 } kvt_stage;
 
 /** synced: the durability is KV_DISK, otherwise KV_OS. */
-void kvt_scene_init(kvt_scene *s, uint64_t seed, bool synced);
-void kvt_scene_deinit(kvt_scene *s);
+void kvt_sample_init(kvt_sample *s, uint64_t seed, bool synced);
+void kvt_sample_deinit(kvt_sample *s);
 
 /** Runs the store for another session. *earlier becomes the disk as it was in the middle of that
  *  session, with all written data. The caller owns it. */
-void kvt_scene_go_on(kvt_scene *s, kvi_sim_fs **earlier);
+void kvt_sample_go_on(kvt_sample *s, kvi_sim_fs **earlier);
 
 /** Starts a machine with a copy of the disk. The store is not open. */
-void kvt_stage_begin(kvt_stage *g, kvt_scene *scene);
+void kvt_stage_begin(kvt_stage *g, kvt_sample *sample);
 /** Closes everything, and removes the stage's writes from the history. */
 void kvt_stage_end(kvt_stage *g);
 
