@@ -4,7 +4,7 @@
 #include "api/batch.h"
 
 #include "api/latency.h"
-#include "api/serial_ops.h"
+#include "api/layout.h"
 #include "api/space_use.h"
 #include "system/base/error.h"
 
@@ -154,7 +154,7 @@ int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_s
                              "1/8 of it, up to 512 MiB; in a store of kv_sim_open() the limit is "
                              "fixed",
                              b->bytes.len, bytes, b->object.store->batch_max);
-    err = kvi_api_log_of(b->object.store) ? check_commit_size(b, bytes) : KV_OK;
+    err = kvi_api_has_commit_log(b->object.store) ? check_commit_size(b, bytes) : KV_OK;
     if (!err)
         err = reserve(b, &b->bytes, bytes, b->object.store->batch_max);
     if (!err)

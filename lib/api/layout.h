@@ -8,12 +8,18 @@
  * 2. Blocking gets, puts and iterators of a standalone store call the engine directly. They are
  *    inlined, and a static link leaves out those that the program does not use.
  * 3. The public call has checked the arguments of an operation.
+ * 4. A KV_SERIALIZABLE member runs the standalone code on its copy of the data (serial/serial.h).
+ *    No write goes to the engine there. Each becomes a request to the commit log.
+ * 5. Each read of such a member has a snapshot, which the commit log takes in the read's *turn*:
+ *    after the earlier calls of this node and all acknowledged writes of the others, and before
+ *    this node's next write. Until then the snapshot is *reserved*.
  */
 #ifndef KVI_API_LAYOUT_H
 #define KVI_API_LAYOUT_H
 
 #include "api/options.h"
 #include "api/submitted.h"
+#include "engine/lsm/read/read_set.h"
 
 /** A keyspace in a list. */
 typedef struct kvi_api_space_info {
@@ -58,6 +64,19 @@ typedef struct kvi_api_many {
     int (*end)(struct kvi_api_many *self, size_t i, int err, const kv_result *found);
 } kvi_api_many;
 
+/** Writes that take effect together, and what they depend on. Keys are physical. */
+typedef struct kvi_api_writes {
+    const kvi_lsm_op *ops;
+    uint32_t count;
+    kvi_lsm_read_set *reads; /* NULL, or reads that must still hold */
+    const kv_snap *read_at;  /* the snapshot of those reads */
+    struct {
+        kvi_slice key, value;
+    } guards[2];    /* each key that is not empty must have this value or, if that is empty, none */
+    bool if_absent; /* no key of the writes may have a value */
+    bool needed;    /* as in kvi_lsm_write */
+} kvi_api_writes;
+
 typedef struct kvi_api_layout {
     /* Opens the layer above the engine, and makes s->root the handle of the default keyspace. */
     int (*open)(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits);
@@ -75,6 +94,16 @@ typedef struct kvi_api_layout {
     /* Deletes a range, and waits. receipt gets only the durability and the counts of replicas. */
     int (*delete_range)(const kv *db, const kv_range *range, const kv_op *op, kv_result *receipt);
     const struct kvi_api_batch_ops *batch; /* batch.h */
+
+    /* Snapshots. A node that hashes its keys has none. op may be NULL. */
+    /* Makes *turn a reference to a reserved snapshot, unless it already refers to one that has not
+     * failed. Never waits. Fails with KV_ENOMEM. */
+    int (*reserve_snapshot)(kvi_api_store *s, const kv_op *op, kv_snap **turn);
+    /* Waits until the snapshot *turn is taken. With a commit log, first reserves one if needed, and
+     * *turn may have a reference after a failure, too. Without a log, a NULL *turn stays NULL. */
+    int (*await_snapshot)(kvi_api_store *s, const kv_op *op, kv_snap **turn);
+    /* Frees a snapshot that has lost its last reference. */
+    void (*free_snapshot)(kv_snap *snap);
 
     /* Initializes the layout's zeroed part of a submitted call. Cannot fail for a watch. */
     int (*call_init)(kvi_api_submitted *call);
@@ -114,6 +143,25 @@ typedef struct kvi_api_layout {
     void (*set_host_busy)(kvi_node *n, bool busy);
     int (*pollfd)(kvi_node *n);
 
+    /* A store with a commit log has the next three operations (kvi_api_has_commit_log()). */
+    /* Returns KV_OK if a snapshot was taken, or the error with which it has failed. If it is still
+     * reserved, waits if `waits` is set, and otherwise returns KVI_PENDING. */
+    int (*snapshot_outcome)(const kv_snap *snap, bool waits);
+    /* Commits the writes, and waits. op and durability may be NULL. *durability is lowered to
+     * KV_MEMORY if the voters have not synced the commit. */
+    int (*log_write)(kvi_api_store *s, const kvi_api_writes *w, const kv_op *op,
+                     uint8_t *durability);
+    /* Copies the writes into a submitted batch or commit. Fails with KV_ENOMEM. */
+    int (*log_prepare)(kvi_api_submitted *call, const kvi_api_writes *w);
+
+    /* Only a KV_SERIALIZABLE member has the next three operations. */
+    /* Steps the node of a stepped store, which first waits for work for at most wait_ns. */
+    void (*sleep)(kvi_api_store *s, uint64_t wait_ns);
+    /* Returns kvi_commit_log_generation(), which is odd while the copy is being replaced. */
+    uint64_t (*copy_generation)(const kvi_api_store *s);
+    /* Returns the position in the commit log of a snapshot that was taken. */
+    uint64_t (*log_position)(const kv_snap *snap);
+
     /* Only a client has these. The first waits until it knows its mode; op may be NULL. */
     int (*await_mode)(kvi_api_store *s, const kv_op *op);
     int (*estimate)(kvi_api_store *s, const kvi_lsm_bounds *b, kv_size_estimate *out);
@@ -124,6 +172,14 @@ KVI_NODISCARD static inline int kvi_api_learn_mode(kvi_api_store *s, const kv_op
 {
     return KVI_LIKELY(s->client_state.mode != KVI_API_MODE_UNKNOWN) ? KV_OK
                                                                     : s->layout->await_mode(s, op);
+}
+
+/** Returns kvi_api_layout.snapshot_outcome for a snapshot of the application, in any store. */
+KVI_NODISCARD static inline int kvi_api_snap_outcome(const kv_snap *snap, bool waits)
+{
+    const kvi_api_layout *layout = snap->store->layout;
+
+    return KVI_UNLIKELY(layout->snapshot_outcome) ? layout->snapshot_outcome(snap, waits) : KV_OK;
 }
 
 const kvi_api_layout *kvi_api_ordered_layout(void);

@@ -3,7 +3,7 @@
  */
 #include "api/object.h"
 
-#include "api/serial_ops.h"
+#include "api/layout.h"
 #include "system/base/thread_id.h"
 
 /* Counts a new object of the application. A callback takes the lock for that, because it may run
@@ -156,11 +156,6 @@ void kvi_api_snap_unref(kv_snap *snap)
     KVI_ASSERT(before > 0);
     if (before > 1)
         return;
-    if (s->serial || s->client) { /* an iterator may have one before the mode is known */
-        (s->serial ? s->serial : s->client_state.log)->free_snapshot(snap);
-    } else {
-        kvi_lsm_snapshot_drop(s->lsm, &snap->view);
-        kvi_mem_free(s->env.mem, snap);
-    }
+    s->layout->free_snapshot(snap);
     atomic_fetch_sub(&s->snapshots, 1);
 }

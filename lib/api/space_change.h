@@ -8,7 +8,7 @@
 
 #include "api/check.h"
 #include "api/dropped.h"
-#include "api/serial_ops.h"
+#include "api/layout.h"
 
 /** The decoded record of a keyspace. */
 typedef struct kvi_api_space_record {

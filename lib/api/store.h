@@ -100,7 +100,6 @@ typedef struct kvi_api_client_state {
     _Atomic(enum kvi_api_client_mode) mode;
     uint64_t ttl_ms; /* of the default keyspace; set before the mode becomes KVI_API_MODE_SERIAL */
     _Atomic int64_t time_ms; /* the time of the commit log minus the monotonic one; 0: unknown */
-    const struct kvi_api_serial_ops *log;
     struct kvi_api_client *impl;
 } kvi_api_client_state;
 
@@ -123,9 +122,7 @@ struct kvi_api_store {
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
     bool client;                 /* KV_CLIENT: only other nodes store its writes */
     bool placed;                 /* it has a node, and no copy of a commit log */
-    /* NULL, unless it is a member of a KV_SERIALIZABLE cluster. That has a node, but is not
-     * `placed`. See serial_ops.h. */
-    const struct kvi_api_serial_ops *serial;
+    bool serial;                 /* it is a member of a KV_SERIALIZABLE cluster */
     /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
     unsigned sampled;
     bool has_network;       /* a cluster node that listens, or is a client */
@@ -176,7 +173,7 @@ struct kv_snap {
 /** Allocates a snapshot with one reference, whose view has yet to be taken. NULL: KV_ENOMEM, whose
  *  detail is set. */
 kv_snap *kvi_api_snap_new(kvi_api_store *s);
-/** Does the same with zeroed memory that kvi_api_serial_ops.free_snapshot frees. */
+/** Does the same with zeroed memory that kvi_api_layout.free_snapshot frees. */
 void kvi_api_snap_init(kv_snap *snap, kvi_api_store *s);
 /** Takes and drops a reference to a snapshot. The last drop frees it. */
 void kvi_api_snap_ref(kv_snap *snap);
@@ -199,6 +196,12 @@ static inline bool kvi_api_is_node(const kvi_api_store *s)
 static inline bool kvi_api_is_serial_client(const kvi_api_store *s)
 {
     return s->client_state.mode == KVI_API_MODE_SERIAL;
+}
+
+/** Returns whether the writes of the store go to the commit log of a KV_SERIALIZABLE cluster. */
+static inline bool kvi_api_has_commit_log(const kvi_api_store *s)
+{
+    return KVI_UNLIKELY(s->serial || kvi_api_is_serial_client(s));
 }
 
 /** Returns whether the keys of the store are hashed to the partitions of a ring, or may be. */
@@ -239,7 +242,7 @@ static inline kv kvi_api_prefixed(const kv *db)
  *  node to node. */
 static inline void kvi_api_take_version(const kvi_api_store *s, kvi_slice *value, uint64_t *seq)
 {
-    if (KVI_UNLIKELY(s->serial != NULL))
+    if (KVI_UNLIKELY(s->serial))
         kvi_keyspace_take_version(value, seq);
 }
 

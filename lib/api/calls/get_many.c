@@ -15,9 +15,9 @@
 #include "api/dropped.h"
 #include "api/key.h"
 #include "api/latency.h"
+#include "api/layout.h"
 #include "api/order.h"
 #include "api/result.h"
-#include "api/serial_ops.h"
 #include "api/txn/txn_op.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
@@ -256,7 +256,7 @@ static int follow(many *m)
     if (m->op && m->op->snapshot)
         return kvi_api_snap_outcome(m->op->snapshot, true);
     if (s->serial)
-        return s->serial->await(s, m->op, &m->turn);
+        return s->layout->await_snapshot(s, m->op, &m->turn);
     for (size_t i = 0; i < m->count && kvi_api_has_earlier(s, KVI_API_READS); i++) {
         kvi_api_key key;
         int err = kvi_api_key_init(&key, m->db, m->asked[i]);

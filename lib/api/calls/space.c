@@ -5,9 +5,9 @@
 #include "api/calls/space.h"
 
 #include "api/check.h"
+#include "api/layout.h"
 #include "api/order.h"
 #include "api/policy.h"
-#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "engine/lsm/condition.h"
 #include "system/base/error.h"
@@ -45,7 +45,7 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
         err = kvi_api_learn_mode(db->store, NULL);
     if (!err && policy)
         err = kvi_api_check_named_policy(policy, kvi_api_hashes_keys(db->store),
-                                         kvi_api_log_of(db->store) != NULL);
+                                         kvi_api_has_commit_log(db->store));
     if (err)
         return err;
     err = db->store->layout->space_open(db->store, name, policy, out);

@@ -148,7 +148,7 @@ void kvi_api_client_snap_reserve(kvi_api_client_snap *snap);
 int kvi_api_client_snap_await(kvi_api_client_snap *snap) KVI_NODISCARD;
 /** Gives *out the snapshot of a transaction, which gets a new one if it has none. KV_ENOMEM. */
 int kvi_api_client_txn_snap(kv_txn *t, kvi_api_client_snap **out) KVI_NODISCARD;
-/** Implements kvi_api_serial_ops.free_snapshot. */
+/** Implements kvi_api_layout.free_snapshot. */
 void kvi_api_client_snap_free(kv_snap *snap);
 /** Passes the handles that other threads have given up to the channel. On the owner thread. */
 void kvi_api_client_take_releases(kvi_api_client *c);
@@ -193,7 +193,7 @@ int kvi_api_client_fill(kv_result *result, const kv *space, kvi_slice key, const
 int kvi_api_client_run_with_entry(kv *space, const kvi_api_key_op *ask, const kvi_lsm_entry *e,
                                   kv_result *result) KVI_NODISCARD;
 
-/* These implement kvi_api_layout and kvi_api_serial_ops. */
+/* These implement kvi_api_layout. */
 int kvi_api_client_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
 int kvi_api_client_run_many(const kv *db, kvi_api_many *many) KVI_NODISCARD;
 int kvi_api_client_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op *op,
@@ -222,7 +222,7 @@ void kvi_api_client_task_fetch(kvi_api_client_task *t, void (*done)(kvi_api_fetc
 /** Ends the call of a task with err and this thread's detail. */
 void kvi_api_client_task_end(kvi_api_client_task *t, int err);
 
-/* These implement kvi_api_layout and kvi_api_serial_ops. */
+/* These implement kvi_api_layout. */
 int kvi_api_client_submitted_init(kvi_api_submitted *call) KVI_NODISCARD;
 void kvi_api_client_submitted_deinit(kvi_api_submitted *call);
 void kvi_api_client_deliver(kvi_api_submitted *call);

@@ -134,14 +134,6 @@ static int client_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
 {
     static const kvi_service_ops service_ops = {client_receive, client_tick, client_adopted,
                                                 client_stop};
-    static const kvi_api_serial_ops log_ops = {
-        .reserve = client_reserve,
-        .await = client_await,
-        .outcome = client_outcome,
-        .free_snapshot = kvi_api_client_snap_free,
-        .write = kvi_api_client_write,
-        .prepare = kvi_api_client_prepare,
-    };
     const kvi_ring_policy policy = kvi_api_policy_convert(set->policy);
     kvi_api_client *c = kvi_mem_zalloc(s->env.mem, 1, sizeof *c);
     int err;
@@ -160,7 +152,6 @@ static int client_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     s->context_seed = KVI_API_SERIAL_CONTEXT_SEED;
     s->service = &c->service;
     s->client_state.impl = c;
-    s->client_state.log = &log_ops;
     s->client_state.mode = KVI_API_MODE_UNKNOWN;
     if (policy.mode == KV_SERIALIZABLE)
         become_serial(s, policy.ttl_ms);
@@ -224,6 +215,9 @@ const kvi_api_layout *kvi_api_client_layout(void)
         .watch_open = kvi_api_client_watch_open,
         .delete_range = kvi_api_client_delete_range,
         .batch = &kvi_api_client_batches,
+        .reserve_snapshot = client_reserve,
+        .await_snapshot = client_await,
+        .free_snapshot = kvi_api_client_snap_free,
         .call_init = kvi_api_client_submitted_init,
         .call_deinit = kvi_api_client_submitted_deinit,
         .deliver = kvi_api_client_deliver,
@@ -231,6 +225,9 @@ const kvi_api_layout *kvi_api_client_layout(void)
         .run = kvi_api_client_run,
         .run_many = kvi_api_client_run_many,
         .iter = &kvi_api_client_iterators,
+        .snapshot_outcome = client_outcome,
+        .log_write = kvi_api_client_write,
+        .log_prepare = kvi_api_client_prepare,
         .await_mode = kvi_api_client_await_mode,
         .estimate = client_estimate,
         KVI_API_PLACED_NODE_OPS,

@@ -18,10 +18,10 @@
 #include "api/check.h"
 #include "api/dump/load_entry.h"
 #include "api/dump/load_missing.h"
+#include "api/layout.h"
 #include "api/order.h"
 #include "api/policy.h"
 #include "api/result.h"
-#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "system/base/bytes.h"
 #include "system/base/check.h"
@@ -166,15 +166,16 @@ static int make_ops(load *l)
 static int load_ordered(load *l)
 {
     kvi_api_store *s = l->db->store;
-    const kvi_api_serial_ops *log = kvi_api_log_of(s);
     kvi_lsm_write w = {.count = (uint32_t)count_of(l)};
     int err = make_ops(l);
 
     if (err || w.count == 0)
         return err;
     w.ops = (const kvi_lsm_op *)(const void *)l->ops.data;
-    err = log ? log->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, NULL, NULL)
-              : kvi_api_write(s, &w);
+    err =
+        kvi_api_has_commit_log(s)
+            ? s->layout->log_write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, NULL, NULL)
+            : kvi_api_write(s, &w);
     if (err)
         return err;
     l->last_seq = w.last_seq;

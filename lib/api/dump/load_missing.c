@@ -6,7 +6,6 @@
 #include "api/dump/load_entry.h"
 #include "api/layout.h"
 #include "api/result.h"
-#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
@@ -154,13 +153,12 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
 /* Returns KV_ECONFLICT or KVI_STALE if another write has met one of the missing keys. */
 static int try_ordered(window *w, attempt *a)
 {
-    const kvi_api_serial_ops *serial = w->store->serial;
     int64_t now_ms;
     uint8_t *ops;
     int err = kvi_key_pool_take_briefly(&a->pool, w->count * sizeof *a->ops, &ops);
 
-    if (!err && serial)
-        err = serial->await(w->store, NULL, &a->turn);
+    if (!err)
+        err = w->store->layout->await_snapshot(w->store, NULL, &a->turn);
     if (err)
         return err;
     a->reads.borrowed = a->turn ? &a->turn->view : NULL;
@@ -173,8 +171,8 @@ static int try_ordered(window *w, attempt *a)
             err = examine(w, a, i, now_ms);
     if (err || a->write.count == 0)
         return err;
-    if (serial)
-        return serial->write(
+    if (kvi_api_has_commit_log(w->store))
+        return w->store->layout->log_write(
             w->store,
             &(kvi_api_writes){
                 .ops = a->ops, .count = a->write.count, .reads = &a->reads, .read_at = a->turn},
@@ -353,9 +351,8 @@ static int put_missing(window *w, kvi_key_pool *pool)
                 kvi_load_lsm_op(w->store, e, kvi_slice_of(key, space.prefix_len + e->key.len));
     }
     writes.ops = ops;
-    return err || writes.count == 0
-               ? err
-               : kvi_api_log_of(w->store)->write(w->store, &writes, NULL, NULL);
+    return err || writes.count == 0 ? err
+                                    : w->store->layout->log_write(w->store, &writes, NULL, NULL);
 }
 
 static int load_through_member(window *w)

@@ -4,10 +4,10 @@
  */
 #include "api/batch.h"
 #include "api/expiry.h"
+#include "api/layout.h"
 #include "api/order.h"
 #include "api/ordered/ordered.h"
 #include "api/range.h"
-#include "api/serial_ops.h"
 #include "api/wait.h"
 #include "system/base/error.h"
 
@@ -19,8 +19,8 @@ static int write_range(const kv *db, const kvi_lsm_bounds *b, const kv_op *op, u
     int err;
 
     if (db->store->serial && !kvi_slice_eq(b->from, b->to))
-        return db->store->serial->write(db->store, &(kvi_api_writes){.ops = &entry, .count = 1}, op,
-                                        durability);
+        return db->store->layout->log_write(db->store, &(kvi_api_writes){.ops = &entry, .count = 1},
+                                            op, durability);
     kvi_api_follow(db->store, KVI_API_WRITES);
     if (kvi_slice_eq(b->from, b->to))
         return KV_OK;
@@ -126,16 +126,19 @@ static int commit(kv_batch *b, const kv_op *op, kv_result *result)
     kvi_lsm_write w = {.synced = durability == KV_DISK};
     int err;
 
-    if (!s->serial)
+    if (s->serial) {
+        err = make_ops(b, &w);
+        if (!err)
+            err = s->layout->log_write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, op,
+                                       &durability);
+    } else {
         follow_keys(b);
-    err = make_ops(b, &w);
-    if (!err && s->serial)
-        err =
-            s->serial->write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, op, &durability);
-    else if (!err)
-        err = kvi_api_write(s, &w);
-    if (!err && !s->serial && durability == KV_DISK)
-        err = kvi_api_sync(s, w.last_seq);
+        err = make_ops(b, &w);
+        if (!err)
+            err = kvi_api_write(s, &w);
+        if (!err && durability == KV_DISK)
+            err = kvi_api_sync(s, w.last_seq);
+    }
     if (!err && result)
         result->durability = durability;
     return err;
@@ -192,15 +195,15 @@ static void batch_end(kvi_api_submitted *call, int err)
 static int batch_prepare(kvi_api_submitted *call)
 {
     kv_batch *b = (void *)kvi_api_object_of(call);
-    const kvi_api_serial_ops *serial = b->object.store->serial;
+    const kvi_api_layout *layout = b->object.store->layout;
     kvi_lsm_write w = {.count = 0};
     int err;
 
     kvi_api_object_call_of(call)->batch_bytes = b->bytes.len + b->entries.len;
-    if (!serial)
+    if (!layout->log_prepare)
         return KV_OK;
     err = make_ops(b, &w);
-    return err ? err : serial->prepare(call, &(kvi_api_writes){.ops = w.ops, .count = w.count});
+    return err ? err : layout->log_prepare(call, &(kvi_api_writes){.ops = w.ops, .count = w.count});
 }
 
 const kvi_api_batch_ops kvi_api_ordered_batches = {

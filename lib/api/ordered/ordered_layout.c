@@ -121,6 +121,26 @@ static void ordered_follow(kvi_api_store *s, enum kvi_api_access access)
     kvi_api_step_follow(s, s->runner.newest[access]);
 }
 
+static int ordered_reserve_snapshot(kvi_api_store *s, const kv_op *op, kv_snap **turn)
+{
+    (void)op;
+    return *turn ? KV_OK : kvi_api_step_runner_snapshot(s, turn);
+}
+
+static int ordered_await_snapshot(kvi_api_store *s, const kv_op *op, kv_snap **turn)
+{
+    (void)op;
+    if (*turn)
+        kvi_api_step_follow(s, (*turn)->ticket);
+    return KV_OK;
+}
+
+static void ordered_free_snapshot(kv_snap *snap)
+{
+    kvi_lsm_snapshot_drop(snap->store->lsm, &snap->view);
+    kvi_mem_free(snap->store->env.mem, snap);
+}
+
 const kvi_api_layout *kvi_api_ordered_layout(void)
 {
     static const kvi_api_layout layout = {
@@ -132,6 +152,9 @@ const kvi_api_layout *kvi_api_ordered_layout(void)
         .watch_open = kvi_api_ordered_watch_open,
         .delete_range = kvi_api_ordered_delete_range,
         .batch = &kvi_api_ordered_batches,
+        .reserve_snapshot = ordered_reserve_snapshot,
+        .await_snapshot = ordered_await_snapshot,
+        .free_snapshot = ordered_free_snapshot,
         .call_init = ordered_call_init,
         .call_deinit = ordered_call_deinit,
         .enqueue = ordered_enqueue,

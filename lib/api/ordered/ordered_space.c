@@ -13,9 +13,9 @@
  * Any thread.
  */
 #include "api/check.h"
+#include "api/layout.h"
 #include "api/ordered/ordered.h"
 #include "api/ordered/watch_feed.h"
-#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "api/wait.h"
 #include "engine/sstable/table.h"
@@ -207,9 +207,9 @@ static int record_commit(kvi_api_store *s, kvi_slice name, const own_key *counte
 
     if (err && err != KV_ENOTFOUND)
         return err;
-    r->id = kvi_api_space_next_id(counter, version, s->serial->position(snap));
+    r->id = kvi_api_space_next_id(counter, version, s->layout->log_position(snap));
     kvi_api_space_creation(&change, name, r, counter);
-    err = s->serial->write(s, &change.writes, NULL, NULL);
+    err = s->layout->log_write(s, &change.writes, NULL, NULL);
     return err == KV_ECONFLICT ? KVI_STALE : err;
 }
 
@@ -334,7 +334,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
  *  end_reading() in any case. */
 static int begin_reading(kvi_api_store *s, kv_snap **snap, uint64_t *seq)
 {
-    int err = s->serial ? s->serial->await(s, NULL, snap) : KV_OK;
+    int err = s->layout->await_snapshot(s, NULL, snap);
 
     *seq = *snap ? (*snap)->view.seq : KVI_LSM_SEQ_LATEST;
     return err;
@@ -409,7 +409,7 @@ static int commit_drop(kvi_api_store *s, kvi_slice name, const record *r)
     kvi_api_space_change change;
 
     kvi_api_space_removal(&change, name, r);
-    return s->serial->write(s, &change.writes, NULL, NULL);
+    return s->layout->log_write(s, &change.writes, NULL, NULL);
 }
 
 /** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */

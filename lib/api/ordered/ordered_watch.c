@@ -6,8 +6,8 @@
 
 #include <stdio.h>
 
+#include "api/layout.h"
 #include "api/order.h"
-#include "api/serial_ops.h"
 #include "api/step.h"
 #include "api/wait.h"
 
@@ -84,8 +84,8 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
         kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
     else if (s->idle)
         s->idle(s->idle_user, wait_ns);
-    else if (s->serial)
-        s->serial->sleep(s, wait_ns);
+    else if (s->layout->sleep)
+        s->layout->sleep(s, wait_ns);
     else if (!kvi_os_notifier_wait(&s->calls.wake, wait_ns))
         slept_ns = wait_ns;
     if (kvi_api_step_next_deadline(s) == 0)

@@ -2,10 +2,10 @@
  * Drives the rounds of a watch in an ordered store; see ordered_watch.h for the contract.
  */
 #include "api/dropped.h"
+#include "api/layout.h"
 #include "api/ordered/ordered_watch.h"
 #include "api/range.h"
 #include "api/result.h"
-#include "api/serial_ops.h"
 #include "api/wait.h"
 
 /* Limits of the work in one call. */
@@ -45,7 +45,7 @@ static void pause_before_retry(kvi_api_ordered_watch *ow)
 
 static uint64_t generation_of(const kvi_api_store *s)
 {
-    return s->serial ? s->serial->generation(s) : 0;
+    return s->layout->copy_generation ? s->layout->copy_generation(s) : 0;
 }
 
 /** Gives up a round whose snapshot shows only a part of a copy. */

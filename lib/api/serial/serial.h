@@ -1,6 +1,6 @@
 /*
  * The calls on data of a KV_SERIALIZABLE member. Its copy has the layout of a standalone store, so
- * the standalone code reads it (api/serial_ops.h). This folder connects that code with the commit
+ * the standalone code reads it (api/layout.h). This folder connects that code with the commit
  * log (cluster/commits/commit_log.h).
  *
  *     serial_layout.c  opens, steps and closes the store
@@ -22,8 +22,8 @@
 
 #include <stdio.h>
 
+#include "api/layout.h"
 #include "api/placed/placed.h"
-#include "api/serial_ops.h"
 
 /* All members and clients use the same seed, so that each accepts the contexts of the others. */
 #define KVI_API_SERIAL_CONTEXT_SEED UINT64_C(0x6c61697265737bd1)
@@ -47,7 +47,7 @@ KVI_NODISCARD static inline int kvi_api_commit_code(const kvi_commit_call *call)
 
 /* --- serial_turn.c ---------------------------------------------------------------------------- */
 
-/* These implement kvi_api_serial_ops. */
+/* These implement kvi_api_layout. */
 int kvi_api_turn_reserve(kvi_api_store *s, const kv_op *op, kv_snap **turn) KVI_NODISCARD;
 int kvi_api_turn_await(kvi_api_store *s, const kv_op *op, kv_snap **turn) KVI_NODISCARD;
 int kvi_api_turn_outcome(const kv_snap *snap, bool waits) KVI_NODISCARD;
@@ -86,7 +86,7 @@ int kvi_api_commit_set_key_op(kvi_api_commit *c, const kv *db, kvi_slice key,
 
 /* --- serial_op.c ------------------------------------------------------------------------------ */
 
-/* These implement kvi_api_serial_ops and kvi_api_layout. */
+/* These implement kvi_api_layout. */
 int kvi_api_serial_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op *op,
                          uint8_t *durability) KVI_NODISCARD;
 int kvi_api_serial_prepare(kvi_api_submitted *call, const kvi_api_writes *w) KVI_NODISCARD;

@@ -173,6 +173,9 @@ static const kvi_api_layout *serial_layout(void)
         .watch_open = kvi_api_serial_watch_open,
         .delete_range = kvi_api_ordered_delete_range,
         .batch = &kvi_api_ordered_batches,
+        .reserve_snapshot = kvi_api_turn_reserve,
+        .await_snapshot = kvi_api_turn_await,
+        .free_snapshot = kvi_api_turn_free,
         .call_init = kvi_api_serial_call_init,
         .call_deinit = kvi_api_serial_call_deinit,
         .enqueue = kvi_api_serial_enqueue,
@@ -190,6 +193,12 @@ static const kvi_api_layout *serial_layout(void)
         .is_self = kvi_node_is_self,
         .set_host_busy = kvi_node_set_host_busy,
         .pollfd = kvi_node_pollfd,
+        .snapshot_outcome = kvi_api_turn_outcome,
+        .log_write = kvi_api_serial_write,
+        .log_prepare = kvi_api_serial_prepare,
+        .sleep = serial_sleep,
+        .copy_generation = serial_generation,
+        .log_position = kvi_api_turn_position,
     };
 
     return &layout;
@@ -197,17 +206,6 @@ static const kvi_api_layout *serial_layout(void)
 
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
 {
-    static const kvi_api_serial_ops ops = {
-        .reserve = kvi_api_turn_reserve,
-        .await = kvi_api_turn_await,
-        .outcome = kvi_api_turn_outcome,
-        .free_snapshot = kvi_api_turn_free,
-        .write = kvi_api_serial_write,
-        .prepare = kvi_api_serial_prepare,
-        .sleep = serial_sleep,
-        .generation = serial_generation,
-        .position = kvi_api_turn_position,
-    };
     kvi_ring_policy policy = kvi_api_policy_convert(set->policy);
     kvi_ring *ring;
     int err = kvi_directory_read_ring(s->lsm, s->env.mem, &ring);
@@ -220,7 +218,7 @@ int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
     }
     s->placed = policy.mode != KV_SERIALIZABLE;
     s->layout = s->placed ? kvi_api_placed_layout() : serial_layout();
-    s->serial = s->placed ? NULL : &ops;
+    s->serial = !s->placed;
     s->root.ttl_ms = policy.ttl_ms;
     return KV_OK;
 }

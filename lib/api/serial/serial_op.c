@@ -98,7 +98,7 @@ static int get_at(kv *db, kvi_slice key, kv_snap *snap, kv_result *result)
 static int get(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     kv_snap *snap = NULL;
-    int err = db->store->serial->await(db->store, ask->op, &snap);
+    int err = kvi_api_turn_await(db->store, ask->op, &snap);
 
     if (!err)
         err = get_at(db, ask->key, snap, result);

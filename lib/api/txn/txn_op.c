@@ -6,10 +6,10 @@
 #include "api/check.h"
 #include "api/dropped.h"
 #include "api/expiry.h"
+#include "api/layout.h"
 #include "api/order.h"
 #include "api/range.h"
 #include "api/result.h"
-#include "api/serial_ops.h"
 #include "api/space_use.h"
 #include "api/txn_state.h"
 #include "api/wait.h"
@@ -30,7 +30,7 @@ int kvi_api_txn_follow(kv_txn *t, const kv_op *op)
         kvi_api_follow(s, t->turn ? KVI_API_WRITES : KVI_API_READS);
         return KV_OK;
     }
-    err = s->serial->await(s, op, &t->turn);
+    err = s->layout->await_snapshot(s, op, &t->turn);
     t->reads.borrowed = t->turn ? &t->turn->view : NULL;
     return err;
 }
