@@ -67,11 +67,12 @@ int kvi_api_check_writable(const kvi_api_store *s)
 
 int kvi_api_check_has_data(const kvi_api_store *s, const char *verb, const char *advice)
 {
-    return s->client ? kvi_error_set(KV_ENOTSUP,
-                                     "cannot %s at a client (KV_CLIENT): it has none of the "
-                                     "cluster's data; %s",
-                                     verb, advice)
-                     : KV_OK;
+    return s->traits.data_is_remote
+               ? kvi_error_set(KV_ENOTSUP,
+                               "cannot %s at a client (KV_CLIENT): it has none of the "
+                               "cluster's data; %s",
+                               verb, advice)
+               : KV_OK;
 }
 
 int kvi_api_no_space_error(kvi_slice name)
@@ -208,10 +209,10 @@ static int check_durability(const kvi_api_store *s, uint8_t durability)
     if (durability == KV_MEMORY && kvi_api_logged(s))
         return kvi_error_set(KV_EINVAL, "kv_op.durability is KV_MEMORY, which can only be set for "
                                         "a whole store (kv_options.durability)");
-    if (durability > KV_MEMORY && !kvi_api_logged(s) && s->read_only && !s->client)
+    if (durability > KV_MEMORY && !kvi_api_logged(s) && s->read_only && !s->traits.data_is_remote)
         return kvi_error_set(KV_ENOTSUP, "kv_op.durability asks for more than KV_MEMORY, but the "
                                          "store is open for reading only, and syncs nothing");
-    if (durability > KV_MEMORY && !kvi_api_logged(s) && !s->client)
+    if (durability > KV_MEMORY && !kvi_api_logged(s) && !s->traits.data_is_remote)
         return kvi_error_set(KV_ENOTSUP, "kv_op.durability asks for more than KV_MEMORY, but the "
                                          "store was opened without a log (kv_options.durability)");
     return KV_OK;
@@ -262,11 +263,11 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
 /** Refuses fields that only placed stores support. */
 static int check_for_ordered(const kvi_api_store *s, const kv_op *op)
 {
-    const char *field = op->r                                   ? "r"
-                        : op->w                                 ? "w"
-                        : op->timeout_ms && !kvi_api_is_node(s) ? "timeout_ms"
-                                                                : NULL;
-    const char *whom = kvi_api_is_node(s) ? "KV_AP and KV_STRONG keyspaces" : "cluster nodes";
+    const char *field = op->r                                     ? "r"
+                        : op->w                                   ? "w"
+                        : op->timeout_ms && !s->traits.in_cluster ? "timeout_ms"
+                                                                  : NULL;
+    const char *whom = s->traits.in_cluster ? "KV_AP and KV_STRONG keyspaces" : "cluster nodes";
     uint32_t placed_flags = op->flags & (KV_OVERWRITE | KV_PRIMARIES_ONLY);
 
     if (placed_flags)
@@ -370,7 +371,7 @@ int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call)
 {
     int err = kvi_api_check_may_block(db);
 
-    if (!err && !kvi_api_is_node(db->store))
+    if (!err && !db->store->traits.in_cluster)
         err = kvi_error_set(KV_ENOTSUP, "a standalone store is not a node of a cluster");
     if (!err)
         err = kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);

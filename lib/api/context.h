@@ -38,7 +38,7 @@ typedef struct kvi_api_version {
 static inline kvi_api_version kvi_api_version_of(const kvi_api_store *s, kvi_slice key,
                                                  uint64_t seq, kvi_slice value, int64_t expires_ms)
 {
-    if (KVI_UNLIKELY(s->serial))
+    if (KVI_UNLIKELY(s->traits.stores_versions))
         return (kvi_api_version){seq, 0};
     return (kvi_api_version){seq, kvi_api_digests_get(&s->digests, key, seq, value, expires_ms)};
 }

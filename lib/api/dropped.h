@@ -16,7 +16,7 @@ kvi_slice kvi_api_marker_key(uint8_t key[KVI_API_MARKER_LEN], uint32_t space);
 /** Returns whether another node may drop this keyspace. */
 static inline bool kvi_api_may_be_dropped(const kv *db)
 {
-    return KVI_UNLIKELY(db->store->serial) && db->space != KVI_KEYSPACE_DEFAULT;
+    return KVI_UNLIKELY(db->store->traits.others_drop_spaces) && db->space != KVI_KEYSPACE_DEFAULT;
 }
 
 /** Checks that such a keyspace was not dropped before a snapshot. Returns KV_OK, KV_ENOENT, or the

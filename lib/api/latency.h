@@ -82,7 +82,7 @@ static inline enum kvi_api_latency_kind kvi_api_latency_kind_of(uint8_t call)
 /** Returns the kinds of which the store times only a sample, as bits. */
 static inline unsigned kvi_api_latency_sampled_kinds(const kvi_api_store *s)
 {
-    if (kvi_api_is_node(s))
+    if (s->traits.in_cluster)
         return 0;
     if (s->durability == KV_DISK)
         return 1u << KVI_API_TIME_GET;

@@ -3,8 +3,9 @@
  * placed/placed_layout.c, serial/serial_layout.c and client/client_layout.c those of cluster nodes.
  * kv_open() selects one, as kvi_api_store.layout.
  *
- * 1. The files that serve both layouts call the cluster only through this table. So a build without
- *    the cluster lacks one table, and needs no replacement for its functions.
+ * 1. Shared files never test which layout a store has. They call an operation of this table, or
+ *    read one of its traits (store.h). They reach the cluster in no other way, so a build without
+ *    the cluster only lacks three tables, and needs no replacement for their functions.
  * 2. Blocking gets, puts and iterators of a standalone store call the engine directly. They are
  *    inlined, and a static link leaves out those that the program does not use.
  * 3. The public call has checked the arguments of an operation.
@@ -78,6 +79,8 @@ typedef struct kvi_api_writes {
 } kvi_api_writes;
 
 typedef struct kvi_api_layout {
+    kvi_api_traits traits;
+
     /* Opens the layer above the engine, and makes s->root the handle of the default keyspace. */
     int (*open)(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits);
     /* Closes that layer. Ends the requests in flight, and runs the remaining callbacks. */
@@ -136,7 +139,8 @@ typedef struct kvi_api_layout {
      * node/node.h have the contracts. */
     int (*run)(kv *db, const kvi_api_key_op *ask, kv_result *result);
     int (*run_many)(const kv *db, kvi_api_many *many);
-    int (*check_delete_range)(const kv_range *range); /* range may be NULL */
+    int (*check_delete_range)(const kvi_api_store *s,
+                              const kv_range *range); /* range may be NULL */
     const kvi_api_placed_iter_ops *iter;
     bool (*is_self)(const kvi_node *n);
     bool (*has_work)(kvi_node *n, bool was_busy);
@@ -187,8 +191,8 @@ const kvi_api_layout *kvi_api_ordered_layout(void);
 const kvi_api_layout *kvi_api_placed_layout(void);
 const kvi_api_layout *kvi_api_client_layout(void);
 
-/** Sets s->layout, s->placed and s->serial for a member whose engine is open: by the mode of its
- *  cluster or, if it has none yet, by the options. Returns the errors of reading. */
+/** Sets s->layout for a member whose engine is open. The mode of its cluster decides or, if it has
+ *  no cluster yet, the options do. Fails if the ring document cannot be read. */
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set) KVI_NODISCARD;
 
 /** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */

@@ -97,9 +97,20 @@ int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range)
     if (!err && range && range->snapshot)
         err = kvi_error_set(KV_EINVAL,
                             "kv_range.snapshot is set, but data cannot be deleted from a snapshot");
-    if (err || !s->placed || s->client_state.mode != KVI_API_MODE_PLAIN)
+    if (err || !s->layout->check_delete_range)
         return err;
-    return s->layout->check_delete_range(range);
+    return s->layout->check_delete_range(s, range);
+}
+
+int kvi_api_check_stored_range(const kvi_api_store *s, const kv_range *range, const char *verb)
+{
+    if (!kvi_api_hashes_keys(s) || !range ||
+        !(range->from.len || range->to.len || range->prefix.len))
+        return KV_OK;
+    return kvi_error_set(KV_ENOTSUP,
+                         "a cluster node keeps its keys in the order of their hashes, so it "
+                         "can %s only a whole keyspace",
+                         verb);
 }
 
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range)

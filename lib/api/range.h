@@ -19,6 +19,10 @@ typedef struct kvi_api_bounds {
 int kvi_api_check_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
 /** Checks the range of a range delete. KV_ENOTSUP: in a cluster, its prefix has no hash tag. */
 int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
+/** Checks that the keys of a range are adjacent on disk. KV_ENOTSUP: the store hashes its keys, and
+ *  the range is not a whole keyspace. verb names the refused call in the error detail. */
+int kvi_api_check_stored_range(const kvi_api_store *s, const kv_range *range, const char *verb)
+    KVI_NODISCARD;
 /** Checks the range of an iterator, which may have a transaction. */
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
 

@@ -103,6 +103,24 @@ typedef struct kvi_api_client_state {
     struct kvi_api_client *impl;
 } kvi_api_client_state;
 
+/** The rules in which layouts differ. Each layout sets them in its table (layout.h). All are false
+ *  in a standalone store. */
+typedef struct kvi_api_traits {
+    /* The store has a node. Calls have timeouts, values expire by the cluster's clock, and the
+     * node's thread replaces that of the runner. */
+    bool in_cluster;
+    /* The node runs and counts all calls on data. So the store has no runner, and handles have no
+     * key prefix. */
+    bool node_runs_calls;
+    bool data_is_remote;      /* the store's own files have none of the cluster's data */
+    bool copies_log;          /* the engine has a copy of all keys, written by the commit log */
+    bool has_serial_prefix;   /* physical keys begin with KVI_KEYSPACE_SERIAL */
+    bool stores_versions;     /* the engine stores a version after each value */
+    bool reads_need_snapshot; /* each read of the engine waits for a snapshot of the commit log */
+    bool shows_only_synced;   /* a majority has synced each write that the engine shows */
+    bool others_drop_spaces;  /* another node may drop a keyspace that is in use here */
+} kvi_api_traits;
+
 struct kvi_api_store {
     kvi_api_counters counters;
     kvi_api_latency_shard times[KVI_API_TIME_SHARDS];
@@ -120,9 +138,7 @@ struct kvi_api_store {
     size_t value_max, batch_max; /* size limits in bytes */
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
     bool read_only;              /* clients cannot write; a node keeps its records in memory only */
-    bool client;                 /* KV_CLIENT: only other nodes store its writes */
-    bool placed;                 /* it has a node, and no copy of a commit log */
-    bool serial;                 /* it is a member of a KV_SERIALIZABLE cluster */
+    kvi_api_traits traits;       /* a copy of layout->traits, which saves hot paths a load */
     /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
     unsigned sampled;
     bool has_network;       /* a cluster node that listens, or is a client */
@@ -186,12 +202,6 @@ static inline bool kvi_api_logged(const kvi_api_store *s)
     return s->durability != KV_MEMORY;
 }
 
-/** Returns whether the store is a cluster node, in any mode. */
-static inline bool kvi_api_is_node(const kvi_api_store *s)
-{
-    return s->placed || s->serial;
-}
-
 /** Returns whether the store is known to be a client of a KV_SERIALIZABLE cluster. */
 static inline bool kvi_api_is_serial_client(const kvi_api_store *s)
 {
@@ -201,20 +211,20 @@ static inline bool kvi_api_is_serial_client(const kvi_api_store *s)
 /** Returns whether the writes of the store go to the commit log of a KV_SERIALIZABLE cluster. */
 static inline bool kvi_api_has_commit_log(const kvi_api_store *s)
 {
-    return KVI_UNLIKELY(s->serial || kvi_api_is_serial_client(s));
+    return KVI_UNLIKELY(s->traits.copies_log || kvi_api_is_serial_client(s));
 }
 
 /** Returns whether the keys of the store are hashed to the partitions of a ring, or may be. */
 static inline bool kvi_api_hashes_keys(const kvi_api_store *s)
 {
-    return s->placed && !kvi_api_is_serial_client(s);
+    return s->traits.node_runs_calls && !kvi_api_is_serial_client(s);
 }
 
 /** Writes the prefix of a keyspace's physical keys to p, which has KVI_API_PREFIX_MAX bytes.
  *  Returns its length. */
 static inline size_t kvi_api_put_prefix(const kvi_api_store *s, uint8_t *p, uint32_t space)
 {
-    size_t at = s->serial || s->client;
+    size_t at = s->traits.has_serial_prefix;
 
     p[0] = KVI_KEYSPACE_SERIAL;
     return at + kvi_keyspace_put_prefix(p + at, space);
@@ -242,7 +252,7 @@ static inline kv kvi_api_prefixed(const kv *db)
  *  node to node. */
 static inline void kvi_api_take_version(const kvi_api_store *s, kvi_slice *value, uint64_t *seq)
 {
-    if (KVI_UNLIKELY(s->serial))
+    if (KVI_UNLIKELY(s->traits.stores_versions))
         kvi_keyspace_take_version(value, seq);
 }
 

@@ -74,7 +74,7 @@ KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int 
  *  majority has synced all that the copy shows. */
 static inline uint64_t kvi_api_unsynced(kvi_api_store *s, uint64_t from, uint64_t to)
 {
-    return KVI_UNLIKELY(s->serial) ? 0 : kvi_lsm_unsynced(s->lsm, from, to);
+    return KVI_UNLIKELY(s->traits.shows_only_synced) ? 0 : kvi_lsm_unsynced(s->lsm, from, to);
 }
 
 /** Returns kvi_api_unsynced() for the one version that a read has found, if it has returned KV_OK

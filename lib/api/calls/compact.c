@@ -30,11 +30,8 @@ static int check(const kv *db, const kv_range *range, const kv_compact_report *r
     if (!err)
         err =
             kvi_api_check_has_data(db->store, "compact", "call kv_node_compact() for each member");
-    if (!err && db->store->placed && range &&
-        (range->from.len || range->to.len || range->prefix.len))
-        err = kvi_error_set(KV_ENOTSUP,
-                            "a cluster node keeps its keys in the order of their hashes, so it "
-                            "can compact only a whole keyspace");
+    if (!err)
+        err = kvi_api_check_stored_range(db->store, range, "compact");
     return err ? err : kvi_api_check_writable(db->store);
 }
 

@@ -42,7 +42,7 @@ static int delete_current(kv *db, const kv_range *range, const kv_op *op, kv_res
         err = kvi_api_txn_delete_range(op->txn, db, range);
     } else if (!err) {
         err = kvi_api_check_not_in_callback(db->store);
-        if (!err && kvi_api_is_node(db->store))
+        if (!err && db->store->traits.in_cluster)
             err = kvi_api_check_writable(db->store);
         if (!err)
             err = run(db, range, op, &receipt);

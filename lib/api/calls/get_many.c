@@ -15,7 +15,6 @@
 #include "api/dropped.h"
 #include "api/key.h"
 #include "api/latency.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/result.h"
 #include "api/txn/txn_op.h"
@@ -57,7 +56,7 @@ static void end_one(many *m, size_t i, int err)
 
     if (m->codes)
         m->codes[i] = err;
-    if (!s->placed)
+    if (!s->traits.node_runs_calls)
         kvi_api_count_get(kvi_api_own_shard(&s->counters), err);
     kvi_api_latency_end(s, KVI_API_TIME_GET, KVI_API_UNTIMED, err);
     if (KVI_LIKELY(is_answer(err)))
@@ -255,7 +254,7 @@ static int follow(many *m)
     }
     if (m->op && m->op->snapshot)
         return kvi_api_snap_outcome(m->op->snapshot, true);
-    if (s->serial)
+    if (s->traits.reads_need_snapshot)
         return s->layout->await_snapshot(s, m->op, &m->turn);
     for (size_t i = 0; i < m->count && kvi_api_has_earlier(s, KVI_API_READS); i++) {
         kvi_api_key key;
@@ -280,7 +279,7 @@ static int learn_mode(const many *m)
 /* Reads all keys. Returns an error only if the call has failed as a whole. */
 static int run(many *m)
 {
-    int err = m->db->store->placed ? learn_mode(m) : follow(m);
+    int err = m->db->store->layout->run_many ? learn_mode(m) : follow(m);
 
     if (err)
         return err;
@@ -289,7 +288,7 @@ static int run(many *m)
     for (size_t i = 0; m->results && !err && i < m->count; i++)
         err = kvi_api_result_prepare(&m->results[i], m->db->store);
     if (!err)
-        err = m->db->store->placed ? get_placed(m) : get_ordered(m);
+        err = m->db->store->layout->run_many ? get_placed(m) : get_ordered(m);
     kvi_mem_free(m->db->store->env.mem, m->keys);
     return err;
 }

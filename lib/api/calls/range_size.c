@@ -24,16 +24,10 @@ static int check(const kv *db, const kv_range *range, const kv_size_estimate *es
                             "kv_range.snapshot is set, but only the current data can be estimated");
     if (!err)
         err = kvi_api_learn_mode(db->store, NULL);
-    if (err || kvi_api_is_serial_client(db->store))
-        return err;
-    err = kvi_api_check_has_data(db->store, "estimate a size",
-                                 "ask a node, or count the keys with an iterator");
-    if (!err && db->store->placed && range &&
-        (range->from.len || range->to.len || range->prefix.len))
-        err = kvi_error_set(KV_ENOTSUP,
-                            "a cluster node keeps its keys in the order of their hashes, so it "
-                            "can estimate only a whole keyspace");
-    return err;
+    if (!err && !kvi_api_has_commit_log(db->store))
+        err = kvi_api_check_has_data(db->store, "estimate a size",
+                                     "ask a node, or count the keys with an iterator");
+    return err ? err : kvi_api_check_stored_range(db->store, range, "estimate");
 }
 
 int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
@@ -54,8 +48,9 @@ int kv_range_size(kv *db, const kv_range *range, kv_size_estimate *estimate)
     err = kvi_api_bounds_init(&b, &space, range);
     if (err)
         return err;
-    err = db->store->client ? db->store->layout->estimate(db->store, &b.physical, e)
-                            : kvi_lsm_estimate(db->store->lsm, &b.physical, &e->keys, &e->bytes);
+    err = db->store->layout->estimate
+              ? db->store->layout->estimate(db->store, &b.physical, e)
+              : kvi_lsm_estimate(db->store->lsm, &b.physical, &e->keys, &e->bytes);
     kvi_api_bounds_deinit(&b, &space);
     if (!err)
         kvi_struct_copy_out(estimate, e);

@@ -5,7 +5,6 @@
 #include "api/calls/space.h"
 
 #include "api/check.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/policy.h"
 #include "api/space_use.h"
@@ -39,7 +38,8 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     err = check_name(db, name);
     if (!err)
         err = kvi_api_check_not_null(out, "out");
-    if (!err && policy && db->store->client) /* invalid fields are refused without waiting */
+    /* A client refuses invalid fields before it waits for the mode of its cluster. */
+    if (!err && policy && db->store->layout->await_mode)
         err = kvi_api_check_policy(policy, true);
     if (!err)
         err = kvi_api_learn_mode(db->store, NULL);
@@ -101,7 +101,7 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 {
     kv db = {.store = s, .space = info->id};
 
-    if (!s->placed)
+    if (!s->traits.node_runs_calls)
         kvi_api_set_prefix(&db);
     return db;
 }

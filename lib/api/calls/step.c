@@ -54,7 +54,7 @@ static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
  *  are left to kv_next_deadline(), which the host calls next. */
 static bool has_work(kvi_api_store *s, bool called_back)
 {
-    if (!s->stepped || !s->placed)
+    if (!s->stepped || !s->layout->has_work)
         return kvi_api_step_next_deadline(s) == 0;
     return kvi_api_has_callbacks(s) || kvi_api_step_job_deadline(s) == 0 ||
            s->layout->has_work(s->node, called_back);

@@ -64,7 +64,7 @@ static int check_request(const kv *db, const kv_request *request)
         return err;
     if (request->op->txn)
         return NAMES_OBJECT;
-    return db->store->placed ? KV_OK : kvi_api_ordered_check_context(db, &ask);
+    return db->store->traits.node_runs_calls ? KV_OK : kvi_api_ordered_check_context(db, &ask);
 }
 
 /* Converts the request and its op, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and

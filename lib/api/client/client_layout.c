@@ -175,6 +175,13 @@ static void client_follow(kvi_api_store *s, enum kvi_api_access access)
         kvi_api_placed_follow(s, access);
 }
 
+/* While the mode is unknown, the range is checked later (client_batch.c). */
+static int client_check_delete_range(const kvi_api_store *s, const kv_range *range)
+{
+    return s->client_state.mode == KVI_API_MODE_PLAIN ? kvi_api_placed_check_delete_range(range)
+                                                      : KV_OK;
+}
+
 static int take_estimate(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
 {
     kv_size_estimate *estimate = f->target;
@@ -207,6 +214,10 @@ static int client_estimate(kvi_api_store *s, const kvi_lsm_bounds *b, kv_size_es
 const kvi_api_layout *kvi_api_client_layout(void)
 {
     static const kvi_api_layout layout = {
+        .traits = {.in_cluster = true,
+                   .node_runs_calls = true,
+                   .data_is_remote = true,
+                   .has_serial_prefix = true},
         .open = client_open,
         .close = client_close,
         .space_open = kvi_api_client_space_open,
@@ -224,6 +235,7 @@ const kvi_api_layout *kvi_api_client_layout(void)
         .follow = client_follow,
         .run = kvi_api_client_run,
         .run_many = kvi_api_client_run_many,
+        .check_delete_range = client_check_delete_range,
         .iter = &kvi_api_client_iterators,
         .snapshot_outcome = client_outcome,
         .log_write = kvi_api_client_write,

@@ -7,7 +7,6 @@
 #include "api/calls/space.h"
 #include "api/check.h"
 #include "api/dump/dump_stream.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "system/base/bytes.h"
 #include "system/base/error.h"

@@ -18,7 +18,6 @@
 #include "api/check.h"
 #include "api/dump/load_entry.h"
 #include "api/dump/load_missing.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/policy.h"
 #include "api/result.h"
@@ -335,7 +334,7 @@ static int load_end(load *l, kvi_slice payload)
             ", first %s, and loaded all other keys; resolve the siblings at the source, and "
             "dump it again",
             l->skipped.count, l->skipped.first);
-    if (kvi_api_is_node(s) || last_seq == 0 || s->memory_files.mem)
+    if (s->traits.in_cluster || last_seq == 0 || s->memory_files.mem)
         return KV_OK;
     return kvi_api_logged(s) ? kvi_api_sync(s, last_seq) : kvi_api_flush(s);
 }

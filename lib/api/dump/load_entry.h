@@ -16,8 +16,8 @@
 /** Returns the date by which the values of the store expire. */
 static inline int64_t kvi_load_now_ms(const kvi_api_store *s)
 {
-    return kvi_api_is_node(s) ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
-                              : kvi_lsm_date_ms(s->lsm, kvi_lsm_now_ms(s->lsm));
+    return s->traits.in_cluster ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)
+                                : kvi_lsm_date_ms(s->lsm, kvi_lsm_now_ms(s->lsm));
 }
 
 static inline bool kvi_load_has_expired(const kvi_dump_entry *e, int64_t now_ms)

@@ -388,10 +388,10 @@ static int load_window(window *w)
 
     for (size_t i = 0; i < w->count; i++)
         w->states[i] = kvi_load_has_expired(&w->entries[i], now_ms) ? KEY_EXPIRED : KEY_MISSING;
-    if (kvi_api_is_serial_client(w->store))
-        err = load_through_member(w);
+    if (!w->store->layout->run_many)
+        err = load_ordered(w);
     else
-        err = w->store->placed ? load_placed(w) : load_ordered(w);
+        err = kvi_api_hashes_keys(w->store) ? load_placed(w) : load_through_member(w);
     for (size_t i = 0; !err && i < w->count; i++) {
         if (w->states[i] == KEY_MISSING)
             kvi_load_count_put(w->store, &w->entries[i]);

@@ -4,7 +4,6 @@
  */
 #include "api/batch.h"
 #include "api/expiry.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/ordered/ordered.h"
 #include "api/range.h"
@@ -18,7 +17,7 @@ static int write_range(const kv *db, const kvi_lsm_bounds *b, const kv_op *op, u
     kvi_lsm_write w = {.ops = &entry, .count = 1, .synced = *durability == KV_DISK};
     int err;
 
-    if (db->store->serial && !kvi_slice_eq(b->from, b->to))
+    if (db->store->traits.copies_log && !kvi_slice_eq(b->from, b->to))
         return db->store->layout->log_write(db->store, &(kvi_api_writes){.ops = &entry, .count = 1},
                                             op, durability);
     kvi_api_follow(db->store, KVI_API_WRITES);
@@ -126,7 +125,7 @@ static int commit(kv_batch *b, const kv_op *op, kv_result *result)
     kvi_lsm_write w = {.synced = durability == KV_DISK};
     int err;
 
-    if (s->serial) {
+    if (s->traits.copies_log) {
         err = make_ops(b, &w);
         if (!err)
             err = s->layout->log_write(s, &(kvi_api_writes){.ops = w.ops, .count = w.count}, op,

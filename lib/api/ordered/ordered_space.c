@@ -184,7 +184,7 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     if (err && err != KV_ENOTFOUND)
         return err;
     *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    if (s->serial) /* a copy has whole commits, or is transferred again */
+    if (s->traits.copies_log) /* a copy has whole commits, or is transferred again */
         return KV_OK;
     err = last_used(s, &last);
     if (!err && last >= *next)
@@ -301,7 +301,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
 
     own_key_make(s, &record_key, KVI_KEYSPACE_RECORD_KEY, name, seq);
     own_key_make(s, &counter_key, KVI_KEYSPACE_COUNTER_KEY, kvi_slice_of(NULL, 0), seq);
-    err = s->serial ? KV_OK : kvi_api_precondition(s, counter_key.own, &precondition);
+    err = s->traits.copies_log ? KV_OK : kvi_api_precondition(s, counter_key.own, &precondition);
     if (!err)
         err = record_read(s, &record_key, out);
     if (!err)
@@ -325,7 +325,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
      * because it crashed before the record was written. */
     if (s->read_only || (lost && !policy))
         return KV_OK;
-    if (s->serial)
+    if (s->traits.copies_log)
         return record_commit(s, name, &counter_key, snap, out);
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
@@ -428,7 +428,7 @@ static int drop_ordered(kvi_api_store *s, kvi_slice name, uint64_t seq)
         return kvi_api_space_missing_error(name);
     if (!err && (r.id < KVI_KEYSPACE_NAMED || r.id == KVI_KEYSPACE_COPIES))
         err = kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt: its id is reserved");
-    if (err || s->serial)
+    if (err || s->traits.copies_log)
         return err ? err : commit_drop(s, name, &r);
     ops[0].key = key.own;
     ops[1].key = key.copy;

@@ -6,7 +6,6 @@
 
 #include <stdio.h>
 
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/step.h"
 #include "api/wait.h"

@@ -202,14 +202,14 @@ void kvi_api_placed_step(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
 void kvi_api_placed_after_jobs(kvi_api_store *s);
 int64_t kvi_api_placed_deadline(kvi_api_store *s);
 
-#define KVI_API_PLACED_NODE_OPS                                                                   \
-    .enqueue = kvi_api_placed_enqueue, .wake = kvi_api_placed_wake,                               \
-    .resume = kvi_api_placed_resume, .cancel_begin = kvi_api_placed_cancel_begin,                 \
-    .cancel = kvi_api_placed_cancel, .outcome = kvi_api_placed_outcome,                           \
-    .step = kvi_api_placed_step, .after_jobs = kvi_api_placed_after_jobs,                         \
-    .deadline = kvi_api_placed_deadline, .check_delete_range = kvi_api_placed_check_delete_range, \
-    .is_self = kvi_node_is_self, .has_work = kvi_node_has_work,                                   \
-    .set_host_busy = kvi_node_set_host_busy, .pollfd = kvi_node_pollfd
+#define KVI_API_PLACED_NODE_OPS                                                   \
+    .enqueue = kvi_api_placed_enqueue, .wake = kvi_api_placed_wake,               \
+    .resume = kvi_api_placed_resume, .cancel_begin = kvi_api_placed_cancel_begin, \
+    .cancel = kvi_api_placed_cancel, .outcome = kvi_api_placed_outcome,           \
+    .step = kvi_api_placed_step, .after_jobs = kvi_api_placed_after_jobs,         \
+    .deadline = kvi_api_placed_deadline, .is_self = kvi_node_is_self,             \
+    .has_work = kvi_node_has_work, .set_host_busy = kvi_node_set_host_busy,       \
+    .pollfd = kvi_node_pollfd
 
 /** placed_watch.c: Ends the request of a watch, which has not ended yet. On the owner thread. */
 void kvi_api_placed_watch_cancel(kv_watch *w);

@@ -67,9 +67,16 @@ int64_t kvi_api_placed_deadline(kvi_api_store *s)
     return s->node ? kvi_node_deadline(s->node) : -1; /* a callback may ask during kv_close() */
 }
 
+static int placed_check_delete_range(const kvi_api_store *s, const kv_range *range)
+{
+    (void)s;
+    return kvi_api_placed_check_delete_range(range);
+}
+
 const kvi_api_layout *kvi_api_placed_layout(void)
 {
     static const kvi_api_layout layout = {
+        .traits = {.in_cluster = true, .node_runs_calls = true},
         .open = kvi_api_placed_open,
         .close = kvi_api_placed_close,
         .space_open = kvi_api_placed_space_open,
@@ -84,6 +91,7 @@ const kvi_api_layout *kvi_api_placed_layout(void)
         .follow = kvi_api_placed_follow,
         .run = kvi_api_placed_run,
         .run_many = kvi_api_placed_run_many,
+        .check_delete_range = placed_check_delete_range,
         .iter = &kvi_api_placed_iterators,
         KVI_API_PLACED_NODE_OPS,
     };

@@ -22,7 +22,6 @@
 
 #include <stdio.h>
 
-#include "api/layout.h"
 #include "api/placed/placed.h"
 
 /* All members and clients use the same seed, so that each accepts the contexts of the others. */

@@ -165,6 +165,13 @@ static void serial_close(kvi_api_store *s)
 static const kvi_api_layout *serial_layout(void)
 {
     static const kvi_api_layout layout = {
+        .traits = {.in_cluster = true,
+                   .copies_log = true,
+                   .has_serial_prefix = true,
+                   .stores_versions = true,
+                   .reads_need_snapshot = true,
+                   .shows_only_synced = true,
+                   .others_drop_spaces = true},
         .open = serial_open,
         .close = serial_close,
         .space_open = kvi_api_ordered_space_open,
@@ -216,9 +223,7 @@ int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
         policy = kvi_ring_space_of(ring, KVI_RING_SPACE_DEFAULT)->policy;
         kvi_ring_free(ring);
     }
-    s->placed = policy.mode != KV_SERIALIZABLE;
-    s->layout = s->placed ? kvi_api_placed_layout() : serial_layout();
-    s->serial = !s->placed;
+    s->layout = policy.mode == KV_SERIALIZABLE ? serial_layout() : kvi_api_placed_layout();
     s->root.ttl_ms = policy.ttl_ms;
     return KV_OK;
 }

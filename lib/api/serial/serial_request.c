@@ -80,7 +80,7 @@ static int require_reads(kvi_api_commit *c, const kvi_api_writes *w)
     if (!span)
         return KV_OK;
     c->reads = w->reads;
-    if (c->store->serial) /* a client names its snapshot to the member instead */
+    if (c->store->traits.copies_log) /* a client names its snapshot to the member instead */
         c->call.base = kvi_api_turn_position(w->read_at);
     c->call.validate = validate;
     for (; span && !err; span = kvi_key_node_next(span))

@@ -6,7 +6,6 @@
 #include "api/check.h"
 #include "api/dropped.h"
 #include "api/expiry.h"
-#include "api/layout.h"
 #include "api/order.h"
 #include "api/range.h"
 #include "api/result.h"
@@ -26,7 +25,7 @@ int kvi_api_txn_follow(kv_txn *t, const kv_op *op)
 
     if (t->reads.has_snapshot)
         return KV_OK;
-    if (!s->serial) { /* the runner takes a reserved snapshot like a read */
+    if (!s->traits.reads_need_snapshot) { /* the runner takes a reserved snapshot like a read */
         kvi_api_follow(s, t->turn ? KVI_API_WRITES : KVI_API_READS);
         return KV_OK;
     }
@@ -198,7 +197,7 @@ static int64_t new_expiry(const kv *db, const kv_op *op)
     /* A client that has had no answer yet leaves that to the commit log. */
     if (time_ms != 0 && ttl_ms != 0)
         return time_ms + (int64_t)(kvi_os_mono_ns(s->env.clock) / KVI_MS_NS + ttl_ms);
-    if (!s->serial || ttl_ms == 0)
+    if (!s->traits.copies_log || ttl_ms == 0)
         return kvi_api_new_expiry(db, op);
     return kvi_lsm_expiry_at(s->lsm, kvi_node_stats_cluster_ms(&s->figures, s->env.clock) +
                                          (int64_t)ttl_ms);

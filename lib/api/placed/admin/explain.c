@@ -85,7 +85,7 @@ static int check(const kv *db, kvi_slice key, const kv_op *op, const kv_replica 
         err = kvi_api_check_not_null(count, "count");
     if (!err && replicas)
         err = kvi_api_check_array("kv_replica", replicas, *count, sizeof *replicas);
-    if (!err && !kvi_api_is_node(db->store))
+    if (!err && !db->store->traits.in_cluster)
         err = kvi_error_set(KV_ENOTSUP, "the keys of a standalone store have no replicas");
     return err ? err : kvi_api_check_op(db, op, KVI_API_OP_TIMEOUT);
 }

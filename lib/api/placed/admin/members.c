@@ -94,7 +94,7 @@ int kv_members(kv *db, kv_member *members, size_t *count)
         err = kvi_api_check_not_null(count, "count");
     if (!err && members)
         err = kvi_api_check_array("kv_member", members, *count, sizeof *members);
-    if (!err && !kvi_api_is_node(db->store))
+    if (!err && !db->store->traits.in_cluster)
         err = kvi_error_set(KV_ENOTSUP, "a standalone store is not a node of a cluster");
     if (err)
         return err;

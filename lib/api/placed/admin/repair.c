@@ -60,7 +60,7 @@ static int check(const kv *db, const kv_op *op, const kv_repair_report *report)
     if (!err && report)
         err = kvi_api_check_struct("kv_repair_report", report->size, sizeof *report, report->flags,
                                    0);
-    if (!err && !kvi_api_is_node(db->store))
+    if (!err && !db->store->traits.in_cluster)
         err = kvi_error_set(KV_ENOTSUP, "the keys of a standalone store have no replicas");
     if (!err)
         err = kvi_api_check_has_data(db->store, "repair", "call kv_node_repair() for each member");

@@ -282,7 +282,7 @@ static void run(uint64_t seed)
         if (r.key_len <= r.memory / KEY_SHARE)
             check_room(&r, round, first, least, node_first);
         empty(&r);
-        if (r.db->store->placed && r.key_len > 8)
+        if (r.db->store->traits.node_runs_calls && r.key_len > 8)
             collect(&r);
         kvi_sim_clock_advance(&r.env.clock, PAUSE_NS);
     }

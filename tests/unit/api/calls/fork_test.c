@@ -38,10 +38,10 @@ static void begin_handles(void)
     OK(kv_iter_open(db, NULL, &it));
     watch = kvt_watch(db, "k", 0);
     snap = NULL;
-    if (!db->store->placed)
+    if (!db->store->traits.node_runs_calls)
         OK(kv_snapshot(db, &snap));
     txn = NULL;
-    if (!db->store->placed)
+    if (!db->store->traits.node_runs_calls)
         OK(kv_txn_new(db, &txn));
     OK(kv_batch_new(db, &batch));
     OK(kv_batch_put(batch, "b", 1, "v", 1, NULL));

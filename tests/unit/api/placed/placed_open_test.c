@@ -351,14 +351,14 @@ PLACED_TEST(a_layout_is_kept)
     options.layout = KV_LAYOUT_DEFAULT;
     OK(reopen());
     OK(get("key"));
-    cr_assert(t.db->store->placed);
+    cr_assert(t.db->store->traits.node_runs_calls);
 }
 
 Test(api_placed_open, an_ordered_store_does_not_become_a_node, .init = begin_machine, .fini = end)
 {
     options.layout = KV_LAYOUT_DEFAULT;
     OK(reopen());
-    cr_assert(!t.db->store->placed);
+    cr_assert(!t.db->store->traits.node_runs_calls);
     options.layout = KV_PLACED;
     FAILS(reopen(), KV_ELAYOUT, "KV_ORDERED");
     options.layout = KV_ORDERED;

@@ -280,7 +280,7 @@ static void check_unavailable(kv *db, const char *why)
     FAILS(kv_get(db, "key", 3, NULL, NULL), KV_EUNAVAILABLE, why);
     FAILS(kv_wait_cluster(db, NULL), KV_EUNAVAILABLE, why);
     FAILS(kv_explain(db, "key", 3, NULL, NULL, &count), KV_EUNAVAILABLE, why);
-    if (!db->store->client)
+    if (!db->store->traits.data_is_remote)
         FAILS(kv_repair(db, NULL, NULL), KV_EUNAVAILABLE, why);
 }
 
