@@ -1,8 +1,8 @@
 /*
  * The layout of a client (KV_CLIENT). It passes each call on data to the placed layout or, in a
- * KV_SERIALIZABLE cluster, to its channel (cluster/channel/channel.h). There a member reads and
- * commits for it (serial/serve.h). The standalone code for transactions, keyspaces, dumps and
- * watches runs here, above those calls.
+ * KV_SERIALIZABLE cluster, to its channel (cluster/channel/channel.h). Through the channel, a
+ * member reads and commits for the client (serial/serve.h). The standalone code for transactions,
+ * keyspaces, dumps and watches runs here, above those calls.
  *
  *     client_layout.c  the table of the layout, and the mode
  *     client_held.c    the work that waits for the mode
@@ -15,14 +15,16 @@
  *     client_space.c   keyspaces
  *     client_watch.h   watches
  *
- * 1. The *mode* is unknown until the first ring document, or the options, tell it. It never changes
- *    afterwards. Meanwhile, blocking calls wait for it, and the owner thread *holds* the others in
- *    their order. Batches, iterators and watches of that time work in either mode.
- * 2. Handles have no prefix, as in a placed store. kvi_api_prefixed() adds that of the copy.
- * 3. A snapshot is taken by the first call that reads it, which saves a round trip. If none is due
- *    yet, a call of its own *reserves* its place in the order.
- * 4. A *fetch* runs on the owner thread. It may fill the objects of a blocking call, whose thread
- *    waits meanwhile.
+ * 1. The *mode* says whether the cluster is KV_SERIALIZABLE. It is unknown until the options or the
+ *    first ring document tell it, and never changes afterwards. Meanwhile, blocking calls wait for
+ *    it, and the owner thread *holds* the other calls in their order. Batches, iterators and
+ *    watches that are created meanwhile work in either mode.
+ * 2. Handles have no key prefix, as in a sharded cluster. kvi_api_prefixed() adds the prefix that
+ *    the members use.
+ * 3. A snapshot is taken by the first call that reads it, which saves a round trip. If no read is
+ *    due yet, a separate call *reserves* the snapshot's place in the order of the calls.
+ * 4. A *fetch* is one call to the member. It runs on the owner thread. It may fill the objects of a
+ *    blocking call, whose thread waits meanwhile.
  */
 #ifndef KVI_API_CLIENT_H
 #define KVI_API_CLIENT_H
@@ -35,17 +37,18 @@ typedef struct kvi_api_client {
     kvi_service service;
     kvi_channel channel;
     kvi_api_store *store;
-    /* Handles that other threads have given up; under calls.lock. They wake nobody. */
+    /* Handles of snapshots that other threads have freed, and that the member has yet to release.
+     * Under calls.lock. Adding one does not wake the owner thread. */
     kvi_list releases;
     atomic_bool any_releases;
     /* Only the owner thread uses the rest. */
     bool knows_ring, stopped;
     bool mismatch; /* the options name a policy that the cluster does not have */
-    kvi_list held; /* kvi_api_held.link */
+    kvi_list held; /* work that waits for the first ring document, by kvi_api_held.link */
     uint64_t held_ns;
-    int64_t offset_ms; /* of the log's time, as the engine has it */
-    kvi_list ready;    /* the tasks whose turn in their transaction has come */
-    kvi_list paused;   /* the pages that wait until results have space */
+    int64_t offset_ms; /* the offset of the commit log's time that the engine was last given */
+    kvi_list ready;    /* the tasks that are now first in their transaction */
+    kvi_list paused;   /* the pages that wait until undelivered results take less memory */
     bool starts_tasks;
     struct kvi_api_client_watches *watches;
 } kvi_api_client;
@@ -61,7 +64,8 @@ static inline kvi_api_client *kvi_api_client_of(const kvi_api_store *s)
 typedef struct kvi_api_held {
     kvi_list link;
     uint64_t end_ns;
-    /* err: the time is over, or the store closes. The detail is set. */
+    /* Continues the work. err is set, with its detail, after a timeout or if the store is
+     * closing. */
     void (*go)(struct kvi_api_held *self, int err);
 } kvi_api_held;
 
@@ -69,37 +73,40 @@ typedef struct kvi_api_held {
 void kvi_api_client_hold(kvi_api_client *c, kvi_api_held *held, uint64_t timeout_ns);
 /** Returns what is left of the timeout of work that was held, at least a millisecond. */
 uint64_t kvi_api_held_time_left(const kvi_api_client *c, const kvi_api_held *held);
-/** Lets the work go whose time is over, or all if it need not wait. On the owner thread. */
+/** Continues the held work whose timeout has passed. Continues all of it once the ring is known, or
+ *  the client has stopped or is out of its cluster. On the owner thread. */
 void kvi_api_client_release_held(kvi_api_client *c);
 /** Implements kvi_api_layout.await_mode. */
 int kvi_api_client_await_mode(kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
-/** Waits for the mode, and checks op, which may be NULL, again if that has changed its rules. */
+/** Waits until the mode of the cluster is known. In a KV_SERIALIZABLE one, checks op again, because
+ *  other rules apply there. op may be NULL. */
 int kvi_api_client_learn(const kv *db, const kv_op *op) KVI_NODISCARD;
 
 /* --- client_fetch.c --------------------------------------------------------------------------- */
 
 typedef struct kvi_api_client_snap kvi_api_client_snap;
 
-/** One call to the member. It stays in place until it is done, and may then begin again. */
+/** One call to the member. The struct must not move until the call is done, and may then be used
+ *  again. */
 typedef struct kvi_api_fetch {
     kvi_channel_call call;
     kvi_api_store *store;
-    kvi_api_client_snap *snap; /* NULL, or the snapshot that it reads; borrowed */
-    bool awaits;               /* it sends nothing, and only waits until `snap` is taken */
-    /* Takes an answer, and returns the code of the fetch. May be NULL. */
+    kvi_api_client_snap *snap; /* the snapshot that the call reads, or NULL; borrowed */
+    bool awaits;               /* the fetch sends nothing, and only waits until `snap` is taken */
+    /* Processes the member's answer, and returns the code of the fetch. May be NULL. */
     int (*take)(struct kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a);
     void *target;                                   /* for `take` */
-    void (*done)(struct kvi_api_fetch *f, int err); /* the detail is set */
+    void (*done)(struct kvi_api_fetch *f, int err); /* the thread's error detail is set */
     void *user;                                     /* for `done` */
-    bool takes;                                     /* out: its call was to take `snap` */
+    bool takes; /* output: this call has asked the member to take `snap` */
     /* private */
-    kvi_api_held held; /* its link is also among the waiters of a snapshot */
+    kvi_api_held held; /* held.link also serves for the list of a snapshot's waiters */
     bool in_channel;
 } kvi_api_fetch;
 
-/** what: KVI_WIRE_CHANNEL_…. op, which may be NULL, has the timeout. */
+/** Initializes a fetch. `what` is a KVI_WIRE_CHANNEL_… constant. op may be NULL. */
 void kvi_api_fetch_init(kvi_api_fetch *f, kvi_api_store *s, uint8_t what, const kv_op *op);
-/** These two run on the owner thread. `done` may run inside them. */
+/** Begin and cancel a fetch, on the owner thread. f->done may run before they return. */
 void kvi_api_fetch_begin(kvi_api_fetch *f);
 void kvi_api_fetch_cancel(kvi_api_fetch *f);
 /** Runs a fetch for a blocking call, and returns its code. */
@@ -112,14 +119,15 @@ enum kvi_api_snap_state {
     KVI_API_SNAP_FAILED
 };
 
-/** Only the owner thread changes it. Any thread may read one that is taken. */
+/** A snapshot that the member keeps for this client. Only the owner thread changes the struct. Once
+ *  the snapshot is taken, any thread may read it. */
 struct kvi_api_client_snap {
     kv_snap snap;
     _Atomic(enum kvi_api_snap_state) state;
     uint8_t keep;  /* KVI_WIRE_KEEP_… */
-    bool retries;  /* after a failure that was reported, the next read takes it anew */
-    kvi_buf asked; /* empty, or the bounds of a page that comes with its reservation */
-    kvi_buf page;  /* the entries of that page */
+    bool retries;  /* after a reported failure, the next read takes the snapshot again */
+    kvi_buf asked; /* bounds of a first page to fetch with the snapshot; or empty */
+    kvi_buf page;  /* the entries of the first page */
     bool has_page, more;
     /* private */
     uint64_t channel, handle;
@@ -131,7 +139,7 @@ struct kvi_api_client_snap {
     char detail[KVI_ERROR_DETAIL_MAX];
 };
 
-/* The entries that come with a reservation. Most scans are shorter. */
+/* Entries of the first page, which comes with the snapshot. Most scans are shorter. */
 #define KVI_API_FIRST_PAGE_ENTRIES 32u
 
 static inline kvi_api_client_snap *kvi_api_client_snap_of(const kv_snap *snap)
@@ -139,23 +147,25 @@ static inline kvi_api_client_snap *kvi_api_client_snap_of(const kv_snap *snap)
     return snap ? KVI_CONTAINER_OF((kv_snap *)(uintptr_t)snap, kvi_api_client_snap, snap) : NULL;
 }
 
-/** Returns a snapshot that is not taken yet, with one reference. NULL: KV_ENOMEM, whose detail is
- *  set. */
+/** Returns a snapshot that is not taken yet, with one reference. Without memory, returns NULL and
+ *  sets the error detail. */
 kvi_api_client_snap *kvi_api_client_snap_new(kvi_api_store *s, uint8_t keep, bool retries);
-/** Reserves a new snapshot without waiting. */
+/** Asks the member to take a new snapshot, without waiting for its answer. */
 void kvi_api_client_snap_reserve(kvi_api_client_snap *snap);
-/** Reserves a snapshot if it is new, and waits until it is taken. */
+/** Asks the member to take a snapshot unless that was done, and waits until it is taken. */
 int kvi_api_client_snap_await(kvi_api_client_snap *snap) KVI_NODISCARD;
-/** Gives *out the snapshot of a transaction, which gets a new one if it has none. KV_ENOMEM. */
+/** Gives *out the snapshot of a transaction, which gets a new one if it has none. Fails with
+ *  KV_ENOMEM. */
 int kvi_api_client_txn_snap(kv_txn *t, kvi_api_client_snap **out) KVI_NODISCARD;
 /** Implements kvi_api_layout.free_snapshot. */
 void kvi_api_client_snap_free(kv_snap *snap);
-/** Passes the handles that other threads have given up to the channel. On the owner thread. */
+/** Has the channel release the snapshots that other threads have freed. On the owner thread. */
 void kvi_api_client_take_releases(kvi_api_client *c);
 
-/** Reads the next entry of an answer; its seq is the version, or 0 without a value. KV_ECORRUPT. */
+/** Decodes the next entry of an answer. out->seq is the version, or 0 if the key has no value.
+ *  Fails with KV_ECORRUPT. */
 int kvi_api_entry_next(kvi_field_reader *r, kvi_lsm_entry *out) KVI_NODISCARD;
-/** Replaces the contents of body by the bounds of a page. KV_ENOMEM. */
+/** Replaces the contents of body by the bounds of a page. Fails with KV_ENOMEM. */
 int kvi_api_bounds_encode(kvi_buf *body, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 
 /* --- client_op.c ------------------------------------------------------------------------------ */
@@ -163,9 +173,9 @@ int kvi_api_bounds_encode(kvi_buf *body, kvi_slice from, kvi_slice to) KVI_NODIS
 /** A call on one key, or a write of several. Its address must not change. */
 typedef struct kvi_api_client_call {
     kvi_api_fetch fetch;
-    kvi_api_commit commit; /* has the body */
-    uint8_t durability;    /* that the caller has asked for; after a write, that which it has */
-    /* Of a call on one key: */
+    kvi_api_commit commit; /* holds the encoded body of the request */
+    uint8_t durability;    /* the durability asked for; after a write, the one reached */
+    /* Only for a call on one key: */
     kv space;
     kvi_api_key key;
     const kvi_api_key_op *ask;
@@ -174,11 +184,11 @@ typedef struct kvi_api_client_call {
 
 void kvi_api_client_call_init(kvi_api_client_call *c, kvi_api_store *s, const kv_op *op);
 void kvi_api_client_call_deinit(kvi_api_client_call *c);
-/** Makes it a call on one key. ask and result, which may be NULL, are borrowed. KV_ENOMEM;
- *  KV_EINVAL: the context is not one of this key. */
+/** Sets c up as a call on one key. ask and result, which may be NULL, are borrowed. Fails with
+ *  KV_ENOMEM, or with KV_EINVAL if the context belongs to another key. */
 int kvi_api_client_call_set_key_op(kvi_api_client_call *c, const kv *db, const kvi_api_key_op *ask,
                                    kv_result *result) KVI_NODISCARD;
-/** Makes it a commit of the writes, which are copied. KV_ENOMEM. */
+/** Sets c up as a commit of the writes, which are copied. Fails with KV_ENOMEM. */
 int kvi_api_client_call_set_writes(kvi_api_client_call *c, const kvi_api_writes *w) KVI_NODISCARD;
 /** Runs a call on a key in its transaction, if that needs no read of the member. Otherwise returns
  *  KVI_AGAIN, and the fetch has to run. */
@@ -205,19 +215,19 @@ int kvi_api_client_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op 
 typedef struct kvi_api_client_task {
     kvi_api_submitted *call;
     kvi_api_client_call work;
-    kv_result result;                                /* of a call on a key */
-    struct kvi_api_client_iter *iter;                /* of a page */
-    void (*run_page)(struct kvi_api_client_task *t); /* fills that page, and ends the task */
+    kv_result result;                                /* the result, if the call is on a key */
+    struct kvi_api_client_iter *iter;                /* the iterator, if the call asks for a page */
+    void (*run_page)(struct kvi_api_client_task *t); /* fills the page, and ends the task */
     /* private */
-    kvi_api_held held; /* its link is also on kvi_api_client.ready or .paused */
+    kvi_api_held held; /* held.link also serves for kvi_api_client.ready and .paused */
     kvi_list link;     /* in the queue of its transaction */
     bool fetches;
 } kvi_api_client_task;
 
-/** Gives a submitted call its task. If the mode was unknown to the caller, the call is held, and is
- *  prepared again afterwards. KV_ENOMEM. */
+/** Allocates the task of a submitted call. If `mode` is unknown, the call will wait for the mode,
+ *  and is then prepared again. Fails with KV_ENOMEM. */
 int kvi_api_client_task_add(kvi_api_submitted *call, enum kvi_api_client_mode mode) KVI_NODISCARD;
-/** Begins the fetch of a task. It calls `done` with that task as its `user`. */
+/** Sends the task's call to the member. In `done`, f->user is the task. */
 void kvi_api_client_task_fetch(kvi_api_client_task *t, void (*done)(kvi_api_fetch *f, int err));
 /** Ends the call of a task with err and this thread's detail. */
 void kvi_api_client_task_end(kvi_api_client_task *t, int err);
@@ -235,7 +245,8 @@ int kvi_api_client_delete_range(const kv *db, const kv_range *range, const kv_op
                                 kv_result *receipt) KVI_NODISCARD;
 
 extern const kvi_api_placed_iter_ops kvi_api_client_iterators;
-/** Runs the paused pages while results have space, or all if the client has stopped. */
+/** Resumes the paused page requests while undelivered results are below their limit. Resumes all if
+ *  the client has stopped. */
 void kvi_api_client_pages_resume(kvi_api_client *c);
 
 int kvi_api_client_space_open(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out)

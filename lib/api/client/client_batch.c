@@ -1,8 +1,9 @@
 /*
  * The batches (api/batch.h) and range deletes of a client.
  *
- * A batch may be filled before the mode is known. So it always has the entries of a placed store
- * (placed_batch.c). Their hash tags are checked, or their keys get their prefixes, at the commit.
+ * A batch may be filled before the client knows the mode of its cluster. So its entries always have
+ * the form for a sharded cluster (placed_batch.c). At the commit, a sharded cluster checks their
+ * hash tags, and a KV_SERIALIZABLE one adds the key prefixes.
  */
 #include "api/batch.h"
 #include "api/client/client.h"
@@ -47,7 +48,8 @@ int kvi_api_client_delete_range(const kv *db, const kv_range *range, const kv_op
 
 /* --- adding ----------------------------------------------------------------------------------- */
 
-/** Returns whether the placed layout takes the next entry. If not, it has to check it later. */
+/** Returns whether the next entry can be checked at once by the rules of a sharded cluster. If not,
+ *  marks the batch for a check at its commit. */
 static bool adds_placed(kv_batch *b)
 {
     b->unchecked = (b->unchecked && kvi_api_batch_count(b) > 0) || !is_plain(b->object.store);
@@ -61,7 +63,7 @@ static int client_add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice 
 
     if (adds_placed(b))
         return kvi_api_placed_batches.add(b, kind, key, value, op);
-    if (ttl_ms == 0 && b->space.use) /* that of the default keyspace may be unknown yet */
+    if (ttl_ms == 0 && b->space.use) /* only a named keyspace's time to live is sure to be known */
         ttl_ms = b->space.ttl_ms ? b->space.ttl_ms : KV_TTL_NONE;
     return kvi_api_batch_add(b, kind, key, value, ttl_ms);
 }
@@ -94,8 +96,8 @@ static int client_add_range(kv_batch *b, const kv_range *range)
 
 /* --- converting ------------------------------------------------------------------------------- */
 
-/** The writes of a batch for the log. Until it is complete, the keys and the ends of ranges have
- *  only their lengths, because `keys` moves as it grows. */
+/** A batch, converted for the commit log. During the conversion, the keys and the ends of ranges in
+ *  `ops` have only their lengths, because `keys` moves as it grows. */
 typedef struct converted {
     kvi_buf keys, ops;
 } converted;
@@ -168,7 +170,8 @@ static int convert_batch(converted *c, const kv_batch *b, kvi_api_writes *w)
 
 /* --- committing ------------------------------------------------------------------------------- */
 
-/** Passes a batch to the member: as the submitted call, unless that is NULL. */
+/** Passes a batch to the member. If call is NULL, waits for the commit; otherwise only prepares
+ *  that submitted call. */
 static int pass_batch(kv_batch *b, kvi_api_submitted *call, const kv_op *op, uint8_t *durability)
 {
     kvi_api_store *s = b->object.store;

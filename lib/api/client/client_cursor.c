@@ -87,7 +87,8 @@ static int decode_page(kvi_api_cursor *c, const kvi_lsm_bounds *b, bool reverse)
     return err;
 }
 
-/** Makes c->page, which answers the encoded bounds, the page of the cursor. */
+/** Decodes c->page, and records the range of keys that it covers. `asked` has the encoded bounds of
+ *  its request. */
 static int adopt_page(kvi_api_cursor *c, const kvi_buf *asked, bool reverse, bool more)
 {
     kvi_field_reader r = kvi_field_reader_of(kvi_buf_slice(asked));
@@ -126,7 +127,8 @@ static int adopt_first_page(kvi_api_cursor *c)
         c->adopts = false;
         return KV_OK;
     }
-    /* The member may not have kept the snapshot, so the page has to outlast a failure here. */
+    /* The member may have released the snapshot, so the page cannot be fetched again. A failure
+     * therefore puts it back. */
     kvi_buf_swap(&c->page, &snap->page);
     err = adopt_page(c, &snap->asked, false, snap->more);
     if (err)
@@ -168,7 +170,7 @@ int kvi_api_cursor_fetch_now(kvi_api_cursor *c)
     return kvi_api_fetch_run(&f);
 }
 
-/** Notes that a move needs the page that begins or ends at a key. */
+/** Prepares the request for the page that begins or ends at a key, and returns KVI_AGAIN. */
 static int need_page(kvi_api_cursor *c, bool reverse, kvi_slice start)
 {
     bool goes_on = c->has_page && kvi_slice_eq(start, kvi_buf_slice(reverse ? &c->low : &c->high));
@@ -208,7 +210,7 @@ int kvi_api_cursor_seek(void *cursor, kvi_slice key)
     return set_position(c, key, false);
 }
 
-/** Returns the key from which a move searches upwards, or below which it searches. */
+/** Returns where a move starts: it searches at or above this key or, in reverse, below it. */
 static kvi_slice start_of_move(const kvi_api_cursor *c, bool reverse)
 {
     if (c->place == KVI_API_CURSOR_FRESH)

@@ -16,19 +16,19 @@
 
 typedef struct kvi_api_cursor {
     kvi_api_client_snap *snap; /* a reference */
-    bool adopts;               /* the reservation of the snapshot brings its first page */
-    size_t prefix_len;         /* each key is longer */
+    bool adopts;               /* the first page arrives together with the snapshot */
+    size_t prefix_len;         /* length of the keyspace's prefix; each key is longer */
     kvi_buf from, to;
     /* private */
     enum { KVI_API_CURSOR_FRESH, KVI_API_CURSOR_BEFORE, KVI_API_CURSOR_ON } place;
-    kvi_buf at; /* the key that it stands before or on, then a 0 byte */
+    kvi_buf at; /* the key that the cursor is before or on, then a 0 byte */
     /* The page has all entries with low <= key < high. */
     kvi_buf page, entries; /* the bytes, and a kvi_lsm_entry for each entry in ascending order */
     kvi_buf low, high;
     bool has_page;
-    size_t index;   /* of the entry that it stands on, or SIZE_MAX */
+    size_t index;   /* index of the current entry in the page, or SIZE_MAX */
     bool reverse;   /* the direction of the move that needs the member */
-    uint32_t limit; /* of the last page */
+    uint32_t limit; /* limit of entries in the last request for a page */
     kvi_buf asked;  /* the bounds of the page that is being fetched */
     size_t charged;
 } kvi_api_cursor;
@@ -38,7 +38,8 @@ typedef struct kvi_api_cursor {
 int kvi_api_cursor_init(kvi_api_cursor *c, kvi_api_client_snap *snap, const kvi_lsm_bounds *b,
                         size_t prefix_len) KVI_NODISCARD;
 void kvi_api_cursor_deinit(kvi_api_cursor *c);
-/** Has the reservation of a snapshot that is still new bring the first page. KV_ENOMEM. */
+/** Asks for the first page together with the snapshot, which must not have been requested yet.
+ *  Fails with KV_ENOMEM. */
 int kvi_api_cursor_prefetch(kvi_api_cursor *c) KVI_NODISCARD;
 
 /** Returns whether the snapshot is taken. If not, the next fetch waits for that. */
@@ -48,13 +49,13 @@ static inline bool kvi_api_cursor_has_snapshot(kvi_api_cursor *c)
     return c->snap->state == KVI_API_SNAP_TAKEN;
 }
 
-/** These two work like those of kvi_api_walk, and take a kvi_api_cursor. */
+/** Move and seek a kvi_api_cursor, like the functions of kvi_api_walk. */
 int kvi_api_cursor_move(void *cursor, bool reverse, kvi_lsm_entry *out) KVI_NODISCARD;
 int kvi_api_cursor_seek(void *cursor, kvi_slice key) KVI_NODISCARD;
 
 /** Initializes the fetch that the last move needs. op may be NULL. */
 void kvi_api_cursor_ask(kvi_api_cursor *c, kvi_api_fetch *f, const kv_op *op);
-/** Runs that fetch for a blocking call. */
+/** Fetches what the last move needs from the member, and waits for it. */
 int kvi_api_cursor_fetch_now(kvi_api_cursor *c) KVI_NODISCARD;
 
 #endif

@@ -32,7 +32,8 @@ int kvi_api_bounds_encode(kvi_buf *body, kvi_slice from, kvi_slice to)
 
 /* --- the end of a fetch ----------------------------------------------------------------------- */
 
-/** Lets the engine convert expiries, and transactions compute them, by the time of the log. */
+/** Passes the commit log's time from the last answer to the engine and to transactions, which
+ *  compute expiry times with it. */
 static void take_time(kvi_api_client *c)
 {
     atomic_store_explicit(&c->store->client_state.time_ms, c->channel.time_ms,
@@ -43,7 +44,7 @@ static void take_time(kvi_api_client *c)
     }
 }
 
-/** Notes how the call that was to take a snapshot has ended. */
+/** Records the outcome of the call that asked the member to take a snapshot. */
 static void settle_snapshot(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
 {
     kvi_api_client *c = kvi_api_client_of(f->store);
@@ -57,7 +58,7 @@ static void settle_snapshot(kvi_api_fetch *f, int err, const kvi_wire_channel_an
         snap->release = NULL;
     if (release) {
         *release = (kvi_channel_release){.channel = snap->channel, .handle = snap->handle};
-        if (!a && snap->handle != 0) /* the member may still take it */
+        if (!a && snap->handle != 0) /* the member may still take the snapshot */
             kvi_channel_release_handle(&c->channel, release);
         else if (!snap->release)
             kvi_mem_free(f->store->env.mem, release);
@@ -90,7 +91,8 @@ static void end_taking(kvi_api_fetch *f, int err, const kvi_wire_channel_answer 
     kvi_list waiters;
     bool taken;
 
-    /* The member may not have kept the snapshot, so it is of no use without its page. */
+    /* The member may have released the snapshot after the first page. So if there is no memory for
+     * that page, the snapshot fails. */
     if (a && f == &snap->reservation && kvi_buf_reserve(&snap->page, a->body.len) != KV_OK) {
         err = KV_ENOMEM;
         a = NULL;
@@ -140,7 +142,8 @@ static void fetch_may_go(kvi_api_held *held, int err)
     kvi_api_fetch *f = KVI_CONTAINER_OF(held, kvi_api_fetch, held);
     kvi_api_client *c = kvi_api_client_of(f->store);
 
-    if (!err && !kvi_api_is_serial_client(f->store)) /* an iterator has reserved it in advance */
+    /* An iterator may have asked for a snapshot before the mode of the cluster was known. */
+    if (!err && !kvi_api_is_serial_client(f->store))
         err = kvi_error_set(KV_ENOTSUP, "the cluster has no snapshots");
     else if (!err && c->mismatch)
         err = kvi_error_set(KV_EINVAL, "the client was opened for a KV_SERIALIZABLE cluster, but "
@@ -177,7 +180,8 @@ static void take_snapshot_with(kvi_api_fetch *f)
         end_taking(f, kvi_error_set(KV_ENOMEM, "cannot allocate memory for a snapshot"), NULL);
 }
 
-/* Without its first page, an iterator asks for one when it moves. */
+/* Keeps the first page that came with a snapshot. If there is none, the iterator asks for one when
+ * it moves. */
 static int take_first_page(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
 {
     kvi_api_client_snap *snap = f->snap;
@@ -322,7 +326,8 @@ static void reservation_arrived(kvi_post *post, kvi_node *n)
     kvi_api_client_snap *snap = KVI_CONTAINER_OF(post, kvi_api_client_snap, post);
 
     (void)n;
-    if (snap->state == KVI_API_SNAP_NEW && snap->snap.refs > 1) /* its owner may have freed it */
+    /* Otherwise its user has freed it. */
+    if (snap->state == KVI_API_SNAP_NEW && snap->snap.refs > 1)
         begin_reservation(snap);
     kvi_api_snap_unref(&snap->snap);
 }
@@ -346,8 +351,9 @@ int kvi_api_client_snap_await(kvi_api_client_snap *snap)
     return kvi_api_fetch_run(&f);
 }
 
-/* Waking the owner thread would cost more than the snapshot does. The next call takes the release
- * along, or else one of the ticks that a client has each second. */
+/* Only queues the release, because waking the owner thread would cost more than keeping the
+ * snapshot. The next call to the member carries the release, or else the client's tick does, which
+ * runs each second. */
 void kvi_api_client_snap_free(kv_snap *snap)
 {
     kvi_api_client_snap *own = kvi_api_client_snap_of(snap);

@@ -55,7 +55,7 @@ void kvi_api_client_release_held(kvi_api_client *c)
             continue;
         }
         kvi_list_remove(&held->link);
-        kvi_service_due(&c->service, 0); /* the modules have had their tick */
+        kvi_service_due(&c->service, 0); /* the modules need another tick for this work */
         held->go(held, c->knows_ring ? KV_OK : no_ring_error(c));
         l = c->held.next;
     }

@@ -1,7 +1,7 @@
 /*
- * The iterators of a client: a cursor (client_cursor.h), which a transaction merges with its
- * writes, or an iterator of the placed layout. One that is opened before the mode is known has
- * both.
+ * The iterators of a client. In a KV_SERIALIZABLE cluster, an iterator is a cursor
+ * (client_cursor.h), which a transaction merges with its writes. In a sharded cluster it is one of
+ * placed_iter.c. An iterator that is opened before the mode is known has both.
  */
 #include "api/check.h"
 #include "api/client/client_cursor.h"
@@ -10,7 +10,7 @@
 #include "api/txn/txn_iter.h"
 #include "api/txn_state.h"
 
-/** What an opening or a renewal makes for a KV_SERIALIZABLE cluster. */
+/** The state of an iterator in a KV_SERIALIZABLE cluster. */
 typedef struct member_walk {
     kvi_api_cursor cursor;
     kvi_api_txn_iter *in_txn;
@@ -20,7 +20,7 @@ typedef struct member_walk {
 typedef struct kvi_api_client_iter {
     kv space; /* without a prefix */
     kvi_api_placed_iter *placed;
-    int refused; /* the placed iterator could not follow a seek while the mode was unknown */
+    int refused; /* the error of a seek in `placed` while the mode was unknown, or KV_OK */
     member_walk walk;
     bool walks;
 } client_iter;
@@ -35,7 +35,8 @@ static enum kvi_api_client_mode mode_of(const client_iter *it)
     return it->space.store->client_state.mode;
 }
 
-/** Returns a handle for the physical keys, which does not depend on the mode. */
+/** Returns the iterator's handle with the key prefix of a KV_SERIALIZABLE cluster, even if the mode
+ *  is still unknown. */
 static kv physical_space(const client_iter *it)
 {
     kv space = it->space;
@@ -52,7 +53,8 @@ static void walk_deinit(member_walk *w)
     kvi_api_cursor_deinit(&w->cursor);
 }
 
-/** Gives *out a reference to the snapshot for a range. *is_new: it has yet to be reserved. */
+/** Gives *out a reference to the snapshot for a range. Sets *is_new if the member has not been
+ *  asked to take it yet. */
 static int snapshot_for(kvi_api_store *s, const kv_range *range, kvi_api_client_snap **out,
                         bool *is_new)
 {
@@ -69,12 +71,13 @@ static int snapshot_for(kvi_api_store *s, const kv_range *range, kvi_api_client_
     return err || *out ? err : KV_ENOMEM;
 }
 
-/* The opening waits for the snapshot, so that it shows no later write of another node. */
+/* Asks the member for the snapshot. If the caller may block, waits for it, so that the iterator
+ * shows no later write of another node. */
 static int take_new_snapshot(kvi_api_store *s, kvi_api_cursor *cursor)
 {
     int err = kvi_api_cursor_prefetch(cursor);
 
-    if (err) { /* a transaction keeps the snapshot */
+    if (err) { /* a transaction keeps the snapshot, so forget the page request */
         kvi_buf_clear(&cursor->snap->asked);
         return err;
     }
@@ -84,7 +87,7 @@ static int take_new_snapshot(kvi_api_store *s, kvi_api_cursor *cursor)
     return KV_OK;
 }
 
-/** Replaces the walk of an iterator. After a failure the iterator is unchanged. */
+/** Gives an iterator a new cursor over the bounds. After a failure the iterator is unchanged. */
 static int begin_walk(client_iter *it, const kv_range *range, const kvi_lsm_bounds *b)
 {
     kvi_api_store *s = it->space.store;
@@ -134,8 +137,9 @@ static void client_iter_close(kvi_api_placed_iter *w)
     kvi_mem_free(it->space.store->env.mem, it);
 }
 
-/** Takes the result of the placed layout for a range. Only the mode can tell whether a range that
- *  it refuses is valid, so this then waits for that, and updates *mode. */
+/** Decides whether a range is valid, given its outcome in a sharded cluster. A range that is
+ *  invalid there may be valid in a KV_SERIALIZABLE one. In that case, waits until the mode is
+ *  known, and updates *mode. */
 static int judge_range(kvi_api_store *s, int placed_err, enum kvi_api_client_mode *mode)
 {
     char detail[KVI_ERROR_DETAIL_MAX];
@@ -292,7 +296,8 @@ static int client_iter_move(kvi_api_placed_iter *w, bool reverse, kv_entry *entr
 
 /* --- submitted pages -------------------------------------------------------------------------- */
 
-/** A move for kvi_api_page_fill(), which does not tell why a page with entries has ended. */
+/** The argument of the moves of kvi_api_page_fill(). It keeps the code of the last move, which that
+ *  function hides if the page has entries. */
 typedef struct page_move {
     client_iter *it;
     bool reverse;
@@ -330,7 +335,7 @@ void kvi_api_client_pages_resume(kvi_api_client *c)
         kvi_api_client_task *t = KVI_LIST_FIRST(&c->paused, kvi_api_client_task, held.link);
 
         kvi_list_remove(&t->held.link);
-        kvi_service_due(&c->service, 0); /* its callback may be due */
+        kvi_service_due(&c->service, 0); /* the page's callback may be due */
         run_client_page(t);
     }
 }
@@ -341,7 +346,8 @@ static void run_client_page(kvi_api_client_task *t)
     page_move m = {t->iter, t->call->ask.call == KV_REQUEST_PREV, KV_OK};
     int err;
 
-    /* Once it has its snapshot, a page may wait without seeing later writes. */
+    /* A page pauses only after its snapshot is taken. Otherwise it could show writes that were
+     * submitted later. */
     if (pauses_pages(c) && t->iter->walk.cursor.snap->state == KVI_API_SNAP_TAKEN &&
         kvi_api_object_call_of(t->call)->result.count == 0) {
         t->fetches = false;

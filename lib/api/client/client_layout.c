@@ -9,7 +9,7 @@
 
 static void become_serial(kvi_api_store *s, uint64_t ttl_ms)
 {
-    /* With a given time, the engine leaves times to live to the commit log. */
+    /* Giving the engine a time makes it leave times to live to the commit log. */
     kvi_lsm_give_time(s->lsm, 1, 0);
     s->client_state.ttl_ms = ttl_ms;
     s->client_state.mode = KVI_API_MODE_SERIAL;
@@ -168,14 +168,16 @@ static void client_close(kvi_api_store *s)
     client_free(kvi_api_client_of(s));
 }
 
-/* The channel keeps the order of all calls. */
+/* Only a sharded cluster has to wait for earlier requests. In a KV_SERIALIZABLE one, the channel
+ * keeps all calls in order. */
 static void client_follow(kvi_api_store *s, enum kvi_api_access access)
 {
     if (s->client_state.mode == KVI_API_MODE_PLAIN)
         kvi_api_placed_follow(s, access);
 }
 
-/* While the mode is unknown, the range is checked later (client_batch.c). */
+/* Only a sharded cluster restricts the range. If the mode is still unknown, client_batch.c checks
+ * the range later. */
 static int client_check_delete_range(const kvi_api_store *s, const kv_range *range)
 {
     return s->client_state.mode == KVI_API_MODE_PLAIN ? kvi_api_placed_check_delete_range(range)

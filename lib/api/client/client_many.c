@@ -6,7 +6,7 @@
 #include "api/txn_state.h"
 #include "cluster/commits/commit_format.h"
 
-#define KEYS_AT_ONCE 1024u /* in one fetch, and their bytes */
+#define KEYS_AT_ONCE 1024u /* limits of the keys, and of their bytes, in one fetch */
 #define KEY_BYTES    ((size_t)64 << 10)
 
 /** The gets of a kvi_api_many, which all read one snapshot. */
@@ -16,7 +16,7 @@ typedef struct many_gets {
     kv space;
     kvi_api_client_snap *snap;
     kvi_buf keys, entries; /* the bodies of the last fetch */
-    bool answered;         /* the member has read the snapshot for that fetch */
+    bool answered;         /* the member's answer to the last fetch had a snapshot */
     size_t next;           /* the first get that has not ended */
     kv_result spare;
 } many_gets;
@@ -29,7 +29,7 @@ static int take_entries_of_many(kvi_api_fetch *f, int err, const kvi_wire_channe
     return err ? err : kvi_buf_set(&g->entries, a->body.data, a->body.len);
 }
 
-/** Encodes the next keys. *op gets their options, and *all whether no get follows them. */
+/** Encodes the next keys. *op receives their options. *all is set if they are the last keys. */
 static int encode_keys(many_gets *g, kv_op *op, bool *all)
 {
     size_t i = g->next;
@@ -102,7 +102,8 @@ static int fetch_next_gets(many_gets *g, const kv_op *op)
     g->fetch.take = take_entries_of_many;
     g->answered = false;
     err = kvi_api_fetch_run(&g->fetch);
-    /* Any other error of a read is that of the first key. */
+    /* An error that the member met while reading belongs to the first key, unless the keyspace is
+     * gone or memory is short. */
     if (err && g->answered && err != KV_ENOENT && err != KV_ENOMEM)
         return end_next_get(g, kvi_slice_of(NULL, 0), NULL, err);
     entries = kvi_field_reader_of(kvi_buf_slice(&g->entries));
@@ -136,7 +137,7 @@ static int get_many_at_member(many_gets *g)
     return err;
 }
 
-/* The caller has waited for the mode. */
+/* The caller has waited until the mode of the cluster is known. */
 int kvi_api_client_run_many(const kv *db, kvi_api_many *many)
 {
     many_gets g = {.many = many, .spare = KV_RESULT_INIT};

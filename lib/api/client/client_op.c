@@ -72,7 +72,8 @@ static int take_commit(kvi_api_fetch *f, int err, const kvi_wire_channel_answer 
     return err;
 }
 
-/** Fills the result with what has refused a write, and keeps the detail of that refusal. */
+/** For KV_RETURN_CURRENT: fills the result with the current value after a conflict, and keeps the
+ *  conflict's error detail. */
 static int take_current(kvi_api_client_call *c, const kvi_wire_channel_answer *a)
 {
     kvi_field_reader r = kvi_field_reader_of(a->body);
@@ -217,9 +218,10 @@ static int run_in_mode(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/** Runs a call while the mode is unknown. The placed layout waits for the cluster, and logs that
- *  with KV_LOG_REQUESTS. But it would overtake the submitted requests that are held. KVI_AGAIN: the
- *  call has had no effect, and needs the mode. */
+/** Tries a call as in a sharded cluster while the mode is unknown, because that code waits for the
+ *  cluster and logs the wait with KV_LOG_REQUESTS. Does not try while submitted requests wait for
+ *  the mode, because the call would overtake them. KVI_AGAIN: the call has had no effect, and must
+ *  wait for the mode. */
 static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     int err;
@@ -230,7 +232,8 @@ static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err == KV_ENOTSUP || err == KV_EINVAL ? KVI_AGAIN : err;
 }
 
-/** Waits for the mode, and leaves the rest of the timeout to the call. */
+/** Waits until the mode of the cluster is known, and then runs the call with the rest of its
+ *  timeout. */
 KVI_COLD static int run_first(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     kvi_api_store *s = db->store;

@@ -15,11 +15,11 @@ static int corrupt_record(void)
     return kvi_error_set(KV_ECORRUPT, "the record of a keyspace is corrupt");
 }
 
-/** What the cluster has for a name. */
+/** The result of looking up the name of a keyspace. */
 typedef struct found_space {
     bool exists;
-    kvi_api_space_record record; /* if it does not exist, the next free id */
-    uint32_t counter;            /* of the ids, then */
+    kvi_api_space_record record; /* if the keyspace does not exist, record.id is the next free id */
+    uint32_t counter;            /* the stored id counter, if the keyspace does not exist */
 } found_space;
 
 static int take_space(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
@@ -85,7 +85,8 @@ static int change_space(kvi_api_store *s, uint8_t what, kvi_slice name, const fo
 
 /* --- opening and dropping --------------------------------------------------------------------- */
 
-/** Makes one attempt. KVI_STALE: another keyspace was created concurrently. */
+/** Makes one attempt to find or create a keyspace. KVI_STALE: another one was created
+ *  concurrently. */
 static int find_or_create(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
                           found_space *found)
 {

@@ -1,8 +1,9 @@
 /*
  * The submitted requests of a client; see client.h for the contract.
  *
- * A request begins when its post arrives, so the channel has the requests in their order. Those of
- * one transaction run one after the other, because each may depend on the writes before it.
+ * A request begins when it reaches the owner thread, so the channel gets the requests in the order
+ * of their submission. Those of one transaction run one after the other, because each may depend on
+ * the writes before it.
  */
 #include "api/check.h"
 #include "api/client/client.h"
@@ -32,7 +33,8 @@ static void task_fetched(kvi_api_fetch *f, int err)
 {
     kvi_api_client_task *t = f->user;
 
-    if (!err && kvi_api_has_object(t->call)) /* a batch and a transaction find it in these places */
+    /* A transaction reads the durability reached from call->op, and a batch from the request. */
+    if (!err && kvi_api_has_object(t->call))
         t->call->op.durability = t->call->placed.request.reached = t->work.durability;
     kvi_api_client_task_end(t, err);
 }
@@ -52,7 +54,8 @@ static void start_task(kvi_api_client_task *t)
         kvi_api_client_task_fetch(t, task_fetched);
 }
 
-/** Starts a task whose turn has come. A loop replaces the recursion over a long queue. */
+/** Starts a task that is now first in its transaction. A task may end at once and start the next,
+ *  so a loop replaces the recursion over a long queue. */
 static void start_in_turn(kvi_api_client *c, kvi_api_client_task *t)
 {
     kvi_list_push_back(&c->ready, &t->held.link);
@@ -67,8 +70,8 @@ static void start_in_turn(kvi_api_client *c, kvi_api_client_task *t)
     c->starts_tasks = false;
 }
 
-/** Fails the later reads of a transaction whose snapshot has failed. One that they took now would
- *  show writes that were submitted after them. */
+/** Fails the later reads of a transaction whose snapshot has failed. A snapshot that they took now
+ *  would show writes that were submitted after them. */
 static void refuse_followers(const kv_txn *txn, int err)
 {
     KVI_LIST_EACH(l, &txn->tasks) {
@@ -129,7 +132,8 @@ static void cancel_task(kvi_api_submitted *call)
         kvi_list_remove(&t->held.link);
         kvi_api_client_task_end(t, kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()"));
     } else if (!txn || !t->work.fetch.takes || t->link.next == &txn->tasks) {
-        kvi_api_fetch_cancel(&t->work.fetch); /* otherwise later requests need its snapshot */
+        /* Not if later requests need the snapshot that it takes. */
+        kvi_api_fetch_cancel(&t->work.fetch);
     }
 }
 
@@ -168,7 +172,8 @@ static int prepare_key_op(kvi_api_submitted *call, enum kvi_api_client_mode mode
     return err;
 }
 
-/** Prepares a call for the mode, as its submission would have done. */
+/** Prepares a call again now that the mode of the cluster is known, as kv_submit() would have
+ *  done. */
 static int prepare_again(kvi_api_submitted *call)
 {
     kvi_api_object_call *c = kvi_api_object_call_of(call);

@@ -7,9 +7,10 @@
 #include "api/result.h"
 
 #define WATCH_PROBE_NS KVI_SECOND_NS
-/* A reader whose time is over still waits this long for a round that may find an event. */
+/* After its timeout, a reader still waits this long for a running round that may find an event. */
 #define ROUND_GRACE_NS (500 * KVI_MS_NS)
-#define ABSENT_NS      (5 * KVI_SECOND_NS) /* a round is put back if it has no reader for so long */
+/* A round without a reader for this long is abandoned, and releases its snapshot. */
+#define ABSENT_NS      (5 * KVI_SECOND_NS)
 
 static kvi_api_client_watch *side_of(const kv_watch *w)
 {
@@ -47,7 +48,8 @@ static void init_side(kvi_api_client_watch *w, kv_watch *watch)
     kvi_watch_rounds_init(&w->rounds, &s->watches.memory, w->key, watch->flags, watch->memory);
 }
 
-/** Makes the side of a watch, unless it has one. KV_ENOMEM; KV_ECANCELED: the watch is closed. */
+/** Allocates the watch's state for a KV_SERIALIZABLE cluster, unless it exists. Fails with
+ *  KV_ENOMEM, or with KV_ECANCELED if the watch is closed. */
 static int need_side(kv_watch *watch)
 {
     kvi_api_store *s = watch->space.store;
@@ -234,7 +236,8 @@ static void blocking_reader_done(kvi_api_watch_reader *reader, int err)
     kvi_api_owner_call_end(&b->owner);
 }
 
-/* News may still be on their way. So the call asks, and finds every write that came before it. */
+/* A notification of changes may still be in flight. So a blocking call always asks the member, and
+ * finds every write that came before it. */
 static void blocking_reader_arrived(kvi_post *post, kvi_node *n)
 {
     blocking_reader *b = KVI_CONTAINER_OF(post, blocking_reader, owner.post);
@@ -317,7 +320,7 @@ static bool client_watch_begin(kvi_api_submitted *call)
     return kvi_node_post_locked(call->space.store->node, &call->placed.begin);
 }
 
-/* Takes the event out of the side, because the callback may submit the next request. */
+/* Moves the event out of the watch first, because the callback may submit the next request. */
 static void client_watch_deliver(kvi_api_submitted *call)
 {
     kvi_api_client_watch *w = side_of(call->watch);
@@ -383,8 +386,8 @@ int kvi_api_client_watch_open(kv_watch *w)
     if (err || mode == KVI_API_MODE_PLAIN)
         return err;
     w->ops = &ops;
-    /* A watch without a first listing waits until the member collects its changes. After a failure
-     * its first round reports that it has missed some. */
+    /* A watch with KV_WATCH_CHANGES does not list its range first, so it waits until the member
+     * collects its changes. If that fails, its first round reports that it has missed some. */
     if ((w->flags & KV_WATCH_CHANGES) && !uses_placed(w) && need_side(w) == KV_OK) {
         side_of(w)->has_missed = false;
         if (wait_as_reader(w, 0, true, &unused) != KV_ENOTFOUND)

@@ -1,18 +1,18 @@
 /*
- * The side of a watch (watch.h) at a client of a KV_SERIALIZABLE cluster.
+ * The implementation of a watch (watch.h) at a client of a KV_SERIALIZABLE cluster.
  *
  *     client_watch.c        its calls and requests, and the timers of all watches
  *     client_watch_round.c  drives its rounds (watch/rounds.h) by fetches
  *
  * 1. The member collects the changed keys (serial/serve_watch.c), and says when it has some. A
- *    round takes them with a snapshot, and reads that.
- * 2. The known keys are here. So after a failover the watch lists its range at the new member, and
- *    reports only the differences.
+ *    round takes these keys together with a snapshot, and reads them from it.
+ * 2. The client remembers the keys that it has reported. So after a failover the watch lists its
+ *    range at the new member, and reports only the differences.
  * 3. A watch works only while it has a reader. One whose reader stays away gives up its snapshot.
- * 4. A member without news looks like one that is cut off. So a client with watches makes one read
- *    each second. If that fails, so do the watches.
- * 5. A watch that is opened before the mode is known has the side of a placed store. It gets this
- *    one in addition when it finds that the mode is KV_SERIALIZABLE.
+ * 4. A member that reports no changes cannot be told from one that is cut off. So a client with
+ *    watches makes one read each second. If that fails, so do the watches.
+ * 5. A watch that is opened before the mode is known starts as one of a sharded cluster. It gets
+ *    this state in addition if the mode turns out to be KV_SERIALIZABLE.
  *
  * The state belongs to the owner thread.
  */
@@ -23,50 +23,50 @@
 #include "api/watch.h"
 #include "system/base/map.h"
 
-#define KVI_API_CLIENT_WATCH_RETRY_NS KVI_SECOND_NS /* after a second failure */
+#define KVI_API_CLIENT_WATCH_RETRY_NS KVI_SECOND_NS /* pause after a repeated failure */
 
 /** A reader that waits for an event. */
 typedef struct kvi_api_watch_reader {
     kv_result *result; /* cleared, and prepared before it gets an event */
-    uint64_t end_ns;   /* UINT64_MAX: it waits without a limit */
-    bool opens;        /* it waits only until the member collects changes */
+    uint64_t end_ns;   /* when the wait ends; UINT64_MAX: never */
+    bool opens;        /* the reader is kv_watch_open(), which waits only for the subscription */
     void (*done)(struct kvi_api_watch_reader *self, int err);
 } kvi_api_watch_reader;
 
 typedef struct kvi_api_client_watch {
     kv_watch *of;
-    kv space; /* with its prefix */
+    kv space; /* the watch's handle, with its key prefix */
     kvi_post close;
-    kvi_list link, woken;         /* among the watches, once it has had a reader; has work */
-    kvi_api_watch_reader *reader; /* NULL: it has none now */
+    kvi_list link, woken;         /* in kvi_api_client_watches.all and .woken */
+    kvi_api_watch_reader *reader; /* NULL: no call waits for an event now */
     uint64_t left_ns;             /* when the last reader has left */
-    /* Its submitted request: */
+    /* The watch's submitted request: */
     kvi_api_watch_reader request;
     kvi_api_submitted *call;
     kv_result result;
-    /* client_watch_round.c. Keys are physical. */
+    /* The remaining fields belong to client_watch_round.c. Keys are physical. */
     kvi_slice key; /* stored after this struct */
     kvi_watch_rounds rounds;
-    kvi_channel_release *subscription; /* NULL, or its handle at a member */
+    kvi_channel_release *subscription; /* the watch's handle at a member, or NULL */
     bool has_missed;                   /* changes before the next subscription are not known */
     bool news;                         /* the next round has to ask the member */
     kvi_api_fetch fetch;
     bool fetching;
-    kvi_api_client_snap *snap;      /* of the round, or NULL */
+    kvi_api_client_snap *snap;      /* the snapshot of the current round, or NULL */
     kvi_buf asked, answered;        /* the bodies of the last fetch */
-    kvi_field_reader keys, entries; /* what is left of them */
-    bool is_listing, more;          /* they are a page, and another follows */
+    kvi_field_reader keys, entries; /* the unread parts of `asked` and `answered` */
+    bool is_listing, more;          /* `entries` is a page of a listing; another page follows */
     kvi_buf listed;                 /* the key at which the listing goes on */
     uint64_t retry_ns; /* no round begins for a failure or an expiry before this time */
-    int err;           /* for the reader */
-    bool ended;        /* every reader gets that error */
-    char *detail;      /* NULL, or that of err */
+    int err;           /* an error that the next reader gets, or KV_OK */
+    bool ended;        /* the watch has ended, so every reader gets `err` */
+    char *detail;      /* the error detail of `err`, or NULL */
 } kvi_api_client_watch;
 
 typedef struct kvi_api_client_watches {
     kvi_list all, woken;
-    kvi_map subscribed; /* by their handles */
-    uint64_t due_ns;    /* of the first timer of a watch */
+    kvi_map subscribed; /* the watches by their handles at the member */
+    uint64_t due_ns;    /* when the earliest timer of any watch is due */
     kvi_api_fetch probe;
     bool probing;
     uint64_t probe_ns;
@@ -95,10 +95,10 @@ static inline void kvi_api_client_watch_wake(kvi_api_client_watch *w)
 }
 
 /** Works towards an event for the reader. KV_OK: its result has one. KVI_PENDING: the watch waits
- *  for a fetch. KV_ENOTFOUND: it has no work before kvi_api_client_watch_due_ns(), or news. Any
- *  other code is an error for the reader. */
+ *  for a fetch. KV_ENOTFOUND: it has no work until kvi_api_client_watch_due_ns(), unless the member
+ *  reports changes. Any other code is an error for the reader. */
 int kvi_api_client_watch_read(kvi_api_client_watch *w) KVI_NODISCARD;
-/** Returns when a watch has work without news; UINT64_MAX: never. */
+/** Returns when a watch has work even if the member reports no change; UINT64_MAX: never. */
 uint64_t kvi_api_client_watch_due_ns(const kvi_api_client_watch *w);
 /** Ends the round, if one runs, with err and this thread's detail. No fetch may run. */
 void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err);
@@ -106,7 +106,7 @@ void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err);
 void kvi_api_client_watch_put_back(kvi_api_client_watch *w);
 /** Ends the subscription, if there is one. */
 void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w);
-/** Cancels its fetch, and frees all but the struct. May be called more than once. */
+/** Cancels the watch's fetch, and frees all except the struct. May be called more than once. */
 void kvi_api_client_watch_stop(kvi_api_client_watch *w);
 
 #endif

@@ -7,7 +7,8 @@
 
 #define WATCH_KEYS_AT_ONCE 64u
 #define WATCH_PAGE_ENTRIES 256u
-/* The time of the log may lag behind its estimate, so a round can be too early for an expiry. */
+/* Pause between rounds that wait for an expiry. The commit log's time may lag behind the client's
+ * estimate, so a round can come too early. */
 #define EXPIRY_PAUSE_NS    (20 * KVI_MS_NS)
 
 static kvi_api_client *client_of_watch(const kvi_api_client_watch *w)
@@ -62,7 +63,8 @@ static void keep_error(kvi_api_client_watch *w, int err)
     w->err = err;
 }
 
-/* The first error is for the reader, whose next call tries again at once. */
+/* Only the first error of a series is reported. After it, the next call retries at once; after
+ * later ones, the watch pauses. */
 void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err)
 {
     bool is_first = kvi_watch_rounds_fail(&w->rounds);
@@ -90,7 +92,7 @@ void kvi_api_client_watch_stop(kvi_api_client_watch *w)
     w->detail = NULL;
 }
 
-/** Takes an error of the round. Some end the watch. */
+/** Handles an error of the round. KV_ENOENT and KV_ETOOBIG end the watch. */
 static void round_failed(kvi_api_client_watch *w, int err)
 {
     if (err != KV_ENOENT && err != KV_ETOOBIG) {
@@ -104,7 +106,8 @@ static void round_failed(kvi_api_client_watch *w, int err)
 
 /* --- fetches ---------------------------------------------------------------------------------- */
 
-/** Holds the first key of a fetch that the member cannot read, so that the others go on. */
+/** Sets aside the first key of a fetch, which the member cannot read, so that the other keys are
+ *  still reported. */
 static void skip_first_key(kvi_api_client_watch *w, int err)
 {
     kvi_field_reader r = kvi_field_reader_of(kvi_buf_slice(&w->asked));
@@ -126,8 +129,8 @@ static void watch_fetched(kvi_api_fetch *f, int err)
 
     w->fetching = false;
     if (err && what == KVI_WIRE_CHANNEL_WATCH && f->call.m.id != 0)
-        name_subscription(w); /* the member may still make it */
-    /* The member may have handed out its changes. */
+        name_subscription(w); /* the member may still create the subscription */
+    /* The member may have sent and forgotten its changed keys, so all keys must be compared. */
     if (err && what == KVI_WIRE_CHANNEL_CHANGES && f->call.m.id != 0)
         kvi_watch_rounds_mark_all(&w->rounds);
     if (err && what == KVI_WIRE_CHANNEL_WATCH)
@@ -136,7 +139,7 @@ static void watch_fetched(kvi_api_fetch *f, int err)
         kvi_api_client_watch_put_back(w);
     else if ((err == KV_ECORRUPT || err == KV_ETOOBIG) && what == KVI_WIRE_CHANNEL_GET)
         skip_first_key(w, err);
-    else if (err == KV_ETOOBIG) /* the listing goes on once that value is gone */
+    else if (err == KV_ETOOBIG) /* a value is too large; the listing continues once it is gone */
         kvi_api_client_watch_fail(w, err);
     else if (err)
         round_failed(w, err);
@@ -294,7 +297,7 @@ static int fill_event(const kvi_api_client_watch *w, const kvi_lsm_entry *e, kv_
     return KV_OK;
 }
 
-/** Notes the next entry of the last fetch. KVI_AGAIN: it is no event. */
+/** Passes the next entry of the last fetch to the round. KVI_AGAIN: the entry causes no event. */
 static int note_entry(kvi_api_client_watch *w, kv_result *result)
 {
     kvi_lsm_entry e;
@@ -315,7 +318,8 @@ static int note_entry(kvi_api_client_watch *w, kv_result *result)
         w->listed.data[e.key.len] = 0;
         w->listed.len = e.key.len + 1;
     }
-    if (kvi_field_left(&w->entries) == 0) /* the reader may not ask again for long */
+    /* Free the memory, because the reader may stay away for long. */
+    if (kvi_field_left(&w->entries) == 0)
         kvi_buf_deinit(&w->answered);
     return err || result->event ? err : KVI_AGAIN;
 }

@@ -10,8 +10,9 @@
  *     serial_watch.c   tells the watches when their node is cut off
  *     serve.h          runs the calls of clients
  *
- * 1. Each call is posted to the node, and the log keeps the order of the posts. That gives the
- *    order of api/order.h, so nothing overtakes, and no blocking call runs the runner.
+ * 1. Each call is posted to the node, and the log keeps the order of the posts. That is the order
+ *    which api/order.h requires. So no call overtakes another, and no blocking call has to run
+ *    submitted requests.
  * 2. A submitted write ends on the owner thread. A submitted read is *parked* at its reserved
  *    snapshot, and then passes to the runner, which never writes here. The requests of a
  *    transaction are parked behind its first read, so that they keep their order.
@@ -27,8 +28,8 @@
 /* All members and clients use the same seed, so that each accepts the contexts of the others. */
 #define KVI_API_SERIAL_CONTEXT_SEED UINT64_C(0x6c61697265737bd1)
 
-/** Replaces the outcome of a call that has just ended by what the application sees. On the owner
- *  thread. */
+/** If a call that has just ended was canceled, replaces its code by the reason that the application
+ *  should see. On the owner thread. */
 static inline void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call)
 {
     int err = call->err == KV_ECANCELED ? kvi_node_outcome(s->node, call->err) : call->err;
@@ -38,7 +39,8 @@ static inline void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call
     call->err = err;
 }
 
-/** Returns the code of a settled call, and sets this thread's error detail. */
+/** Returns the code of a call after kvi_api_commit_settle(), and sets this thread's error
+ *  detail. */
 KVI_NODISCARD static inline int kvi_api_commit_code(const kvi_commit_call *call)
 {
     return call->err ? kvi_error_set(call->err, "%s", call->detail) : KV_OK;
@@ -55,8 +57,8 @@ void kvi_api_turn_free(kv_snap *snap);
 /** Returns the position in the log of a snapshot that was taken. */
 uint64_t kvi_api_turn_position(const kv_snap *snap);
 
-/** Passes a submitted call that writes nothing to the log on to the runner, or parks it. Returns
- *  like kvi_api_layout.enqueue. Requires calls.lock. */
+/** Passes a submitted call that writes nothing to the runner, or lets it wait until its snapshot is
+ *  taken. Returns like kvi_api_layout.enqueue. Requires calls.lock. */
 bool kvi_api_turn_enqueue(kvi_api_store *s, kvi_api_submitted *call);
 
 /** Adds a call to the runner's queue. Requires calls.lock. */
@@ -69,16 +71,17 @@ typedef struct kvi_api_commit {
     kvi_commit_call call;
     kvi_api_store *store;
     kvi_buf ops;
-    size_t charged;          /* bytes of the budget */
+    size_t charged;          /* bytes charged to the budget */
     kvi_lsm_read_set *reads; /* NULL, or what call.validate compares */
 } kvi_api_commit;
 
-/** Makes a call that only follows the earlier ones, until it gets operations. op may be NULL. */
+/** Initializes a call without operations, which only waits for the earlier calls. op may be
+ *  NULL. */
 void kvi_api_commit_init(kvi_api_commit *c, kvi_api_store *s, const kv_op *op);
 void kvi_api_commit_deinit(kvi_api_commit *c);
 
-/** Give the call its operations, which are copied. KV_ENOMEM; KV_EINVAL: the context is not one of
- *  this key. */
+/** These two set the operations of the call, which are copied. They fail with KV_ENOMEM, or with
+ *  KV_EINVAL if the context belongs to another key. */
 int kvi_api_commit_set_writes(kvi_api_commit *c, const kvi_api_writes *w) KVI_NODISCARD;
 int kvi_api_commit_set_key_op(kvi_api_commit *c, const kv *db, kvi_slice key,
                               const kvi_api_key_op *ask) KVI_NODISCARD;
@@ -101,9 +104,11 @@ bool kvi_api_serial_cancel_begin(kvi_api_submitted *call);
 /** Implements kvi_api_layout.watch_open. */
 int kvi_api_serial_watch_open(kv_watch *w) KVI_NODISCARD;
 
-/** Begins the probe for the watches, if that is due. On the owner thread. */
+/** If it is due, begins the periodic read that tells the watches whether the cluster is reachable.
+ *  On the owner thread. */
 void kvi_api_serial_watches_step(kvi_api_store *s);
-/** Returns the nanoseconds until that has work; -1: not before the node is woken. */
+/** Returns the nanoseconds until kvi_api_serial_watches_step() has work; -1: not before the node is
+ *  woken. */
 int64_t kvi_api_serial_watches_deadline(const kvi_api_store *s);
 
 #endif

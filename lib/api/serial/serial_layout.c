@@ -81,11 +81,12 @@ static uint64_t serial_generation(const kvi_api_store *s)
 
 /* --- keyspaces -------------------------------------------------------------------------------- */
 
-/** Passes on a list of the records in the copy, with the policies of a cluster. */
+/** The state of a listing of keyspaces. Each one inherits the cluster's policy, except for its time
+ *  to live. */
 typedef struct listing {
     kvi_api_space_visit_fn *visit;
     void *user;
-    kv_policy own; /* of the default keyspace */
+    kv_policy own; /* the policy of the default keyspace */
 } listing;
 
 static int take_default(void *user, const kvi_api_space_info *info)
@@ -149,8 +150,8 @@ static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     return err;
 }
 
-/* The runner's job wakes the node, so it ends first. The node then ends the calls of the log, some
- * of which pass to the runner. */
+/* The runner's job must end before the node is closed, because it wakes the node. Closing the node
+ * ends the calls of the commit log, some of which pass to the runner. So the runner closes last. */
 static void serial_close(kvi_api_store *s)
 {
     kvi_node_stop(s->node);

@@ -22,7 +22,7 @@ static void fill_written(const kvi_api_commit *c, const kv *db, kvi_slice key,
     result->sum = ask->call == KV_REQUEST_ADD ? c->call.sum : 0;
 }
 
-/** Makes `snap` show the view in which a write was refused. It borrows that from the call. */
+/** Makes `snap` show the view in which a write was refused. The view stays owned by the call. */
 static void borrow_view(const kvi_api_commit *c, kv_snap *snap)
 {
     snap->view.seq = c->call.view->snapshot.seq;
@@ -107,7 +107,7 @@ static int get(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/** Reads what has refused a write, for KV_RETURN_CURRENT. */
+/** For KV_RETURN_CURRENT: reads the key in the view in which the write was refused. */
 static int get_current(const kvi_api_commit *c, kv *db, kvi_slice key, kv_result *result)
 {
     kv_snap snap = {.store = db->store};
@@ -164,7 +164,8 @@ typedef struct kvi_api_submitted_commit {
     bool at_log; /* under calls.lock: the call has not passed to the runner */
 } submitted_commit;
 
-/** Has the runner read what has refused a write, like a postponed request (step_runner.c). */
+/** For KV_RETURN_CURRENT: passes a refused write to the runner, which reads the key in the view of
+ *  the refusal. */
 static void pass_refused(submitted_commit *c)
 {
     kvi_api_submitted *call = c->call;
@@ -191,7 +192,8 @@ static void submitted_done(kvi_commit_call *ended)
         pass_refused(c);
         return;
     }
-    if (!ended->err && kvi_api_has_object(call)) /* the object reports this durability */
+    /* The batch or transaction reports this durability. */
+    if (!ended->err && kvi_api_has_object(call))
         call->op.durability = durability_of(&c->commit, kvi_api_durability(s, &call->op));
     else if (!ended->err)
         fill_written(&c->commit, &call->space, kvi_api_key_of(call), &call->ask,
@@ -249,7 +251,7 @@ void kvi_api_serial_call_deinit(kvi_api_submitted *call)
     submitted_commit *c = call->ordered.commit;
 
     if (c)
-        call->op.snapshot = NULL; /* the engine does not know ordered.own */
+        call->op.snapshot = NULL; /* ordered.own is borrowed, so it must not be dropped */
     kvi_api_ordered_layout()->call_deinit(call);
     if (call->ordered.turn)
         kvi_api_snap_unref(call->ordered.turn);

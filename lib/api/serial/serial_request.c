@@ -10,7 +10,8 @@
 #include "system/base/bytes.h"
 #include "system/base/number.h"
 
-/* A request names each of its keyspaces once, unless it alternates between many of them. */
+/* A request checks once that each of its keyspaces exists. It remembers this many, and repeats the
+ * check if it alternates between more. */
 #define SPACES_REMEMBERED 16u
 
 void kvi_api_commit_init(kvi_api_commit *c, kvi_api_store *s, const kv_op *op)
@@ -40,7 +41,8 @@ static int append_condition(kvi_api_commit *c, enum kvi_op_kind kind, int64_t nu
     return append(c, kind, number, key, kvi_slice_of(NULL, 0));
 }
 
-/** Makes the request depend on a keyspace. Otherwise a write after its drop would stay for ever. */
+/** Makes the request fail if the keyspace was dropped. Otherwise its writes would stay on disk for
+ *  ever. */
 static int require_space(kvi_api_commit *c, uint32_t space)
 {
     uint8_t marker[KVI_API_MARKER_LEN];

@@ -3,7 +3,7 @@
  * contract.
  *
  * Reads share a reserved snapshot until the owner thread begins its call, or a write is posted. So
- * it is always taken after each of them has begun.
+ * the snapshot is always taken after each of these reads has begun.
  */
 #include <stdio.h>
 
@@ -13,7 +13,8 @@
 
 enum turn_state { TURN_RESERVED, TURN_TAKEN, TURN_FAILED };
 
-/** The node has a reference from the post until the call has ended. */
+/** A snapshot that the commit log takes for reads. The node holds a reference from when the request
+ *  is posted until it has ended. */
 typedef struct turn {
     kv_snap snap;
     kvi_post post;
@@ -23,12 +24,12 @@ typedef struct turn {
     kvi_list waiters;               /* waiter.link; only the owner thread uses it */
 } turn;
 
-/** A blocking call that waits for a turn. The struct is on its stack. */
+/** A blocking call that waits until a snapshot is taken. The struct is on its stack. */
 typedef struct waiter {
     kvi_api_owner_call call;
     kvi_list link;
     turn *turn;
-    bool begins; /* the turn has no post of its own, which saves the node a wake-up */
+    bool begins; /* this waiter's post also requests the snapshot, which saves a wake-up */
 } waiter;
 
 static turn *turn_of(const kv_snap *snap)
@@ -54,7 +55,7 @@ void kvi_api_turn_free(kv_snap *snap)
 void kvi_api_serial_hand_to_runner(kvi_api_store *s, kvi_api_submitted *call)
 {
     kvi_list_push_back(&s->runner.waiting, &call->link);
-    if (kvi_api_is_plain_get(call)) /* it has its snapshot, so it may overtake any other */
+    if (kvi_api_is_plain_get(call)) /* with its snapshot, a get may overtake any request */
         kvi_list_push_back(&s->runner.candidates[0], &call->ordered.candidate);
 }
 
@@ -64,8 +65,8 @@ static bool reads(const kvi_api_submitted *call)
            (!kvi_api_has_object(call) && kvi_api_reads_key(call));
 }
 
-/** Passes the parked calls on to the runner. If there is no snapshot, it moves those that need one
- *  to `failed` instead. */
+/** Passes the calls that have waited for a snapshot to the runner. If the snapshot has failed,
+ *  moves those that need it to `failed` instead. */
 static void release_parked(kvi_api_store *s, turn *t, kvi_list *failed)
 {
     kvi_os_mutex_lock(&s->calls.lock);
@@ -135,7 +136,8 @@ static void waiter_arrived(kvi_post *post, kvi_node *n)
 
 /* --- reserving -------------------------------------------------------------------------------- */
 
-/** Returns a turn with the references of the caller and the node, or NULL. */
+/** Allocates a snapshot that is yet to be taken, with one reference for the caller and one for the
+ *  node. Returns NULL without memory. */
 static turn *turn_new(kvi_api_store *s, const kv_op *op)
 {
     turn *t = kvi_mem_zalloc(s->env.mem, 1, sizeof *t);
@@ -161,8 +163,8 @@ static bool is_usable(const kv_snap *snap)
     return snap && turn_of(snap)->state != TURN_FAILED;
 }
 
-/** Replaces a reference that is NULL or to a failed turn, which has nothing to drop in the
- *  engine. */
+/** Makes *held refer to t. The old reference is NULL or to a failed snapshot, so nothing has to be
+ *  dropped in the engine. */
 static void replace(kv_snap **held, turn *t)
 {
     if (*held)
@@ -170,7 +172,8 @@ static void replace(kv_snap **held, turn *t)
     *held = &t->snap;
 }
 
-/** Does the work of kvi_api_turn_reserve(), under calls.lock. Sets *wake if the node needs that. */
+/** Does the work of kvi_api_turn_reserve(), under calls.lock. Sets *wake if the node must be
+ *  woken. */
 static int reserve_locked(kvi_api_store *s, const kv_op *op, kv_snap **held, bool *wake)
 {
     turn *t = s->serial_state.shared ? turn_of(s->serial_state.shared) : NULL;
@@ -244,8 +247,8 @@ static void refusal_arrived(kvi_post *post, kvi_node *n)
     kvi_api_execute_end(call, kvi_error_set(call->ordered.err, "%s", call->ordered.detail));
 }
 
-/** Has the owner thread end a call with err and this thread's detail, because that needs the lock.
- *  Returns like kvi_node_post_locked(). */
+/** Has the owner thread end a call with err and this thread's detail, because ending a call takes
+ *  calls.lock, which the caller holds. Returns like kvi_node_post_locked(). */
 static bool refuse(kvi_api_store *s, kvi_api_submitted *call, int err)
 {
     call->state = KVI_API_SUBMITTED_RUNNING;

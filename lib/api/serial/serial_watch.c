@@ -3,7 +3,7 @@
  *
  * A watch reads the copy as it is, and a copy that gets no commits looks like an idle one. So while
  * a store has watches, it makes a *probe* each second: a read of the log whose view nobody uses.
- * From a probe that fails until one that succeeds, the watches have an outage (ordered_watch.h, 8).
+ * From a probe that fails until one that succeeds, the watches report its error (ordered_watch.h).
  * All of them share the probe, so its cost does not grow with their number.
  */
 #include "api/ordered/ordered_watch.h"
@@ -11,7 +11,8 @@
 
 #define PROBE_PAUSE_NS KVI_SECOND_NS
 
-/** It is no turn (serial_turn.c), because that would keep its snapshot until the next step. */
+/** A read that tests whether the cluster is reachable. It does not use a reserved snapshot
+ *  (serial_turn.c), because that would be kept until the next step. */
 typedef struct probe {
     kvi_api_store *store;
     kvi_post post;
@@ -41,7 +42,7 @@ static void probe_arrived(kvi_post *post, kvi_node *n)
     kvi_commit_log_begin(kvi_node_commit_log(n), &KVI_CONTAINER_OF(post, probe, post)->call);
 }
 
-/** Requires calls.lock. Returns like kvi_node_post_locked(). */
+/** Posts a probe to the owner thread. Requires calls.lock. Returns like kvi_node_post_locked(). */
 static bool post_probe(kvi_api_store *s)
 {
     probe *p = kvi_mem_zalloc(s->env.mem, 1, sizeof *p);
@@ -96,7 +97,8 @@ static void begin_probing(kvi_api_store *s)
         kvi_node_wake(s->node);
 }
 
-/* The copy must first have all acknowledged writes. That proves as much as a probe does. */
+/* Waits until the copy has all acknowledged writes before it opens the watch. That also shows that
+ * the cluster is reachable, as a probe would. */
 int kvi_api_serial_watch_open(kv_watch *w)
 {
     kvi_api_store *s = w->space.store;
@@ -109,7 +111,7 @@ int kvi_api_serial_watch_open(kv_watch *w)
         return err;
     kvi_api_ordered_watches_set_outage(s, KV_OK, NULL);
     err = kvi_api_ordered_watch_open(w);
-    if (!err && !s->read_only) /* such a store takes its copy as it is */
+    if (!err && !s->read_only) /* a read-only store needs no probes */
         begin_probing(s);
     return err;
 }

@@ -87,7 +87,8 @@ static int find_view(const kvi_api_served *c, kvi_commit_view **view)
 
 /* --- the operations of writes ----------------------------------------------------------------- */
 
-/** Returns the key of the fence of a client's channel (channel.h, 5). */
+/** Returns the key of the fence of a client's channel. Once that key exists, late writes of the
+ *  channel are refused (channel.h). */
 static kvi_slice fence_key(uint8_t key[KVI_API_OWN_KEY_MAX], uint64_t client, uint64_t channel)
 {
     uint8_t name[sizeof client + sizeof channel];
@@ -190,7 +191,7 @@ static int serve_take(kvi_served *call, const kvi_service_peer *from, kvi_slice 
     return kvi_buf_set(&call->body, body.data, body.len);
 }
 
-/** Does what follows the turn of a read in the log. */
+/** Completes a read after the commit log has ordered it. */
 static int complete_read(kvi_api_served *c)
 {
     const kvi_wire_channel_call *m = &c->base.m;
@@ -210,7 +211,7 @@ static void served_done(kvi_commit_call *call)
     kvi_api_served *c = KVI_CONTAINER_OF(call, kvi_api_served, call);
 
     if (call->err == KV_ECANCELED)
-        call->err = KV_EUNAVAILABLE; /* the member closes, and another may take the call */
+        call->err = KV_EUNAVAILABLE; /* this member is closing; another may take the call */
     else if (!call->err && call->kind == KVI_COMMIT_READ)
         set_outcome(c, complete_read(c));
     if (call->kind == KVI_COMMIT_WRITE && !(call->err == KV_ECONFLICT && call->view)) {

@@ -1,5 +1,5 @@
 /*
- * A member runs the calls of its clients: it is the host of cluster/channel/server.h.
+ * A member runs the calls of its clients: it implements the operations of cluster/channel/server.h.
  *
  *     serve_check.c  checks a call, which comes from a less trusted process
  *     serve.c        passes it to the commit log, and keeps its snapshot
@@ -22,33 +22,34 @@
 #include "cluster/channel/server.h"
 #include "cluster/storage/job.h"
 
-#define KVI_API_CLIENT_SNAPSHOTS_MAX 4096u /* of one client */
-/* A member keeps one snapshot of a client for these bytes of its budget. */
+#define KVI_API_CLIENT_SNAPSHOTS_MAX 4096u /* limit of the snapshots of one client */
+/* A member keeps at most one snapshot of its clients for each 4 KiB of its budget. */
 #define KVI_API_SNAPSHOT_SHARE       (4u << 10)
 
 typedef struct kvi_api_server {
     kvi_service service;
     kvi_server channels;
     kvi_api_store *store;
-    size_t snapshots;   /* of all clients */
+    size_t snapshots;   /* number of snapshots kept for all clients */
     bool cancels;       /* a call of the log was canceled since the last tick */
     kvi_list unread;    /* kvi_api_served.link: answers that wait for a job or for their link */
-    unsigned jobs;      /* that read now */
+    unsigned jobs;      /* number of jobs that are reading answers */
     kvi_buf body, copy; /* for reads on the owner thread */
-    /* serve_watch.c: the watches without news, and those whose clients were told of some */
+    /* For serve_watch.c: the watches without changes, and those whose clients were notified of
+     * changes. */
     kvi_list quiet, told;
     uint64_t watched_seq, remind_ns;
 } kvi_api_server;
 
 typedef struct kvi_api_served {
     kvi_served base;
-    kvi_commit_call call;     /* has the outcome, also of a call that does not pass the log */
-    kvi_commit_view *read_at; /* of a transaction's reads, or NULL */
-    size_t value_max;         /* of the client */
-    uint32_t space;           /* of a watch */
-    bool missed;              /* any key of that watch may have changed */
-    bool kept, was_read;      /* its id is a handle; it has been answered */
-    /* While its answer is read: */
+    kvi_commit_call call;     /* holds the outcome, even if the call bypasses the log */
+    kvi_commit_view *read_at; /* the snapshot of a transaction's reads, or NULL */
+    size_t value_max;         /* the client's limit for values */
+    uint32_t space;           /* the keyspace of a watch */
+    bool missed;              /* the watch has missed changes, so any key may have changed */
+    bool kept, was_read;      /* the call's id is a handle of the client; the call was answered */
+    /* The state while the call's answer is being read: */
     bool reading;
     kvi_list link;
     kvi_storage_job job;
@@ -70,23 +71,24 @@ static inline uint32_t kvi_api_space_of_key(kvi_slice key)
 
 /* --- serve.c ---------------------------------------------------------------------------------- */
 
-/** Makes the server of a member whose node is not open yet. seed: a secret. KV_ENOMEM. */
+/** Makes the server of a member whose node is not open yet. seed must be secret. Fails with
+ *  KV_ENOMEM. */
 int kvi_api_server_new(kvi_api_store *s, uint64_t seed, kvi_api_server **out) KVI_NODISCARD;
-/** Frees it after the node. server may be NULL. */
+/** Frees the server after the node has closed. server may be NULL. */
 void kvi_api_server_free(kvi_api_server *server);
 
 /* --- serve_check.c: any thread ---------------------------------------------------------------- */
 
-/** What a call asks for, as far as its check finds that. Slices borrow from its body. */
+/** What kvi_api_serve_check() has decoded of a call. Slices borrow from the call's body. */
 typedef struct kvi_api_checked {
     uint32_t op_count;
     bool changes;
-    kvi_slice name; /* of a keyspace */
+    kvi_slice name; /* the keyspace to create or drop */
     kvi_api_space_record record;
 } kvi_api_checked;
 
-/** Checks a call against the role of its client and the member's limit for values. KV_EINVAL,
- *  KV_EACCES, KV_ETOOBIG. */
+/** Checks a call against the role of its client and the member's limit for values. Fails with
+ *  KV_EINVAL, KV_EACCES or KV_ETOOBIG. */
 int kvi_api_serve_check(const kvi_wire_channel_call *m, unsigned role, size_t value_max,
                         kvi_api_checked *out) KVI_NODISCARD;
 
@@ -94,16 +96,17 @@ int kvi_api_serve_check(const kvi_wire_channel_call *m, unsigned role, size_t va
 
 /** Implements kvi_server_ops.answer. */
 void kvi_api_serve_answer(kvi_served *call);
-/** Continues the answers that wait. */
+/** Continues the answers that wait for a job or for their link. */
 void kvi_api_serve_answers_tick(kvi_api_server *server);
 
 /* --- serve_watch.c ---------------------------------------------------------------------------- */
 
-/** Runs a WATCH whose turn in the log has come. KV_ENOMEM. */
+/** Runs a WATCH call once the commit log has ordered it. Fails with KV_ENOMEM. */
 int kvi_api_serve_watch(kvi_api_served *c) KVI_NODISCARD;
-/** Runs such a CHANGES: replaces its view, and puts the keys in its body. KV_ENOMEM, KV_EINVAL. */
+/** Runs a CHANGES call once the commit log has ordered it: replaces its view, and puts the changed
+ *  keys in its body. Fails with KV_ENOMEM or KV_EINVAL. */
 int kvi_api_serve_changes(kvi_api_served *c) KVI_NODISCARD;
-/** Tells clients which of their watches have news. */
+/** Tells clients which of their watches have changes. */
 void kvi_api_serve_watches_tick(kvi_api_server *server);
 
 #endif

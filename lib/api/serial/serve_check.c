@@ -91,13 +91,14 @@ static int check_watched(const kvi_wire_channel_call *m)
 
 /* --- writes ----------------------------------------------------------------------------------- */
 
-/** The writes that a request has so far. */
+/** Counts the writes that the check of a request has seen so far. */
 typedef struct write_tally {
     uint32_t writes, ranges;
     bool updates;
 } write_tally;
 
-/* An addition or a touch comes alone, because the size of its entry is not known here. */
+/* Returns whether a request may have this operation. An addition or a touch must be its only write,
+ * because the size of its entry is not known here. */
 static bool is_allowed(const kvi_wire_channel_call *m, const kvi_commit_op *op, write_tally *t)
 {
     if (op->kind > KVI_OP_TOUCH)

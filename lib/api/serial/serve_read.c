@@ -4,9 +4,9 @@
 #include "api/serial/serve.h"
 #include "cluster/commits/commit_format.h"
 
-#define ANSWER_BYTES  ((size_t)128 << 10) /* only the first entry may exceed this */
-#define ANSWER_SHARE  16u /* an answer takes at most this part of the client's limit for values */
-#define BACKLOG_BYTES ((size_t)1 << 20) /* of the answers that wait for the link to a client */
+#define ANSWER_BYTES  ((size_t)128 << 10) /* limit of an answer, unless its first entry is larger */
+#define ANSWER_SHARE  16u /* an answer takes at most 1/16 of the client's limit for values */
+#define BACKLOG_BYTES ((size_t)1 << 20) /* limit of the answers queued on a client's link */
 #define BODY_KEPT     ((size_t)16 << 10)
 #define READ_JOBS_MAX 4u
 #define LINK_POLL_NS  (20 * KVI_MS_NS)
@@ -64,7 +64,8 @@ static int read_value(const answer_read *r, kvi_slice key)
     return err;
 }
 
-/** Ends the entries before an error, unless there are none. The client then meets it next. */
+/** Handles an error in the middle of an answer. If entries were read before it, they are sent, and
+ *  the client meets the error in its next call. */
 static int end_entries_before(const answer_read *r, int err)
 {
     if (err >= 0 || r->body->len == 0)
@@ -114,7 +115,7 @@ static int read_asked_page(const answer_read *r, const kvi_lsm_bounds *b)
     return end_entries_before(r, err);
 }
 
-/** Reads what has refused a write. */
+/** For KV_RETURN_CURRENT: reads the current value of the key whose write was refused. */
 static int read_current(const answer_read *r, kvi_slice ops)
 {
     kvi_field_reader asked = kvi_field_reader_of(ops);
@@ -187,7 +188,8 @@ static void send_read(kvi_api_served *c, kvi_wire_channel_answer *a, int err, co
     } else if (body) {
         a->body = kvi_buf_slice(body);
     }
-    /* Only the first answer decides that, because the client may get any of them. */
+    /* A snapshot that is only needed for further pages is released if there are none. Only the
+     * first answer decides this, because the client may get any of the resent ones. */
     if (c->kept && !c->was_read && !a->err && !a->more && call->m.keep == KVI_WIRE_KEEP_IF_MORE) {
         kvi_server_release_handle(call->server, call->channel, call->m.id);
         c->kept = false;
@@ -262,7 +264,7 @@ void kvi_api_serve_answer(kvi_served *call)
         kvi_wire_channel_answer a = outcome_of(c);
 
         send_read(c, &a, KV_OK, NULL);
-    } else if (c->reading) { /* a client takes silence for a failure */
+    } else if (c->reading) { /* without a reply, the client would assume a failure */
         kvi_server_send(
             call->server, call->channel,
             &(kvi_wire_channel_answer){.id = call->m.id, .state = KVI_WIRE_CHANNEL_RUNNING});

@@ -2,8 +2,8 @@
  * The member's part of a client's watch; see serve.h for the contract.
  *
  * The client runs the rounds (client/client_watch.h). The member only follows the feed of the
- * range, and tells the client when that has news. The message may be lost, so it is repeated until
- * the client takes the changes.
+ * range, and tells the client when the feed has changes. The message may be lost, so it is repeated
+ * until the client takes the changes.
  */
 #include "api/ordered/watch_feed.h"
 #include "api/serial/serve.h"
@@ -11,7 +11,8 @@
 #include "cluster/commits/commit_format.h"
 #include "system/base/retry.h"
 
-#define CHANGED_BYTES_MAX ((size_t)256 << 10) /* beyond this, the client lists its range */
+/* With more changed keys, the client lists its range. */
+#define CHANGED_BYTES_MAX ((size_t)256 << 10)
 
 static const kvi_backoff remind_backoff = {200 * KVI_MS_NS, 3 * KVI_SECOND_NS, false};
 
@@ -125,8 +126,8 @@ static void remind(kvi_api_server *server)
     }
 }
 
-/** Returns a number that rises after the feeds have seen a write. The engine's sequence alone may
- *  rise before that, on the thread of a job. */
+/** Returns a number that rises after the feeds have seen a write. The engine's sequence number
+ *  would not do, because a job's thread may raise it before the feeds see the write. */
 static uint64_t progress_of(const kvi_api_server *server)
 {
     return kvi_lsm_last_seq(server->store->lsm) +
