@@ -1,10 +1,10 @@
 /*
- * Runs one submitted request of an ordered store, on the thread that has taken it.
+ * Runs one submitted request of a standalone store, on the thread that has taken it.
  *
  * Requests run one after the other, with two exceptions. After each request that was slow, the
  * runner prefetches what the following ones will read, so their disk reads overlap. And while the
- * first request waits, later gets that memory can answer overtake it. Each returns what it would
- * have returned in its turn.
+ * first request waits, later gets that memory can answer overtake it. Such a get returns what it
+ * would have returned without overtaking.
  */
 #ifndef KVI_API_EXECUTE_H
 #define KVI_API_EXECUTE_H
@@ -13,31 +13,36 @@
 
 /** After running requests for this long, the worker turns to syncs and flushes. */
 #define KVI_API_WORKER_SLICE_NS (10 * KVI_MS_NS)
-/* A longer request has probably waited for the disk. */
+/* A request that takes longer than this has probably waited for the disk. */
 #define KVI_API_SLOW_NS         (50 * KVI_US_NS)
 
 /* overtake.c */
 
-/** Takes note of a call that has just joined the queue. Requires calls.lock. */
+/** Records the keys of a call that has just joined the queue, so that later calls do not overtake
+ *  it wrongly. Requires calls.lock. */
 void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call);
-/** Takes note of a read of all keys, which has the newest ticket. Requires calls.lock. */
+/** Records a read of all keys, which later writes must not overtake. ticket is the newest one.
+ *  Requires calls.lock. */
 void kvi_api_overtake_note_reader(kvi_api_store *s, uint64_t ticket);
-/** Returns the ticket that a blocking call on a physical key must follow. */
+/** Returns the ticket of the last request that must run before a blocking call on a physical
+ *  key. */
 uint64_t kvi_api_overtake_ticket(kvi_api_store *s, kvi_slice key, enum kvi_api_access access);
-/** Waits while another thread tries the first request of the queue. For the owner of the runner. */
+/** Waits while another thread tries to answer the first request of the queue from memory. The
+ *  caller owns the runner. */
 void kvi_api_overtake_await_try(kvi_api_store *s);
-/** Ends the gets that may overtake, until end_ns, a monotonic time. Tries at least one. */
+/** Answers from memory the gets that may overtake the queue, until end_ns, a monotonic time. Tries
+ *  at least one. */
 void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns);
 /** Returns whether kvi_api_overtake() has work. */
 bool kvi_api_may_overtake(kvi_api_store *s);
 
 /* read_ahead.c */
 
-/** Prefetches for the first calls of the queue. Waits for the disk only to open tables. For the
- *  owner of the runner. */
+/** Prefetches for the first calls of the queue. Waits for the disk only to open tables. The caller
+ *  owns the runner. */
 void kvi_api_read_ahead(kvi_api_store *s);
 
-/** Makes the disk begin the next read that a call needs. Returns true if there is none. */
+/** Starts the next disk read that a call needs, without waiting. Returns true if it needs none. */
 bool kvi_api_prefetch(kvi_api_submitted *call);
 
 /** Returns the physical key of a call on a key. */
@@ -52,8 +57,8 @@ static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
     return call->ask.call == KV_REQUEST_GET && !call->op.txn;
 }
 
-/** Returns whether the call may write to the engine. A write with a snapshot was refused already,
- *  and has yet to read the value for KV_RETURN_CURRENT. */
+/** Returns whether the call may write to the engine. A write that has a snapshot does not: it has
+ *  failed with a conflict, and only reads the value for KV_RETURN_CURRENT. */
 static inline bool kvi_api_is_write(const kvi_api_submitted *call)
 {
     return call->ask.call != KV_REQUEST_GET && !kvi_api_is_page(call->ask.call) && !call->op.txn &&
@@ -77,8 +82,8 @@ static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_api_submitted *call
     return call;
 }
 
-/** Runs the call except for its sync, which ordered.sync_seq asks for. later, which only a
- *  write has, and the result are those of kvi_api_ordered_write(). */
+/** Runs the call except for its sync, which it asks for in ordered.sync_seq. later is NULL unless
+ *  the call writes. `later` and the return value are as in kvi_api_ordered_write(). */
 KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                                 kvi_api_deferred_write *later)
 {
@@ -94,7 +99,7 @@ KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
 }
 
 /** Counts and ends a call that has run, and is on no list: at once, or after the sync that it asks
- *  for. Objects count their own calls. */
+ *  for. Batches, iterators and transactions count their own calls. */
 static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
 {
     kvi_api_store *s = call->space.store;

@@ -16,7 +16,7 @@ void kvi_api_ordered_deliver(kvi_api_submitted *call);
 /* ordered_space.c and ordered_space_list.c */
 
 /** Reads the record of a keyspace at a sequence number, or its copy if damage or a salvage has
- *  taken the record. KV_ENOTFOUND: there is no such keyspace. */
+ *  destroyed the record. KV_ENOTFOUND: there is no such keyspace. */
 int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq,
                               kvi_api_space_record *out) KVI_NODISCARD;
 
@@ -26,7 +26,7 @@ static inline uint64_t kvi_api_space_ttl(const kv_policy *policy)
     return policy && policy->ttl_ms != KV_TTL_NONE ? policy->ttl_ms : 0;
 }
 
-/** Checks that a keyspace has the policy, unless that is NULL. KV_ECONFLICT. */
+/** Checks that a keyspace has the policy, unless that is NULL. Fails with KV_ECONFLICT. */
 int kvi_api_space_check_policy(const kvi_api_space_record *r, kvi_slice name,
                                const kv_policy *policy) KVI_NODISCARD;
 /** Checks that another keyspace may be created with this id. KV_ETOOBIG, or the error of a list. */

@@ -1,5 +1,5 @@
 /*
- * Get, put, delete, add and touch in an ordered store. They call the engine directly, in the
+ * Get, put, delete, add and touch in a standalone store. They call the engine directly, in the
  * caller's thread.
  *
  * A write with a condition or a context takes a precondition on the key, reads the current version,
@@ -9,9 +9,9 @@
  * a touch also ends when that value expires, so that a write stall cannot bring it back.
  *
  * A durable update is readable before its sync, like a submitted write. Otherwise the next update
- * of the key would wait for that sync, and no two could share one. But only writes build on such a
- * version at once. A call that has read one answers after the sync, and if it writes, its own write
- * is durable, too.
+ * of the key would wait for that sync, and no two could share one. But only writes may use an
+ * unsynced version at once. A call that has read one answers after the sync. If that call writes,
+ * its own write is durable, too.
  */
 #include "api/check.h"
 #include "api/dropped.h"
@@ -129,7 +129,7 @@ typedef struct demand {
     uint8_t condition;
     bool has_context;
     kvi_api_version version; /* valid if has_context */
-    uint64_t unsynced;       /* out: kvi_lsm_unsynced() of the version that was read */
+    uint64_t unsynced; /* output: the version that was read needs a sync up to here; 0: none */
 } demand;
 
 static int demand_of(const kv *db, kvi_slice key, const kv_op *op, demand *out)
@@ -211,9 +211,9 @@ static void release_touched(update *u)
     kvi_buf_deinit(&u->copy);
 }
 
-/** Reads the key, and checks the demand. Sets the entry of the update u, unless that is NULL. After
- *  KV_ECONFLICT, `current` has what was read, unless it is NULL. Until then it keeps its contents,
- *  which may be the value to write. */
+/** Reads the key, and checks the preconditions d. If u is not NULL, sets the entry of that update.
+ *  If `current` is not NULL, it receives the value that was read after KV_ECONFLICT. Otherwise it
+ *  keeps its contents, which may be the value to write. */
 static int examine(kv *db, kvi_slice key, demand *d, update *u, kv_result *current)
 {
     kvi_api_version now = NO_VERSION;
@@ -301,7 +301,8 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *
                                         sync_seq);
     if (err || !result)
         return err;
-    /* Computed before result is cleared, which may hold the value. */
+    /* The version is computed first, because the value may point into the result that is cleared
+     * below. */
     if (entry->kind != KVI_KIND_DELETE)
         version = kvi_api_version_of(s, entry->key, w->last_seq, entry->value, entry->expires_ms);
     kvi_api_result_clear(result);

@@ -8,7 +8,7 @@
  * 2. A keyspace is used only after its record is readable. The log preserves the order of writes,
  *    so after a crash no entry of a keyspace exists without its record.
  * 3. A KV_SERIALIZABLE member reads the records from a snapshot of the commit log, and writes them
- *    through that log. Other members repair them, so they have no copies.
+ *    through that log. Other members repair damaged records, so it keeps no second copy of them.
  *
  * Any thread.
  */
@@ -27,12 +27,12 @@
 
 typedef kvi_api_space_record record;
 
-/** The two keys of a record or, without a name, of the id counter: in keyspace 0, and of its
- *  copy. */
+/** The keys of a keyspace's record and of its second copy. Without a name, they are those of the id
+ *  counter. */
 typedef struct own_key {
     uint8_t data[2][KVI_API_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
     kvi_slice own, copy;
-    uint64_t seq; /* the sequence at which they are read */
+    uint64_t seq; /* the sequence number at which the keys are read */
 } own_key;
 
 static kvi_slice make_key(const kvi_api_store *s, uint8_t *p, uint32_t space, char what,
@@ -54,8 +54,9 @@ static void own_key_make(const kvi_api_store *s, own_key *k, char what, kvi_slic
     k->seq = seq;
 }
 
-/** Reads a record of len bytes into out. KV_ENOTFOUND, or the reason why it is invalid. *lost: the
- *  disk has damaged it. *seq: sequence number of its write; 0: there is none. */
+/** Reads a record of len bytes, or its second copy, into out. Returns KV_ENOTFOUND if it is
+ *  missing, or the reason why it is invalid. Sets *lost if the disk has damaged it. *seq receives
+ *  the sequence number of its write, or 0. */
 static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t *out, size_t len,
                     bool *lost, uint64_t *seq)
 {
@@ -184,7 +185,9 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     if (err && err != KV_ENOTFOUND)
         return err;
     *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    if (s->traits.copies_log) /* a copy has whole commits, or is transferred again */
+    /* A member's copy is never salvaged in part, so its counter is current. It has whole commits,
+     * or is transferred again. */
+    if (s->traits.copies_log)
         return KV_OK;
     err = last_used(s, &last);
     if (!err && last >= *next)
@@ -247,7 +250,8 @@ static int count_named(void *count, const kvi_api_space_info *info)
     return KV_OK;
 }
 
-/* If the id is low, the keyspaces need not be counted. */
+/* Ids are never reused, so there cannot be too many keyspaces while the id is below the limit. Only
+ * higher ids need a count. */
 int kvi_api_space_check_limit(kvi_api_store *s, uint32_t id)
 {
     uint32_t named = 0;
@@ -321,8 +325,8 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
         return err;
     out->ttl_ms = kvi_api_space_ttl(policy);
     /* Write no record for the default keyspace if the store is read-only, or if its record is
-     * damaged and the host has not passed the policy. A read-only store may have no such record
-     * because it crashed before the record was written. */
+     * damaged and the application has not passed the policy. A read-only store may have no such
+     * record because it crashed before the record was written. */
     if (s->read_only || (lost && !policy))
         return KV_OK;
     if (s->traits.copies_log)
@@ -330,8 +334,8 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
-/** Waits until the records can be read at *seq. *snap gets a reference, or stays NULL, and goes to
- *  end_reading() in any case. */
+/** Waits until the records can be read at *seq. *snap gets a reference or stays NULL. The caller
+ *  passes it to end_reading(), also after a failure. */
 static int begin_reading(kvi_api_store *s, kv_snap **snap, uint64_t *seq)
 {
     int err = s->layout->await_snapshot(s, NULL, snap);

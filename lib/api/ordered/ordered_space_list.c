@@ -9,7 +9,7 @@ typedef struct names {
     kvi_lsm_iter *it;
     size_t skip; /* bytes of a key before the name */
     kvi_slice name;
-    int err; /* KV_OK: it is at a name; KV_ENOTFOUND: at the end */
+    int err; /* KV_OK: the cursor is at a name; KV_ENOTFOUND: at the end */
 } names;
 
 static void names_next(names *n)
@@ -39,7 +39,8 @@ static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
         names_next(n);
 }
 
-/** Returns the error of a cursor. Damage to the copies is none, because the records are there. */
+/** Returns the error of a cursor. Damage to the second copies is ignored, because the records
+ *  themselves are readable. */
 static int names_error(const names *own, const names *copies)
 {
     if (own->err && own->err != KV_ENOTFOUND)
@@ -71,7 +72,7 @@ int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_sp
     if (err)
         return err;
     names_open(&copies, s, KVI_KEYSPACE_COPIES, seq);
-    names_open(&own, s, KVI_KEYSPACE_OWN, seq); /* last, so that the error detail is its own */
+    names_open(&own, s, KVI_KEYSPACE_OWN, seq); /* opened last, so that its error detail wins */
     while ((err = names_error(&own, &copies)) == KV_OK && !(own.err && copies.err)) {
         int order = own.err ? 1 : copies.err ? -1 : kvi_slice_cmp(own.name, copies.name);
         kvi_slice name = order <= 0 ? own.name : copies.name;

@@ -1,6 +1,6 @@
 /*
- * The side of a watch in an ordered store: its lifetime, and the wait of kv_watch_next(); see the
- * header for the contract.
+ * A watch in a standalone store: its lifetime, and the wait of kv_watch_next(); see the header for
+ * the contract.
  */
 #include "api/ordered/ordered_watch.h"
 
@@ -60,16 +60,18 @@ static bool sleep_on_feed(kvi_api_store *s, kvi_api_ordered_watch *ow, uint64_t 
     return ran_out;
 }
 
-/** For a blocking call in a stepped, ordered store. Runs requests and jobs for a moment, or sleeps
- *  until there are some, for at most wait_ns. Leaves callbacks to kv_step(). Returns the time that
- *  it has slept if no work has ended the sleep, and otherwise 0.
- *  Does not sleep if f, which may be NULL, has news. */
+/** Lets a blocking call in a stepped store wait. Runs requests and jobs for a moment, or sleeps for
+ *  at most wait_ns until there are some. Leaves callbacks to kv_step(). Does not sleep if f, which
+ *  may be NULL, has changes to take. Returns the time slept if the sleep ran out, and otherwise
+ *  0. */
 static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint64_t wait_ns)
 {
     uint64_t slept_ns = 0;
     int64_t due_ns;
 
-    if (kvi_api_results_are_full(s)) { /* the caller may wait for a write after those reads */
+    /* Queued reads cannot run, because undelivered results are at their limit. The watch may wait
+     * for a write behind them, so run the writes. */
+    if (kvi_api_results_are_full(s)) {
         kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
         kvi_api_follow(s, KVI_API_READS);
     }
@@ -93,7 +95,7 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
 }
 
 /** Waits until the watch may have work, for at most wait_ns. Returns the time that has passed. A
- *  sleep counts in full, also if the store's clock is not the real one. */
+ *  sleep counts in full, even if the store's clock is not the real one. */
 static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
 {
     kvi_api_store *s = ow->watch->space.store;

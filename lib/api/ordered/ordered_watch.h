@@ -1,5 +1,5 @@
 /*
- * The side of a watch in an ordered store (watch.h).
+ * The implementation of a watch (watch.h) in a standalone store.
  *
  *     ordered_watch.c   opens and frees it, and waits in kv_watch_next()
  *     watch_runner.c    serves submitted requests, as a part of the runner (submitted.h)
@@ -9,21 +9,21 @@
  *
  * 1. A watch works only while it has a reader, on that reader's thread. It holds no value and no
  *    iterator in between.
- * 2. A round reads one snapshot, and judges expiry by the time at which it took that. So a slow
- *    host is not told that a value has expired which was renewed in time.
+ * 2. A round reads one snapshot, and judges expiry by the time at which it took the snapshot. So a
+ *    slow application gets no expiry event for a value that was renewed in time.
  * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
  *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
  *    watches.retrying instead.
  * 4. A request is *served* from when the runner takes it until it is parked again or delivered.
- *    None is taken while results are full (submitted.h).
+ *    While undelivered results are at their limit (submitted.h), only one is served at a time.
  * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
  *    even while a worker runs other requests. It moves a request that may need the disk to
  *    watches.cold, which only the worker serves.
  * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless
  *    their sync has failed.
- * 7. A KV_SERIALIZABLE member watches its copy. While a transfer refills that, a watch waits as if
- *    it could not read, but reports no error of its own. It then lists its keys again.
- * 8. During an *outage*, such a member cannot tell whether its copy is current
+ * 7. A KV_SERIALIZABLE member watches its copy. While a transfer refills the copy, a watch waits as
+ *    if it could not read, but reports no error of its own. It then lists its keys again.
+ * 8. During an *outage*, a KV_SERIALIZABLE member cannot tell whether its copy is current
  *    (serial/serial_watch.c). No round begins then, and each watch fails as if it could not read.
  */
 #ifndef KVI_API_ORDERED_WATCH_H
@@ -46,12 +46,12 @@ typedef struct kvi_api_ordered_watch {
     kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
     kvi_buf next_listed;              /* the user key at which the listing goes on */
     int64_t round_ms;                 /* the wall clock when the last round began */
-    uint64_t unsynced;                /* kvi_lsm_unsynced() of the round's snapshot */
+    uint64_t unsynced;                /* events wait for a sync up to here; 0: no sync needed */
     uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
     int ended;                        /* the error that has ended the watch, or KV_OK */
     bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
-    bool checks_space;                /* the round has yet to check its keyspace (dropped.h) */
-    bool owes_error;                  /* rounds.failing is set, but the host was not told (7) */
+    bool checks_space;                /* the round has yet to check that its keyspace exists */
+    bool owes_error; /* a round has failed silently, so the next error is reported */
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
     bool canceled;        /* the request was canceled while it was served */
@@ -60,13 +60,15 @@ typedef struct kvi_api_ordered_watch {
 
 /* ordered_watch.c */
 
-/** For an ordered store whose engine is open. Nothing needs to be freed before the first watch. */
+/** Initializes the watches of a store whose engine is open. Nothing needs to be freed before the
+ *  first watch. */
 void kvi_api_ordered_watches_init(kvi_api_store *s);
-/** For kv_close(), after the last callback. */
+/** Stops the background task of the watches. kv_close() calls this after the last callback. */
 void kvi_api_ordered_watches_close(kvi_api_store *s);
 
-/** Begins or continues an outage with an error and its detail. KV_OK ends it, and each watch finds
- *  that at its next retry. Any thread, without locks. */
+/** Makes all watches fail with err and detail, because the member cannot tell whether its copy is
+ *  current. KV_OK ends this outage, which each watch notices at its next retry. Any thread, without
+ *  locks. */
 void kvi_api_ordered_watches_set_outage(kvi_api_store *s, int err, const char *detail);
 
 /** Works like kvi_api_feed_await(), but also returns false if the watch has to report an outage. */
@@ -77,10 +79,10 @@ static inline bool kvi_api_watch_await(kvi_api_ordered_watch *ow)
 
 /* watch_read.c */
 
-/** Does a limited amount of work. KV_OK: result, which was cleared, has an event. KVI_AGAIN: call
- *  again. KV_ENOTFOUND: no round is running. Any other code is an error for the host. A result
- *  without memory is that of a submitted request. memory_only: returns KVI_PENDING instead of
- *  waiting for the disk. */
+/** Does a limited amount of work towards the next event. KV_OK: result, which was cleared, has an
+ *  event. KVI_AGAIN: call again. KV_ENOTFOUND: no round is running. Any other code is an error for
+ *  the application. A result whose `held` is NULL belongs to a submitted request. With memory_only,
+ *  returns KVI_PENDING instead of waiting for the disk. */
 int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result)
     KVI_NODISCARD;
 
@@ -100,15 +102,16 @@ void kvi_api_watch_runner_deliver(kvi_api_submitted *call);
  *  with any other request. Requires calls.lock. */
 bool kvi_api_watch_runner_cancel(kvi_api_submitted *call);
 
-/** Returns whether the store has requests of watches. If not, the next two need not be called. */
+/** Returns whether the store has requests of watches. If not, kvi_api_watch_runner_run() has no
+ *  work and no deadline. */
 static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 {
     return atomic_load_explicit(&s->watches.requests, memory_order_relaxed) > 0;
 }
 
-/** Serves a limited number of the requests that are ready; only the first one after end_ns, a
- *  monotonic time, or KVI_API_NO_DEADLINE. memory_only: on the stepping thread, which must not wait
- *  for the disk. */
+/** Serves a limited number of the ready requests of watches. Serves at least one, and no further
+ *  one after end_ns, a monotonic time or KVI_API_NO_DEADLINE. memory_only is set on the stepping
+ *  thread, which must not wait for the disk. */
 void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not

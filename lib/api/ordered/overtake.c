@@ -8,8 +8,8 @@
  *    their order, and a crash leaves a prefix of them.
  * 2. A submitted get outside a transaction is a *candidate* from its submission until its first try
  *    in memory. It may be tried once the earlier writes that may change its key have run.
- * 3. A candidate keeps its place in the queue during the try, and the runner stops there. So it
- *    sees no later write.
+ * 3. A candidate keeps its place in the queue during the try, and the runner does not pass it. So
+ *    the get sees no later write.
  *
  * The stepping thread and the job (step_worker.c) try candidates, also at the same time.
  */
@@ -94,7 +94,7 @@ void kvi_api_overtake_await_try(kvi_api_store *s)
     kvi_os_event_deinit(&ended);
 }
 
-/** Returns a candidate that may be tried now, or NULL. Requires calls.lock. */
+/** Returns a queued get that may be tried from memory now, or NULL. Requires calls.lock. */
 static kvi_api_submitted *next_candidate(const kvi_api_store *s)
 {
     for (unsigned i = 0; i < 2 && !kvi_api_results_are_full(s); i++) {

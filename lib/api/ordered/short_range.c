@@ -16,7 +16,7 @@
 
 /* A range tombstone costs about as much as deleting this many keys. */
 #define KEYS_MAX  128u
-#define BYTES_MAX ((size_t)128 << 10) /* of their keys and values, which the read has to load */
+#define BYTES_MAX ((size_t)128 << 10) /* limit of the keys and values that the read loads */
 
 typedef struct short_range {
     kvi_key_pool pool; /* has the keys and `ops` */

@@ -17,8 +17,9 @@ static void submit_job(kvi_api_store *s)
     s->env.exec->ops->submit(s->env.exec, &s->runner.syncs.job);
 }
 
-/* KVI_LEAD: another thread's sync began too early. Blocking calls may wait behind this job, so it
- * must not depend on the owner of the runner. */
+/* KVI_LEAD means that another thread's sync began too early, so this job must sync itself. It is
+ * submitted again from here, and not by the owner of the runner, because blocking calls may be
+ * waiting for it. */
 static void sync_ended(kvi_lsm_waiter *waiter, int result)
 {
     kvi_api_deferred_wait *end = KVI_CONTAINER_OF(waiter, kvi_api_deferred_wait, waiter);
@@ -87,8 +88,8 @@ static void end_call(kvi_api_submitted *call, bool failed)
         kvi_api_execute_end(call, err);
 }
 
-/** Moves the calls up to a sequence to `served`. Returns the highest sequence of the others; 0:
- *  there are none. */
+/** Moves the calls that a sync up to seq covers to `served`. Returns the highest sequence number
+ *  that the other calls need; 0: there are none. */
 static uint64_t take_served(kvi_api_store *s, uint64_t seq, kvi_list *served)
 {
     kvi_api_step_syncs *y = &s->runner.syncs;

@@ -1,14 +1,14 @@
 /*
- * Decides which thread runs the requests and watches of an ordered store. The *stepping thread* is
- * the host's in a stepped store, and otherwise the store's own (runner.c). Without workers, or
- * without a disk, it runs everything. Otherwise it must not wait for the disk:
+ * Decides which thread runs the requests and watches of a standalone store. The *stepping thread*
+ * is the application's in a stepped store, and otherwise the store's own (runner.c). Without
+ * workers, or without a disk, it runs everything. Otherwise it must not wait for the disk:
  *
- * 1. Like a node (cluster/storage/storage.h), it tries a get in memory, and also the event of a
- *    watch. It leaves the rest to an urgent job. The host's thread does so with all writes, because
- *    an append to the log blocks on a busy disk; the store's thread only with those that need a
- *    cold read or meet a sync.
+ * 1. Like a node (cluster/storage/storage.h), it tries gets and the events of watches in memory,
+ *    and leaves the rest to an urgent job. The application's thread leaves all writes to the job,
+ *    because an append to the log blocks on a busy disk. The store's own thread leaves only those
+ *    that need a cold read or meet a sync.
  * 2. One thread at a time *owns* the runner (step_runner.c), so requests keep their order. The job
- *    goes on until nothing is ready, however seldom the host steps.
+ *    goes on until nothing is ready, however seldom the application steps.
  * 3. The job never waits for another job, because there may be only one worker.
  * 4. A blocking call that must follow a request (api/order.h) is a *follower*. It cannot rely on
  *    the stepping thread, which may be its own, or in a callback that waits for it. So it becomes
@@ -109,7 +109,7 @@ static void worker_run(void *user)
     s->env.exec->ops->submit(s->env.exec, &r->job);
 }
 
-/** Makes the job the owner in place of this thread. */
+/** Passes the ownership of the runner from this thread to a worker's job. */
 static void hand_over(kvi_api_store *s)
 {
     kvi_api_runner *r = &s->runner;
@@ -179,7 +179,8 @@ int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
     int64_t due = -1;
 
-    /* Only the owner may read the runner's state, and a follower can become that at any time. */
+    /* Only the owner of the runner may read its state, and a blocking call can become the owner at
+     * any time. */
     if (!is_at_worker(&s->runner) && try_to_own(&s->runner)) {
         due = runner_deadline(s);
         give_up(s);

@@ -1,5 +1,5 @@
 /*
- * The feeds of an ordered store; see the header for the contract.
+ * The feeds of a standalone store; see the header for the contract.
  */
 #include "api/ordered/watch_feed.h"
 
@@ -52,7 +52,8 @@ static void forget_up_to(kvi_api_feed *feed, uint64_t seq)
     kvi_watch_changes_drop(&feed->changes, seq);
 }
 
-/** Adds a key, at the expense of the oldest ones. If all followers must list, it adds none. */
+/** Records a changed key. If the feed is full, forgets the oldest keys. Records nothing if all
+ *  followers have missed keys anyway, and must list the range. */
 static void record_key(kvi_api_feed *feed, kvi_slice key, uint64_t seq)
 {
     while (feed->lost <= seen_by(feed->followers.prev)) {
@@ -231,8 +232,8 @@ static int copy_changes(const kvi_api_follower *f, kvi_buf *keys)
     return err;
 }
 
-/** Works like kvi_api_feed_take_keys(). In a feed of one key it only sets *of_one_key, which needs
- *  no memory. */
+/** Works like kvi_api_feed_take_keys(). If the feed has only one key, reports its change in
+ *  *of_one_key instead, which needs no memory. */
 static bool take_changes(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes, kvi_buf *keys,
                          kvi_lsm_snapshot *snapshot, bool *of_one_key)
 {

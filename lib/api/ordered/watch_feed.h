@@ -1,5 +1,5 @@
 /*
- * Feeds: how the writes of an ordered store reach its watches. All watches of one range *follow*
+ * Feeds: how the writes of a standalone store reach its watches. All watches of one range *follow*
  * one feed, which has the keys that changed since the slowest of them last took its changes.
  *
  * 1. A write costs a lookup in the index for each key, and a constant for each feed that has the
@@ -7,7 +7,8 @@
  * 2. A follower takes its changes and a snapshot in one step. So it has exactly the keys that
  *    differ between its previous snapshot and the new one.
  * 3. No writer waits for a follower. A feed that is full, or has no memory, forgets its oldest
- *    keys. A deleted range makes it forget all. A follower that has missed a key must list.
+ *    keys. A deleted range makes it forget all. A follower that has missed a key must list its
+ *    whole range.
  * 4. No wakeup is lost: a waiter sets `awaited` and then reads `last`; a writer sets `last` and
  *    then reads `awaited`.
  * 5. A store without feeds has no observer.
@@ -20,8 +21,8 @@
 #include "api/store.h"
 
 typedef struct kvi_api_feed {
-    kvi_watch_range range; /* its physical key is after this struct */
-    /* Changed under the engine's lock. Numbers are sequences of writes. */
+    kvi_watch_range range; /* the range's physical key is stored after this struct */
+    /* Changed under the engine's lock. The numbers are sequence numbers of writes. */
     kvi_watch_changes changes; /* empty if the range is one key */
     kvi_list followers;        /* kvi_api_follower.link, ascending by `seen` */
     uint64_t lost;             /* `changes` may lack the keys up to this write */
@@ -38,7 +39,7 @@ typedef struct kvi_api_feed {
 typedef struct kvi_api_follower {
     kvi_api_feed *feed;
     kvi_list link;
-    uint64_t seen; /* it has taken the changes up to this write */
+    uint64_t seen; /* the watch has taken the changes up to this write */
 } kvi_api_follower;
 
 /** A thread that waits for a write. The struct is on that thread's stack. */
@@ -49,22 +50,24 @@ typedef struct kvi_api_feed_sleeper {
 
 void kvi_api_feeds_init(kvi_api_store *s);
 
-/** Follows the writes from now on. key is physical, and is copied. KV_ENOMEM. */
+/** Follows the writes from now on. key is physical, and is copied. Fails with KV_ENOMEM. */
 int kvi_api_feed_follow(kvi_api_store *s, kvi_api_follower *f, kvi_slice key, bool prefix)
     KVI_NODISCARD;
 /** Stops following the feed. The follower must not be waiting for a write. */
 void kvi_api_feed_leave(kvi_api_store *s, kvi_api_follower *f);
 
-/** Marks the keys that changed since the last call, and takes a snapshot. */
+/** Marks in `rounds` the keys that have changed since the last call, and takes a snapshot in the
+ *  same step. */
 void kvi_api_feed_take(kvi_api_store *s, kvi_api_follower *f, kvi_watch_rounds *rounds,
                        kvi_lsm_snapshot *snapshot);
 
-/** Works like kvi_api_feed_take(), but appends the keys to a buffer. Returns false if any key may
- *  have changed instead. known_bytes: see kvi_watch_changes_allow_for(). */
+/** Works like kvi_api_feed_take(), but appends the keys to a buffer. Returns false if changes were
+ *  missed, so that any key may have changed. known_bytes: see kvi_watch_changes_allow_for(). */
 bool kvi_api_feed_take_keys(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes,
                             kvi_buf *keys, kvi_lsm_snapshot *snapshot) KVI_NODISCARD;
 
-/** Reads the key at *at in such a buffer, and moves on. Returns false at its end. */
+/** Reads the key at offset *at in a buffer of kvi_api_feed_take_keys(), and advances *at. Returns
+ *  false at the end. */
 static inline bool kvi_api_feed_next_key(const kvi_buf *keys, size_t *at, kvi_slice *key)
 {
     if (*at == keys->len)
@@ -86,8 +89,9 @@ static inline bool kvi_api_feed_is_dropped(const kvi_api_follower *f)
     return atomic_load(&f->feed->last) == KVI_API_FEED_DROPPED;
 }
 
-/** Returns false if there are changes to take. Otherwise the next write wakes all that the caller
- *  adds to `parked` or `sleepers` before it releases calls.lock, which it holds. */
+/** Prepares to wait for a write; requires calls.lock. Returns false if there are changes to take.
+ *  Otherwise the next write wakes each entry that the caller adds to `parked` or `sleepers` before
+ *  it releases the lock. */
 static inline bool kvi_api_feed_await(kvi_api_follower *f)
 {
     atomic_store(&f->feed->awaited, true);

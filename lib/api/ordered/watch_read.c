@@ -1,5 +1,5 @@
 /*
- * Drives the rounds of a watch in an ordered store; see ordered_watch.h for the contract.
+ * Drives the rounds of a watch in a standalone store; see ordered_watch.h for the contract.
  */
 #include "api/dropped.h"
 #include "api/layout.h"
@@ -24,7 +24,8 @@ static kvi_slice user_key_of(const kvi_api_ordered_watch *ow, kvi_slice physical
     return kvi_slice_of(kvi_slice_bytes(physical) + prefix_len, physical.len - prefix_len);
 }
 
-/** Returns the version for the rounds, which is not 0. */
+/** Converts a sequence number to a version for watch/rounds.h, where 0 means that the key has no
+ *  value. */
 static uint64_t version_of_seq(uint64_t seq)
 {
     return seq + 1;
@@ -48,7 +49,8 @@ static uint64_t generation_of(const kvi_api_store *s)
     return s->layout->copy_generation ? s->layout->copy_generation(s) : 0;
 }
 
-/** Gives up a round whose snapshot shows only a part of a copy. */
+/** Gives up a round whose snapshot was taken while a KV_SERIALIZABLE member's copy was being
+ *  replaced. */
 static int await_whole_copy(kvi_api_ordered_watch *ow)
 {
     kvi_watch_rounds_mark_all(&ow->rounds);
@@ -111,7 +113,8 @@ static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
     return KV_ENOTFOUND;
 }
 
-/** Drops the snapshot as soon as the round has read all, and otherwise pauses it. */
+/** Drops the snapshot if the round has read all its keys. Otherwise pauses it, so that it can be
+ *  revoked if the reader stays away. */
 static void leave_snapshot(kvi_api_ordered_watch *ow)
 {
     enum kvi_watch_step step = kvi_watch_rounds_step(&ow->rounds);
@@ -123,7 +126,7 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
-    ow->checks_space = false; /* that needs the snapshot, and the round reads no further key */
+    ow->checks_space = false; /* the check needs the snapshot, and no key is left to read */
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
 
@@ -230,7 +233,8 @@ static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, 
     return KV_OK;
 }
 
-/** Reads the next key of the round. *skipped: the error is that of this key alone. */
+/** Reads the next key of the round. Sets *skipped if the error concerns only this key, so that the
+ *  round goes on. */
 static int read_next_key(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result,
                          bool *skipped)
 {
@@ -282,7 +286,8 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
     return end_round(ow, result);
 }
 
-/** Puts the round back. The first error is for the host, whose next call tries again at once. */
+/** Abandons the round, and keeps its keys for the next one. Only the first error of a series is
+ *  reported, and the next call then retries at once. */
 static int fail_round(kvi_api_ordered_watch *ow, int err)
 {
     bool is_first = kvi_watch_rounds_fail(&ow->rounds) || ow->owes_error;

@@ -1,5 +1,5 @@
 /*
- * Serves the submitted requests of watches in an ordered store; see ordered_watch.h for the
+ * Serves the submitted requests of watches in a standalone store; see ordered_watch.h for the
  * contract.
  */
 #include "api/ordered/ordered_watch.h"
@@ -55,8 +55,8 @@ void kvi_api_watch_runner_deliver(kvi_api_submitted *call)
 
 /* --- timers, under calls.lock ------------------------------------------------------------- */
 
-/** Return the nanoseconds until the first request of their kind is due; UINT64_MAX: there is
- *  none. */
+/** until_expiry() and until_retry() return the nanoseconds until the first request is due for an
+ *  expiry or for a retry; UINT64_MAX: there is none. */
 static uint64_t until_expiry(const kvi_api_store *s)
 {
     const kvi_heap_node *first = kvi_heap_peek(&s->watches.expiries);
@@ -97,8 +97,9 @@ static kvi_list *queue_of(kvi_api_store *s, bool memory_only)
     return s->offloads && !memory_only ? &s->watches.cold : &s->watches.ready;
 }
 
-/** One event at a time may exceed the limit of results. Otherwise a stream of gets, which take each
- *  freed byte at once, would starve the watches. */
+/** Returns whether a request of the queue may be served. One event at a time may exceed the limit
+ *  of undelivered results. Otherwise a stream of gets, which take each freed byte at once, would
+ *  starve the watches. */
 static bool can_serve(const kvi_api_store *s, const kvi_list *queue)
 {
     return !kvi_list_empty(queue) && (s->watches.served == 0 || !kvi_api_results_are_full(s));
@@ -149,12 +150,12 @@ static void park(kvi_api_watches *ws, kvi_api_submitted *call)
         kvi_list_push_back(&ow->follower.feed->parked, &call->link);
         if (expires_ms != KVI_WATCH_NEVER)
             err = kvi_heap_push(&ws->expiries, &ow->expiry, (uint64_t)expires_ms);
-        KVI_ASSERT(!err); /* the watch has reserved its place */
+        KVI_ASSERT(!err); /* count_watch() has reserved a slot in the heap */
     }
 }
 
-/** Gives back a request that has no event: to the queue, or parks it if the watch has no work.
- *  Returns false if it was canceled meanwhile. */
+/** Returns a request without an event to the queue or, if its watch has no work, lets it wait for a
+ *  write. Returns false if it was canceled meanwhile. */
 static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue, bool has_work)
 {
     kvi_api_ordered_watch *ow = side_of(call);

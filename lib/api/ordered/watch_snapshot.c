@@ -1,5 +1,5 @@
 /*
- * The snapshots of rounds; see the header for the contract.
+ * The snapshots of the rounds of watches; see the header for the contract.
  */
 #include "api/ordered/watch_snapshot.h"
 

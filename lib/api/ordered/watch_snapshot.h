@@ -1,7 +1,7 @@
 /*
- * The snapshots of rounds in an ordered store. A round reads one snapshot, and waits for the host
- * after each event. A snapshot keeps garbage on the disk, so that of a host that has stopped asking
- * could fill the disk in the end.
+ * The snapshots of the rounds of watches in a standalone store. A round reads one snapshot, and
+ * waits for the application after each event. A snapshot keeps garbage on the disk, so an
+ * application that stops reading its watch could eventually fill the disk.
  *
  * 1. While its round waits, a snapshot is *paused*. A background task revokes it if the pause lasts
  *    between one and two KVI_API_WATCH_PAUSE_NS. The watch then begins a new round.
@@ -23,10 +23,10 @@ typedef struct kvi_api_watch_snapshot {
 } kvi_api_watch_snapshot;
 
 void kvi_api_watch_snapshots_init(kvi_api_store *s);
-/** Stops the task. No snapshot is left. */
+/** Stops the task that revokes snapshots. All snapshots must have been dropped. */
 void kvi_api_watch_snapshots_close(kvi_api_store *s);
 
-/** Allocates a snapshot. The caller takes its view at once. KV_ENOMEM. */
+/** Allocates a snapshot. The caller takes its view at once. Fails with KV_ENOMEM. */
 int kvi_api_watch_snapshot_new(kvi_api_store *s, kvi_api_watch_snapshot **holder) KVI_NODISCARD;
 /** Drops a snapshot that is not paused. NULL is allowed. */
 void kvi_api_watch_snapshot_drop(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);

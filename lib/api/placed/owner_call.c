@@ -23,7 +23,7 @@ static void step_until(kvi_api_store *s, const bool *done)
     while (!*done)
         sleep_or_step(s, kvi_api_run_one_job(s) ? 0 : UINT64_MAX);
     if (kvi_api_has_callbacks(s) || (!s->traits.node_runs_calls && s->layout->deadline(s) == 0))
-        /* Callbacks and the runner wait for the next kv_step(), so wake the host's loop. */
+        /* Callbacks and the runner wait for the next kv_step(), so wake the application's loop. */
         kvi_api_wake_host(s);
 }
 

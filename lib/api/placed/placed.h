@@ -1,11 +1,11 @@
 /*
- * The calls of a placed store: how they pass requests to the node and wait for it. Files that
- * are also in a build without the cluster call these functions only through layout.h.
+ * The calls of a sharded cluster node: how they pass requests to the node and wait for it. Files
+ * that are also in a build without the cluster call these functions only through layout.h.
  *
- * A put in a placed store: op.c checks it. placed_request.c converts it to a kvi_request.
- * placed_op.c posts that to the owner thread, which passes it to the coordinator. owner_call.c
- * waits until the request has ended; a submitted one goes to the list of ended calls instead.
- * placed_request.c converts the coordinator's answer to a kv_result.
+ * A put takes this path: op.c checks it. placed_request.c converts it to a kvi_request. placed_op.c
+ * posts that to the owner thread, which passes it to the coordinator. owner_call.c waits until the
+ * request has ended; a submitted one goes to the list of ended calls instead. placed_request.c
+ * converts the coordinator's answer to a kv_result.
  *
  * The owner thread is the node's own thread. In a stepped store it is the calling thread, so
  * waiting means stepping the node. The same holds while a call has borrowed a client's node
@@ -45,7 +45,7 @@ void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *as
 /** Like kvi_api_request_init(), if *q was zeroed as a part of another struct. */
 void kvi_api_request_init_zeroed(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                                  const kv_result *result);
-/** Returns the time by which the values in an answer have expired or not. */
+/** Returns the time against which the expiry of the values in an answer is checked. */
 int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q);
 
 /** Initializes a request of any kind, with the fields of op that all kinds use. */
@@ -75,22 +75,22 @@ static inline void kvi_api_answer_deinit(kvi_api_answer *a)
     kvi_buf_deinit(&a->merged);
 }
 
-/** Adds to a the values of an object in the answer to q that have not expired. They point into
+/** Adds to *a the values of an object in the answer to q that have not expired. They point into
  *  `encoded`. */
 int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi_slice encoded,
                            kvi_api_answer *a) KVI_NODISCARD;
 
-/** Replaces the siblings in a by one value, if the host can merge them. */
+/** Replaces the siblings in *a by one value, if the application's callback can merge them. */
 void kvi_api_placed_merge(const kv *db, kvi_slice key, kvi_api_answer *a);
 
-/** Fills result from an ended request, and counts the request. The result points into q, and into
- *  a, which has just been initialized. Returns the code for the caller, with this thread's detail
- *  set. result may hold the memory that ask points to. */
+/** Fills result from an ended request, and counts the request. The result then points into *q and
+ *  into *a, which must be newly initialized. Returns the code for the caller, and sets this
+ *  thread's error detail. ask may point into the old contents of result. */
 int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_request *q,
                         kvi_api_answer *a, kv_result *result) KVI_NODISCARD;
 
-/** Like kvi_api_placed_show(), but result takes over the buffers that it points into. It has been
- *  prepared, and was passed to kvi_api_request_init(). */
+/** Like kvi_api_placed_show(), but result takes over the buffers that it points into. result has
+ *  been prepared, and was passed to kvi_api_request_init(). */
 int kvi_api_placed_fill_result(const kv *db, const kvi_api_key_op *ask, kvi_request *q,
                                kv_result *result) KVI_NODISCARD;
 
@@ -101,8 +101,8 @@ int kvi_api_request_code(const kvi_request *q) KVI_NODISCARD;
 /** Fills in how many replicas a write has reached, whether it succeeded or not. result may be
  *  NULL. */
 void kvi_api_placed_fill_acks(const kvi_request *q, kv_result *result);
-/** Frees the values of a get that has ended, and keeps only their number, from which its code
- *  follows. Returns false if it has to keep them, as for the merge callback. */
+/** Frees the values of an ended get, and keeps only their number, which determines its code.
+ *  Returns false if the values must be kept, such as for the merge callback. */
 bool kvi_api_placed_discard(const kvi_api_store *s, kvi_request *q);
 
 /* --- running requests (placed_op.c) ----------------------------------------------------------- */
@@ -132,7 +132,8 @@ void kvi_api_placed_begin(kvi_post *post, kvi_node *n);
 /** Ends a call that is not at the coordinator with err and this thread's detail. On the owner
  *  thread. */
 void kvi_api_placed_end(kvi_api_submitted *call, int err);
-/** Continues the requests that wait because results were full. Runs on the delivering thread. */
+/** Resumes the requests that wait because undelivered results had reached their memory limit. Runs
+ *  on the thread that delivers the results. */
 void kvi_api_placed_resume(kvi_api_store *s);
 /** Cancels a submitted call. The caller holds no lock. */
 void kvi_api_placed_cancel(kvi_api_submitted *call);
@@ -149,7 +150,8 @@ typedef struct kvi_api_node_hooks {
 /** Creates the node over the open engine and starts its thread, unless the store is stepped. */
 int kvi_api_node_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits,
                       const kvi_api_node_hooks *hooks) KVI_NODISCARD;
-/** Does the same for a placed store. s->root becomes the handle of the default space. */
+/** Opens the node of a sharded cluster or of a client. s->root becomes the handle of the default
+ *  keyspace. */
 int kvi_api_placed_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits)
     KVI_NODISCARD;
 /** Stops the node. Requests in flight are ended, and their callbacks run. */
@@ -157,12 +159,12 @@ void kvi_api_placed_close(kvi_api_store *s);
 
 /* --- policies (placed_policy.c) --------------------------------------------------------------- */
 
-/** Fills in the defaults, except that of n (ring/policy.h, 6). policy has been checked; NULL: all
- *  defaults. */
+/** Converts a checked policy, and fills in its defaults; NULL: all defaults. An n of 0 stays,
+ *  because its default depends on the cluster (ring/policy.h). */
 kvi_ring_policy kvi_api_policy_convert(const kv_policy *policy);
 
-/** Logs a warning for each guarantee that the policy does not give. name: of the space ("": the
- *  default one). nodes: number of nodes that store data. */
+/** Logs a warning for each guarantee that the policy does not give. name is that of the keyspace,
+ *  or "" for the default one. nodes is the number of nodes that store data. */
 void kvi_api_policy_warn(const kvi_os_env *env, const char *name, const kvi_ring_policy *policy,
                          unsigned nodes);
 
@@ -188,7 +190,7 @@ int kvi_api_placed_check_delete_range(const kv_range *range) KVI_NODISCARD;
 int kvi_api_placed_delete_range(const kv *db, const kv_range *range, const kv_op *op,
                                 kv_result *receipt) KVI_NODISCARD;
 extern const struct kvi_api_batch_ops kvi_api_placed_batches;
-/** Returns the range delete that begins with entry i of a batch, and has two entries. */
+/** Returns the range of the range delete whose two entries begin at entry i of a batch. */
 kv_range kvi_api_placed_batch_range(const kv_batch *b, size_t i);
 /** Checks the entries of a batch as if they were added now. */
 int kvi_api_placed_check_batch(const kv_batch *b) KVI_NODISCARD;

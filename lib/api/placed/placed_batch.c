@@ -186,7 +186,7 @@ static void batch_done(kvi_request *q)
     kvi_api_owner_call_end(&b->owner_call);
 }
 
-/** Checks that all spaces of the batch have the same number of replicas, so that the same nodes
+/** Checks that all keyspaces of the batch have the same number of replicas, so that the same nodes
  *  store all of it. On the owner thread, which knows the ring. */
 static int check_spaces(const kvi_node *n, const kvi_request *q)
 {

@@ -1,5 +1,5 @@
 /*
- * Passes requests of a placed store to the coordinator; see placed.h for the contract.
+ * Passes requests of a sharded cluster node to the coordinator; see placed.h for the contract.
  */
 #include <stdio.h>
 
@@ -83,8 +83,8 @@ typedef struct waited {
     bool blocks_results; /* see kvi_request.blocks_results; set by the caller */
 } waited;
 
-/* Hands the requests that have ended to the waiting caller, if that is due. w may be invalid
- * afterwards. */
+/* Hands the ended requests to the waiting caller, once all have ended or, with `eager`, once any
+ * has. w may be invalid afterwards. */
 static void hand_over(waited *w)
 {
     if (!w->posted || (w->running > 0 && (!w->eager || kvi_list_empty(&w->ended))))
@@ -130,8 +130,9 @@ static void waited_begin(kvi_post *post, kvi_node *n)
     hand_over(w);
 }
 
-/* Subtracts the time that q has waited for its place from its timeout. If that is half of the
- * timeout, fails q as admission would (jobs/admission.h), and returns false. */
+/* Subtracts the time that q has waited behind the call's other requests from its timeout. If that
+ * is at least half of the timeout, fails q as admission would (jobs/admission.h), and returns
+ * false. */
 static bool is_in_time(kvi_request *q, uint64_t waited_ns)
 {
     if (waited_ns < q->timeout_ns / 2) {
@@ -286,7 +287,7 @@ void kvi_api_placed_end(kvi_api_submitted *call, int err)
     kvi_api_submitted_end(call, 0, false);
 }
 
-/** Runs a page that has waited for space for its result. */
+/** Resumes a page request that has waited because undelivered results were at their limit. */
 static void continue_page(kvi_api_submitted *call, kvi_node *n)
 {
     kvi_list_remove(&call->link);

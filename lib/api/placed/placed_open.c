@@ -1,5 +1,6 @@
 /*
- * Opens and closes the node above the engine of a placed store; see placed.h for the contract.
+ * Opens and closes the node above the engine of a sharded cluster node; see placed.h for the
+ * contract.
  */
 #include "api/latency.h"
 #include "api/placed/placed.h"
@@ -34,8 +35,9 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
 
     if (err)
         return err;
-    /* A read-only session is invisible to other nodes and stores no records. As with KV_RESTORED, a
-     * copy that waits to join takes the id of its original, which its ring document lists. */
+    /* A read-only session is invisible to other nodes, and stores no records. If the directory is a
+     * copy that waits to join, it takes the id of its original, as with KV_RESTORED, because its
+     * ring document lists that id. */
     if (s->read_only)
         return kvi_directory_check(s->lsm, &s->env, &(kvi_directory_options){.restored = true},
                                    &c->identity, &c->directory);
@@ -44,7 +46,7 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
         return err;
     if (kvi_api_logged(s))
         return kvi_api_sync(s, session.last_seq);
-    /* A store in memory has no later session. */
+    /* A store in memory needs no flush, because it is never opened again. */
     return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
@@ -149,9 +151,9 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
     return c;
 }
 
-/** Checks the policy of the default space in the ring document, if there is one: it must be the
- *  policy that the host asks for, if it asks for any. The node does not run yet, so this thread may
- *  read its ring. */
+/** Checks the policy of the default keyspace in the ring document, if there is one: it must be the
+ *  policy that the application asks for, if it asks for any. The node does not run yet, so this
+ *  thread may read its ring. */
 static int check_policy(const kvi_api_store *s, const kvi_api_settings *set,
                         const kvi_ring_policy *wanted)
 {

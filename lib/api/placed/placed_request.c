@@ -13,7 +13,8 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* Limit of the calls of the merge callback, each with the buffer size that it asked for. */
+/* The merge callback is called at most this often, each time with the buffer size that it last
+ * asked for. */
 #define MERGE_TRIES_MAX    8u
 #define MERGE_CAPACITY_MIN 256u
 
@@ -86,7 +87,8 @@ int64_t kvi_api_expiry_ms(const kvi_api_store *s, const kvi_request *q)
 
 /* --- the values in the answer ----------------------------------------------------------------- */
 
-/** Has the store record its time, so that a value stays expired if the machine loses the date. */
+/** Makes the store record its current time, so that an expired value stays expired if the machine's
+ *  clock is reset. */
 static void keep_expired(kvi_lsm *l, int64_t ago_ms)
 {
     int64_t now_ms = kvi_lsm_now_ms(l);
@@ -181,8 +183,8 @@ static int64_t last_expiry(const kv_value *values, uint32_t count)
     return last;
 }
 
-/** Calls the host's merge callback until its output fits into the buffer. Returns false if it
- *  cannot merge. */
+/** Calls the application's merge callback until its output fits into the buffer. Returns false if
+ *  it cannot merge. */
 KVI_NOINLINE static bool call_merge(const kv *db, kvi_slice key, kvi_api_answer *a, size_t *len)
 {
     const kvi_api_store *s = db->store;
@@ -207,7 +209,7 @@ KVI_NOINLINE static bool call_merge(const kv *db, kvi_slice key, kvi_api_answer 
     return false;
 }
 
-/** Replaces siblings by one merged value if the host can merge them. */
+/** Replaces siblings by one merged value if the application can merge them. */
 static inline void merge(const kv *db, kvi_slice key, kvi_api_answer *a)
 {
     const kv_value *values = (const kv_value *)(const void *)a->values.data;
@@ -307,8 +309,8 @@ int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_reque
     return err;
 }
 
-/** Moves the values that the result shows from a and q into its own memory, and the old ones to a
- *  and q, which free them. */
+/** Makes the result own the values that it shows, by swapping buffers with *a and *q. These then
+ *  free the result's old buffers. */
 static void keep_values(kvi_request *q, kvi_api_answer *a, kv_result *result)
 {
     struct kv_result_private *held = result->held;

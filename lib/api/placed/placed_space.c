@@ -1,6 +1,6 @@
 /*
- * Spaces of a placed store. They are entries of the ring document, which the voters add and drop;
- * see placed.h for the contract.
+ * The keyspaces of a sharded cluster node. They are entries of the ring document, which the voters
+ * add and drop; see placed.h for the contract.
  */
 #include <stdio.h>
 

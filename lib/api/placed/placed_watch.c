@@ -1,6 +1,7 @@
 /*
- * The side of a watch in a placed store; see watch.h for the contract. The watch runs on the owner
- * thread (coordinator/watch/watch.h), and each call passes it a wait.
+ * The implementation of a watch in a sharded cluster node; see watch.h for the contract. The watch
+ * runs on the owner thread (coordinator/watch/watch.h), and each call passes it a kvi_watch_wait to
+ * receive the next event.
  *
  * The owner thread copies an event into the buffers of the wait. The calling or delivering thread
  * only merges its siblings, which cannot fail. So no event is lost between the two.
@@ -39,7 +40,7 @@ static void wait_deinit(kvi_watch_wait *wait)
     kvi_buf_deinit(&wait->sealed);
 }
 
-/** Makes a cleared result point to the event. a has just been initialized, and takes the values. */
+/** Makes a cleared result point to the event. *a is newly initialized, and receives the values. */
 static void show_event(const kv_watch *w, kvi_watch_wait *wait, kvi_api_answer *a,
                        kv_result *result)
 {
@@ -164,7 +165,7 @@ void kvi_api_placed_watch_cancel(kv_watch *w)
     kvi_cluster_watch_cancel(&((placed_watch *)w->side)->watch);
 }
 
-/* Takes the event out of the side, because the callback may submit the next request. */
+/* Moves the event out of the watch first, because the callback may submit the next request. */
 static void deliver_event(kvi_api_submitted *call)
 {
     const placed_watch *side = call->watch->side;
@@ -219,8 +220,8 @@ static void opened(kvi_watch_wait *wait, int err)
     end_blocking(KVI_CONTAINER_OF(wait, blocking, wait), KV_OK);
 }
 
-/* Starts the watch on the owner thread. One with KV_WATCH_CHANGES has no first listing, so the
- * caller waits for its subscriptions. */
+/* Starts the watch on the owner thread. A watch with KV_WATCH_CHANGES does not list its range
+ * first, so the caller waits for its subscriptions. */
 static void open_arrived(kvi_post *post, kvi_node *n)
 {
     blocking *b = blocking_of(post);

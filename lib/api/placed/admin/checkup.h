@@ -22,11 +22,11 @@ typedef struct kvi_checkup {
     kvi_remote_call *calls;               /* the status calls to one group of members */
     unsigned replicas;                    /* the greatest n of all keyspaces */
     char handshake[KVI_ERROR_DETAIL_MAX]; /* why a handshake fails; empty: none does */
-    kv_health health;                     /* empty; the caller fills it in */
+    kv_health health;                     /* starts empty; the caller fills it in */
 } kvi_checkup;
 
 /** Asks the members. The caller calls kvi_checkup_deinit(), also after a failure. KV_EUNAVAILABLE:
- *  the store is in no cluster. KV_ENOMEM. */
+ *  the store is in no cluster. Fails with KV_ENOMEM. */
 int kvi_checkup_init(kvi_checkup *c, kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
 void kvi_checkup_deinit(kvi_checkup *c);
 

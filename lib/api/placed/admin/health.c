@@ -21,7 +21,8 @@
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
-/** Returns the other member that a problem of the i-th one is about, if it runs; or NULL. */
+/** Returns the running member that member i cannot reach, or cannot deliver hints to, depending on
+ *  `problem`. Returns NULL if there is none. */
 static const kv_member *other_of(const kvi_checkup *c, size_t i, uint32_t problem)
 {
     const kvi_member_statuses all = {c->statuses, c->count};

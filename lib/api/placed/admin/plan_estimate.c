@@ -1,9 +1,9 @@
 /*
  * Estimates what a plan moves; see the header for the contract.
  *
- * Tokens are uniformly distributed, so the partitions of one space have similar sizes. Those of
- * different spaces do not, but spaces with the same number of replicas are placed on the same nodes
- * and move together. A change of n moves only its own keyspaces, which count as average ones.
+ * Tokens are uniformly distributed, so the partitions of one keyspace have similar sizes. Those of
+ * different keyspaces do not, but keyspaces with the same number of replicas are placed on the same
+ * nodes and move together. A change of n moves only its own keyspaces, which count as average ones.
  */
 #include "api/placed/admin/plan_estimate.h"
 
@@ -18,7 +18,7 @@
  * 1 Gbit/s carries it. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
-/* A search for the n of a keyspace. */
+/* A search for the number of replicas of a keyspace. */
 typedef struct lookup {
     const char *name;
     uint8_t n;
@@ -87,8 +87,8 @@ static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
     return most;
 }
 
-/* Finds the member that lacks most disk space. What a member gives away does not help, because it
- * is deleted only after the plan. */
+/* Finds the member that lacks most disk space. Outgoing partitions free no space, because they are
+ * deleted only after the plan. */
 static void find_full_node(kv_plan *plan, const kvi_checkup *c, const kvi_ring_move *moves,
                            uint32_t count, uint64_t stored)
 {

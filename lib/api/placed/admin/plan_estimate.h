@@ -10,8 +10,8 @@
 #include "system/base/mem.h"
 #include "system/base/slice.h"
 
-/** Converts a checked change to a step of a plan. A policy with an n of 0 keeps that of its
- *  keyspace, for which the call asks the node. KV_EINVAL: the policy is invalid. */
+/** Converts a checked change to a step of a plan. If the policy's n is 0, the keyspace keeps its
+ *  current n, which this call reads from the node. KV_EINVAL: the policy is invalid. */
 int kvi_api_plan_step(kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *out) KVI_NODISCARD;
 
 /** Applies the changes of a checked plan, except KV_RING_LOSE, like kvi_ring_apply(). */

@@ -45,7 +45,8 @@ static bool keeps_majority(const kvi_checkup *c)
     return left > count / 2;
 }
 
-/** Applies the losses to c->ring for as long as it has a plan that they may abort. */
+/** Declares the plan's nodes lost in c->ring, one after the other, as long as c->ring has a running
+ *  plan that a loss may abort. */
 static int assume_abort(kvi_checkup *c, const kv_plan *plan)
 {
     for (size_t i = 0; i < plan->change_count && kvi_ring_target(c->ring); i++) {
@@ -165,9 +166,10 @@ static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, ui
     return all;
 }
 
-/** Returns true if the keyspace with this index had this n at the member's last loss for n. Only
- *  one whose policy was changed can have had another n. Returns false if that is unknown, because
- *  the member's exceptions refer to a ring document with other indexes. */
+/** Returns true if the keyspace with this index had n replicas at the time of the last loss that a
+ *  member reports for n. Only a keyspace whose policy was changed can have had another n. Returns
+ *  false if the answer is unknown, because the member's report refers to a ring document with other
+ *  indexes. */
 static bool had_n(const kvi_ring *ring, const uint64_t *status, size_t index, unsigned n)
 {
     uint32_t count;

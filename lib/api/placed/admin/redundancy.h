@@ -5,8 +5,8 @@
  * 2. A plan copies a partition to all its new primaries if one of the old ones is left. A lost
  *    member that keeps its weight can be a new primary, and stores nothing.
  * 3. A plan in progress may not have copied anything before reads cut over to the new owners. Until
- *    then, the document with fewer replicas counts. But a silent new owner takes no running replica
- *    away.
+ *    then, the lower count of the old and the new ring applies. But a new owner that does not
+ *    answer does not lower the number of running replicas.
  * 4. A loss may abort the plan (ring/loss.h). If no majority of the voters is left, the plan
  *    removes the lost members instead.
  *

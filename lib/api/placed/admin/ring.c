@@ -33,7 +33,8 @@ typedef struct asking {
     kvi_plan_request ask;
     kvi_node *node; /* used by the owner thread only */
     kvi_buf steps;  /* encoded steps of ask.plan */
-    /* For KVI_PLAN_REQUEST_PROGRESS, the state of the node when the request ended. */
+    /* KVI_PLAN_REQUEST_PROGRESS fills the fields below with the node's state at the end of the
+     * request. */
     kvi_plan_state state;
     bool settled, awaited, turned;
     kvi_buf document;

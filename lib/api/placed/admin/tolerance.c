@@ -8,13 +8,13 @@
 #include "cluster/ring/policy.h"
 #include "system/base/sort.h"
 
-/** The most that the keyspaces with one placement need of the nodes of a partition; 0: nothing. */
+/** The largest quorums that any keyspace with one placement needs in a partition; 0: none. */
 typedef struct needs {
     int r, w, majority;
 } needs;
 
 /** The nodes of a partition: the primaries, the fallback replicas, and then the nodes that are
- *  primaries only by the other document. */
+ *  primaries only in the other of the two rings of a running plan. */
 typedef struct replicas {
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_HOLDERS_MAX];
     unsigned n, fallbacks_end, count;
@@ -121,14 +121,16 @@ static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint
     return r;
 }
 
-/* A member with a broken link is suspected again and again, and each time counts as away. */
+/* Returns whether a replica has not been away lately. A member with a broken link does not qualify,
+ * because it is suspected again and again. */
 static bool is_current(const kvi_member_statuses *all, const kvi_member_status *s)
 {
     return !s->numbers[KVI_WIRE_STATUS_WAS_AWAY] &&
            kvi_api_first_unreached(all, (size_t)(s - all->at)) == all->count;
 }
 
-/** Returns the surplus of one partition. origin: NULL for one that reaches all members that run. */
+/** Returns how many more replicas of one partition are usable than requests need. origin is the
+ *  member that sends the requests; NULL: one that reaches all running members. */
 static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
                       const replicas *r, needs need)
 {
@@ -165,8 +167,8 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
 }
 
-/** Returns the least of `surplus` and those of all partitions of one document, as an origin sees
- *  them. Stops at the first negative one. */
+/** Returns the smallest number of spare replicas in any partition of one document, as an origin
+ *  sees them, but at most `surplus`. Stops at the first negative number. */
 static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
                       const kvi_member_statuses *all, const kvi_member_status *origin, int surplus)
 {

@@ -5,14 +5,17 @@
  * members that run as the origin of the request. A replica is usable if it runs, its disk does not
  * hang, and neither it nor the origin reports the other as unreached.
  *
- * 1. A get needs r primaries. A fallback replica's "not found" does not count. If a primary and
- *    w nodes in all are missing, it also needs one that was not away lately (jobs/certainty.h).
+ * 1. A get needs r primaries. A fallback replica's "not found" does not count. If a primary and w
+ *    nodes in all are missing, the get also needs a primary that was not away lately
+ *    (jobs/certainty.h).
  * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that does not.
- * 3. In a strong keyspace, both need a majority of primaries that accept writes.
- * 4. While the ring changes, puts need that in both documents. A primary of the other document
- *    is no fallback replica, and takes one if it is away. A node that leaves is none either.
+ * 3. In a strong keyspace, gets and puts need a majority of primaries that accept writes.
+ * 4. While the ring changes, puts need their quorum in both the old and the new ring. A primary of
+ *    the other ring is no fallback replica, and uses one up if it is away. A leaving node is no
+ *    fallback replica either.
  * 5. A member that cannot store the current ring document keeps an older one. The replicas of
- *    strong keyspaces refuse its requests. If it has started with the older one, all of them fail.
+ *    strong keyspaces refuse its requests. If it has started with the older one, all its requests
+ *    fail.
  * 6. A KV_SERIALIZABLE cluster is like a strong keyspace whose keys are all in the first partition.
  *    A member whose copy does not serve is not usable.
  *
@@ -28,7 +31,7 @@
 typedef struct kvi_member_status {
     uint64_t node;
     bool runs;    /* the member has answered, if only with an error */
-    bool too_old; /* it has not answered, and some store refuses it for its release */
+    bool too_old; /* the member is silent, and a node refuses its release as too old */
     uint64_t numbers[KVI_WIRE_STATUS_NUMBERS];
 } kvi_member_status;
 
@@ -38,7 +41,7 @@ typedef struct kvi_member_statuses {
     size_t count;
 } kvi_member_statuses;
 
-/** Returns all->count if the node is no member. */
+/** Returns the index of a node in `all`, or all->count if the node is no member. */
 size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node);
 
 /** Returns the index of a member that runs, and that the i-th one reports as unreached; all->count:
