@@ -23,8 +23,9 @@ void kvi_api_batch_settle(kv_batch *b)
     b->charged = now;
 }
 
-/** Makes space in one of the buffers, which needs `most` bytes at most, and grows no further. The
- *  cache shrinks first, because the allocator may hold the old and the new buffer together. */
+/** Makes space for `more` bytes in a buffer of the batch. Spare capacity stops at `most` bytes. The
+ *  block cache shrinks first, because the allocator may hold the old and the new buffer
+ *  together. */
 static int reserve(kv_batch *b, kvi_buf *buf, size_t more, size_t most)
 {
     size_t growth = buf->cap <= WARM_MAX ? buf->cap : buf->cap / 8, cap;
@@ -122,8 +123,8 @@ static int add_bytes(kv_batch *b, const kvi_api_batch_entry *e, kvi_slice user_k
     return err;
 }
 
-/** Checks that a commit has space for another entry. So a program that fills a batch until it is
- *  refused can commit it, even if its entries are tiny. */
+/** Checks that another entry still fits into one commit of a KV_SERIALIZABLE cluster. So a program
+ *  that fills a batch until an entry is refused can commit it, even if its entries are tiny. */
 static int check_commit_size(const kv_batch *b, size_t bytes)
 {
     size_t count = kvi_api_batch_count(b);

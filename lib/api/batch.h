@@ -4,8 +4,8 @@
  *
  * 1. Entries refer to their bytes by offset, because the buffer that holds the bytes moves as it
  *    grows. Slices are made at the commit.
- * 2. The buffers are charged to the store's budget as lent memory, so batches that the host
- *    application leaves idle, filled or not, do not stop writes. An empty batch keeps only small
+ * 2. The buffers are charged to the store's budget as lent memory, for which no writer waits. So
+ *    batches that the application leaves idle do not stall writes. An empty batch keeps only small
  *    buffers.
  * 3. A failed call leaves the batch unchanged.
  *
@@ -29,20 +29,20 @@ struct kv_batch {
     kv space;        /* keyspace of the next additions: a copy of its handle */
     kvi_buf bytes;   /* physical keys and values, end to end */
     kvi_buf entries; /* kvi_api_batch_entry[] */
-    /** kvi_lsm_op[], or encoded kvi_wire_op items. Kept between commits, so that a reused batch
-     *  allocates nothing. */
+    /** The entries as kvi_lsm_op[], or as encoded kvi_wire_op items. The buffer is kept between
+     *  commits, so that a reused batch allocates nothing. */
     kvi_buf ops;
     kvi_buf uses;   /* kvi_api_space_use *[]: earlier selected keyspaces that have entries */
     size_t charged; /* bytes charged to the budget for the three buffers */
     uint64_t user_bytes, puts, deletes;
     uint32_t ranges; /* number of range deletes */
-    bool unchecked;  /* a client has added entries without the rules of a placed store */
+    bool unchecked;  /* a client has added entries without checking their hash tags */
 };
 
 /** The operations of a layout on its batches. The public call has checked their arguments. */
 typedef struct kvi_api_batch_ops {
     kvi_api_object_ops object;
-    /* Adds a put, or a delete, whose value is empty and whose op is NULL. */
+    /* Adds a put or a delete. For a delete, value is empty and op is NULL. */
     int (*add)(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice value, const kv_op *op);
     int (*add_range)(kv_batch *b, const kv_range *range);
     /* Writes a batch that has entries, and waits. result is NULL, or has been cleared. */
@@ -59,14 +59,14 @@ static inline const kvi_api_batch_entry *kvi_api_batch_entries(const kv_batch *b
     return (const void *)b->entries.data;
 }
 
-/** Appends an entry in the selected keyspace. KV_ETOOBIG, KV_ENOMEM. */
+/** Appends an entry in the selected keyspace. Fails with KV_ETOOBIG or KV_ENOMEM. */
 int kvi_api_batch_add(kv_batch *b, enum kvi_kind kind, kvi_slice user_key, kvi_slice value,
                       uint64_t ttl_ms) KVI_NODISCARD;
-/** Checks that the batch may have another range delete. KV_ETOOBIG. */
+/** Checks that the batch may have another range delete. Fails with KV_ETOOBIG. */
 int kvi_api_batch_check_ranges(const kv_batch *b) KVI_NODISCARD;
-/** Selects the keyspace of the next entries. KV_ENOMEM. */
+/** Selects the keyspace of the next entries. Fails with KV_ENOMEM. */
 int kvi_api_batch_select(kv_batch *b, const kv *space) KVI_NODISCARD;
-/** Empties b->ops, and makes space in it for this many bytes. KV_ENOMEM. */
+/** Empties b->ops, and makes space in it for this many bytes. Fails with KV_ENOMEM. */
 int kvi_api_batch_reserve_ops(kv_batch *b, size_t bytes) KVI_NODISCARD;
 /** Adjusts the charge of the budget to the current capacity of the buffers. */
 void kvi_api_batch_settle(kv_batch *b);

@@ -132,7 +132,8 @@ int kvi_api_check_key(kvi_slice key)
     return KV_OK;
 }
 
-/** Only the simulator sets a smaller limit for values than the budget does. */
+/** Returns KV_ETOOBIG with the limit that a value exceeds. Only the simulator sets a limit below
+ *  the one that follows from the budget. */
 KVI_COLD static int value_error(const kvi_api_store *s, size_t len)
 {
     if (len > KVI_API_VALUE_MAX)
@@ -260,7 +261,7 @@ static int check_unknown_fields(const kv_op *op, unsigned known)
     return field ? kvi_error_set(KV_EINVAL, "kv_op.%s has no meaning for this call", field) : KV_OK;
 }
 
-/** Refuses fields that only placed stores support. */
+/** Refuses fields that only a sharded cluster supports, and a timeout outside a cluster. */
 static int check_for_ordered(const kvi_api_store *s, const kv_op *op)
 {
     const char *field = op->r                                     ? "r"

@@ -11,18 +11,18 @@
 #include "system/base/struct_size.h"
 
 #define KVI_API_KEY_MAX   65535u
-#define KVI_API_VALUE_MAX (64u << 20) /* also at most an eighth of the memory budget */
+#define KVI_API_VALUE_MAX (64u << 20) /* a value is also limited to 1/8 of the memory budget */
 #define KVI_API_NAME_MAX  255u
 
 /** The fields of kv_op that a call supports. Some apply to only one layout. */
 enum {
     KVI_API_OP_DURABILITY = 1u << 0,
-    KVI_API_OP_CONDITION = 1u << 1, /* also: context, KV_RETURN_CURRENT, KV_REQUIRE_CONTEXT */
+    KVI_API_OP_CONDITION = 1u << 1, /* includes context, KV_RETURN_CURRENT and KV_REQUIRE_CONTEXT */
     KVI_API_OP_TTL = 1u << 2,
     KVI_API_OP_SNAPSHOT = 1u << 3,
     KVI_API_OP_R = 1u << 4,
     KVI_API_OP_W = 1u << 5,
-    KVI_API_OP_TIMEOUT = 1u << 6, /* also: KV_PRIMARIES_ONLY */
+    KVI_API_OP_TIMEOUT = 1u << 6, /* includes KV_PRIMARIES_ONLY */
     KVI_API_OP_OVERWRITE = 1u << 7,
     KVI_API_OP_TXN = 1u << 8,     /* the call can be part of a transaction */
     KVI_API_OP_TXN_OWN = 1u << 9, /* the call commits a transaction, which op may name */
@@ -43,8 +43,8 @@ enum {
 int kvi_api_check_store(const kvi_api_store *s) KVI_NODISCARD;
 int kvi_api_check_handle(const kv *db) KVI_NODISCARD;
 
-/** Checks that this thread is neither inside a callback of the store nor its owner thread.
- *  KV_EDEADLK. */
+/** Checks that this thread is neither inside a callback of the store nor its owner thread. Fails
+ *  with KV_EDEADLK. */
 int kvi_api_check_thread(const kvi_api_store *s) KVI_NODISCARD;
 
 /** Like kvi_api_check_thread(), with a fast path for the usual case. */
@@ -66,8 +66,9 @@ bool kvi_api_is_event_loop(const kvi_api_store *s);
  *  arguments. */
 int kvi_api_check_writable(const kvi_api_store *s) KVI_NODISCARD;
 
-/** Checks a maintenance call, which works on the files of this store. KV_ENOTSUP: it is a client,
- *  whose files have none of the cluster's data. The detail has the verb and the advice. */
+/** Checks a maintenance call, which works on the files of this store. Fails with KV_ENOTSUP at a
+ *  client, whose files have none of the cluster's data. verb and advice go into the error
+ *  detail. */
 int kvi_api_check_has_data(const kvi_api_store *s, const char *verb, const char *advice)
     KVI_NODISCARD;
 
@@ -111,8 +112,9 @@ int kvi_api_check_bound(kvi_slice bound, const char *name) KVI_NODISCARD;
  *  (KVI_API_OP_…). */
 int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known) KVI_NODISCARD;
 
-/** Checks a call that waits for the cluster: the handle, that the store is placed, and that op sets
- *  at most a timeout. op has the size of this version, or is NULL. call: its name in details. */
+/** Checks a call that waits for the cluster: the handle, that the store is a cluster node, and that
+ *  op sets at most a timeout. op has the size of this version, or is NULL. call is the name for
+ *  error details. */
 int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) KVI_NODISCARD;
 
 /** Checks that snap, which may be NULL, belongs to this store. name is that of the argument or
@@ -120,10 +122,11 @@ int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) 
 int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const char *name)
     KVI_NODISCARD;
 
-/** Returns KV_ENOTSUP: a cluster node has no transactions. */
+/** Returns KV_ENOTSUP, because a sharded cluster has no transactions. */
 int kvi_api_no_txn_error(void) KVI_NODISCARD;
 
-/** Checks that a call of this store can be part of txn. owner: the struct with txn and snap. */
+/** Checks that a call of this store can be part of txn. owner names the public struct that has txn
+ *  and snap, for the error detail. */
 int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
                       const char *owner) KVI_NODISCARD;
 

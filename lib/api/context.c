@@ -1,5 +1,5 @@
 /*
- * Causal contexts of ordered stores; see the header for the contract.
+ * Causal contexts of standalone stores; see the header for the contract.
  *
  * Layout, little-endian: u8 format version, u32 keyspace, u64 sequence number, u64 digest, u64 hash
  * that binds the context to its key.

@@ -1,6 +1,6 @@
 /*
- * Causal contexts of ordered stores: the version of a key that a call saw, as opaque bytes that the
- * host application may keep and pass to a later write (kv_op.context).
+ * Causal contexts of standalone stores: the version of a key that a call saw, as opaque bytes that
+ * the application may keep and pass to a later write (kv_op.context).
  *
  * 1. A version is the sequence number of the write that stored the value, and a digest of the
  *    value. The digest is needed because a power failure can lose a write, and a later write then
@@ -8,11 +8,12 @@
  *    expired or never written, because the traces of deletes and expiries are eventually removed.
  * 2. A context is bound to the store, the keyspace and the key by a hash seeded with the store's
  *    secret. An invented or damaged context, or that of another key, is refused with KV_EINVAL.
- * 3. In a store of either layout, a call that fails without a version leaves the *failed context*
- *    in its result, which every write refuses. An empty one would let the next write replace any
- *    version, such as the lock of another holder.
- * 4. In a KV_SERIALIZABLE cluster, a version is the position of the write in the commit log, which
- *    no power failure takes back. It has no digest, and all members have the same seed.
+ * 3. In every layout, a call that fails without a version leaves the *failed context* in its
+ *    result, which every write refuses. An empty one would let the next write replace any version,
+ *    such as the lock of another holder.
+ * 4. In a KV_SERIALIZABLE cluster, a version is the position of the write in the commit log. No
+ *    power failure lets a position be reused, so there is no digest. All members have the same
+ *    seed.
  *
  * Any thread.
  */
@@ -24,7 +25,8 @@
 
 #define KVI_API_CONTEXT_LEN 29u
 
-/** Returns the failed context, which has static storage. It is shorter than any other one. */
+/** Returns the failed context, which has static storage. A failed call leaves it in its result, and
+ *  every write refuses it. It is shorter than any real context. */
 static inline kvi_slice kvi_api_failed_context(void)
 {
     return kvi_slice_of("failed", 6);

@@ -5,7 +5,8 @@
  * 1. While a store is open, a key and a sequence number name one value. The cache ends with the
  *    store, because a later open may reuse the sequence numbers of lost writes.
  * 2. The cache is direct-mapped, and has no lock. A slot has the digest, and the digest XORed with
- *    a hash of the value's name. So a slot that two threads have written at once matches no name.
+ *    a hash of the key and the sequence number. So a slot that two threads have written at once
+ *    matches no lookup.
  * 3. It takes 1/2048 of the size of the memory budget, but at most 64 KiB.
  *
  * Any thread.
@@ -28,9 +29,9 @@ typedef struct kvi_api_digests {
     size_t count;
 } kvi_api_digests;
 
-/** memory: the store's budget. KV_ENOMEM. */
+/** Allocates the cache for a store whose budget is `memory` bytes. Fails with KV_ENOMEM. */
 int kvi_api_digests_init(kvi_api_digests *d, const kvi_mem *mem, size_t memory) KVI_NODISCARD;
-/** d may also be all zeros. */
+/** Frees the cache. d may also be all zeros. */
 void kvi_api_digests_deinit(kvi_api_digests *d, const kvi_mem *mem);
 
 /** Returns the digest of the value that the published write seq has given to a physical key. */

@@ -15,7 +15,7 @@ kvi_slice kvi_api_marker_key(uint8_t key[KVI_API_MARKER_LEN], uint32_t space)
     return kvi_slice_of(key, KVI_API_MARKER_LEN);
 }
 
-/** Reads the next free id as of g->seq. */
+/** Reads the next free keyspace id as of g->seq. */
 static int read_next_id(kvi_api_store *s, kvi_lsm_get *g, uint32_t *next)
 {
     static const uint8_t key[] = {KVI_KEYSPACE_SERIAL, KVI_KEYSPACE_OWN, KVI_KEYSPACE_COUNTER_KEY};
@@ -36,7 +36,8 @@ static int read_next_id(kvi_api_store *s, kvi_lsm_get *g, uint32_t *next)
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/* A snapshot that is older than the keyspace has no marker either. It only shows no keys. */
+/* A keyspace without a marker record was dropped, unless its id was still unused at the snapshot.
+ * In that case the snapshot is older than the keyspace, and just shows no keys. */
 int kvi_api_check_not_dropped(const kv *db, uint64_t seq, uint8_t memory_only)
 {
     uint8_t key[KVI_API_MARKER_LEN];

@@ -1,16 +1,17 @@
 /*
  * Finds out whether a keyspace was dropped. A standalone store refuses to drop a keyspace that is
  * in use (space_use.h), but a KV_SERIALIZABLE member does not know the handles of other nodes. So a
- * read there asks when it has found nothing. Any thread.
+ * read at such a member that finds nothing checks whether its keyspace still exists. Any thread.
  */
 #ifndef KVI_API_DROPPED_H
 #define KVI_API_DROPPED_H
 
 #include "api/store.h"
 
-#define KVI_API_MARKER_LEN 7u /* the prefix of the records, the letter and the id */
+#define KVI_API_MARKER_LEN 7u /* 2 bytes of prefix, the letter 'i' and the keyspace id */
 
-/** Writes the physical key of the marker of a keyspace (keyspace_format.h). */
+/** Writes the physical key of the marker record, which exists as long as its keyspace does
+ *  (keyspace_format.h). */
 kvi_slice kvi_api_marker_key(uint8_t key[KVI_API_MARKER_LEN], uint32_t space);
 
 /** Returns whether another node may drop this keyspace. */
@@ -19,8 +20,8 @@ static inline bool kvi_api_may_be_dropped(const kv *db)
     return KVI_UNLIKELY(db->store->traits.others_drop_spaces) && db->space != KVI_KEYSPACE_DEFAULT;
 }
 
-/** Checks that such a keyspace was not dropped before a snapshot. Returns KV_OK, KV_ENOENT, or the
- *  error of a read, to which memory_only applies as in kvi_lsm_get. */
+/** Checks that db's keyspace was not dropped before the snapshot seq. Returns KV_OK, KV_ENOENT, or
+ *  the error of a read. memory_only is as in kvi_lsm_get. */
 int kvi_api_check_not_dropped(const kv *db, uint64_t seq, uint8_t memory_only) KVI_NODISCARD;
 
 /** Returns the code of a read that has found nothing in a snapshot: KV_ENOTFOUND, unless

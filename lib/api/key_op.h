@@ -1,6 +1,6 @@
 /*
  * The checked arguments of a get, put, delete, addition or touch. Blocking calls and submitted
- * requests share this form; after it, ordered and placed stores take different paths.
+ * requests share this form; after it, the layouts take different paths.
  *
  *     op.c          the public calls: have the arguments checked, then call one of
  *     ordered_op.c    the engine, in the caller's thread
@@ -11,7 +11,7 @@
 
 #include "api/store.h"
 
-/** Borrowed from the caller of the public function, or owned by a kvi_api_submitted. */
+/** A call on one key. Its bytes are borrowed from the caller, or owned by a kvi_api_submitted. */
 typedef struct kvi_api_key_op {
     uint8_t call;         /* KV_REQUEST_… */
     kvi_slice key, value; /* the value of an addition is its delta (base/number.h) */
@@ -30,8 +30,8 @@ static inline bool kvi_api_is_page(uint8_t call)
     return call == KV_REQUEST_NEXT || call == KV_REQUEST_PREV;
 }
 
-/** Checks the arguments of a call on db. also: fields of kv_op (KVI_API_OP_…) that the blocking
- *  call supports, but not its request; or 0. */
+/** Checks the arguments of a call on db. `also` has the fields of kv_op (KVI_API_OP_…) that only
+ *  the blocking form of the call supports, or is 0. */
 int kvi_api_check_key_op(const kv *db, const kvi_api_key_op *ask, unsigned also) KVI_NODISCARD;
 
 /** Returns true if a write that has failed with err has filled its result (KV_RETURN_CURRENT). */
@@ -40,8 +40,9 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
     return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
 }
 
-/** Returns true if a call that ends with err has read its key in a transaction. That is no failure,
- *  so its result has no context, like any other read there. op may be invalid after other codes. */
+/** Returns true if err is the normal outcome of a read in a transaction. The result then gets no
+ *  context, like any other read there, and not the context of a failed call. err is tested first,
+ *  because op may be invalid after other codes. */
 static inline bool kvi_api_has_read_in_txn(const kvi_api_key_op *ask, int err)
 {
     return ((err == KV_ENOTFOUND && ask->call == KV_REQUEST_GET) ||
@@ -56,15 +57,16 @@ void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 /* ordered_op.c: db's store is standalone, and the arguments have been checked. result may be NULL.
  * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
 
-/** memory_only is as in kvi_lsm_get, so the call may return KVI_AGAIN. sync_seq is as
- *  `later` in kvi_api_answer_after_sync(). */
+/** Runs a get. With memory_only (see kvi_lsm_get), it returns KVI_AGAIN instead of reading the
+ *  disk. If sync_seq is NULL, it waits until the version that it has read is synced. Otherwise the
+ *  caller must sync up to *sync_seq before it answers. */
 int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, uint8_t memory_only, kv_result *result,
                         uint64_t *sync_seq) KVI_NODISCARD;
 
-/** Runs a write. On KV_OK it is readable and result is filled. If sync_seq is NULL, a durable write
- *  is on disk by then, and a put or delete before any reader sees it. Otherwise the caller must
- *  sync up to *sync_seq before it reports any outcome; 0: no sync needed. If later is NULL, the
- *  call waits until there is space for the write. Otherwise it never sleeps, and returns
+/** Runs a write. On KV_OK it is readable, and result is filled. If sync_seq is NULL, a durable
+ *  write is on disk on return, and a durable put or delete is on disk before any reader sees it.
+ *  Otherwise the caller must sync up to *sync_seq, unless that is 0, before it reports any outcome.
+ *  If later is NULL, the call waits during a write stall. Otherwise it never sleeps, and returns
  *  KVI_PENDING as kvi_api_try_write() does. */
 int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_write *later,
                           kv_result *result, uint64_t *sync_seq) KVI_NODISCARD;

@@ -1,5 +1,5 @@
 /*
- * The records that an ordered store keeps about its keyspaces, stored in keyspace 0
+ * The records that a standalone store keeps about its keyspaces, stored in keyspace 0
  * (lsm/keyspace.h).
  *
  * 1. The record of a keyspace: key 'n' and the name (empty for the default keyspace); value,
@@ -7,10 +7,12 @@
  * 2. The id counter: key 'c'; value: u8 version, u32 next id. If it is missing, the next id is 2.
  * 3. Each record has a copy under the same key in keyspace KVI_KEYSPACE_COPIES. Stores created by
  *    0.1.0a have no copies of their older records.
- * 4. A KV_SERIALIZABLE cluster has these records among its data, without the copies and that of the
- *    default keyspace. Each named keyspace also has a *marker*: key 'i' and the id, u32; no value.
- * 5. Such a cluster also keeps the *fences* of clients there (cluster/channel/channel.h): key 'f',
- *    the node id of the client and the id of its channel, u64 each; no value, but an expiry.
+ * 4. A KV_SERIALIZABLE cluster has these records among its data, but no copies, and no record of
+ *    the default keyspace. Each named keyspace also has a *marker*: key 'i' and the id, u32; no
+ *    value.
+ * 5. A KV_SERIALIZABLE cluster also keeps the *fences* of clients in keyspace 0
+ *    (cluster/channel/channel.h): key 'f', the node id of the client and the id of its channel, u64
+ *    each; no value, but an expiry.
  */
 #ifndef KVI_API_KEYSPACE_FORMAT_H
 #define KVI_API_KEYSPACE_FORMAT_H

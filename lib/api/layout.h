@@ -1,7 +1,7 @@
 /*
- * The table of operations of a layout: ordered/ordered_layout.c has that of a standalone store, and
- * placed/placed_layout.c, serial/serial_layout.c and client/client_layout.c those of cluster nodes.
- * kv_open() selects one, as kvi_api_store.layout.
+ * The table of operations of a layout. A *layout* is one way to run a store, and has a folder of
+ * its own: standalone (ordered/), member of a sharded cluster (placed/), member of a
+ * KV_SERIALIZABLE cluster (serial/), or client (client/). kv_open() selects one table.
  *
  * 1. Shared files never test which layout a store has. They call an operation of this table, or
  *    read one of its traits (store.h). They reach the cluster in no other way, so a build without
@@ -29,14 +29,15 @@ typedef struct kvi_api_space_info {
     char name[256];   /* "": the default keyspace */
 } kvi_api_space_info;
 
-/** Takes one keyspace of a list. An error ends the list. */
+/** Is called for each keyspace of a list. Returning an error ends the list. */
 typedef int kvi_api_space_visit_fn(void *user, const kvi_api_space_info *info);
 
 /** The iterator behind a kv_iter of a cluster node. */
 typedef struct kvi_api_placed_iter kvi_api_placed_iter;
 
 typedef struct kvi_api_placed_iter_ops {
-    int (*open)(const kv *db, const kv_range *range, kvi_api_placed_iter **out); /* needs a range */
+    /* Opens an iterator. range is not NULL. */
+    int (*open)(const kv *db, const kv_range *range, kvi_api_placed_iter **out);
     void (*close)(kvi_api_placed_iter *w);
     int (*renew)(kvi_api_placed_iter *w, const kv_range *range); /* NULL keeps the old range */
     int (*seek)(kvi_api_placed_iter *w, kvi_slice key);
@@ -44,24 +45,25 @@ typedef struct kvi_api_placed_iter_ops {
     int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
     /* Makes a submitted call fetch the next entries in its direction (page.h). */
     int (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
-    /* Returns its transaction, unless it has none, or that has ended. May be NULL. */
+    /* Returns the iterator's transaction; NULL: it has none, or that has ended. May be NULL. */
     kv_txn *(*txn)(const kvi_api_placed_iter *w);
 } kvi_api_placed_iter_ops;
 
-/** The gets or the puts of many keys, which a node runs concurrently. Whenever one has ended, the
- *  next takes its place, so a slow key delays no other. The calling thread runs the callbacks. */
+/** The gets or the puts of many keys, which a node runs concurrently. Whenever one request has
+ *  ended, the next one begins, so a slow key delays no other. The calling thread runs the
+ *  callbacks. */
 typedef struct kvi_api_many {
     uint8_t call;         /* KV_REQUEST_GET or KV_REQUEST_PUT */
-    size_t count, window; /* all requests, and the most that run at a time; neither is 0 */
+    size_t count, window; /* total requests, and the limit of concurrent ones; neither is 0 */
     /* One prepared result for each get. If this is NULL, the gets share a temporary result, and
      * values of discard_from bytes or more may be discarded: only their number remains. */
     kv_result *results;
     size_t discard_from;
-    /* Completes *ask as request i, or returns false to skip it. ask->op may point to *op. */
+    /* Fills in *ask for request i, or returns false to skip it. ask->op may point to *op. */
     bool (*begin)(struct kvi_api_many *self, size_t i, kvi_api_key_op *ask, kv_op *op);
-    /* Takes the code of request i, whose detail is set. found is NULL for a put, and for a get
-     * whose values were discarded. An error fails the whole call, and `end` is not called again.
-     * NULL: the first request that fails does that. */
+    /* Receives the outcome of request i; the thread's error detail is set. found is NULL for a put,
+     * and for a get whose values were discarded. Returning an error fails the whole call, and ends
+     * the calls of `end`. If `end` is NULL, the first failed request fails the whole call. */
     int (*end)(struct kvi_api_many *self, size_t i, int err, const kv_result *found);
 } kvi_api_many;
 
@@ -69,13 +71,13 @@ typedef struct kvi_api_many {
 typedef struct kvi_api_writes {
     const kvi_lsm_op *ops;
     uint32_t count;
-    kvi_lsm_read_set *reads; /* NULL, or reads that must still hold */
-    const kv_snap *read_at;  /* the snapshot of those reads */
+    kvi_lsm_read_set *reads; /* NULL, or reads whose keys must not have changed */
+    const kv_snap *read_at;  /* the snapshot from which `reads` were read */
     struct {
         kvi_slice key, value;
-    } guards[2];    /* each key that is not empty must have this value or, if that is empty, none */
+    } guards[2];    /* conditions: a key that is set must have this value; empty value: no value */
     bool if_absent; /* no key of the writes may have a value */
-    bool needed;    /* as in kvi_lsm_write */
+    bool needed;    /* see kvi_lsm_write.needed */
 } kvi_api_writes;
 
 typedef struct kvi_api_layout {
@@ -83,14 +85,15 @@ typedef struct kvi_api_layout {
 
     /* Opens the layer above the engine, and makes s->root the handle of the default keyspace. */
     int (*open)(kvi_api_store *s, const kvi_api_settings *set, uint8_t ring_bits);
-    /* Closes that layer. Ends the requests in flight, and runs the remaining callbacks. */
+    /* Closes the layer above the engine. Ends the requests in flight, and runs the remaining
+     * callbacks. */
     void (*close)(kvi_api_store *s);
 
     int (*space_open)(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out);
     int (*space_drop)(kvi_api_store *s, const char *name);
     /* Calls visit for each keyspace in the order of the names, the default one first. Returns the
-     * first error. The records are read at a snapshot that was taken, unless that is NULL. A node
-     * waits for the owner thread; KV_EUNAVAILABLE: it is not a member of a cluster yet. */
+     * first error. If snap is not NULL, it has been taken, and the records are read from it. In a
+     * node the call waits for the owner thread. KV_EUNAVAILABLE: the node is in no cluster yet. */
     int (*space_list)(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                       void *user);
     int (*watch_open)(kv_watch *w); /* watch.h */
@@ -108,26 +111,28 @@ typedef struct kvi_api_layout {
     /* Frees a snapshot that has lost its last reference. */
     void (*free_snapshot)(kv_snap *snap);
 
-    /* Initializes the layout's zeroed part of a submitted call. Cannot fail for a watch. */
+    /* Initializes the layout's part of a submitted call, which is zeroed. Never fails for a
+     * watch. */
     int (*call_init)(kvi_api_submitted *call);
     void (*call_deinit)(kvi_api_submitted *call);
-    /* Queues a call for the runner or the node. Requires calls.lock. Returns whether `wake` must
-     * follow, without the lock. */
+    /* Queues a call for the runner or the node. Requires calls.lock. Returns whether the caller
+     * must call `wake` after it has released the lock. */
     bool (*enqueue)(kvi_api_store *s, kvi_api_submitted *call);
     void (*wake)(kvi_api_store *s);
-    /* Continues the requests that wait because results were full. Runs on the delivering thread. */
+    /* Resumes the requests that wait because undelivered results had reached their memory limit.
+     * Runs on the thread that delivers the results. */
     void (*resume)(kvi_api_store *s);
-    /* Begins to cancel a waiting call. Requires calls.lock. Returns whether `cancel` must follow,
-     * without the lock. */
+    /* Begins to cancel a waiting call. Requires calls.lock. Returns whether the caller must call
+     * `cancel` after it has released the lock. */
     bool (*cancel_begin)(kvi_api_submitted *call);
     void (*cancel)(kvi_api_submitted *call);
     /* Makes the result of an ended call on one key, and passes it to kvi_api_call_back(). */
     void (*deliver)(kvi_api_submitted *call);
-    /* Returns the code of an ended call on an object, and sets this thread's error detail. */
+    /* Returns the code of an ended batch, commit or page, and sets this thread's error detail. */
     int (*outcome)(const kvi_api_submitted *call);
 
-    /* Runs the requests of a stepped store for about slice_ns; 0: all that are ready, once. A
-     * standalone store also stops at end_ns, a monotonic time. */
+    /* Runs the requests of a stepped store for about slice_ns. If that is 0, runs each ready
+     * request once. A standalone store also stops at end_ns, a monotonic time. */
     void (*step)(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
     /* Processes the results of the executor's jobs that kv_step() has just run. */
     void (*after_jobs)(kvi_api_store *s);
@@ -135,8 +140,8 @@ typedef struct kvi_api_layout {
     /* Returns the nanoseconds until `step` has work; 0: now; -1: not before a wake-up. */
     int64_t (*deadline)(kvi_api_store *s);
 
-    /* Only a node has the rest, and a KV_SERIALIZABLE member only what it needs. placed.h and
-     * node/node.h have the contracts. */
+    /* A standalone store has none of the operations below. Of this group, a KV_SERIALIZABLE member
+     * has only some. placed.h and node/node.h have the contracts. */
     int (*run)(kv *db, const kvi_api_key_op *ask, kv_result *result);
     int (*run_many)(const kv *db, kvi_api_many *many);
     int (*check_delete_range)(const kvi_api_store *s,
@@ -166,12 +171,14 @@ typedef struct kvi_api_layout {
     /* Returns the position in the commit log of a snapshot that was taken. */
     uint64_t (*log_position)(const kv_snap *snap);
 
-    /* Only a client has these. The first waits until it knows its mode; op may be NULL. */
+    /* Only a client has the next two operations. await_mode waits until the client knows whether
+     * its cluster is KV_SERIALIZABLE; op may be NULL. */
     int (*await_mode)(kvi_api_store *s, const kv_op *op);
     int (*estimate)(kvi_api_store *s, const kvi_lsm_bounds *b, kv_size_estimate *out);
 } kvi_api_layout;
 
-/** For a blocking call: waits until the store knows the mode of its cluster. op may be NULL. */
+/** Waits until a client knows whether its cluster is KV_SERIALIZABLE. Other stores return at once.
+ *  In a callback, fails instead of waiting. op may be NULL. */
 KVI_NODISCARD static inline int kvi_api_learn_mode(kvi_api_store *s, const kv_op *op)
 {
     return KVI_LIKELY(s->client_state.mode != KVI_API_MODE_UNKNOWN) ? KV_OK

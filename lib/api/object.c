@@ -1,5 +1,5 @@
 /*
- * The references and loans of the host's objects; see the header for the contract.
+ * The references and loans of the application's objects; see the header for the contract.
  */
 #include "api/object.h"
 
@@ -92,7 +92,7 @@ static void begin_loan(kvi_api_object *o, uint32_t borrowers)
 
 static void end_loan(kvi_api_object *o, uint32_t borrowers)
 {
-    end_use(o); /* first, because iterators may use their transaction as soon as it is idle */
+    end_use(o); /* comes first, because iterators may use their transaction once it is idle */
     atomic_fetch_sub(&o->borrowers, borrowers);
     kvi_api_object_unref(o);
 }

@@ -1,14 +1,16 @@
 /*
- * The host's objects that submitted requests can use: batches, iterators and transactions.
+ * The application's objects that submitted requests can use: batches, iterators and transactions.
  *
  * 1. A request borrows its object from kv_submit() until its callback begins. Meanwhile only the
- *    runner or the node uses the object, and the host's calls with it fail.
- * 2. A batch, an iterator and the commit of a transaction take one request. The other requests of a
- *    transaction, which include those of its iterators, share it, because they run one at a time.
- * 3. The host and each request hold a reference, so the host may free an object at any time. Only
- *    the host's reference makes kv_close() fail.
- * 4. The host and the requests are the object's users. A transaction ends with its last user, even
- *    if its iterators still have references. It gets no new user once the host has freed it.
+ *    runner or the node uses the object, and the application's calls with it fail.
+ * 2. A batch, an iterator and a transaction that is being committed belong to one request at a
+ *    time. Other requests in a transaction, including those of its iterators, share the
+ *    transaction, because they run one after the other.
+ * 3. The application and each request hold a reference, so the application may free an object at
+ *    any time. Only the application's reference makes kv_close() fail.
+ * 4. The application and the requests are the object's users. A transaction ends with its last
+ *    user, even if its iterators still have references. It gets no new user once the application
+ *    has freed it.
  *
  * Any thread.
  */
@@ -21,13 +23,14 @@ typedef struct kvi_api_object kvi_api_object;
 
 typedef struct kvi_api_object_ops {
     const char *name;
-    /* Completes a call before it is admitted. In a node it sets placed.begin.run. May be NULL. */
+    /* Completes a call before it is admitted. If the node runs the call, this sets
+     * placed.begin.run. May be NULL. */
     int (*prepare)(kvi_api_submitted *call);
     /* Standalone: runs the call except for its sync, like kvi_api_ordered_write(). */
     int (*run)(kvi_api_submitted *call, kvi_api_deferred_write *later);
     /* Standalone: like kvi_lsm_iter_prefetch() for a call that will run soon. May be NULL. */
     bool (*prefetch)(kvi_api_submitted *call);
-    /* Standalone: adds what a commit writes to the filter. NULL for an iterator. */
+    /* Standalone: adds the keys that a commit writes to the filter. NULL for an iterator. */
     void (*list_writes)(const kvi_api_object *o, kvi_api_write_filter *f);
     /* Runs before the callback of a call that has ended with err. */
     void (*end)(kvi_api_submitted *call, int err);
@@ -43,12 +46,13 @@ struct kvi_api_object {
     _Atomic uint32_t refs;
     _Atomic uint32_t users;
     _Atomic uint32_t borrowers; /* number of requests, or KVI_API_OBJECT_EXCLUSIVE */
-    bool freed;                 /* the host has freed it; only the host's calls use this field */
+    bool freed; /* the application has freed the object; only its calls use this field */
 };
 
 #define KVI_API_OBJECT_EXCLUSIVE UINT32_MAX
 
-/** What a request for a batch, a commit or a page has in place of a key and a value. */
+/** The arguments and the result of a request for a batch, a commit or a page. They are stored in
+ *  place of a key and a value. */
 typedef struct kvi_api_object_call {
     kvi_api_object *object;
     kv_result result;
@@ -70,17 +74,17 @@ static inline kvi_api_object_call *kvi_api_object_call_of(kvi_api_submitted *cal
     return (kvi_api_object_call *)(void *)(call + 1);
 }
 
-/** Returns the object that runs a call: its own, its transaction, or NULL. */
+/** Returns the batch, iterator or transaction that runs a call, or NULL. */
 static inline kvi_api_object *kvi_api_object_of(kvi_api_submitted *call)
 {
     return kvi_api_has_object(call) ? kvi_api_object_call_of(call)->object : (void *)call->op.txn;
 }
 
-/** Allocates a zeroed struct that begins with an object, with the host's reference. KV_ENOMEM.
- *  KV_ECANCELED: the caller is a callback, and the store is being closed. */
+/** Allocates a zeroed struct that begins with an object, with the application's reference. Fails
+ *  with KV_ENOMEM. KV_ECANCELED: the caller is a callback, and the store is being closed. */
 int kvi_api_object_new(kvi_api_store *s, const kvi_api_object_ops *ops,
                        enum kvi_api_borrow_kind kind, size_t bytes, void **out) KVI_NODISCARD;
-/** Drops the host's reference. o may be NULL. */
+/** Drops the application's reference. o may be NULL. */
 void kvi_api_object_release(kvi_api_object *o, enum kvi_api_borrow_kind kind);
 
 void kvi_api_object_ref(kvi_api_object *o);
@@ -94,8 +98,8 @@ KVI_NODISCARD static inline int kvi_api_object_check_idle(const kvi_api_object *
     return KVI_LIKELY(o->borrowers == 0) ? KV_OK : kvi_api_object_busy_error(o);
 }
 
-/** Lends a call its own object, which is idle, and shares op.txn with it. KV_EBUSY: that
- *  transaction is being committed. KV_EINVAL: it was freed. */
+/** Lends a call its batch, iterator or committed transaction, which must be idle. Also shares
+ *  op.txn with the call. KV_EBUSY: op.txn is being committed. KV_EINVAL: op.txn was freed. */
 int kvi_api_objects_borrow(kvi_api_submitted *call) KVI_NODISCARD;
 /** Gives back the objects that a call has borrowed, which may free them. */
 void kvi_api_objects_return(kvi_api_submitted *call);

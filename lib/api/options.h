@@ -1,10 +1,10 @@
 /*
  * The options of kv_open(), checked and with all defaults filled in. Pure.
  *
- * A store is placed if it has a network; otherwise layout decides, and if that is not set either,
- * the layout that the store was created with. Options that only placed stores support are refused
- * unless a network or layout asks for a placed store. So whether options are valid never depends on
- * the data on disk.
+ * A store with a network is a cluster node. Otherwise kv_options.layout decides or, if that is not
+ * set, the layout that the store was created with. Options that only cluster nodes support are
+ * refused unless a network or the layout asks for a node. So whether options are valid never
+ * depends on the data on disk.
  */
 #ifndef KVI_API_OPTIONS_H
 #define KVI_API_OPTIONS_H
@@ -31,7 +31,7 @@
 typedef struct kvi_api_settings {
     size_t memory;
     uint64_t disk, write_rate, log_limit; /* 0: no limit */
-    unsigned workers;                     /* 0: none; only if stepped */
+    unsigned workers;                     /* may be 0 only if the store is stepped */
     uint32_t tables_open;                 /* kvi_lsm_options.tables_open */
     int compression;
     uint8_t durability;   /* KV_MEMORY, KV_OS, KV_DISK */
@@ -44,7 +44,7 @@ typedef struct kvi_api_settings {
     bool salvage;            /* KV_SALVAGE */
     bool use_umask;          /* KV_USE_UMASK */
     bool map_files;          /* KV_MAP_FILES */
-    bool stepped;            /* the host runs the store, with kv_step() */
+    bool stepped;            /* the application runs the store, with kv_step() */
     bool callbacks_in_step;  /* kv_step() runs the callbacks; always true if stepped */
     kvi_crypt_keys keys;
     const kv_policy *policy; /* NULL: not set */
@@ -53,10 +53,11 @@ typedef struct kvi_api_settings {
     kv_merge_fn *merge;
     void *user;
     uint32_t timeout_ms; /* default timeout of a cluster node's calls */
-    /* For the node. Without a network all are NULL or 0, except create. */
+    /* The remaining options are for the node. Without a network, all except `create` and
+     * `logs_requests` keep their defaults. */
     bool has_network; /* the store listens, or is a client */
     bool create, trusted, restored, new_cluster, rejoins, logs_requests;
-    const kv_transport *transport; /* NULL with a network: TCP, set up by the next three fields */
+    const kv_transport *transport; /* if NULL, a network uses TCP with the next three fields */
     const kv_tls *tls;
     kv_slice cluster_key;
     const char *cluster_key_file;
@@ -78,12 +79,13 @@ typedef struct kvi_api_settings {
 } kvi_api_settings;
 
 /** Checks and resolves the options o (NULL: all defaults) for a store at path (NULL: in memory).
- *  KV_EINVAL: the detail names the field; KV_ENOTSUP: it names what this version lacks, or what
- *  needs the cluster in a build without it. */
+ *  KV_EINVAL: the error detail names the field. KV_ENOTSUP: it names an option that this version or
+ *  this build lacks. */
 int kvi_api_options_resolve(const char *path, const kv_options *o, bool has_cluster,
                             kvi_api_settings *out) KVI_NODISCARD;
 
-/** Checks kv_options.memory. alone: it is that of a standalone store on a disk. KV_EINVAL. */
+/** Checks kv_options.memory. `alone` selects the lower minimum of a standalone store on a disk.
+ *  Fails with KV_EINVAL. */
 int kvi_api_check_memory(size_t memory, bool alone) KVI_NODISCARD;
 
 #endif

@@ -5,35 +5,38 @@
  *     unless both only read.
  *
  * A blocking call has ended before its thread makes the next one. So each key sees the calls of a
- * thread in the order in which they were made. A call on a range has all keys of that range. A
- * snapshot, a transaction and a maintenance call have all keys of the store. A call may wait for
- * more requests than these, but never for a callback.
+ * thread in the order in which they were made. A call on a range counts as one on each key of that
+ * range. A snapshot, a transaction and a maintenance call count as calls on all keys of the store.
+ * A call may wait for more requests than these, but never for a callback.
  *
  * A standalone store runs its requests one after the other, so it decides which gets and blocking
  * calls may overtake them (ordered/overtake.c). A node runs them concurrently, so it decides which
- * must wait (cluster/jobs/order.h). Each call on data of a node is a request that does so itself.
+ * must wait (cluster/jobs/order.h). In a node, blocking calls are requests too, so they wait in the
+ * same way.
  *
- * The functions that follow requests wait. They are for blocking calls, and not for callbacks.
+ * A call *follows* the requests that must take effect before it. The functions below that do so
+ * block, so callbacks must not use them.
  */
 #ifndef KVI_API_ORDER_H
 #define KVI_API_ORDER_H
 
 #include "api/layout.h"
 
-/** Waits for the earlier requests that a call on all keys must follow. */
+/** Waits for the submitted requests that must take effect before a call on all keys. */
 static inline void kvi_api_follow(kvi_api_store *s, enum kvi_api_access access)
 {
     s->layout->follow(s, access);
 }
 
-/** Returns whether a standalone store may have a request that this kind of call must follow. */
+/** Returns whether a standalone store may have a submitted request that must run before this kind
+ *  of call. */
 static inline bool kvi_api_has_earlier(const kvi_api_store *s, enum kvi_api_access access)
 {
     return KVI_UNLIKELY(s->runner.newest[access] > s->runner.steps.ran);
 }
 
-/** Waits for the earlier requests of a standalone store that a call on this physical key must
- *  follow. */
+/** Waits for the submitted requests of a standalone store that must run before a call on this
+ *  physical key. */
 static inline void kvi_api_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_api_access access)
 {
     if (kvi_api_has_earlier(s, access))

@@ -9,7 +9,7 @@
 
 #include "api/object.h"
 
-/** The flags that an entry may have from its last use. */
+/** The flags that an earlier move may have left in a kv_entry that the caller passes again. */
 #define KVI_API_ENTRY_FLAGS (KV_ENTRY_SIBLINGS | KV_ENTRY_MORE_SIBLINGS)
 
 /** Moves an iterator like kv_iter_next(). It may also return KVI_AGAIN. */

@@ -1,5 +1,5 @@
 /*
- * Replication policies of spaces; see the header for the contract.
+ * Replication policies of keyspaces; see the header for the contract.
  */
 #include "api/policy.h"
 

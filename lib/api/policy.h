@@ -1,15 +1,16 @@
 /*
- * Checks and describes the policies of keyspaces, in both layouts. Pure, except for log messages.
+ * Checks and describes the policies of keyspaces, in every layout. Pure, except for log messages.
  */
 #ifndef KVI_API_POLICY_H
 #define KVI_API_POLICY_H
 
 #include "system/os/env.h"
 
-/** Checks policy for a space. In an ordered store only ttl_ms may be set, unless the mode is
- *  KV_SERIALIZABLE. KV_EINVAL: the detail names the field. */
+/** Checks the policy of a keyspace. Outside a cluster (`placed` is false) only ttl_ms may be set,
+ *  unless the mode is KV_SERIALIZABLE. KV_EINVAL: the detail names the field. */
 int kvi_api_check_policy(const kv_policy *policy, bool placed) KVI_NODISCARD;
-/** Does the same for kv_space(). serializable: the store is a KV_SERIALIZABLE member. */
+/** Checks a policy that is passed to kv_space(). placed: the store is in a sharded cluster.
+ *  serializable: it is in a KV_SERIALIZABLE one. */
 int kvi_api_check_named_policy(const kv_policy *policy, bool placed, bool serializable)
     KVI_NODISCARD;
 

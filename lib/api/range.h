@@ -1,5 +1,5 @@
 /*
- * Converts a kv_range to physical keys of an ordered store, for iterators and range deletes.
+ * Converts a kv_range to physical keys of a standalone store, for iterators and range deletes.
  *
  * Physical ranges always have a lower bound, inclusive, and an upper bound, exclusive, because a
  * keyspace has both.
@@ -27,7 +27,7 @@ int kvi_api_check_stored_range(const kvi_api_store *s, const kv_range *range, co
 int kvi_api_check_iter_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
 
 /** Intersects [from, to) with the prefix and the keyspace. range NULL: the whole keyspace. On
- *  success the caller deinits b. KV_ENOMEM. */
+ *  success the caller deinits b. Fails with KV_ENOMEM. */
 int kvi_api_bounds_init(kvi_api_bounds *b, const kv *space, const kv_range *range) KVI_NODISCARD;
 void kvi_api_bounds_deinit(kvi_api_bounds *b, const kv *space);
 

@@ -8,7 +8,7 @@
  *    context of the request may point into them.
  * 3. A pinned value counts as borrowed from its store, so kv_close() fails while it is held. This
  *    does not apply to the results of submitted requests, which kv_close() itself ends.
- * 4. Answers of a placed store are always in the result's own memory. The result takes over the
+ * 4. Answers of a sharded cluster are always in the result's own memory. The result takes over the
  *    object and the context from the request, without a copy, and keeps them until the next answer.
  *    They are not charged to the memory budget and do not prevent kv_close().
  *
@@ -32,10 +32,10 @@ struct kv_result_private {
     union {
         kvi_buf entries;     /* kv_entry[] of a page */
         kvi_buf ordered_key; /* the key of a watch event in a standalone store */
-        kvi_buf object;      /* encoded; the values point into it or, if merged, into `copy` */
+        kvi_buf object; /* the encoded siblings; unless merged into `copy`, values point here */
     };
     /* Only a cluster node uses `object` and the fields below. */
-    kvi_buf sealed; /* the context */
+    kvi_buf sealed; /* the bytes of the context in a sharded cluster */
     kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
 };
 
@@ -54,14 +54,14 @@ static inline kv_result *kvi_api_result_current(kv_result *given, kv_result *own
 int kvi_api_result_check(const kv_result *result) KVI_NODISCARD;
 
 /** Allocates the private part before the request starts, so that its answer can always be stored.
- *  result may be NULL. KV_ENOMEM. */
+ *  result may be NULL. Fails with KV_ENOMEM. */
 int kvi_api_result_prepare(kv_result *result, const kvi_api_store *s) KVI_NODISCARD;
 
 /** Releases the contents and resets the fields, but keeps the buffers. result may be NULL. */
 void kvi_api_result_clear(kv_result *result);
 
-/** Completes the result, which may be NULL, of a call that ends with err, and returns err. After a
- *  failure that has found no version, the result gets the failed context (context.h, 3). */
+/** Completes the result, which may be NULL, of a call that ends with err, and returns err. If a
+ *  failure has left no context, the result gets one that every write refuses (context.h). */
 static inline int kvi_api_result_end(kv_result *result, int err)
 {
     if (err && result && result->context.len == 0)

@@ -6,7 +6,8 @@
 #include "system/base/bytes.h"
 #include "system/base/hash.h"
 
-/* The positions of one era of the log are closer than this, and those of two hardly ever. */
+/* A restore of the cluster starts a new era of the commit log. Two positions in one era are closer
+ * than this, and positions in different eras almost never are. */
 #define ERA_SPAN (UINT64_C(1) << 48)
 
 kvi_slice kvi_api_own_key(uint8_t key[KVI_API_OWN_KEY_MAX], char what, kvi_slice name)
@@ -53,7 +54,8 @@ static kvi_slice first_key_of(uint8_t key[KVI_API_PREFIX_MAX], uint32_t space)
     return kvi_slice_of(key, 1 + kvi_keyspace_put_prefix(key + 1, space));
 }
 
-/* The skip varies, because a backup may be restored twice. */
+/* The number of skipped ids depends on the position in the log, because the same backup may be
+ * restored twice. */
 uint32_t kvi_api_space_next_id(uint32_t counter, uint64_t version, uint64_t position)
 {
     const uint32_t least = KVI_API_SPACE_SKIP_MAX / 2;

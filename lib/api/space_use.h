@@ -1,13 +1,14 @@
 /*
- * Which named keyspaces of an ordered store are in use, so that none of them is dropped. A write
+ * Which named keyspaces of a standalone store are in use, so that none of them is dropped. A write
  * after the drop would stay on the disk for ever, and no call could find it.
  *
  * 1. A handle is a use of its keyspace. So is each batch or submitted request with a copy of the
  *    handle, which holds a reference to the use, because the handle may be closed first.
  * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped
  *    at the same time.
- * 3. A host may keep thousands of handles, so a use contains its handle, and only a hash of the
- *    name. If two names have the same hash, a call may be refused without need; nothing worse.
+ * 3. An application may keep thousands of handles, so a use contains its handle, and only a hash of
+ *    the name. If two names have the same hash, the only harm is that a call may be refused without
+ *    need.
  *
  * Any thread.
  */
@@ -26,12 +27,13 @@ typedef struct kvi_api_space_use {
 static_assert(sizeof(kvi_api_space_use) <= 72, "kv_space(3) states the size of a handle");
 
 /** Allocates a handle of `bytes` bytes, or a struct that begins with one. It is zero except for
- *  `store`, and is charged to the budget. KV_ENOMEM. */
+ *  `store`, and is charged to the budget. Fails with KV_ENOMEM. */
 int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out) KVI_NODISCARD;
 void kvi_api_space_handle_free(kv *handle, size_t bytes);
 
-/** Begins a use, or a drop. The caller gets one reference. KV_EBUSY: the name is being dropped, or
- *  it is in use and is to be dropped. KV_ENOMEM. */
+/** Registers that the keyspace called name is in use or, with `drop`, is being dropped. The caller
+ *  gets one reference. KV_EBUSY: it is being dropped already, or `drop` is set and it is in use.
+ *  Also fails with KV_ENOMEM. */
 int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_api_space_use **out)
     KVI_NODISCARD;
 

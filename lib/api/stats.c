@@ -1,6 +1,6 @@
 /*
  * kv_stats(): collects the statistics of the API, the engine, the node and the network. Any thread
- * may call it. A node also does, when another node asks for its statistics.
+ * may call it. A node also calls it when another node asks for its statistics.
  */
 #include "api/check.h"
 #include "api/latency.h"
@@ -41,7 +41,7 @@ static void add_times(const kvi_api_store *s, kv_statistics *out)
     kvi_api_latency_sum(s, KVI_API_TIME_PAGE, &out->page_latency);
 }
 
-/** Adds the figures that the node has published. In an ordered store all are 0. */
+/** Adds the figures that the node has published. In a standalone store all are 0. */
 static void add_figures(const kvi_api_store *s, kv_statistics *out)
 {
     const kvi_outcome_sums *clients = &s->figures.clients;
@@ -77,7 +77,7 @@ static int fill(const kv *db, kv_statistics *stats)
 }
 
 /** Fills the shorter struct of an older program, through a copy on the heap: it is too large for
- *  the stacks of some hosts. */
+ *  the stacks of some applications. */
 static int fill_older(const kv *db, kv_statistics *given)
 {
     const kvi_mem *mem = db->store->env.mem;

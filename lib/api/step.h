@@ -1,7 +1,7 @@
 /*
  * One round of a stepped store of either layout: its requests or its node, then background jobs.
- * kv_step() runs rounds, and so does a blocking call that waits for a watch. Only the host's thread
- * calls these functions.
+ * kv_step() runs rounds, and so does a blocking call that waits for a watch. Only the application's
+ * thread calls these functions.
  */
 #ifndef KVI_API_STEP_H
 #define KVI_API_STEP_H
@@ -54,8 +54,8 @@ static KVI_ALWAYS_INLINE bool kvi_api_step_run_jobs(kvi_api_store *s, uint64_t e
     return ran > 0;
 }
 
-/** Runs all ready work once if end_ns is KVI_API_NO_DEADLINE; otherwise works for at most two time
- *  slices. */
+/** Runs one round of a stepped store. If end_ns is KVI_API_NO_DEADLINE, runs all ready work once.
+ *  Otherwise works for at most two time slices. */
 static KVI_ALWAYS_INLINE void kvi_api_step_round_once(kvi_api_store *s, uint64_t end_ns)
 {
     bool once = end_ns == KVI_API_NO_DEADLINE;

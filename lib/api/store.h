@@ -1,14 +1,14 @@
 /*
  * The internal struct of a store and of its handles, private to this folder.
  *
- * 1. A store is made by kvi_api_open_over(): the engine, its environment and, if the store is
- *    placed, the node above the engine. Its fields do not change after open, except `live`,
- *    `snapshots`, `counters`, `times`, `figures`, `calls`, `runner`, `watches` and the lists of
- *    keyspaces.
+ * 1. kvi_api_open_over() makes a store: the engine, its environment and, in a cluster, the node
+ *    above the engine. After the open, only `live`, `snapshots`, `counters`, `times`, `figures`,
+ *    `calls`, `runner`, `watches`, the lists of keyspaces and the state of a node change.
  * 2. A handle (struct kv) refers to a store and to one of its keyspaces. `root` is the handle that
  *    kv_open() returns, for the default keyspace. kv_space() makes the others.
- * 3. `live` counts the objects that borrow from the store. kv_close() fails while any count is not
- *    0, and ends the requests that still use others, so no such object outlives the store.
+ * 3. `live` counts the application's objects that borrow from the store. kv_close() fails while any
+ *    count is not 0. Objects that only requests still use end with these requests in kv_close(), so
+ *    none outlives the store.
  * 4. A snapshot is reference-counted: by the caller that made it and by each iterator that reads
  *    it.
  */
@@ -31,16 +31,19 @@
 
 typedef struct kvi_api_store kvi_api_store;
 
-/* The longest prefix of physical keys. A KV_SERIALIZABLE member puts a byte before a keyspace's. */
+/* The longest prefix of physical keys. A KV_SERIALIZABLE member adds one byte to the prefix of a
+ * keyspace. */
 #define KVI_API_PREFIX_MAX (KVI_KEYSPACE_PREFIX_MAX + 1u)
 
 struct kv {
     kvi_api_store *store;
-    /* Named keyspace of a standalone store: its use (space_use.h). Otherwise NULL. */
+    /* Keeps a named keyspace from being dropped (space_use.h). NULL for the default keyspace, and
+     * in a sharded cluster. */
     struct kvi_api_space_use *use;
     uint64_t ttl_ms; /* standalone: default time to live of puts; 0: no expiry */
     uint32_t space;
-    uint8_t prefix_len; /* length of the prefix of physical keys; 0 in a placed store */
+    /* Length of the keyspace's prefix in the engine; 0 if the node runs all calls. */
+    uint8_t prefix_len;
     uint8_t prefix[KVI_API_PREFIX_MAX];
 };
 
@@ -56,8 +59,8 @@ enum kvi_api_borrow_kind {
     KVI_API_LIVE_KINDS
 };
 
-/** The objects that kv_open() creates for a store. NULL if a test or the simulator brings
- *  others. */
+/** The allocator, file system, workers and network that kv_open() creates for a store. A test or
+ *  the simulator brings its own instead. */
 struct kvi_api_machine_env;
 
 #define KVI_API_TIME_SHARDS 4u
@@ -79,18 +82,22 @@ typedef struct kvi_api_latency_shard {
 /** The state of a KV_SERIALIZABLE member (serial/serial.h). */
 typedef struct kvi_api_serial_state {
     /* Under calls.lock: */
-    kv_snap *shared; /* the reserved snapshot that the next read may share, or NULL */
+    kv_snap *shared; /* a snapshot not yet taken, which the next read may share; or NULL */
     kvi_post cancel;
     bool cancel_posted;
-    bool probing;              /* a probe for the watches is due or running (serial_watch.c) */
-    _Atomic uint64_t probe_ns; /* when it is due; 0: none is. May be read without the lock. */
-    bool reads_ready; /* only the owner thread uses it: this step has passed calls to the runner */
+    /* A read that checks the watches' contact with the cluster is due or running
+     * (serial_watch.c). */
+    bool probing;
+    /* When the next probe is due; 0: none is. May be read without the lock. */
+    _Atomic uint64_t probe_ns;
+    /* This step has passed reads to the runner; only the owner thread uses the field. */
+    bool reads_ready;
     struct kvi_api_server *server; /* runs the calls of clients (serial/serve.h) */
 } kvi_api_serial_state;
 
-/** What a client knows of the mode of its cluster (client/client.h, 1). */
+/** Whether a client knows that its cluster is KV_SERIALIZABLE (client/client.h). */
 enum kvi_api_client_mode {
-    KVI_API_MODE_PLAIN, /* it is not KV_SERIALIZABLE, or the store is no client */
+    KVI_API_MODE_PLAIN, /* the cluster is sharded, or the store is no client */
     KVI_API_MODE_UNKNOWN,
     KVI_API_MODE_SERIAL
 };
@@ -98,8 +105,10 @@ enum kvi_api_client_mode {
 /** The state of a client (client/client.h). */
 typedef struct kvi_api_client_state {
     _Atomic(enum kvi_api_client_mode) mode;
-    uint64_t ttl_ms; /* of the default keyspace; set before the mode becomes KVI_API_MODE_SERIAL */
-    _Atomic int64_t time_ms; /* the time of the commit log minus the monotonic one; 0: unknown */
+    /* The time to live of the default keyspace. Is set before `mode` becomes
+     * KVI_API_MODE_SERIAL. */
+    uint64_t ttl_ms;
+    _Atomic int64_t time_ms; /* the commit log's clock minus the monotonic clock; 0: unknown */
     struct kvi_api_client *impl;
 } kvi_api_client_state;
 
@@ -134,20 +143,21 @@ struct kvi_api_store {
     const struct kvi_api_layout *layout; /* layout.h; NULL until the engine is open */
     kvi_os_fork_detector fork;
     uint64_t context_seed;
-    kvi_api_digests digests;     /* of a standalone store */
+    kvi_api_digests digests;     /* cached hashes of large values; only in a standalone store */
     size_t value_max, batch_max; /* size limits in bytes */
     uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
-    bool read_only;              /* clients cannot write; a node keeps its records in memory only */
+    bool read_only;              /* writes are refused; a node keeps its records in memory only */
     kvi_api_traits traits;       /* a copy of layout->traits, which saves hot paths a load */
-    /* Bits of enum kvi_api_latency_kind: requests timed by sampling (latency.h). */
+    /* The kinds of requests of which only a sample is timed, as bits (latency.h). */
     unsigned sampled;
     bool has_network;       /* a cluster node that listens, or is a client */
-    bool stepped;           /* the host runs it, with kv_step() */
+    bool stepped;           /* the application runs the store, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
     bool offloads;          /* kv_step(), or the runner's thread, leaves the disk to workers */
-    /** kv_step(), and calls that wait for the node, also run jobs of the executor. */
+    /** If set, kv_step() and the calls that wait for the node also run jobs of the executor. */
     bool helps;
-    /** The executor was made by kv_open() and has no threads: calls of the host run its jobs. */
+    /** If set, kv_open() has made an executor without threads, whose jobs the application's calls
+     *  run. */
     bool host_works;
     kvi_os_fs_mem memory_files; /* used if the store has no path */
     struct kvi_api_machine_env *machine_env;
@@ -163,13 +173,14 @@ struct kvi_api_store {
     uint32_t timeout_ms; /* default timeout of calls: see kvi_api_timeout_ns() */
     void (*idle)(void *user, uint64_t wait_ns); /* kvi_api_open_env.idle */
     void *idle_user;
-    /* Requests for pages that wait because results are full (submitted.h): */
+    /* The iterator requests that wait because undelivered results are at their limit
+     * (submitted.h): */
     kvi_list paused_pages; /* kvi_api_submitted.link; only the owner thread uses it */
     kvi_post resume;
     atomic_bool resume_posted;
     kvi_api_serial_state serial_state;
     kvi_api_client_state client_state;
-    kvi_service *service; /* NULL, or that of one of these two */
+    kvi_service *service; /* the node's hooks into serial_state or client_state; or NULL */
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;
@@ -181,15 +192,16 @@ struct kvi_api_store {
 
 struct kv_snap {
     kvi_api_store *store;
-    kvi_lsm_snapshot view; /* its seq is KVI_LSM_SEQ_LATEST while it is on runner.snapshots */
-    uint64_t ticket;       /* its place among the requests, if the runner takes it */
+    kvi_lsm_snapshot view; /* view.seq is KVI_LSM_SEQ_LATEST until the snapshot is taken */
+    uint64_t ticket;       /* the runner takes the snapshot after the requests with lower tickets */
     _Atomic uint32_t refs;
 };
 
-/** Allocates a snapshot with one reference, whose view has yet to be taken. NULL: KV_ENOMEM, whose
- *  detail is set. */
+/** Allocates a snapshot with one reference. Its view has yet to be taken. Without memory, returns
+ *  NULL and sets the error detail. */
 kv_snap *kvi_api_snap_new(kvi_api_store *s);
-/** Does the same with zeroed memory that kvi_api_layout.free_snapshot frees. */
+/** Initializes a snapshot with one reference in zeroed memory, which kvi_api_layout.free_snapshot
+ *  will free. */
 void kvi_api_snap_init(kv_snap *snap, kvi_api_store *s);
 /** Takes and drops a reference to a snapshot. The last drop frees it. */
 void kvi_api_snap_ref(kv_snap *snap);
@@ -214,7 +226,8 @@ static inline bool kvi_api_has_commit_log(const kvi_api_store *s)
     return KVI_UNLIKELY(s->traits.copies_log || kvi_api_is_serial_client(s));
 }
 
-/** Returns whether the keys of the store are hashed to the partitions of a ring, or may be. */
+/** Returns whether the store's keys are hashed to the partitions of a ring. A client that does not
+ *  know its cluster yet assumes so. */
 static inline bool kvi_api_hashes_keys(const kvi_api_store *s)
 {
     return s->traits.node_runs_calls && !kvi_api_is_serial_client(s);
@@ -230,13 +243,14 @@ static inline size_t kvi_api_put_prefix(const kvi_api_store *s, uint8_t *p, uint
     return at + kvi_keyspace_put_prefix(p + at, space);
 }
 
-/** Sets the prefix of a handle that has its store and its keyspace. */
+/** Sets the key prefix of a handle whose `store` and `space` are set. */
 static inline void kvi_api_set_prefix(kv *db)
 {
     db->prefix_len = (uint8_t)kvi_api_put_prefix(db->store, db->prefix, db->space);
 }
 
-/** Returns a copy of a handle that has its prefix and its time to live, also at a client. */
+/** Returns a copy of a handle with its key prefix and time to live filled in, which the handles of
+ *  a client lack. */
 static inline kv kvi_api_prefixed(const kv *db)
 {
     kv space = *db;
@@ -247,9 +261,8 @@ static inline kv kvi_api_prefixed(const kv *db)
     return space;
 }
 
-/** Converts a value that the engine has returned with its bytes. The copy of a KV_SERIALIZABLE
- *  member stores a version after each value. That replaces the sequence number, which differs from
- *  node to node. */
+/** A KV_SERIALIZABLE member stores a version after each value, because sequence numbers differ from
+ *  node to node. In such a store, this removes the version from *value, and returns it in *seq. */
 static inline void kvi_api_take_version(const kvi_api_store *s, kvi_slice *value, uint64_t *seq)
 {
     if (KVI_UNLIKELY(s->traits.stores_versions))

@@ -21,21 +21,22 @@
 /* Submitted requests take at most 1/8 of the memory budget. Further ones get KV_EBUSY. */
 #define KVI_API_SUBMITTED_BUDGET_DIVISOR 8u
 
-/** Used by any thread, under `lock` unless stated otherwise. */
+/** The requests in flight. Any thread may use the fields, under `lock` unless stated otherwise. */
 typedef struct kvi_api_submitted_state {
-    kvi_os_mutex lock;       /* a node also protects its posts with this lock */
+    kvi_os_mutex lock;       /* also protects the queue of work for a node's thread */
     kvi_api_tickets tickets; /* kvi_api_submitted.ticket, until the call is on `taken` */
-    /* The calls in flight, and their memory, are the differences of these totals, which may wrap
-     * around. The delivering thread raises the second pair without the lock. */
+    /* admitted - delivered is the number of calls in flight, and the difference of the bytes is
+     * their memory. The totals may wrap around. The delivering thread raises `delivered` and
+     * `delivered_bytes` without the lock. */
     size_t admitted, admitted_bytes;
     _Atomic size_t delivered, delivered_bytes;
-    /* The bytes that undelivered results may still take (submitted.h, 5). Needs no lock. */
+    /* The bytes that undelivered results may still take (submitted.h). Needs no lock. */
     _Atomic ptrdiff_t result_space;
-    /* kvi_api_submitted.link: callback not yet run. If the owner thread of a node is the delivering
-     * thread, no other thread uses this list, and it needs no lock. */
+    /* The calls whose callbacks have not run yet, by kvi_api_submitted.link. If the owner thread of
+     * a node is the delivering thread, no other thread uses this list, and it needs no lock. */
     kvi_list ended;
     kvi_list taken;        /* calls moved from `ended`; only the delivering thread uses this list */
-    atomic_bool any_ended; /* a call waits on one of these lists; read without the lock */
+    atomic_bool any_ended; /* `ended` or `taken` has a call; read without the lock */
     atomic_bool refusing;  /* the last request was refused; may be read without the lock */
     bool closing;          /* kv_close() has begun: refuse new requests */
     /** The thread that runs callbacks of this store now (kvi_thread_id()); 0: none. At most
@@ -43,8 +44,8 @@ typedef struct kvi_api_submitted_state {
     _Atomic uintptr_t inside;
     /** The last thread that has called kv_step() on a threaded store; 0: none has. */
     _Atomic uintptr_t stepper;
-    /** Set while kv_step() has work. kv_pollfd() shows it, except in a stepped placed store, whose
-     *  node has its own. Any thread. */
+    /** Is set while kv_step() has work. kv_pollfd() returns its descriptor, except in a stepped
+     *  cluster node, which has a descriptor of its own. Any thread. */
     kvi_os_notifier wake;
 } kvi_api_submitted_state;
 
@@ -52,31 +53,31 @@ typedef struct kvi_api_submitted_state {
 typedef struct kvi_api_deferred_wait {
     struct kvi_api_store *store;
     kvi_lsm_waiter waiter;
-    atomic_bool pending; /* the engine or a job has the waiter, and clears this under calls.lock */
+    atomic_bool pending; /* the wait has not ended; cleared under calls.lock */
     /* Under calls.lock, while the wait is pending: */
     int result;          /* result of the last completed wait */
     kvi_os_event *ended; /* set at the end of the wait; NULL: no thread sleeps on it */
 } kvi_api_deferred_wait;
 
-/** A write that later steps try again, until there is space for it. */
+/** A write that later steps of the runner retry until the write stall has ended. */
 typedef struct kvi_api_deferred_write {
     kvi_lsm_write write; /* keeps its progress between tries */
     kvi_api_deferred_wait space;
     uint64_t stalled_ns; /* monotonic time of the first failed try; 0: none failed */
 } kvi_api_deferred_write;
 
-/** The progress of the requests of an ordered store (step_runner.c). Used by the thread that
- *  owns the runner (step_worker.c), except for atomic fields and those under calls.lock. */
+/** The progress of the requests of a standalone store (step_runner.c). Used by the thread that owns
+ *  the runner (step_worker.c), except for atomic fields and those under calls.lock. */
 typedef struct kvi_api_step_runner {
     kvi_api_deferred_write attempt;
-    uint64_t ticket;            /* the request that the attempt belongs to; 0: none */
-    kvi_lsm_delay delay;        /* the last write's delay; no other write starts before its end */
-    _Atomic uint64_t resume_ns; /* when to ask the engine about that delay again; 0: it is over */
-    kvi_list *postponed;        /* during kvi_api_step_runner_run_up_to(); otherwise NULL */
+    uint64_t ticket;     /* the request that the attempt belongs to; 0: none */
+    kvi_lsm_delay delay; /* throttling delay of the last write; the next write waits for it */
+    _Atomic uint64_t resume_ns; /* when to check `delay` again; 0: it is over */
+    kvi_list *postponed;  /* reads put off by kvi_api_step_runner_run_up_to(); NULL outside it */
     _Atomic uint64_t ran; /* all requests up to this ticket have run, except for their syncs */
 } kvi_api_step_runner;
 
-/** The requests of an ordered store that wait for a sync (step_sync.c). */
+/** The requests of a standalone store that wait for a sync (step_sync.c). */
 typedef struct kvi_api_step_syncs {
     kvi_list calls;      /* kvi_api_submitted.link; under calls.lock */
     atomic_bool wanted;  /* `calls` is not empty; set under calls.lock */
@@ -88,18 +89,18 @@ typedef struct kvi_api_step_syncs {
 
 /** The kinds of calls, by the submitted requests that they must not overtake (order.h). */
 enum kvi_api_access {
-    KVI_API_READS,  /* follows writes; so does a call that syncs or flushes */
-    KVI_API_WRITES, /* follows reads and writes */
+    KVI_API_READS,  /* waits for earlier writes; syncs and flushes are of this kind */
+    KVI_API_WRITES, /* waits for earlier reads and writes */
     KVI_API_ACCESSES
 };
 
-/** Runs the requests of an ordered store (runner.c). */
+/** Runs the requests of a standalone store (runner.c). */
 typedef struct kvi_api_runner {
     kvi_list waiting;     /* under calls.lock */
     atomic_bool started;  /* the thread is running; set under calls.lock */
-    atomic_bool prepared; /* the filters have their memory; set under calls.lock */
+    atomic_bool prepared; /* `writes` and `reads` are allocated; set under calls.lock */
     kvi_os_thread thread;
-    kvi_os_notifier work; /* the thread sleeps on it */
+    kvi_os_notifier work; /* wakes the runner's thread */
     _Atomic bool stop;    /* tells the thread, or the job, to end */
     kvi_api_step_runner steps;
     kvi_api_step_syncs syncs;
@@ -109,14 +110,16 @@ typedef struct kvi_api_runner {
     bool at_worker;     /* the stepping thread has submitted the job, and has not seen its end */
     atomic_bool owned;  /* a thread, or the job, owns the runner */
     kvi_list followers; /* the blocking calls that wait for the owner; under calls.lock */
-    _Atomic uint64_t wanted; /* the least ticket that one of them waits for; UINT64_MAX: none */
-    kvi_list snapshots;      /* kv_snap.view.link: to be taken in their turn; under calls.lock */
+    _Atomic uint64_t wanted; /* the least ticket that a follower waits for; UINT64_MAX: none */
+    kvi_list snapshots;      /* reserved snapshots, by kv_snap.view.link; under calls.lock */
     /* overtake.c, under calls.lock: */
-    kvi_list candidates[2]; /* gets whose earlier writes have all run, and the other gets */
+    /* Gets that may overtake the queue. Those in [0] had no earlier write to wait for; those in [1]
+     * had. */
+    kvi_list candidates[2];
     kvi_api_write_filter writes, reads;
-    kvi_os_event *try_ended; /* set after the try of a get; NULL: no thread sleeps on it */
-    /* For each kind of call, the ticket of the newest request that it may have to follow. Read
-     * without the lock. */
+    kvi_os_event *try_ended; /* is set when a get has been tried in memory; NULL: no waiter */
+    /* For each kind of call, the ticket of the newest request that such a call may have to wait
+     * for. Read without the lock. */
     _Atomic uint64_t newest[KVI_API_ACCESSES];
 } kvi_api_runner;
 

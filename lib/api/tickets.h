@@ -15,7 +15,8 @@
 #include "system/base/check.h"
 #include "system/base/mem.h"
 
-/** All fields are private, except that count may be read, and `last` raised to skip a number. */
+/** All fields are private, except that `count` may be read, and `last` may be raised to skip a
+ *  number. */
 typedef struct kvi_api_tickets {
     const kvi_mem *mem; /* borrowed */
     uint64_t **slots;   /* each points to a ticket, in the memory of its holder; NULL: free */
@@ -28,10 +29,10 @@ void kvi_api_tickets_init(kvi_api_tickets *t, const kvi_mem *mem);
 /** Frees the table. All tickets must have been removed. */
 void kvi_api_tickets_deinit(kvi_api_tickets *t);
 
-/** Doubles the table, for kvi_api_tickets_issue(). KV_ENOMEM. */
+/** Doubles the table, for kvi_api_tickets_issue(). Fails with KV_ENOMEM. */
 int kvi_api_tickets_grow(kvi_api_tickets *t) KVI_NODISCARD;
 
-/** Writes a new ticket to *ticket, which stays valid and unchanged until it is removed.
+/** Writes a new ticket to *ticket, which stays valid and unchanged until it is removed. Fails with
  *  KV_ENOMEM. */
 KVI_NODISCARD static inline int kvi_api_tickets_issue(kvi_api_tickets *t, uint64_t *ticket)
 {

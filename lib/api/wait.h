@@ -1,7 +1,7 @@
 /*
- * The only place in the library where a thread of the host application waits for the engine: for
- * space, for earlier writers, for a sync, a flush or a compaction. The engine returns KVI_PENDING
- * and later wakes the waiter. The thread sleeps until then, however long that takes.
+ * The only place in the library where a thread of the application waits for the engine: for space,
+ * for earlier writers, for a sync, a flush or a compaction. The engine returns KVI_PENDING and
+ * later wakes the waiter. The thread sleeps until then, however long that takes.
  *
  * Any thread that holds no lock and does not belong to the executor. A job may call the
  * functions that wait only for other writers.
@@ -12,7 +12,8 @@
 #include "api/store.h"
 #include "engine/lsm/policy/requested.h"
 
-/** Limit of the attempts of a conditional write, each of which another write has overtaken. */
+/** A conditional write gives up after this many attempts that concurrent writes have
+ *  invalidated. */
 #define KVI_API_TRIES_MAX 1000000u
 
 /** Writes w (and sets its waiter), then waits until the write is readable. Returns KV_OK,
@@ -57,9 +58,10 @@ void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
  *  failure is KV_EIO, because other codes would imply that nothing was written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
-/** Keeps an answer from reporting a durable write before its sync. seq: from kvi_lsm_unsynced(), or
- *  0. If `later` is NULL, this waits for the sync, and returns err, or KV_EIO. Otherwise it raises
- *  *later to seq, and returns err: the runner then waits (submitted.h, 6). */
+/** Delays an answer until the durable write that it reveals is synced. seq is from
+ *  kvi_lsm_unsynced(); 0: no sync is needed. If `later` is NULL, waits for the sync, and returns
+ *  err or KV_EIO. Otherwise raises *later to seq and returns err, and the caller must wait for that
+ *  sync. */
 KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int err, uint64_t seq,
                                                           uint64_t *later)
 {
@@ -77,8 +79,8 @@ static inline uint64_t kvi_api_unsynced(kvi_api_store *s, uint64_t from, uint64_
     return KVI_UNLIKELY(s->traits.shows_only_synced) ? 0 : kvi_lsm_unsynced(s->lsm, from, to);
 }
 
-/** Returns kvi_api_unsynced() for the one version that a read has found, if it has returned KV_OK
- *  or KV_ENOTFOUND as err. */
+/** Returns kvi_api_unsynced() for the version that a read has found. err is the code of that read;
+ *  after a failure other than KV_ENOTFOUND, returns 0. */
 static inline uint64_t kvi_api_unsynced_version(kvi_api_store *s, int err, const kvi_lsm_value *v)
 {
     return !err || err == KV_ENOTFOUND ? kvi_api_unsynced(s, v->seq, v->seq) : 0;

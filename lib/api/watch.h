@@ -1,13 +1,14 @@
 /*
- * A watch, as far as both layouts share it: its arguments, its lifetime, and its one request.
+ * The part of a watch that all layouts share: its arguments, its lifetime, and its one request. The
+ * part that a layout implements is the watch's *side*.
  *
- *     watch.c          the public calls: check their arguments, and call the watch's *side*
+ *     watch.c          the public calls: check their arguments, and call the watch's side
  *     watch_request.c  KV_REQUEST_WATCH, from kv_submit() to its callback
- *     ordered_watch.c  the side of an ordered store
- *     placed_watch.c   the side of a placed store
+ *     ordered_watch.c  the side of a standalone store
+ *     placed_watch.c   the side of a sharded cluster
  *     client_watch.c   the side of a client of a KV_SERIALIZABLE cluster
  *
- * 1. A watch has references: the host's until kv_watch_close(), that of a request until its
+ * 1. A watch has references: the application's until kv_watch_close(), that of a request until its
  *    callback has returned, and any that its side takes. So a callback may still pass its watch to
  *    kv_submit() while another thread closes it.
  * 2. A watch has one reader at a time: kv_watch_next(), or a request until its callback begins.
@@ -20,13 +21,14 @@
 
 #include "api/submitted.h"
 
-/** The functions of a side. */
+/** The functions by which a layout implements a watch. */
 typedef struct kvi_api_watch_ops {
     /* Does the work of kv_watch_next(). result is prepared and cleared; it is cleared again after a
      * failure. */
     int (*next)(kv_watch *w, uint64_t wait_ns, kv_result *result);
     /* Starts a request, which has its ticket. Requires calls.lock. Returns whether the node or the
-     * runner must be woken. Placed: call->placed.request is that of a get, without a key. */
+     * runner must be woken. In a sharded cluster, call->placed.request is initialized as a get
+     * without a key. */
     bool (*begin)(kvi_api_submitted *call);
     /* Makes the result of an ended request, and passes it to kvi_api_watch_call_back(). On the
      * delivering thread. */
@@ -36,8 +38,8 @@ typedef struct kvi_api_watch_ops {
     void (*close)(kv_watch *w);
     /* Frees `side` after the last reference. On any thread; the node may have ended. */
     void (*free)(kv_watch *w);
-    /* May be NULL. Takes over a request that the placed side has refused for the mode of the
-     * cluster, or returns false. On the owner thread. */
+    /* Takes over a request that the code for sharded clusters has refused because the cluster is
+     * KV_SERIALIZABLE, or returns false. Runs on the owner thread. May be NULL. */
     bool (*redirect)(kvi_api_submitted *call);
 } kvi_api_watch_ops;
 
@@ -62,7 +64,8 @@ void kvi_api_watch_ref(kv_watch *w);
 /** Drops a reference. The last one frees the watch. The caller holds no lock. */
 void kvi_api_watch_unref(kv_watch *w);
 
-/** Allocates zeroed memory for a watch or its side from watches.memory.kept. KV_ENOMEM. */
+/** Allocates zeroed memory for a watch or its side from watches.memory.kept. Fails with
+ *  KV_ENOMEM. */
 int kvi_api_watch_alloc(kvi_api_store *s, size_t bytes, void **out) KVI_NODISCARD;
 /** Frees a block of kvi_api_watch_alloc(), given its size. NULL is allowed. */
 void kvi_api_watch_free(kvi_api_store *s, void *block, size_t bytes);
@@ -73,7 +76,7 @@ int kvi_api_watch_check_unused(const kv_watch *w) KVI_NODISCARD;
 
 /** Checks the fields of a request that names a watch, or whose call is KV_REQUEST_WATCH. */
 int kvi_api_watch_check_request(const kv *db, const kv_request *request) KVI_NODISCARD;
-/** Submits a checked request. An ordered store has started its runner. */
+/** Submits a checked request. A standalone store has started its runner. */
 int kvi_api_watch_submit(kv_watch *w, kv_done_fn *done, void *user, uint64_t *ticket) KVI_NODISCARD;
 
 /** Runs the callback of a request, and drops its reference. The watch may be gone afterwards. */
@@ -85,7 +88,8 @@ void kvi_api_watch_call_back(kvi_api_submitted *call, int err, const kv_result *
 int kvi_api_ordered_watch_open(kv_watch *w) KVI_NODISCARD;
 int kvi_api_placed_watch_open(kv_watch *w) KVI_NODISCARD;
 
-/** The functions of the placed side, which a client calls until it knows its mode. */
+/** The watch functions for a sharded cluster. A client also uses them until it knows the mode of
+ *  its cluster. */
 extern const kvi_api_watch_ops kvi_api_placed_watches;
 
 #endif

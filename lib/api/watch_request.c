@@ -90,8 +90,8 @@ static int admit(kvi_api_store *s, kvi_api_submitted *call)
     return KV_OK;
 }
 
-/** Returns the error of a request that has no memory. The host of a closed watch waits for
- *  KV_ECANCELED, so the state of the watch comes first. */
+/** Returns the error of a request that has no memory. An application that has closed the watch
+ *  waits for KV_ECANCELED, so that error takes precedence over KV_ENOMEM. */
 static int refuse_without_memory(kv_watch *w)
 {
     kvi_os_mutex *lock = &w->space.store->calls.lock;

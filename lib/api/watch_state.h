@@ -12,13 +12,14 @@
 
 /* Limits of the memory of watches, as divisors of the budget. */
 #define KVI_API_WATCH_DIVISOR           16u /* the default of kv_watch_options.memory */
-#define KVI_API_WATCHES_DIVISOR         4u  /* all watches with their known keys */
-#define KVI_API_WATCHES_CHANGED_DIVISOR 16u /* all changed keys */
+#define KVI_API_WATCHES_DIVISOR         4u  /* all watches, with the keys that they remember */
+#define KVI_API_WATCHES_CHANGED_DIVISOR 16u /* the changed keys that wait to be read */
 
 typedef struct kvi_api_watches {
     kvi_watch_memory memory;
 
-    /* Ordered stores only. These fields belong to watch_feed.h, and are under the engine's lock. */
+    /* Unused in a sharded cluster. These fields belong to watch_feed.h, and are under the engine's
+     * lock. */
     kvi_watch_index feeds;     /* kvi_api_feed.range */
     kvi_lsm_observer observer; /* registered while there are feeds */
     /* These fields belong to ordered_watch.h, and are under calls.lock. */
@@ -26,13 +27,14 @@ typedef struct kvi_api_watches {
     _Atomic size_t requests;  /* requests in flight; may be read without the lock */
     size_t served;            /* requests that are being read, or whose event is undelivered */
     kvi_list ready, retrying; /* kvi_api_submitted.link */
-    kvi_list cold;            /* requests that are ready, but left to a worker */
-    kvi_heap expiries;        /* by wall clock expiry; has a slot for each watch */
+    kvi_list cold;            /* ready requests that may need the disk, left to a worker */
+    kvi_heap expiries;        /* watches by the next expiry of a key; has a slot for each watch */
     _Atomic int outage;       /* KV_OK, or why no watch may read; may be read without the lock */
     char outage_detail[KVI_ERROR_DETAIL_MAX];
     /* These fields belong to watch_snapshot.h, and are under calls.lock. */
-    kvi_list paused, overdue; /* snapshots paused since the last run of `revoke`, and before it */
-    bool revoking;            /* `revoke` will run */
+    /* Idle snapshots: since the last run of `revoke`, and since before it. */
+    kvi_list paused, overdue;
+    bool revoking; /* `revoke` will run */
     kvi_lsm_task_group tasks;
     kvi_lsm_task revoke;
 } kvi_api_watches;

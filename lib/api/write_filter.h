@@ -1,7 +1,7 @@
 /*
- * Tells which submitted write a call must follow; another filter has the reads. It works like a
- * Bloom filter whose slots hold tickets instead of bits, so nothing has to be removed when a write
- * has run.
+ * Finds the last submitted write to a key, which a later call on that key must wait for. A second
+ * instance does the same for reads. The filter works like a Bloom filter whose slots hold tickets
+ * instead of bits, so nothing has to be removed when a write has run.
  *
  * 1. An answer is never below the ticket of the last write that may change the key. A collision
  *    only raises it.
@@ -22,7 +22,7 @@
 #define KVI_API_WRITE_FILTER_KEYS_MAX (KVI_API_WRITE_FILTER_SLOTS / 2)
 
 typedef struct kvi_api_write_filter {
-    uint64_t ticket;       /* the newest write's; the owner raises it, and then adds its keys */
+    uint64_t ticket; /* ticket of the newest write; raise it before adding that write's keys */
     uint64_t range_ticket; /* ticket of the newest write with a range */
     uint64_t prefix_lens;  /* bit n: a deleted range has a common prefix of n bytes */
     uint16_t *slots;       /* borrowed, and zeroed at first */
@@ -32,7 +32,8 @@ typedef struct kvi_api_write_filter {
 void kvi_api_write_filter_add(kvi_api_write_filter *f, kvi_slice key);
 void kvi_api_write_filter_add_range(kvi_api_write_filter *f, kvi_slice from, kvi_slice to);
 
-/** Returns the ticket that a get of the key must follow. All writes up to `ran` have run. */
+/** Returns the ticket of the last write that a get of the key must wait for. All writes up to `ran`
+ *  have run. */
 uint64_t kvi_api_write_filter_find(kvi_api_write_filter *f, kvi_slice key, uint64_t ran);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * kv_compact(): flushes, then asks the engine for one compaction after another, and calls the host
- * in between.
+ * kv_compact(): flushes, then asks the engine for one compaction after another, and calls the
+ * application in between.
  */
 #include "api/check.h"
 #include "api/order.h"
@@ -65,7 +65,7 @@ static int compact(compaction *c, kvi_lsm_bounds keys)
 
 static int compact_range(compaction *c, const kv *db, const kv_range *range)
 {
-    kv space = *db; /* a handle of a placed store has no prefix */
+    kv space = *db; /* a handle of a sharded cluster has no key prefix */
     kvi_api_bounds b;
     int err;
 

@@ -5,9 +5,9 @@
  *    grow with their number. A value for which the caller has no result is released at once.
  * 2. If there are results, all keys are copied before anything is read, because a key may point
  *    into a result that is filled before that key is read.
- * 3. Ordered: all windows read one view at one sequence, and judge expiry by one time. The old
- *    values of all results are released before the first read, so that old and new values are never
- *    in memory together.
+ * 3. In a standalone store, all windows read one view at one sequence number, and judge expiry by
+ *    one time. The old values of all results are released before the first read, so that old and
+ *    new values are never in memory together.
  */
 #include <stdio.h>
 
@@ -25,7 +25,8 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* A window takes this part of the budget. That is more requests than a node admits at once. */
+/* The keys in progress take 1/32 of the budget, which is more requests than a node admits at
+ * once. */
 #define WINDOW_DIVISOR 32u
 
 typedef struct many {
@@ -48,8 +49,8 @@ static bool is_answer(int err)
     return err == KV_OK || err == KV_ENOTFOUND || err == KV_ESIBLINGS;
 }
 
-/* Records how the get of key i ended. Called right after it, while this thread still has its
- * error detail. */
+/* Records how the get of key i has ended. Must be called while this thread still has the error
+ * detail of that get. */
 static void end_one(many *m, size_t i, int err)
 {
     kvi_api_store *s = m->db->store;
@@ -103,7 +104,9 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 typedef struct moment {
     kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
     uint64_t seq;
-    int64_t now_ms; /* read first, so that the view has every renewal up to that time */
+    /* Is read before the view, which therefore has every renewal of a time to live up to this
+     * time. */
+    int64_t now_ms;
 } moment;
 
 /* Drops the value if it has expired. */
@@ -178,7 +181,8 @@ static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys,
     return KV_OK;
 }
 
-/* A transaction gives its moment to each window. */
+/* Chooses the state that the call reads. In a transaction, read_window() replaces it by the
+ * transaction's snapshot. */
 static moment choose_moment(const many *m)
 {
     const kv_snap *snap = m->op && m->op->snapshot ? m->op->snapshot : m->turn;
@@ -242,7 +246,8 @@ static int get_placed(many *m)
 
 /* --- the call ----------------------------------------------------------------------------- */
 
-/* Waits for the earlier requests that write one of the keys, in a store that is not placed. */
+/* Waits for the earlier requests that write one of the keys, in a store that reads its own
+ * engine. */
 static int follow(many *m)
 {
     kvi_api_store *s = m->db->store;
@@ -268,7 +273,8 @@ static int follow(many *m)
     return KV_OK;
 }
 
-/* Waits until a client knows its mode, by which the op is checked again. */
+/* Waits until a client knows the mode of its cluster, and checks the op again by the rules of that
+ * mode. */
 static int learn_mode(const many *m)
 {
     int err = kvi_api_learn_mode(m->db->store, m->op);

@@ -82,7 +82,7 @@ int kv_space_drop(kv *db, const char *name)
 
 /* --- lists ---------------------------------------------------------------------------------- */
 
-#define LIST_STOPPED 1 /* a visitor's code that is no error */
+#define LIST_STOPPED 1 /* a visitor returns this to end a list without an error */
 
 static int take_first_policy(void *policy, const kvi_api_space_info *info)
 {
@@ -126,7 +126,7 @@ static int stage(void *user, const kvi_api_space_info *info)
     return err ? err : kvi_buf_append(&w->staged, info->name, strlen(info->name) + 1);
 }
 
-/** Returns the bytes of the staged entry. */
+/** Copies a staged entry to *out, and returns its size in the buffer. */
 static size_t show(const uint8_t *staged, kv_space_info *out)
 {
     kv_space_info shown = KV_SPACE_INFO_INIT;
@@ -194,7 +194,7 @@ int kv_space_policy(kv *db, kv_policy *given)
     if (err)
         return err;
     found.id = db->space;
-    if (db->space == KVI_KEYSPACE_DEFAULT) /* a client needs no majority for that */
+    if (db->space == KVI_KEYSPACE_DEFAULT) /* a client reads this policy without a majority */
         err = kvi_api_space_default_policy(db->store, &found.policy);
     else
         err = db->store->layout->space_list(db->store, NULL, copy_if_same_id, &found);

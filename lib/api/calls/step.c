@@ -1,5 +1,5 @@
 /*
- * kv_step() and its companions, for hosts that run the store in their own event loop.
+ * kv_step() and its companions, for applications that run the store in their own event loop.
  *
  * | store                       | kv_step() runs                          | kv_pollfd() returns |
  * |-----------------------------|-----------------------------------------|---------------------|
@@ -17,8 +17,9 @@
 
 #define ROUNDS_MAX 1024u /* rounds in one kv_step(); ends it even if the clock is stopped */
 
-/** Callbacks often submit requests. These need not wake the transport, which takes system calls,
- *  because kv_step() asks for the deadline afterwards. Returns whether any has run. */
+/** Runs the callbacks that are due, and returns whether there were any. Requests that they submit
+ *  do not wake the transport, which saves system calls; kv_step() checks for new work
+ *  afterwards. */
 static KVI_ALWAYS_INLINE bool run_callbacks(kvi_api_store *s, uint64_t end_ns)
 {
     bool steps_node = s->stepped && s->node;
@@ -51,7 +52,7 @@ static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
 }
 
 /** Returns whether the descriptor must be readable after a step. The timers of a node's transport
- *  are left to kv_next_deadline(), which the host calls next. */
+ *  are left to kv_next_deadline(), which the application calls next. */
 static bool has_work(kvi_api_store *s, bool called_back)
 {
     if (!s->stepped || !s->layout->has_work)
@@ -89,7 +90,8 @@ int kv_step(kv *db, uint64_t budget_ns)
     set_stepping_thread(s, 0);
     if (s->stepped)
         kvi_mem_leave(s->env.mem);
-    /* Work that has arrived since the last deadline has set the flag, or will set it. */
+    /* Work that has arrived since the last check of the deadline has set calls.wake, or will set
+     * it. */
     if (idle && !atomic_load(&s->calls.wake.set))
         return KV_OK;
     kvi_os_notifier_clear(&s->calls.wake);

@@ -12,9 +12,12 @@
 
 /* --- submitting --------------------------------------------------------------------------- */
 
-#define NAMES_OBJECT 1 /* from check_request(): submit_other() does the rest */
+/* check_request() returns this if the request has a batch, an iterator, a transaction or a
+ * watch. */
+#define NAMES_OBJECT 1
 
-/** Returns the name of a field for objects or keys that the call does not take, or NULL. */
+/** Returns the name of a field that is set although the request's call does not take it, or
+ *  NULL. */
 static const char *stray_field(const kv_request *q)
 {
     bool pages = kvi_api_is_page(q->call);
@@ -81,7 +84,7 @@ static const kv_request *current_request(const kv_request *given, kv_request *ow
     return own;
 }
 
-/* Returns a copy of an addition whose value is its delta, as in a kvi_api_key_op. */
+/* Returns a copy of a KV_REQUEST_ADD whose `value` points to its delta, as in a kvi_api_key_op. */
 static const kv_request *with_delta_as_value(const kv_request *request, kv_request *own)
 {
     if (request != own)
@@ -157,8 +160,8 @@ int kv_submit(kv *db, const kv_request *request, kv_done_fn *done, void *user, u
 
 /* --- canceling ---------------------------------------------------------------------------- */
 
-/** Returns the call with this ticket if it can be canceled, or NULL. After the runner has started a
- *  request, it is about to end. Requires calls.lock. */
+/** Returns the call with this ticket if it can be canceled, or NULL. A request that the runner has
+ *  started is about to end, and cannot be canceled. Requires calls.lock. */
 static kvi_api_submitted *find_cancelable(const kvi_api_store *s, uint64_t ticket)
 {
     uint64_t *found = kvi_api_tickets_find(&s->calls.tickets, ticket);

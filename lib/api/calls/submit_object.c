@@ -7,7 +7,7 @@
 #include "api/latency.h"
 #include "api/object.h"
 
-/** Checks the op of a request, and finds its object. */
+/** Checks the op of a request, and finds its batch, iterator or transaction. */
 static int find_object(const kv *db, const kv_request *q, kvi_api_object **out)
 {
     const char *field = "kv_request.iter";
@@ -36,7 +36,8 @@ static int find_object(const kv *db, const kv_request *q, kvi_api_object **out)
     return kvi_api_object_check_idle(o);
 }
 
-/** Creates the call as a put without a key, whose value is the kvi_api_object_call. */
+/** Creates the call. It is allocated as a put without a key, so that its kvi_api_object_call is
+ *  stored in place of the value. */
 static int object_call_new(const kv *db, const kv_request *request, kvi_api_submitted **out)
 {
     kvi_api_object_call c = {.result = KV_RESULT_INIT,
@@ -50,7 +51,7 @@ static int object_call_new(const kv *db, const kv_request *request, kvi_api_subm
     if (err)
         return err;
     call->ask.call = request->call;
-    call->op.txn = NULL; /* a commit does not share its transaction */
+    call->op.txn = NULL; /* a commit borrows its transaction exclusively, as its object */
     err = c.object->ops->prepare ? c.object->ops->prepare(call) : KV_OK;
     if (err)
         kvi_api_submitted_free(call);

@@ -1,5 +1,5 @@
 /*
- * kv_watch_open(), kv_watch_next() and kv_watch_close(); see the header for the contract.
+ * kv_watch_open(), kv_watch_next() and kv_watch_close(); see api/watch.h for the contract.
  */
 #include "api/watch.h"
 

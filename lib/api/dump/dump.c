@@ -1,8 +1,9 @@
 /*
- * kv_dump(): writes the entries of all spaces as chunks (dump_stream.h).
+ * kv_dump(): writes the entries of all keyspaces as chunks (dump_stream.h).
  *
- * An ordered store is read at one snapshot, including the list of spaces. In a placed store an
- * iterator over each space returns the keys, and all values of those that have siblings.
+ * A standalone store or a KV_SERIALIZABLE cluster is read at one snapshot, including the list of
+ * keyspaces. In a sharded cluster, an iterator over each keyspace returns the keys, with all their
+ * siblings.
  */
 #include "api/calls/space.h"
 #include "api/check.h"
@@ -14,7 +15,7 @@
 
 typedef struct dump {
     kv *db;
-    kv_snap *snap; /* NULL if the keys are hashed */
+    kv_snap *snap; /* NULL in a sharded cluster, which has no snapshots */
     kvi_dump_stream out;
     uint64_t spaces, entries;
     uint64_t pending; /* entries in the current chunk */
@@ -85,7 +86,7 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
     int err;
 
     kvi_put_u64(head, p->ttl_ms == KV_TTL_NONE ? 0 : p->ttl_ms);
-    if (!d->snap) { /* a KV_SERIALIZABLE cluster has the dump of a standalone store */
+    if (!d->snap) { /* only a sharded cluster dumps its replication policy */
         head[8] = p->n;
         head[9] = p->r;
         head[10] = p->w;

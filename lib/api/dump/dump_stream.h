@@ -1,8 +1,8 @@
 /*
- * A dump as a stream of chunks (dump_format.h), written or read by a callback of the host
- * application. This layer encodes entries, and does not interpret them.
+ * A dump as a stream of chunks (dump_format.h), written or read by a callback of the application.
+ * This layer encodes entries, and does not interpret them.
  *
- * One thread. Only the host's callback may block.
+ * One thread. Only the application's callback may block.
  */
 #ifndef KVI_API_DUMP_STREAM_H
 #define KVI_API_DUMP_STREAM_H
@@ -14,19 +14,19 @@
 /** Payload size of entry chunks; one larger entry makes a larger chunk. */
 #define KVI_DUMP_CHUNK ((size_t)128 << 10)
 
-/** Checks the arguments of kv_dump() and kv_load(). given: the callback, called function, is not
- *  NULL. (load.c) */
+/** Checks the arguments of kv_dump() and kv_load(). `given` says whether the callback is set, and
+ *  `function` is its name. Defined in load.c. */
 int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
                             const kv_dump_report *report) KVI_NODISCARD;
 
-/** Exactly one of write and read is set. */
+/** A dump that is being written or read. Exactly one of `write` and `read` is set. */
 typedef struct kvi_dump_stream {
     kv_write_fn *write;
     kv_read_fn *read;
     void *user;
     kvi_budget *budget; /* charged for the capacity of `chunk` */
     size_t charged;
-    kvi_buf chunk;  /* the current one: header and payload */
+    kvi_buf chunk;  /* the current chunk: header and payload */
     uint64_t sum;   /* hash that seeds the next chunk */
     uint64_t bytes; /* written or read so far */
 } kvi_dump_stream;
@@ -41,8 +41,9 @@ typedef struct kvi_dump_entry {
 void kvi_dump_stream_init(kvi_dump_stream *s, const kvi_mem *mem, kvi_budget *budget, void *user);
 void kvi_dump_stream_deinit(kvi_dump_stream *s);
 
-/** Returns the error for the application's callback `what`, which has returned err. The detail was
- *  cleared before that call, and one that the callback has set with kv_fail() is kept. */
+/** Returns the error for the application's callback `what`, which has returned err. Keeps a detail
+ *  that the callback has set with kv_fail(), so the caller must clear the detail before the
+ *  callback. */
 int kvi_dump_callback_error(const kvi_dump_stream *s, const char *what, int err) KVI_NODISCARD;
 
 /* --- writing ------------------------------------------------------------------------------ */

@@ -6,9 +6,9 @@
  * 2. Standalone: each chunk of entries is one write of the engine, and all of them share one sync
  *    at the end. After a crash the store holds a prefix of the dump. Cluster: the entries of a
  *    chunk are written as concurrent puts.
- * 3. A keyspace that exists keeps its policy, which never ends a load early. Each entry has its own
- *    expiry, so only siblings depend on the policy. A strong keyspace cannot hold them: such keys
- *    are skipped, and the load fails at its end.
+ * 3. A keyspace that exists keeps its policy, and a policy that differs from the dump's never ends
+ *    a load early. Each entry has its own expiry, so only siblings depend on the policy. A strong
+ *    keyspace cannot hold them: such keys are skipped, and the load fails at its end.
  * 4. kv_load_missing() passes the entries to load_missing.h, except siblings that it has to write.
  */
 #include <inttypes.h>
@@ -122,7 +122,8 @@ static int load_space(load *l, kvi_slice payload)
         return err;
     KVI_ASSERT(l->space);
     l->policy = l->own;
-    /* Without hashing, kv_space_policy() would read the records of all keyspaces. */
+    /* Outside a sharded cluster, the handle has the policy. kv_space_policy() would read the
+     * records of all keyspaces. */
     if (!kvi_api_hashes_keys(l->db->store))
         l->policy.ttl_ms = kvi_api_prefixed(l->space).ttl_ms;
     else if (*l->name)
@@ -263,8 +264,9 @@ static void drop_expired_siblings(load *l)
     l->entries.len = kvi_max_size(live, 1) * sizeof *e;
 }
 
-/* Writes all siblings of a key. Each put carries the context of the old value, so it replaces
- * that value and not the other siblings. before: that value, if kv_load_missing() has read it. */
+/* Writes all siblings of a key. Each put carries the context of the old value, so it replaces that
+ * value and not the other siblings. `before` receives the old value, unless kv_load_missing() has
+ * already read it there. */
 static int put_siblings(load *l, kv_result *before)
 {
     kvi_slice key = entry_at(l, 0)->key;

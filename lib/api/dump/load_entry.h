@@ -13,7 +13,7 @@
 /** The most puts or gets of a load that are in flight at the same time. */
 #define KVI_LOAD_WINDOW 256u
 
-/** Returns the date by which the values of the store expire. */
+/** Returns the current time of the clock by which the store's values expire. */
 static inline int64_t kvi_load_now_ms(const kvi_api_store *s)
 {
     return s->traits.in_cluster ? kvi_node_stats_cluster_ms(&s->figures, s->env.clock)

@@ -10,11 +10,11 @@
 #include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
 
-#define VALUES_DIVISOR 8u /* the values that a window has read take 1 / this of the budget */
+#define VALUES_DIVISOR 8u /* the values that one group of gets keeps take 1/8 of the budget */
 
 enum key_state {
     KEY_EXPIRED,  /* the dump's value has expired */
-    KEY_MISSING,  /* the key is to be read or written; when the window ends, it was written */
+    KEY_MISSING,  /* the key has no known value; at the end of the window, it was written */
     KEY_PRESENT,  /* the store has a value, which is still to be compared */
     KEY_SAME,     /* the store has the dump's value, and keeps it */
     KEY_DIFFERENT /* the store has another value, and keeps it */
@@ -80,7 +80,7 @@ static kv_op get_op(const kvi_load_missing *m)
     return op;
 }
 
-/* Returns KV_OK for every answer of a get. */
+/* Returns the error of a get. A missing key and siblings are no errors here. */
 static int failure_of_get(int err)
 {
     return err == KV_ENOTFOUND || err == KV_ESIBLINGS ? KV_OK : err;
@@ -150,7 +150,8 @@ static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
     return err;
 }
 
-/* Returns KV_ECONFLICT or KVI_STALE if another write has met one of the missing keys. */
+/* Makes one attempt to write the missing keys. Returns KV_ECONFLICT or KVI_STALE if one of them was
+ * written concurrently. */
 static int try_ordered(window *w, attempt *a)
 {
     int64_t now_ms;

@@ -22,7 +22,8 @@
 
 #include "api/dump/dump_stream.h"
 
-/** The caller sets the first five fields, and zeroes the rest. */
+/** The state of one kv_load_missing(). The caller sets the first five fields, and zeroes the
+ *  rest. */
 typedef struct kvi_load_missing {
     const kvi_dump_stream *in; /* has the user pointer for `differs` */
     kv_differs_fn *differs;    /* may be NULL */

@@ -10,7 +10,8 @@
 #include "api/txn_state.h"
 #include "system/base/error.h"
 
-#define REMEMBER_AFTER 16u /* a move over this many stretches is remembered in `passed` */
+/* A move over this many key ranges without a value is cached in `passed`. */
+#define REMEMBER_AFTER 16u
 
 enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
 enum heading { HEADING_NONE, HEADING_UP, HEADING_DOWN };
@@ -24,8 +25,8 @@ struct kvi_api_txn_iter {
     kvi_buf at;    /* the key that the iterator stands before or on, then a 0 byte */
     kvi_buf spare; /* the buffer in which a move builds the next `at` */
     kvi_buf value; /* the entry's value, if the transaction has written it */
-    /* The last move of the engine's iterator. No value of the snapshot lies between the position
-     * and `ahead`, unless the transaction has written its key. */
+    /* The direction and the result of the last move of the engine's iterator. The snapshot has no
+     * value between the position and `ahead`, except for keys that the transaction has written. */
     enum heading heading;
     bool ended; /* the last move of the engine's iterator found no entry */
     kvi_lsm_entry ahead;
@@ -37,7 +38,8 @@ static bool is_below(kvi_slice a, kvi_slice b)
     return kvi_slice_cmp(a, b) < 0;
 }
 
-/** Returns the key in `at` or `spare`. The whole buffer is the lowest key above it. */
+/** Returns the key in `at` or `spare`. The buffer has an additional 0 byte, with which it is the
+ *  next greater key. */
 static kvi_slice key_in(const kvi_buf *b)
 {
     return kvi_slice_of(b->data, b->len - 1);
@@ -172,8 +174,9 @@ static int look_ahead(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum headi
     return err ? err : step_walk(it, walk);
 }
 
-/** Reads the snapshot from one end of a stretch, from < to, up to its first value. KV_ENOTFOUND: it
- *  has none. KVI_AGAIN: `spare` has that end. */
+/** Finds the snapshot's first value in the range from <= key < to, in the given direction.
+ *  KV_ENOTFOUND: the range has none. KVI_AGAIN: a client must fetch a page, and `spare` has the
+ *  bound at which the search began. */
 static int read_stretch(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum heading heading,
                         kvi_slice from, kvi_slice to, kvi_lsm_entry *out)
 {
@@ -222,8 +225,8 @@ typedef struct gap {
     bool passed;
 } gap;
 
-/** Returns the first gap from `at` upwards, or an empty one at `end` if none begins below that. Of
- *  those that include `at`, it prefers a span that was passed. */
+/** Returns the first gap at or above `at`, or an empty gap at `end` if none begins below `end`. If
+ *  several gaps include `at`, prefers a span of `passed`. */
 static gap gap_above(const kv_txn *t, kvi_slice at, kvi_slice end)
 {
     const kvi_key_node *n = kvi_key_spans_from(&t->passed, at);
@@ -318,8 +321,8 @@ static int find_down(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice a
     return KV_ENOTFOUND;
 }
 
-/** Adds the keys from `at` to `spare` to `passed`. Without that, a move over several pages of a
- *  client would ask for the first one for ever. */
+/** Records in `passed` that the keys from `at` to `spare` have no value. Otherwise a client's move
+ *  that spans several pages would fetch the first page again on each retry. */
 static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
 {
     kvi_slice from = up ? at : key_in(&it->spare), to = up ? key_in(&it->spare) : at;
@@ -330,8 +333,8 @@ static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
     return err ? err : KVI_AGAIN;
 }
 
-/** Finds the next entry from `at`. Adds the keys before it to `passed` if they were many, or if
- *  that only extends a span. */
+/** Finds the next entry from `at`. Caches the skipped range in `passed` if it took many steps, or
+ *  if that only extends a cached span. */
 static int find_entry(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool up, kvi_slice at,
                       kvi_lsm_entry *out)
 {
@@ -353,8 +356,8 @@ static int find_entry(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool up, k
     return err;
 }
 
-/** Takes the position that a search has found with the result err. bound: where it has ended if it
- *  found nothing. */
+/** Updates the position after a search that has returned err. If the search found nothing, the
+ *  position becomes `bound`. */
 static int end_move(kvi_api_txn_iter *it, enum heading heading, const kvi_buf *bound, int err)
 {
     if (err || it->heading != heading)

@@ -18,7 +18,7 @@
 typedef struct kvi_api_txn_iter kvi_api_txn_iter;
 
 /** Makes an unpositioned iterator within b. The caller opens the engine's iterator with the same
- *  bounds, at the transaction's snapshot. KV_ENOMEM, KV_EBUSY. */
+ *  bounds, at the transaction's snapshot. Fails with KV_ENOMEM or KV_EBUSY. */
 int kvi_api_txn_iter_new(kv_txn *t, const kvi_lsm_bounds *b, kvi_api_txn_iter **out) KVI_NODISCARD;
 /** Frees the iterator, which may be NULL. */
 void kvi_api_txn_iter_free(kvi_api_txn_iter *it);
@@ -37,8 +37,8 @@ typedef struct kvi_api_walk {
     int (*seek)(void *self, kvi_slice key);
 } kvi_api_walk;
 
-/** These work like those of the walk. If its move returns KVI_AGAIN, so does this one, and the next
- *  attempt does not read again what this one has passed. */
+/** Move and seek like the functions of kvi_api_walk. If walk->move returns KVI_AGAIN, so does the
+ *  move, and its next attempt continues after the keys that were skipped. */
 int kvi_api_txn_iter_move(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool reverse,
                           kvi_lsm_entry *out) KVI_NODISCARD;
 int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key) KVI_NODISCARD;

@@ -25,7 +25,7 @@ int kvi_api_txn_follow(kv_txn *t, const kv_op *op)
 
     if (t->reads.has_snapshot)
         return KV_OK;
-    if (!s->traits.reads_need_snapshot) { /* the runner takes a reserved snapshot like a read */
+    if (!s->traits.reads_need_snapshot) { /* a reserved snapshot is queued like a read */
         kvi_api_follow(s, t->turn ? KVI_API_WRITES : KVI_API_READS);
         return KV_OK;
     }
@@ -44,7 +44,8 @@ static bool has_written(kv_txn *t, kvi_slice key, const kvi_key_node **own)
     return n || kvi_key_map_find(&t->tombstones, key) || kvi_key_spans_have(&t->deleted, key);
 }
 
-/** Answers a read with own, which may be NULL. copy NULL: the value stays in the transaction. */
+/** Answers a read with the transaction's own put, or with KV_ENOTFOUND if own is NULL. If copy is
+ *  NULL, *out points into the transaction. */
 static int read_own(const kvi_key_node *own, kvi_buf *copy, kvi_lsm_value *out)
 {
     int err;
@@ -87,7 +88,7 @@ static int read_fetched(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *
     return KV_OK;
 }
 
-/** Reads a physical key. copy NULL: the value is valid until the transaction's next call. */
+/** Reads a physical key. If copy is NULL, the value is valid until the transaction's next call. */
 static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
 {
     const kvi_key_node *own;
@@ -186,15 +187,16 @@ static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64
     return KV_OK;
 }
 
-/** Returns the expiry of a value that is put now; 0: it has none. It counts from this call, whereas
- *  the commit log would count a time to live from the commit. */
+/** Returns the expiry of a value that is put now; 0: it has none. The time to live counts from this
+ *  call, whereas the commit log would count a time to live from the commit. */
 static int64_t new_expiry(const kv *db, const kv_op *op)
 {
     kvi_api_store *s = db->store;
     uint64_t ttl_ms = kvi_api_ttl(db, op);
     int64_t time_ms = atomic_load_explicit(&s->client_state.time_ms, memory_order_relaxed);
 
-    /* A client that has had no answer yet leaves that to the commit log. */
+    /* A client knows the time of the commit log only after its first answer. Until then, it leaves
+     * the expiry to the log. */
     if (time_ms != 0 && ttl_ms != 0)
         return time_ms + (int64_t)(kvi_os_mono_ns(s->env.clock) / KVI_MS_NS + ttl_ms);
     if (!s->traits.copies_log || ttl_ms == 0)
@@ -210,7 +212,8 @@ static int check_condition(kv_txn *t, kvi_slice key, uint8_t condition)
     return err && err != KV_ENOTFOUND ? err : kvi_condition_check(condition, !err);
 }
 
-/* The value keeps its expiry, unless the addition creates it. */
+/* Runs an addition. An existing value keeps its expiry; a new one gets the time to live of the
+ * call. */
 static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask, kvi_number *sum)
 {
     kvi_lsm_value old = {.unpin = NULL};
@@ -227,7 +230,8 @@ static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask
                   found ? old.expires_ms : new_expiry(db, ask->op));
 }
 
-/* The value is copied, because the new write may replace the transaction's own one. */
+/* Renews the expiry of a value. The value is copied, because the new write may replace the
+ * transaction's own put. */
 static int touch(kv_txn *t, const kv *db, kvi_slice key, const kv_op *op)
 {
     kvi_lsm_value old = {.unpin = NULL};
@@ -263,7 +267,8 @@ static int write_key(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_o
     else if (!err)
         err = record(t, db, key, ask->value,
                      ask->call == KV_REQUEST_PUT ? new_expiry(db, ask->op) : KVI_API_TXN_DELETE);
-    kvi_api_result_clear(result); /* only now, because the value may point into it */
+    /* Cleared only now, because the value may point into the result. */
+    kvi_api_result_clear(result);
     if (!err && result)
         result->sum = sum.value;
     return err;

@@ -1,6 +1,6 @@
 /*
  * The calls on keys within a transaction (txn_state.h). Their arguments have been checked, so the
- * store is ordered, and the transaction belongs to it.
+ * store supports transactions, and the transaction belongs to it.
  */
 #ifndef KVI_API_TXN_OP_H
 #define KVI_API_TXN_OP_H
@@ -12,8 +12,8 @@
 int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64_t *sync_seq)
     KVI_NODISCARD;
 
-/** Returns whether such a call reads its physical key from the snapshot, or takes that. At a
- *  client, kv_txn.fetched then has to have the answer. */
+/** Returns whether a call in a transaction needs the snapshot: to read its physical key, or because
+ *  it is the first read. A client must then set kv_txn.fetched before it runs the call. */
 bool kvi_api_txn_reads_snapshot(const kvi_api_key_op *ask, kvi_slice key);
 
 /** Deletes a range of db; NULL: all its keys. */
@@ -23,13 +23,13 @@ int kvi_api_txn_delete_range(kv_txn *t, const kv *db, const kv_range *range) KVI
  *  *now_ms. */
 int kvi_api_txn_begin_reads(kv_txn *t, const kvi_slice *keys, size_t count, uint64_t *seq,
                             int64_t *now_ms) KVI_NODISCARD;
-/** Ends one of these reads, from which an expired value was dropped. Replaces its answer if the
- *  transaction has written the key. */
+/** Ends one read of kvi_api_txn_begin_reads(), after the caller has dropped an expired value.
+ *  Replaces the answer if the transaction has written the key. */
 void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
 
-/** For a blocking call that may read in an idle transaction. If that is its first read, waits for
- *  the earlier requests that its snapshot must have (api/order.h). Only a KV_SERIALIZABLE member
- *  uses op, which may be NULL, and can fail. */
+/** Prepares a blocking call that may read in an idle transaction. Before the first read, waits for
+ *  the earlier requests that the snapshot must include (api/order.h). Only a KV_SERIALIZABLE member
+ *  can fail here, or uses op, which may be NULL. */
 int kvi_api_txn_follow(kv_txn *t, const kv_op *op) KVI_NODISCARD;
 
 #endif
