@@ -148,7 +148,7 @@ static void tick(kvi_sim_event *event)
     kvi_sim_schedule(&l->sim->world, event, now_ns + TICK_NS);
 }
 
-/* Returns the goodput that "Overload" in kv_cluster(7) promises. */
+/* Returns the goodput that lib/OVERLOAD.md promises. */
 static unsigned promised_percent(const load_plan *p)
 {
     bool mostly_gets = p->get_percent > 50, strong = false;

@@ -24,7 +24,7 @@
 #define RATE      (64u << 10) /* kv_options.transfer_rate */
 #define MISSED_S  40u         /* seconds to send the missed data at RATE */
 #define MISSED    (MISSED_S * RATE)
-#define STUCK_S   10u /* seconds until hints count as stuck: kv_cluster(7) */
+#define STUCK_S   10u /* seconds until hints count as stuck: lib/OVERLOAD.md */
 #define PERIOD_S  10u
 #define VALUE_MAX 64000u
 
