@@ -252,7 +252,7 @@ static int merge(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;
     int err =
-        m->theirs.len > 0 ? kvi_apply_decode(r, &m->incoming, kvi_buf_slice(&m->theirs)) : KV_OK;
+        m->theirs.len > 0 ? kvi_replica_decode(r, &m->incoming, kvi_buf_slice(&m->theirs)) : KV_OK;
 
     if (!err)
         err = kvi_update_init(&m->update, r->mem, 1);

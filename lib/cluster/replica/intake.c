@@ -107,7 +107,7 @@ static int begin_piece(kvi_intake *in, kvi_intake_page *page, const kvi_wire_ent
     p->page = page;
     in->updates++;
     kvi_object_init(&p->incoming, r->mem);
-    err = kvi_apply_decode(r, &p->incoming, entry->object);
+    err = kvi_replica_decode(r, &p->incoming, entry->object);
     if (!err)
         err = kvi_update_init(&p->update, r->mem, 1);
     if (err) {

@@ -171,7 +171,7 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
     if (page->generation < kvi_generations_floor(&r->generations, entry->token) ||
         !kvi_placement_allows(r->updates, entry->token))
         return false;
-    err = kvi_apply_decode(r, scratch, entry->object);
+    err = kvi_replica_decode(r, scratch, entry->object);
     /* A refused entry goes to an update next, which counts the refusal. Do not count it twice. */
     r->stats.drift_refused = refused;
     return !err && kvi_object_bytes(scratch) == entry->object.len &&

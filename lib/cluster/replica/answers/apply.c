@@ -288,20 +288,6 @@ KVI_NOINLINE static int check_distinct(apply_job *job)
     return err;
 }
 
-int kvi_apply_decode(kvi_replica *r, kvi_object *o, kvi_slice bytes)
-{
-    int err = kvi_object_decode(o, bytes);
-
-    if (err)
-        return err;
-    if (kvi_object_empty(o))
-        return kvi_error_set(KV_ECORRUPT, "an object is empty");
-    if (!o->lww || kvi_hlc_is_stamp(kvi_object_max_stamp(o, NULL)))
-        return KV_OK;
-    r->stats.drift_refused++;
-    return kvi_error_set(KV_ECONFLICT, "an object has a timestamp that no clock can have issued");
-}
-
 static int take_object(apply_job *job, uint32_t i, const kvi_wire_object *from, uint64_t token)
 {
     kvi_replica *r = job->replica;
@@ -315,7 +301,7 @@ static int take_object(apply_job *job, uint32_t i, const kvi_wire_object *from, 
     job->update.items[i].key = from->key;
     job->incoming[i].encoded = from->object;
     kvi_object_init_in(&job->incoming[i].decoded, r->mem, &job->incoming[i].room);
-    return kvi_apply_decode(r, &job->incoming[i].decoded, from->object);
+    return kvi_replica_decode(r, &job->incoming[i].decoded, from->object);
 }
 
 /* Sets *kept to the message's items, copied or referenced so that they live as long as the job. */
