@@ -120,6 +120,12 @@ static void print_certificate_end(uint64_t ends)
     printf("%-20s  ", text);
 }
 
+/** Returns false if a lag of 0 would mislead. A member in a transfer lacks no commit, but keys. */
+static bool knows_lag(const kv_member *m)
+{
+    return m->commits_behind > 0 || !(m->problems & KV_HEALTH_STARTING);
+}
+
 static void print_report(const kv_member *m, bool copies, bool certificates)
 {
     if (!m->answered) {
@@ -129,8 +135,10 @@ static void print_report(const kv_member *m, bool copies, bool certificates)
     printf("  %10s  %10s  %-7s  ", kvctl_bytes(m->disk_bytes).text, kvctl_bytes(m->disk_left).text,
            m->refuses_writes ? "refused" : "taken");
     printf("%-9s  ", !m->answered ? "unknown" : m->encrypted ? "yes" : "no");
-    if (copies)
+    if (copies && knows_lag(m))
         printf("%6" PRIu64 "  ", m->commits_behind);
+    else if (copies)
+        printf("%6s  ", "-");
     if (certificates)
         print_certificate_end(m->certificate_ends);
     kvctl_print_text(stdout, m->version);
@@ -226,7 +234,9 @@ static json_t *member_as_json(const view *v, const kv_member *m)
                             ? json_integer((json_int_t)m->certificate_ends)
                             : json_null());
     if (v->has_copies)
-        json_object_set_new(object, "commits_behind", json_integer((json_int_t)m->commits_behind));
+        json_object_set_new(object, "commits_behind",
+                            knows_lag(m) ? json_integer((json_int_t)m->commits_behind)
+                                         : json_null());
     kvctl_json_set_bytes(object, "version", m->version, strlen(m->version));
     return object;
 }
@@ -319,7 +329,8 @@ const kvctl_command kvctl_status_command = {
         "exit code is 1 if the cluster is not healthy; the last line then says why. The lines\n"
         "before it say whether requests work, and give each problem with its nodes and the next\n"
         "step. They also name keyspaces that have lost keys. In a serializable cluster, BEHIND is\n"
-        "the number of commits that a member's copy lacks.\n",
+        "the number of commits that a member's copy lacks. It is - if the member lacks no commit\n"
+        "but does not serve yet, as in a transfer.\n",
     .examples = "export KVCTL_SEEDS=10.0.0.1:7000 KVCTL_KEY_FILE=cluster.key\n"
                 "kvctl status\n"
                 "kvctl status --wait 10m    # follow a join\n",

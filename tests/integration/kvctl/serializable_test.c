@@ -26,6 +26,23 @@ TEST(status_shows_the_lag_of_each_copy, TAGS(clock))
     EXITS(3, "quorums can only be most", K "k policy --read-quorum 1 --yes");
 }
 
+/* A new member takes the number of the last commit when its transfer begins. At the least transfer
+ * rate, its 3 MB of data then take another 45 seconds. */
+TEST(status_shows_no_lag_for_a_copy_that_lacks_keys, TAGS(clock))
+{
+    kvt_nodes_keygen();
+    kvt_node_start(1, "--create --replicas 1 --transfer-rate 64K" MODE);
+    PRINTS("imported 1000 keys\n",
+           K "k status --wait 60s >status && head -c 3000000 /dev/urandom | base64 -w 4000 |"
+             "sed 's/./,/16' | k import --format csv --no-header --timeout 60s -");
+    kvt_node_start(2, "--seeds $A1 --transfer-rate 64K" MODE);
+    /* BEHIND is the column before the last. */
+    PRINTS("-\n", K AWAIT "lag() { k status >status; grep -q 'copy of the data' status &&"
+                          " awk -v a=$A2 '$2 == a { print $(NF - 1) }' status; };"
+                          "await 'lag | grep -x -e - -e 0 >lag'; cat lag");
+    PRINTS("1\n", K "k status --json | grep -o 'commits_behind.: *null' | wc -l");
+}
+
 static void serve_alone(void)
 {
     kvt_nodes_keygen();
