@@ -13,6 +13,9 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
+#ifdef __linux__
+#include <sys/xattr.h>
+#endif
 
 #define FILE_MAX   ((size_t)1 << 20)
 #define HEX_PREFIX "hex:"
@@ -241,8 +244,29 @@ static void write_lines(const key_file *file, FILE *out)
     }
 }
 
-/** Fills and closes fd. Returns false and sets errno if that fails. */
-static bool fill(const key_file *file, int fd, const struct stat *old)
+/** Gives fd the access control list of the file at path, or none. The mode alone could reveal the
+ *  keys: its group bits are the mask of a list, and fd may have inherited a list from its
+ *  directory. Returns false and sets errno if that fails. */
+static bool copy_acl([[maybe_unused]] const char *path, [[maybe_unused]] int fd)
+{
+#ifdef __linux__
+    static const char NAME[] = "system.posix_acl_access";
+    char list[64 << 10]; /* the limit of Linux for an extended attribute */
+    ssize_t len = getxattr(path, NAME, list, sizeof list);
+
+    if (len >= 0)
+        return fsetxattr(fd, NAME, list, (size_t)len, 0) == 0;
+    if (errno == ENODATA && fremovexattr(fd, NAME) == 0)
+        return true;
+    return errno == ENODATA || errno == ENOTSUP;
+#else
+    return true;
+#endif
+}
+
+/** Fills and closes fd, which will replace the file at real. Returns false and sets errno if that
+ *  fails. */
+static bool fill(const key_file *file, int fd, const char *real, const struct stat *old)
 {
     FILE *out = fdopen(fd, "w");
     bool done;
@@ -251,7 +275,7 @@ static bool fill(const key_file *file, int fd, const struct stat *old)
     if (out)
         write_lines(file, out);
     done = out && fflush(out) == 0 && !ferror(out) && fchown(fd, old->st_uid, old->st_gid) == 0 &&
-           fchmod(fd, old->st_mode & 07777) == 0 && tool_sync(fd) == 0;
+           copy_acl(real, fd) && fchmod(fd, old->st_mode & 07777) == 0 && tool_sync(fd) == 0;
     error = errno;
     if ((out ? fclose(out) : close(fd)) != 0 && done)
         return false;
@@ -265,8 +289,8 @@ static int replace(const key_file *file, const char *real, int dir_fd)
     struct stat old;
     int code, fd = stat(real, &old) == 0 ? kvctl_create_partial(real, &partial) : -1;
 
-    code = fd >= 0 && fill(file, fd, &old) ? check_with_library(partial, "change", file->path)
-                                           : kvctl_fail_system("replace", file->path);
+    code = fd >= 0 && fill(file, fd, real, &old) ? check_with_library(partial, "change", file->path)
+                                                 : kvctl_fail_system("replace", file->path);
     if (code == KVCTL_OK && rename(partial, real) != 0)
         code = kvctl_fail_system("replace", file->path);
     if (code != KVCTL_OK && fd >= 0)

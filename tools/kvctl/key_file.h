@@ -43,8 +43,9 @@ void key_file_remove(key_file *file, size_t index);
 /** Changes a file that has been read. Sets *changed if it has. */
 typedef int key_file_edit_fn(key_file *file, void *user, bool *changed);
 
-/** Reads the file, calls edit, and replaces the file in one step, with its mode, owner and group.
- *  A symbolic link stays, and leads to the new file. Edits of one file wait for each other. */
+/** Reads the file, calls edit, and replaces the file in one step, with its mode, owner and group,
+ *  and on Linux its access control list. A symbolic link stays, and leads to the new file. Edits of
+ *  one file wait for each other. */
 int key_file_edit(const char *path, key_file_edit_fn *edit, void *user);
 
 #endif

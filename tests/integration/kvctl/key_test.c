@@ -2,10 +2,16 @@
  * kvctl key: the edits of key files. walk_test.c changes the key of running nodes.
  */
 #include "integration/kvctl/nodes.h"
+#include "support/skip.h"
 #include "support/tags.h"
 
+#include <endian.h>
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <sys/file.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #define TEST(...) Test(kvctl_key, __VA_ARGS__, .init = kvt_nodes_begin, .fini = kvt_nodes_end)
@@ -70,6 +76,55 @@ TEST(file_keeps_its_mode_owner_and_link, TAGS(clock))
     PRINTS("", "chmod 440 f; chown 12:34 f; ln -s f link; stat -c '%%a %%u %%g' f >before");
     PRINTS(OLD "\n" NEW "\n", "umask 0; kvctl key add link new && test -L link &&"
                               "stat -c '%%a %%u %%g' f | cmp - before && cat f");
+}
+
+#define ACCESS_ACL "system.posix_acl_access"
+
+typedef struct acl {
+    struct posix_acl_xattr_header header;
+    struct posix_acl_xattr_entry entries[5];
+} acl;
+
+static struct posix_acl_xattr_entry acl_entry(uint16_t tag, uint16_t permissions, uint32_t id)
+{
+    return (struct posix_acl_xattr_entry){htole16(tag), htole16(permissions), htole32(id)};
+}
+
+/** Sets and returns a list that lets one named user read, but not the owning group. */
+static acl set_acl(const char *file, const char *attribute)
+{
+    const uint32_t none = (uint32_t)ACL_UNDEFINED_ID;
+    const acl list = {{htole32(POSIX_ACL_XATTR_VERSION)},
+                      {acl_entry(ACL_USER_OBJ, ACL_READ | ACL_WRITE, none),
+                       acl_entry(ACL_USER, ACL_READ, getuid()), acl_entry(ACL_GROUP_OBJ, 0, none),
+                       acl_entry(ACL_MASK, ACL_READ, none), acl_entry(ACL_OTHER, 0, none)}};
+
+    if (setxattr(kvt_shell_path(file), attribute, &list, sizeof list, 0) != 0) {
+        cr_assert_eq(errno, ENOTSUP, "%s", strerror(errno));
+        SKIP("the file system has no access control lists");
+    }
+    return list;
+}
+
+/* With a list, the group bits of the mode are its mask. Without, they would let the group read. */
+TEST(file_keeps_its_access_control_list, TAGS(clock))
+{
+    acl before, after;
+
+    make_keys();
+    before = set_acl("f", ACCESS_ACL);
+    PRINTS("", "kvctl key add f new");
+    cr_assert_eq(getxattr(kvt_shell_path("f"), ACCESS_ACL, &after, sizeof after), sizeof after);
+    cr_assert_eq(memcmp(&before, &after, sizeof after), 0);
+}
+
+TEST(file_inherits_no_access_control_list_from_its_directory, TAGS(clock))
+{
+    make_keys();
+    PRINTS("", "chmod 640 f");
+    (void)set_acl(".", "system.posix_acl_default");
+    PRINTS("640\n", "kvctl key add f new && stat -c %%a f");
+    cr_assert(getxattr(kvt_shell_path("f"), ACCESS_ACL, NULL, 0) < 0 && errno == ENODATA);
 }
 
 TEST(edits_at_the_same_time_lose_no_key, TAGS(clock))
