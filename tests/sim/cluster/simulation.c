@@ -1,43 +1,10 @@
 /* See simulation.h. */
 #include "sim/cluster/simulation.h"
 
-#include <stdio.h>
-#include <stdlib.h>
-
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 
 #define SETUP_NS (3 * KVI_MS_NS)
-
-static kv_sim *logged; /* the last simulation that was created */
-
-static void print_event(void *user, int level, const char *line)
-{
-    (void)user;
-    (void)level;
-    fprintf(stderr, "%.3f %s\n", (double)kv_sim_now(logged) / 1e9, line);
-}
-
-kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2)
-{
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-    kv_sim *sim;
-
-    o.seed = seed;
-    o.machines = machines;
-    o.partitions_log2 = partitions_log2;
-    o.log = getenv("LOG") ? print_event : NULL;
-    OK(kv_sim_new(&o, &sim));
-    logged = sim;
-    return sim;
-}
-
-void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count)
-{
-    for (unsigned i = 0; i < count; i++)
-        OK(kv_close(stores[i]));
-    kv_sim_free(sim);
-}
 
 void kvt_use_connections(kv_sim *sim)
 {

@@ -1,18 +1,12 @@
 /*
- * Short forms of the calls with which many tests set up and inspect a kv_sim. They add no call and
- * draw no random number, so they do not change the schedule of a seed. A failed call ends the test.
+ * Short forms of the calls with which many tests disturb and inspect a cluster of
+ * support/sim_builder.h. They add no call and draw no random number, so they do not change the
+ * schedule of a seed. A failed call ends the test.
  */
 #ifndef KVT_SIM_SIMULATION_H
 #define KVT_SIM_SIMULATION_H
 
-#include <kv_sim.h>
-
-/** Creates a simulation with the default network and without a log. The arguments are those of
- *  kv_sim_options. */
-kv_sim *kvt_sim_new(uint64_t seed, unsigned machines, uint8_t partitions_log2);
-
-/** Closes the first count stores in their order, and frees the simulation. A store may be NULL. */
-void kvt_sim_end(kv_sim *sim, kv *const *stores, unsigned count);
+#include "support/sim_builder.h"
 
 /** Lets messages travel over connections, whose resets and refusals the senders report, as with TCP
  *  in a LAN. No store may be open yet. */

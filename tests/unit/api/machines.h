@@ -7,6 +7,7 @@
 
 #include <kv_sim.h>
 
+#include "support/sim_builder.h"
 #include "unit/api/fixture.h"
 
 #define SECOND KVI_SECOND_NS
@@ -20,21 +21,14 @@ static const char *machines_zone;
 
 static inline void open_machine_as(unsigned i, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
+    const kv_policy policy = {.size = sizeof policy, .mode = machines_mode, .n = machines_n};
+    const kvt_setup setup = {.seeds = 2,
+                             .options = {.flags = flags,
+                                         .policy = &policy,
+                                         .zone = machines_zone,
+                                         .transfer_rate = machines_rate}};
 
-    policy.mode = machines_mode;
-    policy.n = machines_n;
-    o.policy = &policy;
-    o.listen = "anything";
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = i == 0 ? 0 : 2;
-    o.flags = flags;
-    o.zone = machines_zone;
-    o.transfer_rate = machines_rate;
-    OK(kv_sim_open(sim, i, &o, &machines[i]));
+    OK(kvt_sim_open(sim, setup, i, &machines[i]));
 }
 
 static inline void open_machine(unsigned i)
@@ -59,12 +53,7 @@ static inline void isolate_machine(unsigned machine)
 
 static inline void begin_cluster(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = 5;
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(5, MACHINES, 6);
     for (unsigned i = 0; i < MACHINES; i++)
         open_machine(i);
     kv_sim_run(sim, 10 * SECOND);

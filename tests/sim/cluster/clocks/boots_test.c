@@ -24,6 +24,7 @@
 #include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/plan.h"
 #include "sim/scale.h"
+#include "support/check.h"
 
 #define SEEDS KVT_SCALED(20u)
 #define WORTH 8u
@@ -80,15 +81,9 @@ static unsigned draw(fixture *w, unsigned n)
 
 static void start(fixture *w, unsigned i)
 {
-    static const char *const seeds[NODES_MAX] = {"m0", "m1", "m2", "m3", "m4"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = w->nodes, .seeds = w->nodes, .joins = kv_sim_now(w->sim) > 0};
 
-    o.listen = "here";
-    o.flags = i == w->nodes ? KV_CLIENT : 0;
-    o.start = kv_sim_now(w->sim) == 0 && i == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = o.start == KV_CREATE ? 0 : w->nodes;
-    cr_assert_eq(kv_sim_open(w->sim, i, &o, &w->machines[i].db), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(w->sim, setup, i, &w->machines[i].db));
 }
 
 static void stop(fixture *w, unsigned i)

@@ -13,8 +13,9 @@
 #include <string.h>
 
 #include "kv_sim.h"
-#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
+#include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 #include "unit/api/fixture.h"
 
@@ -34,19 +35,12 @@ static unsigned count;
 
 static void open_as(unsigned i, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2", "m3"};
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
+    const kv_policy policy = {
+        .size = sizeof policy, .conflict = KV_LAST_WRITE_WINS, .n = count < 3 ? (uint8_t)count : 3};
+    const kvt_setup setup = {.seeds = i,
+                             .options = {.flags = KV_TRUSTED_NETWORK | flags, .policy = &policy}};
 
-    policy.conflict = KV_LAST_WRITE_WINS;
-    policy.n = count < 3 ? (uint8_t)count : 3;
-    o.policy = &policy;
-    o.listen = "here";
-    o.flags = KV_TRUSTED_NETWORK | flags;
-    o.start = i == 0 ? KV_CREATE : 0;
-    o.seeds = seeds;
-    o.seed_count = i;
-    cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(sim, setup, i, &db[i]));
 }
 
 static void open_one(unsigned i)

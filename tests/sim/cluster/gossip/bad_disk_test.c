@@ -9,6 +9,7 @@
 #include "cluster/node/impl.h"
 #include "sim/cluster/liveness/sick_cluster.h"
 #include "sim/sim_fs.h"
+#include "support/sim_builder.h"
 
 #define SEEDS      KVT_SCALED(6u)
 #define WORTH      2u
@@ -105,15 +106,11 @@ static void copy(uint64_t seed)
 {
     sick_cluster w;
     enum fault fault = begin(&w, seed);
-    kv_options o = KV_OPTIONS_INIT;
     unsigned spare = w.nodes + 1;
     kv *db;
 
     OK(kv_sim_copy_disk(w.sim, SICK, spare));
-    o.listen = "m";
-    o.seeds = (const char *const[]){"m0"};
-    o.seed_count = 1;
-    OK(kv_sim_open(w.sim, spare, &o, &db));
+    OK(kvt_sim_open(w.sim, (kvt_setup){}, spare, &db));
     kv_sim_run(w.sim, NOTICED_NS);
     SICK_ASSERT(&w, db->store->node->cluster.status == KVI_STATUS_DUPLICATE,
                 "the copy has status %d", (int)db->store->node->cluster.status);

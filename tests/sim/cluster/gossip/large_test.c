@@ -26,6 +26,7 @@
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rng.h"
+#include "support/sim_builder.h"
 #include "system/base/error.h"
 
 #define NODES_DEFAULT 80u
@@ -52,17 +53,12 @@ typedef struct cluster {
 
 static void open_node(cluster *c, unsigned i)
 {
-    static const char *const seeds[SEED_NODES] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = c->count,
+                             .seeds = i == 0 ? 1 : SEED_NODES,
+                             .creator_asks = true,
+                             .options = {.memory = 16u << 20, .compression = KV_COMPRESS_NONE}};
 
-    o.listen = "here";
-    o.seeds = seeds;
-    o.seed_count = i == 0 ? 1 : SEED_NODES;
-    o.memory = (size_t)16 << 20;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.flags = i == c->count ? KV_CLIENT : 0;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
+    OK(kvt_sim_open(c->sim, setup, i, &c->db[i]));
 }
 
 static kv_statistics stats_of(const cluster *c, unsigned i)
@@ -143,16 +139,13 @@ static void check_reach(const cluster *c)
 static cluster *form(void)
 {
     cluster *c = calloc(1, sizeof *c);
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     unsigned early;
 
     cr_assert(c != NULL);
     c->count = (unsigned)kvt_env_u64("NODES", NODES_DEFAULT);
     c->seed = kvt_env_u64("SEED", 1);
     kvt_rng_init(&c->rng, c->seed);
-    o.seed = c->seed;
-    o.machines = c->count + 1;
-    OK(kv_sim_new(&o, &c->sim));
+    c->sim = kvt_sim_new(c->seed, c->count + 1, 0);
     early = c->count - c->count / 8;
     for (unsigned i = 0; i < early; i++)
         open_node(c, i);

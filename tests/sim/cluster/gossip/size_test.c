@@ -32,20 +32,14 @@ typedef struct cluster {
 
 static void open_node(cluster *c, unsigned i)
 {
-    static const char *const seeds[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
-
     /* Separated nodes do not see the values that they replace. */
-    policy.conflict = KV_LAST_WRITE_WINS;
-    o.policy = i == 0 ? &policy : NULL;
-    o.listen = "here";
-    o.seeds = seeds;
-    o.seed_count = 2;
-    o.memory = (size_t)4 << 20;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
+    const kv_policy policy = {.size = sizeof policy, .conflict = KV_LAST_WRITE_WINS};
+    const kvt_setup setup = {.seeds = 2,
+                             .creator_asks = true,
+                             .policy = &policy,
+                             .options = {.memory = 4u << 20, .compression = KV_COMPRESS_NONE}};
+
+    OK(kvt_sim_open(c->sim, setup, i, &c->db[i]));
 }
 
 static uint32_t members(kv *db)

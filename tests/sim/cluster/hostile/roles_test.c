@@ -16,10 +16,10 @@
 #include "cluster/identity/watermarks.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/hostile/lies.h"
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/hash.h"
 #include "unit/cluster/wire/messages.h"
 
@@ -51,16 +51,9 @@ static kvi_node *node_at(unsigned machine)
 
 static int open_at(unsigned machine, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.creator_asks = true, .options = {.flags = flags, .timeout_ms = 1000}};
 
-    o.flags = flags;
-    o.listen = "here";
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = 1;
-    o.timeout_ms = 1000;
-    return kv_sim_open(w.sim, machine, &o, &w.db[machine]);
+    return kvt_sim_open(w.sim, setup, machine, &w.db[machine]);
 }
 
 static void begin(uint64_t seed)

@@ -9,6 +9,7 @@
 #include "cluster/wire/envelope.h"
 #include "sim/cluster/copied_dirs.h"
 #include "sim/sim_cluster.h"
+#include "support/sim_builder.h"
 #include "unit/api/machines.h"
 
 #define KEYS        20u
@@ -131,13 +132,9 @@ FORGET_TEST(a_member_tells_a_node_at_another_address)
  * has too many partitions to be split. */
 static kvi_sim_fs *begin_pair(uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
     kvi_sim_fs *snapshot;
 
-    o.seed = seed;
-    o.machines = MACHINES + 1;
-    o.partitions_log2 = 8;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new(seed, MACHINES + 1, 8);
     machines_n = 2;
     open_machine(0);
     open_machine(1);
@@ -218,7 +215,6 @@ Test(forget, a_member_that_has_joined_since_the_reset_can_tell)
 {
     for (uint64_t seed = 1; seed <= 4; seed++) {
         kvi_sim_fs *snapshot = begin_pair(seed);
-        kv_options o = KV_OPTIONS_INIT;
         kv *newest;
 
         delete_keys(0, KEYS);
@@ -226,14 +222,11 @@ Test(forget, a_member_that_has_joined_since_the_reset_can_tell)
         open_machine(2);
         kv_sim_run(sim, 10 * SECOND);
         reset_to(1, snapshot);
-        o.listen = "anything";
-        o.seeds = (const char *const[]){"m0"};
-        o.seed_count = 1;
-        OK(kv_sim_open(sim, MACHINES, &o, &newest));
+        OK(kvt_sim_open(sim, (kvt_setup){}, MACHINES, &newest));
         while (!newest->store->node->cluster.ring)
             kv_sim_run(sim, MILLISECOND / 100);
         OK(kv_sim_crash(sim, MACHINES, KV_SIM_POWER_LOSS));
-        OK(kv_sim_open(sim, MACHINES, &o, &newest));
+        OK(kvt_sim_open(sim, (kvt_setup){}, MACHINES, &newest));
         isolate_machine(1);
         open_machine(1);
         restart(1, 20); /* gossip cannot tell its age by the incarnation any more */

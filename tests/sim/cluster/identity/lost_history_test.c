@@ -37,15 +37,10 @@ static unsigned draw(history *h, unsigned below)
 
 static void start(unsigned machine, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {
+        .nodes = CLIENT, .seeds = 3, .creator_asks = true, .options.flags = flags};
 
-    o.listen = "anything";
-    o.flags = flags | (machine == CLIENT ? KV_CLIENT : 0);
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = 3;
-    OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+    OK(kvt_sim_open(sim, setup, machine, &machines[machine]));
 }
 
 static void stop(unsigned machine)

@@ -4,6 +4,7 @@
  */
 #define MACHINES 6 /* three nodes, the client, and two new addresses */
 
+#include "support/sim_builder.h"
 #include "unit/api/machines.h"
 
 #define CLIENT 3u
@@ -34,12 +35,7 @@ static void open_as(unsigned machine, uint32_t flags)
 
 static void begin(void)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.machines = MACHINES;
-    o.partitions_log2 = 6;
-    o.log = note;
-    OK(kv_sim_new(&o, &sim));
+    sim = kvt_sim_new_logged(0, MACHINES, 6, note, NULL);
     for (unsigned i = 0; i < 3; i++)
         open_as(i, 0);
     kv_sim_run(sim, 10 * SECOND);

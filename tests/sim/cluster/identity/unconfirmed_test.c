@@ -15,15 +15,9 @@ static kv *stores[MACHINES];
 
 static void start(unsigned machine)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = CLIENT, .seeds = 3, .creator_asks = true};
 
-    o.listen = "m";
-    o.start = machine == HEALTHY ? KV_CREATE : KV_JOIN;
-    o.seeds = SEED_NODES;
-    o.seed_count = 3;
-    o.flags = machine == CLIENT ? KV_CLIENT : 0;
-    OK(kv_sim_open(sim, machine, &o, &stores[machine]));
+    OK(kvt_sim_open(sim, setup, machine, &stores[machine]));
 }
 
 static void check_seed(uint64_t seed)

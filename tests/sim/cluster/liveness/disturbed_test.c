@@ -16,6 +16,7 @@
 #include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/check.h"
 #include "system/base/base.h"
 
 #define SEEDS    KVT_SCALED(5u)
@@ -129,14 +130,7 @@ static void put_for(fixture *w, uint64_t ns)
 
 static void open_one(fixture *w, unsigned i)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.listen = "m";
-    o.start = i ? KV_JOIN : KV_CREATE;
-    o.seeds = SEED_NODES;
-    o.seed_count = i ? 2 : 0;
-    cr_assert_eq(kv_sim_open(w->sim, i, &o, &w->db[i]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(w->sim, (kvt_setup){.seeds = 2}, i, &w->db[i]));
 }
 
 /* A connection repeats a large message that the network drops, and no later one passes it. */

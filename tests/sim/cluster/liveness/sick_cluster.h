@@ -66,19 +66,17 @@ static inline void sick_init(sick_cluster *w, uint64_t seed)
 
 static inline void sick_open(sick_cluster *w, unsigned i)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"}, *const ZONES[] = {"a", "b", "c"};
-    kv_options o = KV_OPTIONS_INIT;
+    static const char *const ZONES[] = {"a", "b", "c"};
+    const kvt_setup setup = {.nodes = w->nodes,
+                             .seeds = 2,
+                             .joins = w->db[i] != NULL,
+                             .real_sizes = w->memory > 0,
+                             .options = {.flags = getenv("LOG") ? KV_LOG_REQUESTS : 0,
+                                         .policy = i < w->nodes ? &w->policy : NULL,
+                                         .zone = w->zones ? ZONES[i % w->nodes % 3] : NULL,
+                                         .memory = w->memory}};
 
-    o.listen = "m";
-    o.start = i || w->db[i] ? KV_JOIN : KV_CREATE;
-    o.seeds = SEED_NODES;
-    o.seed_count = o.start == KV_JOIN ? 2 : 0;
-    o.flags = (i >= w->nodes ? KV_CLIENT : 0) | (getenv("LOG") ? KV_LOG_REQUESTS : 0);
-    o.policy = i >= w->nodes ? NULL : &w->policy;
-    o.zone = w->zones ? ZONES[i % w->nodes % 3] : NULL;
-    o.memory = w->memory;
-    OK(w->memory ? kvi_sim_open_sized(w->sim, i, &o, &(kvi_lsm_sizes){0}, &w->db[i])
-                 : kv_sim_open(w->sim, i, &o, &w->db[i]));
+    OK(kvt_sim_open(w->sim, setup, i, &w->db[i]));
 }
 
 static inline void sick_begin(sick_cluster *w)

@@ -19,9 +19,10 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/replication.h"
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
+#include "support/check.h"
 #include "support/rng.h"
+#include "support/sim_builder.h"
 #include "system/base/error.h"
 
 #define SEEDS   2u
@@ -45,16 +46,10 @@ static fixture *w;
 
 static void open_at(unsigned i, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {
+        .seeds = 3, .unlisted_clients = i % 2, .options = {.flags = flags, .memory = 4 << 20}};
 
-    o.listen = flags & KV_CLIENT && i % 2 ? NULL : "here";
-    o.flags = flags;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = i == 0 ? 0 : 3;
-    o.memory = 4 << 20;
-    cr_assert_eq(kv_sim_open(w->sim, i, &o, &w->db[i]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(w->sim, setup, i, &w->db[i]));
 }
 
 static void run(unsigned ms)

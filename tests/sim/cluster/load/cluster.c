@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "sim/cluster/load/load.h"
+#include "support/sim_builder.h"
 
 #define RUN_STEP_NS   (100 * SWARM_MS)
 #define DRAIN_STEP_NS (5 * SWARM_MS)
@@ -81,25 +82,20 @@ static kv_policy policy_of(const load_cluster *l, unsigned space)
 
 bool load_open(load_cluster *l, unsigned machine)
 {
-    static const char *const SEEDS[] = {"m0"}, *const ZONES[] = {"east", "west", "north"};
-    static const kvi_lsm_sizes REAL = {0};
-    const kvi_lsm_sizes *sizes = l->plan.real_sizes ? &REAL : NULL;
-    kv_policy policy = policy_of(l, 0);
-    kv_options o = KV_OPTIONS_INIT;
+    static const char *const ZONES[] = {"east", "west", "north"};
+    const kv_policy policy = policy_of(l, 0);
+    const kvt_setup setup = {
+        .creator_asks = true,
+        .real_sizes = l->plan.real_sizes,
+        .options = {.flags = load_is_client(l, machine) ? KV_CLIENT : 0,
+                    .policy = &policy,
+                    .zone = l->plan.zones ? ZONES[load_site(l, machine)] : NULL,
+                    .memory = l->plan.memory,
+                    .transfer_rate = l->plan.transfer_rate,
+                    .timeout_ms = l->plan.timeout_ms,
+                    .disk = machine < l->plan.nodes ? l->plan.disk_option : 0}};
 
-    o.listen = "anything";
-    o.seeds = SEEDS;
-    o.seed_count = 1;
-    o.policy = &policy;
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.flags = load_is_client(l, machine) ? KV_CLIENT : 0;
-    o.zone = l->plan.zones ? ZONES[load_site(l, machine)] : NULL;
-    o.memory = l->plan.memory;
-    o.transfer_rate = l->plan.transfer_rate;
-    o.timeout_ms = l->plan.timeout_ms;
-    o.disk = machine < l->plan.nodes ? l->plan.disk_option : 0;
-    return load_succeeds(l, kvi_sim_open_sized(l->sim, machine, &o, sizes, &l->db[machine][0]),
-                         "kv_open()");
+    return load_succeeds(l, kvt_sim_open(l->sim, setup, machine, &l->db[machine][0]), "kv_open()");
 }
 
 bool load_open_spaces(load_cluster *l, unsigned machine)

@@ -5,9 +5,9 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define MACHINES 4u
 #define CLIENT   3u
@@ -39,26 +39,15 @@ static void put(kv *db, unsigned key)
 
 static void write_at(unsigned origin)
 {
-    static const char *const SEED_NODES[] = {"m0"};
-    static const kvi_lsm_sizes REAL = {0};
+    const kvt_setup setup = {
+        .nodes = CLIENT, .creator_asks = true, .real_sizes = true, .options.memory = MEMORY};
     kv *db[MACHINES];
     kv_sim *sim;
     unsigned key = 0;
     size_t peak = 0;
 
     sim = kvt_sim_new(0, MACHINES, 6);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "m";
-        o.start = i ? KV_JOIN : KV_CREATE;
-        o.seeds = SEED_NODES;
-        o.seed_count = 1;
-        o.flags = i == CLIENT ? KV_CLIENT : 0;
-        o.memory = MEMORY;
-        OK(kvi_sim_open_sized(sim, i, &o, &REAL, &db[i]));
-    }
-    kv_sim_run(sim, 5 * KVI_SECOND_NS);
+    kvt_sim_form(sim, setup, db, MACHINES, 5 * KVI_SECOND_NS);
     OK(kv_put(db[origin], "first", 5, "", 0, NULL, NULL));
     kv_sim_run(sim, KVI_SECOND_NS);
     kv_sim_disk_pause(sim, LAGGING, 1);

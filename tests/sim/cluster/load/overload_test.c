@@ -8,8 +8,9 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "cluster/node/replication.h"
-#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
+#include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 #include "unit/api/fixture.h"
 
@@ -26,17 +27,11 @@ static unsigned pending, stored, busy, canceled, failed, last_key;
 
 static void open_one(unsigned i)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {
+        .creator_asks = true,
+        .options = {.durability = KV_OS, .memory = 64u << 20, .transfer_rate = transfer_rate}};
 
-    o.listen = "anything";
-    o.durability = KV_OS;
-    o.memory = (size_t)64 << 20;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.transfer_rate = transfer_rate;
-    o.seeds = seeds;
-    o.seed_count = 1;
-    cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(sim, setup, i, &db[i]));
 }
 
 static void begin(void)

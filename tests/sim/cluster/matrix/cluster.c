@@ -87,19 +87,15 @@ static void print_event(void *user, int level, const char *line)
 
 static void open_store(matrix_run *r, unsigned machine, uint8_t start, uint64_t quota)
 {
-    static const char *const SEEDS[] = {"m0", "m1", "m2"};
-    bool is_node = machine < r->cell.nodes;
-    kv_options o = KV_OPTIONS_INIT;
+    const uint32_t logs = kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
+    const kvt_setup setup = {
+        .nodes = r->cell.nodes,
+        .seeds = 3,
+        .joins = start == KV_JOIN,
+        .unlisted_clients = true,
+        .options = {.flags = KV_TRUSTED_NETWORK | logs, .memory = MEMORY, .disk = quota}};
 
-    o.start = start;
-    o.flags = KV_TRUSTED_NETWORK | (is_node ? 0 : KV_CLIENT);
-    o.flags |= kvt_env_u64("LOG", 0) > 1 ? KV_LOG_REQUESTS : 0;
-    o.listen = is_node ? "anything" : NULL;
-    o.seeds = SEEDS;
-    o.seed_count = start == KV_CREATE ? 0 : sizeof SEEDS / sizeof *SEEDS;
-    o.memory = MEMORY;
-    o.disk = quota;
-    MUST(r, kv_sim_open(r->sim, machine, &o, &r->db[machine]));
+    MUST(r, kvt_sim_open(r->sim, setup, machine, &r->db[machine]));
 }
 
 static void attach(matrix_run *r, unsigned machine)
@@ -145,14 +141,9 @@ static void find_places(matrix_run *r)
 void matrix_form(matrix_run *r)
 {
     const matrix_cell *c = &r->cell;
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
 
-    o.seed = c->seed;
-    o.machines = c->nodes + 1;
-    o.partitions_log2 = RING_BITS;
-    o.log = kvt_env_u64("LOG", 0) ? print_event : NULL;
-    o.user = r;
-    OK(kv_sim_new(&o, &r->sim));
+    r->sim = kvt_sim_new_logged(c->seed, c->nodes + 1, RING_BITS,
+                                kvt_env_u64("LOG", 0) ? print_event : NULL, r);
     for (unsigned i = 0; i < MATRIX_FAULTS_MAX; i++)
         r->spans[i] = (matrix_span){MATRIX_NEVER, MATRIX_NEVER};
     for (unsigned i = 0; i < c->nodes; i++)

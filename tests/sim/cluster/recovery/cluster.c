@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "sim/cluster/recovery/recovery.h"
+#include "support/sim_builder.h"
 
 #define RING_BITS 6u
 #define FORM_NS   (4 * RECOVERY_S)
@@ -18,26 +19,22 @@ static void print_event(void *user, int level, const char *line)
 
 static bool open_as(recovery_run *r, unsigned machine, uint8_t start)
 {
-    static const char *const SEEDS[] = {"m0", "m1", "m2"}, *const ZONES[] = {"a", "b", "c"};
-    static const kvi_lsm_sizes REAL = {0};
+    static const char *const ZONES[] = {"a", "b", "c"};
     const recovery_plan *p = &r->plan;
-    bool large = p->act == RECOVERY_CATCH_UP || p->act == RECOVERY_BUSY_WATCH;
-    kv_policy policy = KV_POLICY_INIT;
-    kv_options o = KV_OPTIONS_INIT;
+    const kv_policy policy = {.size = sizeof policy,
+                              .conflict = p->last_write_wins ? KV_LAST_WRITE_WINS : KV_SIBLINGS};
+    const kvt_setup setup = {.nodes = p->nodes,
+                             .seeds = 3,
+                             .joins = start == KV_JOIN,
+                             .unlisted_clients = !p->clients_listen,
+                             .real_sizes =
+                                 p->act == RECOVERY_CATCH_UP || p->act == RECOVERY_BUSY_WATCH,
+                             .options = {.policy = &policy,
+                                         .zone = p->zones ? ZONES[p->sites[machine]] : NULL,
+                                         .memory = p->memory,
+                                         .compression = KV_COMPRESS_NONE}};
 
-    policy.conflict = p->last_write_wins ? KV_LAST_WRITE_WINS : KV_SIBLINGS;
-    o.policy = &policy;
-    o.start = start;
-    o.flags = machine < p->nodes ? 0 : KV_CLIENT;
-    o.listen = machine < p->nodes || p->clients_listen ? "anything" : NULL;
-    o.seeds = SEEDS;
-    o.seed_count = start == KV_CREATE ? 0 : sizeof SEEDS / sizeof *SEEDS;
-    o.zone = p->zones ? ZONES[p->sites[machine]] : NULL;
-    o.memory = p->memory;
-    o.compression = KV_COMPRESS_NONE;
-    return recovery_succeeds(
-        r, kvi_sim_open_sized(r->sim, machine, &o, large ? &REAL : NULL, r->db[machine]),
-        "kv_open()");
+    return recovery_succeeds(r, kvt_sim_open(r->sim, setup, machine, r->db[machine]), "kv_open()");
 }
 
 bool recovery_open(recovery_run *r, unsigned machine)
@@ -100,14 +97,8 @@ uint64_t recovery_member_at(recovery_run *r, unsigned asker, unsigned machine)
 
 static void create_simulation(recovery_run *r)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
-    o.seed = r->plan.seed;
-    o.machines = r->plan.machines;
-    o.partitions_log2 = RING_BITS;
-    o.log = getenv("LOG") ? print_event : NULL;
-    o.user = r;
-    cr_assert_eq(kv_sim_new(&o, &r->sim), KV_OK);
+    r->sim = kvt_sim_new_logged(r->plan.seed, r->plan.machines, RING_BITS,
+                                getenv("LOG") ? print_event : NULL, r);
     cr_assert_eq(kvi_sim_links_shape(&r->sim->net.links, &r->plan.links), KV_OK);
     for (unsigned i = 0; i < r->plan.machines; i++)
         kvi_sim_links_place(&r->sim->net.links, i, r->plan.sites[i]);

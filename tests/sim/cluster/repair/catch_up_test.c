@@ -43,17 +43,10 @@ static const limits LIMITED_RATE = {.rate = RATE};
 
 static void start(space_cluster *w, unsigned node, limits l)
 {
-    static const char *const SEED_NODES[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {
+        .options = {.policy = &w->policy, .transfer_rate = l.rate, .memory = l.memory}};
 
-    o.listen = "m";
-    o.start = node == 0 ? KV_CREATE : KV_JOIN;
-    o.policy = &w->policy;
-    o.seeds = SEED_NODES;
-    o.seed_count = node > 0;
-    o.transfer_rate = l.rate;
-    o.memory = l.memory;
-    OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
+    OK(kvt_sim_open(w->sim, setup, node, &w->db[node]));
 }
 
 static void begin(space_cluster *w, uint64_t seed, limits l)

@@ -22,6 +22,7 @@
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/rot.h"
+#include "support/sim_builder.h"
 
 #define SEEDS       (KVT_STRIDE > 1 ? 1u : 3u)
 #define WORTH       400u
@@ -49,18 +50,11 @@ typedef struct fixture {
 
 static void open_machine(fixture *w, unsigned machine)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
-    char address[16];
+    const kvt_setup setup = {.seeds = 2,
+                             .creator_asks = true,
+                             .options = {.memory = w->memory, .compression = KV_COMPRESS_NONE}};
 
-    (void)snprintf(address, sizeof address, "m%u", machine);
-    o.listen = address;
-    o.seeds = SEED_NODES;
-    o.seed_count = 2;
-    o.start = machine == 0 ? KV_CREATE : o.start;
-    o.memory = w->memory;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
+    OK(kvt_sim_open(w->sim, setup, machine, &w->db[machine]));
 }
 
 static kv *open_space(fixture *w, unsigned space)
@@ -77,18 +71,13 @@ static kv *open_space(fixture *w, unsigned space)
 
 static void begin(fixture *w, uint64_t seed, unsigned machines, unsigned bits, size_t memory)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (fixture){.seed = seed, .machines = machines, .memory = memory};
     kvt_rng_init(&w->rng, seed ^ 0x5ace);
     for (unsigned i = 0; i <= SPACES_MAX; i++) {
         w->policies[i] = (kv_policy)KV_POLICY_INIT;
         w->policies[i].n = 3;
     }
-    o.seed = seed;
-    o.machines = MACHINES;
-    o.partitions_log2 = (uint8_t)bits;
-    OK(kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new(seed, MACHINES, (uint8_t)bits);
     for (unsigned i = 0; i < machines; i++)
         open_machine(w, i);
     kv_sim_run(w->sim, 20 * SWARM_S);

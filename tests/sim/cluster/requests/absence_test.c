@@ -40,17 +40,10 @@ typedef struct fixture {
 
 static void open_at(fixture *w, unsigned machine, const char *address)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1", "m2", "m3"};
-    kv_options o = KV_OPTIONS_INIT;
-    bool creates = machine == 0 && !address;
+    const kvt_setup setup = {.seeds = 4, .joins = address != NULL, .policy = &w->policy};
 
     OK(kv_sim_move(w->sim, machine, address));
-    o.listen = "m";
-    o.start = creates ? KV_CREATE : KV_JOIN;
-    o.policy = creates ? &w->policy : NULL;
-    o.seeds = SEED_NODES;
-    o.seed_count = creates ? 0 : 4;
-    OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
+    OK(kvt_sim_open(w->sim, setup, machine, &w->db[machine]));
 }
 
 static void crash(fixture *w, unsigned machine)

@@ -26,20 +26,10 @@ static int outcome; /* of the put; 1: it is in progress */
 
 static void begin(void)
 {
-    static const char *const seeds[] = {"m0"};
+    const kvt_setup setup = {.nodes = NODES, .creator_asks = true};
 
     sim = kvt_sim_new(kvt_env_u64("SEED", 1), MACHINES, 7);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "anything";
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.flags = i == CLIENT ? KV_CLIENT : 0;
-        o.seeds = seeds;
-        o.seed_count = 1;
-        OK(kv_sim_open(sim, i, &o, &db[i]));
-    }
-    kv_sim_run(sim, 10000 * MS);
+    kvt_sim_form(sim, setup, db, MACHINES, 10000 * MS);
     OK(kv_put(db[0], "first", 5, "", 0, NULL, NULL));
 }
 

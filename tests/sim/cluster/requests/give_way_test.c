@@ -5,9 +5,9 @@
 #include <criterion/criterion.h>
 #include <kv_sim.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 
 #define NODES  5u
@@ -21,20 +21,10 @@ static kv *db[NODES + 1];
 
 static void begin(void)
 {
-    static const char *const seeds[] = {"m0"};
+    const kvt_setup setup = {.nodes = NODES, .creator_asks = true};
 
     sim = kvt_sim_new(kvt_env_u64("SEED", 1), NODES + 1, 7);
-    for (unsigned i = 0; i <= NODES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "anything";
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.flags = i == CLIENT ? KV_CLIENT : 0;
-        o.seeds = seeds;
-        o.seed_count = 1;
-        OK(kv_sim_open(sim, i, &o, &db[i]));
-    }
-    kv_sim_run(sim, 10000 * MS);
+    kvt_sim_form(sim, setup, db, NODES + 1, 10000 * MS);
     OK(kv_put(db[CLIENT], "key", 3, "old", 3, NULL, NULL));
     kv_sim_run(sim, 1000 * MS);
 }

@@ -12,11 +12,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
 #include "support/rot.h"
+#include "support/sim_builder.h"
 #include "system/base/slice.h"
 
 #define NODES    4u /* at the beginning */
@@ -50,18 +50,11 @@ static unsigned draw(fixture *w, unsigned n)
 
 static void open_machine(fixture *w, unsigned i)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = CLIENT, .seeds = 2, .policy = &w->policy};
 
-    o.listen = "m";
-    o.start = i ? KV_JOIN : KV_CREATE;
-    o.policy = i ? NULL : &w->policy;
-    o.seeds = SEED_NODES;
-    o.seed_count = i ? 2 : 0;
-    o.flags = i == CLIENT ? KV_CLIENT : 0;
     if (i == CLIENT && w->seed % 2) /* a reader can neither repair nor propose */
         OK(kv_sim_set_role(w->sim, i, KV_ROLE_READER));
-    OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
+    OK(kvt_sim_open(w->sim, setup, i, &w->db[i]));
 }
 
 /* --- the data --------------------------------------------------------------------------------- */

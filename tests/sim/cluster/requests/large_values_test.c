@@ -7,9 +7,9 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/sim_builder.h"
 #include "unit/api/fixture.h"
 
 #define NODES      3u
@@ -37,18 +37,16 @@ static unsigned below(fixture *w, unsigned n)
 
 static void open_machine(fixture *w, unsigned i)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    static const kvi_lsm_sizes real = {0};
-    kv_options o = KV_OPTIONS_INIT;
+    const size_t memory = below(w, 2) ? MEMORY_MAX : MEMORY_MIN << below(w, 3);
+    const kvt_setup setup = {.nodes = NODES,
+                             .seeds = NODES,
+                             .creator_asks = true,
+                             .unlisted_clients = true,
+                             .real_sizes = true,
+                             .options = {.memory = memory, .policy = &w->policy}};
 
-    o.memory = w->memory[i] = below(w, 2) ? MEMORY_MAX : MEMORY_MIN << below(w, 3);
-    o.flags = i == CLIENT ? KV_CLIENT : 0;
-    o.listen = i == CLIENT ? NULL : "here";
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = NODES;
-    o.policy = &w->policy;
-    OK(kvi_sim_open_sized(w->sim, i, &o, &real, &w->db[i]));
+    w->memory[i] = memory;
+    OK(kvt_sim_open(w->sim, setup, i, &w->db[i]));
     OK(kv_wait_cluster(w->db[i], NULL));
 }
 

@@ -5,9 +5,9 @@
  *
  * SEED: the seed of the simulation.
  */
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define MS           (UINT64_C(1000) * 1000)
 #define SECOND       (1000 * MS)
@@ -22,19 +22,15 @@ typedef struct fixture {
 
 static kv *open_at(const fixture *w, unsigned machine)
 {
-    static const char *const SEEDS[] = {"m0", "m1", "m2"};
-    kv_policy policy = KV_POLICY_INIT;
-    kv_options o = KV_OPTIONS_INIT;
+    const kv_policy policy = {.size = sizeof policy, .n = (uint8_t)w->nodes};
+    const kvt_setup setup = {.nodes = w->nodes,
+                             .seeds = w->nodes,
+                             .creator_asks = true,
+                             .unlisted_clients = true,
+                             .options = {.flags = KV_TRUSTED_NETWORK, .policy = &policy}};
     kv *db;
 
-    policy.n = (uint8_t)w->nodes;
-    o.policy = &policy;
-    o.flags = KV_TRUSTED_NETWORK | (machine < w->nodes ? 0 : KV_CLIENT);
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.listen = machine < w->nodes ? "anything" : NULL;
-    o.seeds = SEEDS;
-    o.seed_count = w->nodes;
-    OK(kv_sim_open(w->sim, machine, &o, &db));
+    OK(kvt_sim_open(w->sim, setup, machine, &db));
     return db;
 }
 

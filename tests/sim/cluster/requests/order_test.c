@@ -3,8 +3,8 @@
  * rounds, other keys do not wait, and no wait outlasts a timeout or depends on a callback.
  * sim/single_writer checks the answers.
  */
-#include "sim/cluster/simulation.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/slice.h"
 
 #define NODES   3u
@@ -21,21 +21,13 @@ static unsigned pending, refused; /* `refused` counts the errors that name the m
 
 static void begin_with(uint8_t mode, uint8_t r)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"};
     const kv_policy policy = {.size = sizeof policy, .mode = mode, .r = r};
+    const kvt_setup setup = {
+        .nodes = NODES, .seeds = 2, .policy = &policy, .options.memory = MEMORY};
 
     sim = kvt_sim_new(1, NODES + 1, 6);
     for (unsigned i = 0; i <= CLIENT; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "m";
-        o.memory = MEMORY;
-        o.start = i ? KV_JOIN : KV_CREATE;
-        o.policy = i ? NULL : &policy;
-        o.seeds = SEED_NODES;
-        o.seed_count = i ? 2 : 0;
-        o.flags = i == CLIENT ? KV_CLIENT : 0;
-        OK(kv_sim_open(sim, i, &o, &stores[i]));
+        OK(kvt_sim_open(sim, setup, i, &stores[i]));
         kv_sim_run(sim, i + 1 >= NODES ? 5 * KVI_SECOND_NS : 0);
     }
     db = stores[CLIENT];
@@ -140,15 +132,13 @@ Test(cluster_order, a_long_chain_on_one_key_does_not_time_out)
 /** Replaces the client by one that cannot start while machine 0 is paused. */
 static void begin_without_seed(void)
 {
-    static const char *const SEED = "m0";
-    const kv_options o = {
-        .size = sizeof o, .start = KV_JOIN, .seeds = &SEED, .seed_count = 1, .flags = KV_CLIENT};
+    const kvt_setup setup = {.nodes = NODES, .unlisted_clients = true};
 
     begin(KV_AP);
     OK(kv_sim_crash(sim, CLIENT, KV_SIM_PROCESS_END));
     OK(kv_sim_wipe(sim, CLIENT));
     kv_sim_pause(sim, 0, 1);
-    OK(kv_sim_open(sim, CLIENT, &o, &db));
+    OK(kvt_sim_open(sim, setup, CLIENT, &db));
 }
 
 Test(cluster_order, a_chain_that_has_waited_for_the_start_does_not_time_out)

@@ -6,7 +6,7 @@
 #include <kv_sim.h>
 #include <string.h>
 
-#include "sim/cluster/simulation.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 #include "unit/api/fixture.h"
 
@@ -20,20 +20,10 @@ static unsigned pending;
 
 static void begin(void)
 {
-    static const char *const seeds[MACHINES] = {"m0", "m1", "m2"};
+    const kvt_setup setup = {.seeds = MACHINES, .creator_asks = true, .options.durability = KV_OS};
 
     sim = kvt_sim_new(1, MACHINES, 7);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "anything";
-        o.durability = KV_OS;
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.seeds = seeds;
-        o.seed_count = MACHINES;
-        cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
-    }
-    kv_sim_run(sim, 10000 * MS);
+    kvt_sim_form(sim, setup, db, MACHINES, 10000 * MS);
     cr_assert_eq(kv_put(db[0], "first", 5, "", 0, NULL, NULL), KV_OK);
     kv_sim_run(sim, 1000 * MS);
 }

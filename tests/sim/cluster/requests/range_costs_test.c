@@ -24,26 +24,14 @@ static unsigned pending, failed;
 
 static void begin(unsigned nodes, uint8_t mode)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_policy policy = KV_POLICY_INIT;
+    const kv_policy policy = {.size = sizeof policy, .mode = mode};
+    const kvt_setup setup = {
+        .nodes = nodes, .creator_asks = true, .policy = &policy, .options.memory = 64 << 20};
 
-    policy.mode = mode;
     machines = nodes + 1;
     origin = nodes;
     sim = kvt_sim_new(1, machines, 7);
-    for (unsigned i = 0; i < machines; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "anything";
-        o.memory = 64 << 20;
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.policy = i == 0 ? &policy : NULL;
-        o.flags = i == nodes ? KV_CLIENT : 0;
-        o.seeds = seeds;
-        o.seed_count = 1;
-        OK(kv_sim_open(sim, i, &o, &db[i]));
-    }
-    kv_sim_run(sim, 10 * KVI_SECOND_NS);
+    kvt_sim_form(sim, setup, db, machines, 10 * KVI_SECOND_NS);
 }
 
 static void end(void)

@@ -23,18 +23,10 @@ typedef struct fixture {
 
 static void open_node(fixture *w, unsigned node)
 {
-    static const char *const SEEDS[] = {"m0"};
-    kv_policy policy = KV_POLICY_INIT;
-    kv_options o = KV_OPTIONS_INIT;
+    const kv_policy policy = {.size = sizeof policy, .conflict = KV_LAST_WRITE_WINS};
+    const kvt_setup setup = {.options = {.flags = KV_TRUSTED_NETWORK, .policy = &policy}};
 
-    policy.conflict = KV_LAST_WRITE_WINS;
-    o.policy = &policy;
-    o.flags = KV_TRUSTED_NETWORK;
-    o.start = node == 0 ? KV_CREATE : KV_JOIN;
-    o.listen = "anything";
-    o.seeds = SEEDS;
-    o.seed_count = node == 0 ? 0 : 1;
-    OK(kv_sim_open(w->sim, node, &o, &w->db[node]));
+    OK(kvt_sim_open(w->sim, setup, node, &w->db[node]));
 }
 
 static fixture form(uint64_t seed)

@@ -182,7 +182,8 @@ static void find_nodes(void)
 
 static void open_cluster(uint32_t flags)
 {
-    static const char *const seeds[MACHINES] = {"m0", "m1", "m2", "m3"};
+    const kvt_setup setup = {
+        .seeds = MACHINES, .creator_asks = true, .options = {.flags = flags, .durability = KV_OS}};
     kv_sim_network network = KV_SIM_NETWORK_INIT;
     kv_sim_options s = KV_SIM_OPTIONS_INIT;
 
@@ -193,18 +194,7 @@ static void open_cluster(uint32_t flags)
     s.log = take_line;
     s.network = &network;
     cr_assert_eq(kv_sim_new(&s, &sim), KV_OK);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.flags = flags;
-        o.listen = "anything";
-        o.durability = KV_OS;
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.seeds = seeds;
-        o.seed_count = MACHINES;
-        cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
-    }
-    kv_sim_run(sim, 10000 * MS);
+    kvt_sim_form(sim, setup, db, MACHINES, 10000 * MS);
     cr_assert_eq(kv_put(db[0], "first", 5, "", 0, NULL, NULL), KV_OK);
     kv_sim_run(sim, 5000 * MS);
     find_nodes();

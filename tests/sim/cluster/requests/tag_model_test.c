@@ -9,12 +9,12 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/cluster/swarm/submitted.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/awaited.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/slice.h"
 
 #define NODES      4u
@@ -74,16 +74,9 @@ static kv_slice name_of(char name[NAME_BYTES], int key)
 
 static void open_machine(fixture *w, unsigned i)
 {
-    static const char *const SEED_NODES[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = NODES, .seeds = 2, .policy = &w->policy};
 
-    o.listen = "m";
-    o.start = i ? KV_JOIN : KV_CREATE;
-    o.policy = i ? NULL : &w->policy;
-    o.seeds = SEED_NODES;
-    o.seed_count = i ? 2 : 0;
-    o.flags = i == CLIENT ? KV_CLIENT : 0;
-    OK(kv_sim_open(w->sim, i, &o, &w->db[i]));
+    OK(kvt_sim_open(w->sim, setup, i, &w->db[i]));
 }
 
 static void write_key(fixture *w, int key, uint8_t edition)

@@ -11,19 +11,13 @@
 
 static void open_without_log(unsigned machine)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
+    const kv_policy policy = {.size = sizeof policy, .mode = KV_STRONG};
+    const kvt_setup setup = {
+        .seeds = 3,
+        .policy = &policy,
+        .options = {.flags = machine == WRITER ? KV_CLIENT : 0, .durability = KV_MEMORY}};
 
-    policy.mode = KV_STRONG;
-    o.policy = machine == 0 ? &policy : NULL;
-    o.flags = machine == WRITER ? KV_CLIENT : 0;
-    o.listen = "anything";
-    o.durability = KV_MEMORY;
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = machine > 0 ? 3 : 0;
-    OK(kv_sim_open(sim, machine, &o, &machines[machine]));
+    OK(kvt_sim_open(sim, setup, machine, &machines[machine]));
 }
 
 static void begin(void)

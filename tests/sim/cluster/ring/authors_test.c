@@ -54,25 +54,13 @@ __attribute__((format(printf, 2, 3))) static unsigned count(int author, const ch
 
 static void begin(void)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_sim_options sim_options = KV_SIM_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = NODES, .options.flags = KV_TRUSTED_NETWORK};
     kv_member members[NODES];
 
     line_count = 0;
-    sim_options.seed = 1;
-    sim_options.machines = NODES + 1;
-    sim_options.partitions_log2 = 7;
-    sim_options.log = keep;
-    OK(kv_sim_new(&sim_options, &sim));
+    sim = kvt_sim_new_logged(1, NODES + 1, 7, keep, NULL);
     for (unsigned i = 0; i <= NODES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "here";
-        o.flags = KV_TRUSTED_NETWORK | (i == CLIENT ? KV_CLIENT : 0);
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.seeds = seeds;
-        o.seed_count = i == 0 ? 0 : 1;
-        OK(kv_sim_open(sim, i, &o, &db[i]));
+        OK(kvt_sim_open(sim, setup, i, &db[i]));
         kv_sim_run(sim, 2 * SECOND);
     }
     OK(kv_put(db[CLIENT], "key", 3, "value", 5, NULL, NULL));

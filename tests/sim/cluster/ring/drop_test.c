@@ -9,9 +9,9 @@
 #include <string.h>
 
 #include "api/store.h"
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "unit/api/fixture.h"
 
 #define MACHINES 5u /* the last one joins during the run */
@@ -33,14 +33,7 @@ static unsigned below(unsigned n)
 
 static void open_machine(unsigned i)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.listen = "anything";
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = 3;
-    OK(kv_sim_open(sim, i, &o, &db[i]));
+    OK(kvt_sim_open(sim, (kvt_setup){.seeds = 3, .creator_asks = true}, i, &db[i]));
 }
 
 static kv *space_at(unsigned machine, const char *name, uint8_t mode)

@@ -17,6 +17,7 @@
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 #include "support/tags.h"
 
 #define NODES_DEFAULT 104u
@@ -87,19 +88,13 @@ static unsigned most_sent(const cluster *c)
 
 static void open_node(cluster *c)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
-    kv_policy policy = KV_POLICY_INIT;
+    /* With one replica, a single node serves. The keyspaces of the test have three. */
+    const kv_policy policy = {.size = sizeof policy, .n = 1};
+    const kvt_setup setup = {.creator_asks = true,
+                             .policy = &policy,
+                             .options = {.memory = 16u << 20, .compression = KV_COMPRESS_NONE}};
 
-    policy.n = 1; /* so that one node serves; the keyspaces of the test have three replicas */
-    o.policy = c->count == 0 ? &policy : NULL;
-    o.start = c->count == 0 ? KV_CREATE : KV_JOIN;
-    o.listen = "here";
-    o.seeds = seeds;
-    o.seed_count = 1;
-    o.memory = (size_t)16 << 20;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(c->sim, c->count, &o, &c->db[c->count]));
+    OK(kvt_sim_open(c->sim, setup, c->count, &c->db[c->count]));
     c->count++;
 }
 
@@ -247,16 +242,12 @@ static void expect_splits(cluster *c)
 
 static cluster *begin(unsigned nodes)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
+    const uint64_t seed = kvt_env_u64("SEED", 1);
     cluster *c = calloc(1, sizeof *c);
 
     cr_assert(c && nodes > 3);
-    o.seed = kvt_env_u64("SEED", 1);
-    o.machines = nodes;
-    o.log = count_lines;
-    o.user = c;
-    kvt_rng_init(&c->rng, o.seed);
-    OK(kv_sim_new(&o, &c->sim));
+    kvt_rng_init(&c->rng, seed);
+    c->sim = kvt_sim_new_logged(seed, nodes, 0, count_lines, c);
     kvi_sim_net_tap(&c->sim->net, count_messages, c);
     open_node(c);
     c->serving = 1;

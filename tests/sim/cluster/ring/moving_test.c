@@ -14,9 +14,9 @@
 #include "api/store.h"
 #include "cluster/node/impl.h"
 #include "kv_sim.h"
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define S          KVI_SECOND_NS
 #define POLL_NS    (S / 10)
@@ -48,18 +48,13 @@ static kvi_node *node_of(const cluster *c, unsigned i)
 
 static void open_node(cluster *c, unsigned i, bool creates)
 {
-    static const char *const SEEDS[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.joins = !creates,
+                             .options = {.flags = KV_TRUSTED_NETWORK,
+                                         .transfer_rate = c->shape.rate,
+                                         .memory = 16u << 20,
+                                         .compression = KV_COMPRESS_NONE}};
 
-    o.listen = "here";
-    o.flags = KV_TRUSTED_NETWORK;
-    o.start = creates ? KV_CREATE : KV_JOIN;
-    o.seeds = creates ? NULL : SEEDS;
-    o.seed_count = !creates;
-    o.transfer_rate = c->shape.rate;
-    o.memory = (size_t)16 << 20;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(c->sim, i, &o, &c->db[i]));
+    OK(kvt_sim_open(c->sim, setup, i, &c->db[i]));
 }
 
 static void put(cluster *c, kv *space, unsigned i)

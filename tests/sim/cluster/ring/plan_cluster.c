@@ -11,6 +11,7 @@
 #include "cluster/node/impl.h"
 #include "cluster/replica/stored/key.h"
 #include "sim/sim_cluster.h"
+#include "support/sim_builder.h"
 
 const char *plan_format(const char *format, ...)
 {
@@ -34,16 +35,9 @@ static void note(void *user, int level, const char *line)
 
 void plan_init(plan_cluster *w, uint64_t seed)
 {
-    kv_sim_options o = KV_SIM_OPTIONS_INIT;
-
     *w = (plan_cluster){.seed = seed};
     kvt_rng_init(&w->rng, seed);
-    o.seed = seed;
-    o.machines = PLAN_MACHINES;
-    o.partitions_log2 = 7;
-    o.log = note;
-    o.user = w;
-    PLAN_OK(w, kv_sim_new(&o, &w->sim));
+    w->sim = kvt_sim_new_logged(seed, PLAN_MACHINES, 7, note, w);
 }
 
 void plan_form(plan_cluster *w, unsigned old, bool strong)
@@ -67,17 +61,10 @@ void plan_deinit(plan_cluster *w)
 
 void plan_open(plan_cluster *w, unsigned machine, uint32_t flags)
 {
-    static const char *const seeds[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {
+        .seeds = 2, .options = {.flags = flags, .policy = w->policy, .transfer_rate = w->rate}};
 
-    o.listen = "anything";
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = machine == 0 ? 0 : 2;
-    o.flags = flags;
-    o.policy = w->policy;
-    o.transfer_rate = w->rate;
-    PLAN_OK(w, kv_sim_open(w->sim, machine, &o, &w->db[machine][0]));
+    PLAN_OK(w, kvt_sim_open(w->sim, setup, machine, &w->db[machine][0]));
     w->node[machine] = kvi_node_id(w->db[machine][0]->store->node);
 }
 

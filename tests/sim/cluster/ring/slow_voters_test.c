@@ -10,10 +10,10 @@
 
 #include "api/store.h"
 #include "cluster/node/impl.h"
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define WORTH      8u
 #define VOTERS_MAX 7u
@@ -33,14 +33,7 @@ typedef struct fixture {
 
 static void start(fixture *w, unsigned machine)
 {
-    static const char *const SEED_NODES[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.listen = "m";
-    o.start = machine > 0 ? KV_JOIN : KV_CREATE;
-    o.seeds = SEED_NODES;
-    o.seed_count = 1;
-    OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
+    OK(kvt_sim_open(w->sim, (kvt_setup){.creator_asks = true}, machine, &w->db[machine]));
 }
 
 static void begin(fixture *w, uint64_t seed)

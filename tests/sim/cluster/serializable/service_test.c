@@ -27,18 +27,13 @@ typedef struct fixture {
 
 static void open_node(fixture *w, unsigned machine)
 {
-    static const char *const ALL[] = {"m0", "m1", "m2"};
     const kv_policy policy = {.size = sizeof policy, .mode = KV_SERIALIZABLE};
-    const kv_options o = {.size = sizeof o,
-                          .memory = MEMORY,
-                          .start = machine == 0 ? KV_CREATE : KV_JOIN,
-                          .compression = KV_COMPRESS_NONE,
-                          .policy = &policy,
-                          .listen = "m",
-                          .seeds = ALL,
-                          .seed_count = NODES};
+    const kvt_setup setup = {
+        .seeds = NODES,
+        .creator_asks = true,
+        .options = {.memory = MEMORY, .compression = KV_COMPRESS_NONE, .policy = &policy}};
 
-    OK(kv_sim_open(w->sim, machine, &o, &w->stores[machine]));
+    OK(kvt_sim_open(w->sim, setup, machine, &w->stores[machine]));
 }
 
 static void settle(fixture *w, size_t members)

@@ -4,10 +4,10 @@
  *
  * SEED: the first seed. SEEDS / 2 seeds run (sim/scale.h).
  */
-#include "sim/cluster/simulation.h"
 #include "sim/cluster/space/space_cluster.h"
 #include "sim/scale.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define SEEDS   KVT_SCALED(6u)
 #define WORTH   2u
@@ -19,13 +19,9 @@
 
 static void open_member(space_cluster *w)
 {
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.policy = &w->policy, .options.disk = DISK};
 
-    o.listen = "anything";
-    o.start = KV_CREATE;
-    o.policy = &w->policy;
-    o.disk = DISK;
-    OK(kv_sim_open(w->sim, 0, &o, &w->db[0]));
+    OK(kvt_sim_open(w->sim, setup, 0, &w->db[0]));
 }
 
 static void begin(space_cluster *w, uint64_t seed)

@@ -3,24 +3,20 @@
  */
 #include "sim/cluster/space/space_cluster.h"
 
-#include "sim/cluster/simulation.h"
+#include "support/sim_builder.h"
 #include "unit/api/fixture.h"
 
 void space_open(space_cluster *w, unsigned machine)
 {
-    static const char *const seeds[] = {"m0", "m1"}, *const zones[] = {"a", "b", "c"};
-    kv_options o = KV_OPTIONS_INIT;
-    bool creates = machine == 0 && kv_sim_now(w->sim) == w->begun_ns;
+    static const char *const ZONES[] = {"a", "b", "c"};
+    const kvt_setup setup = {.seeds = 2,
+                             .joins = kv_sim_now(w->sim) != w->begun_ns,
+                             .policy = &w->policy,
+                             .options = {.flags = machine == w->nodes ? KV_CLIENT : 0,
+                                         .zone = w->zones ? ZONES[machine % w->zones] : NULL,
+                                         .memory = 4u << 20}};
 
-    o.listen = "anything";
-    o.policy = creates ? &w->policy : NULL;
-    o.start = creates ? KV_CREATE : KV_JOIN;
-    o.flags = machine == w->nodes ? KV_CLIENT : 0;
-    o.zone = w->zones ? zones[machine % w->zones] : NULL;
-    o.seeds = seeds;
-    o.seed_count = creates ? 0 : 2;
-    o.memory = 4u << 20;
-    SPACE_REQUIRE(w, kv_sim_open(w->sim, machine, &o, &w->db[machine]) == KV_OK, "open: %s",
+    SPACE_REQUIRE(w, kvt_sim_open(w->sim, setup, machine, &w->db[machine]) == KV_OK, "open: %s",
                   kv_error_detail());
 }
 

@@ -5,8 +5,9 @@
 #include <kv_sim.h>
 #include <stdio.h>
 
-#include "sim/cluster/simulation.h"
+#include "support/check.h"
 #include "support/rng.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 
 #define MACHINES 3
@@ -18,19 +19,10 @@ static kv *db[MACHINES + 1];
 
 static void open_machine(unsigned i, uint64_t disk)
 {
-    static const char *const seed = "m0";
-    kv_policy policy = KV_POLICY_INIT;
-    kv_options o = KV_OPTIONS_INIT;
+    const kv_policy policy = {.size = sizeof policy, .mode = KV_STRONG};
+    const kvt_setup setup = {.options = {.policy = &policy, .memory = SMALL, .disk = disk}};
 
-    policy.mode = KV_STRONG;
-    o.listen = "anything";
-    o.policy = &policy;
-    o.seeds = &seed;
-    o.memory = SMALL;
-    o.disk = disk;
-    o.start = i == 0 ? KV_CREATE : KV_JOIN;
-    o.seed_count = i > 0;
-    cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(sim, setup, i, &db[i]));
 }
 
 static void begin_with(uint64_t first_disk)

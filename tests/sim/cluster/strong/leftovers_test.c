@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "sim/cluster/simulation.h"
 #include "support/awaited.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 
 #define MACHINES 5
@@ -20,20 +20,10 @@ static kv *db[MACHINES], *space[MACHINES];
 
 static void begin(void)
 {
-    static const char *const seeds[] = {"m0"};
     kv_policy policy = KV_POLICY_INIT;
 
     sim = kvt_sim_new(0, MACHINES, 7);
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options node = KV_OPTIONS_INIT;
-
-        node.listen = "anything";
-        node.start = i == 0 ? KV_CREATE : KV_JOIN;
-        node.seeds = seeds;
-        node.seed_count = i > 0;
-        cr_assert_eq(kv_sim_open(sim, i, &node, &db[i]), KV_OK);
-    }
-    kv_sim_run(sim, 3 * SECOND);
+    kvt_sim_form(sim, (kvt_setup){}, db, MACHINES, 3 * SECOND);
     policy.mode = KV_STRONG;
     for (unsigned i = 0; i < MACHINES; i++)
         cr_assert_eq(kv_space(db[i], "strong", &policy, &space[i]), KV_OK, "%s", kv_error_detail());

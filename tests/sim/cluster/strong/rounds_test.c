@@ -8,10 +8,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "sim/cluster/simulation.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
 #include "support/awaited.h"
+#include "support/check.h"
+#include "support/sim_builder.h"
 #include "system/base/base.h"
 
 #define MACHINES    3
@@ -23,22 +24,11 @@ static kv *db[MACHINES + CLIENTS_MAX];
 
 static void begin_with_seed(uint64_t seed)
 {
-    static const char *const seeds[MACHINES] = {"m0", "m1", "m2"};
-    kv_policy policy = KV_POLICY_INIT;
+    const kv_policy policy = {.size = sizeof policy, .mode = KV_STRONG};
+    const kvt_setup setup = {.seeds = MACHINES, .creator_asks = true, .options.policy = &policy};
 
     sim = kvt_sim_new(seed, MACHINES + CLIENTS_MAX, 7);
-    policy.mode = KV_STRONG;
-    for (unsigned i = 0; i < MACHINES; i++) {
-        kv_options o = KV_OPTIONS_INIT;
-
-        o.listen = "anything";
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.policy = &policy;
-        o.seeds = seeds;
-        o.seed_count = MACHINES;
-        cr_assert_eq(kv_sim_open(sim, i, &o, &db[i]), KV_OK, "%s", kv_error_detail());
-    }
-    kv_sim_run(sim, 10000 * MS);
+    kvt_sim_form(sim, setup, db, MACHINES, 10000 * MS);
 }
 
 static void begin(void)
@@ -274,15 +264,7 @@ Test(strong_rounds, a_node_that_keeps_writing_a_key_starves_no_other, .init = be
 
 static void open_client(unsigned machine)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.listen = "anything";
-    o.start = KV_JOIN;
-    o.flags = KV_CLIENT;
-    o.seeds = seeds;
-    o.seed_count = 1;
-    cr_assert_eq(kv_sim_open(sim, machine, &o, &db[machine]), KV_OK, "%s", kv_error_detail());
+    OK(kvt_sim_open(sim, (kvt_setup){.options.flags = KV_CLIENT}, machine, &db[machine]));
 }
 
 /* The first client tries to take a lock that is held, again and again, until *user is set. */
@@ -461,15 +443,8 @@ Test(strong_rounds, additions_of_competing_nodes_share_rounds, .init = begin, .f
 
 static kv *open_in_role(unsigned machine, uint8_t role)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.flags = KV_CLIENT;
-    o.listen = "anything";
-    o.seeds = seeds;
-    o.seed_count = 1;
-    cr_assert_eq(kv_sim_set_role(sim, machine, role), KV_OK);
-    cr_assert_eq(kv_sim_open(sim, machine, &o, &db[machine]), KV_OK, "%s", kv_error_detail());
+    OK(kv_sim_set_role(sim, machine, role));
+    open_client(machine);
     kv_sim_run(sim, 2000 * MS);
     return db[machine];
 }

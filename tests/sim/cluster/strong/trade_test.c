@@ -13,7 +13,6 @@
  */
 #include <kv_sim.h>
 
-#include "sim/cluster/simulation.h"
 #include "support/check.h"
 #include "support/rng.h"
 
@@ -23,6 +22,7 @@ static int disturbed_put(kv *db, const void *key, size_t key_len, const void *va
 #define kv_get disturbed_get
 #define kv_put disturbed_put
 #include "../../../../examples/recipes/trade.c"
+#include "support/sim_builder.h"
 #undef kv_get
 #undef kv_put
 
@@ -87,15 +87,7 @@ static purse purse_of(const trade_value *value)
 
 static void start(unsigned machine)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_options o = KV_OPTIONS_INIT;
-
-    o.flags = machine < NODES ? 0 : KV_CLIENT;
-    o.listen = "m";
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = machine > 0;
-    OK(kv_sim_open(w.sim, machine, &o, &w.db[machine]));
+    OK(kvt_sim_open(w.sim, (kvt_setup){.nodes = NODES}, machine, &w.db[machine]));
 }
 
 static void begin(uint64_t seed)

@@ -13,6 +13,7 @@
 #include "cluster/wire/envelope.h"
 #include "sim/scale.h"
 #include "sim/sim_cluster.h"
+#include "support/sim_builder.h"
 
 #define MS               KVI_MS_NS
 #define SECOND           (1000 * MS)
@@ -94,19 +95,12 @@ bool calm_succeeds(calm_run *c, int err, const char *call)
 
 static bool open_stores(calm_run *c, uint8_t durability)
 {
-    static const char *const seeds[] = {"m0"};
-    kv_policy policy = policy_of(c, 0);
-    kv_options o = KV_OPTIONS_INIT;
+    const kv_policy policy = policy_of(c, 0);
+    kvt_setup setup = {.nodes = c->nodes, .creator_asks = true, .options.policy = &policy};
 
-    o.listen = "anything";
-    o.seeds = seeds;
-    o.seed_count = 1;
-    o.policy = &policy;
     for (unsigned i = 0; i < c->machines; i++) {
-        o.start = i == 0 ? KV_CREATE : KV_JOIN;
-        o.flags = i < c->nodes ? 0 : KV_CLIENT;
-        o.durability = i < c->nodes ? durability : KV_DEFAULT;
-        if (!calm_succeeds(c, kv_sim_open(c->sim, i, &o, &c->db[i][0]), "kv_open()"))
+        setup.options.durability = i < c->nodes ? durability : KV_DEFAULT;
+        if (!calm_succeeds(c, kvt_sim_open(c->sim, setup, i, &c->db[i][0]), "kv_open()"))
             return false;
         if (i + 1 == c->nodes)
             kv_sim_run(c->sim, 10 * SECOND);

@@ -14,9 +14,9 @@
 #include "cluster/ring/preference.h"
 #include "cluster/vclock/hlc.h"
 #include "cluster/wire/envelope.h"
-#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
+#include "support/sim_builder.h"
 
 #define CHECK_S    5u
 #define SETTLE_S   600u
@@ -230,17 +230,11 @@ static void count_requests(void *user, unsigned from, unsigned to, kvi_slice env
 
 void holders_open(holders_cluster *w, unsigned machine)
 {
-    static const char *const seeds[] = {"m0", "m1", "m2"};
-    kv_options o = KV_OPTIONS_INIT;
-    bool first = kv_sim_now(w->sim) == 0 && machine == 0;
+    const kvt_setup setup = {.seeds = 3,
+                             .joins = kv_sim_now(w->sim) > 0,
+                             .options = {.memory = 16u << 20, .compression = KV_COMPRESS_NONE}};
 
-    o.listen = "here";
-    o.seeds = seeds;
-    o.seed_count = first ? 0 : 3;
-    o.start = first ? KV_CREATE : KV_JOIN;
-    o.memory = (size_t)16 << 20;
-    o.compression = KV_COMPRESS_NONE;
-    OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
+    OK(kvt_sim_open(w->sim, setup, machine, &w->db[machine]));
 }
 
 void holders_crash(holders_cluster *w, unsigned machine)

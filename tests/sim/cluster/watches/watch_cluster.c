@@ -8,8 +8,8 @@
 #include "api/store.h"
 #include "cluster/node/node.h"
 #include "cluster/wire/envelope.h"
-#include "sim/cluster/simulation.h"
 #include "sim/sim_cluster.h"
+#include "support/sim_builder.h"
 
 static unsigned loss_of(const kvi_wire_message *m)
 {
@@ -61,17 +61,13 @@ void watch_cluster_lose(watch_cluster *w, unsigned from, unsigned to, unsigned l
 
 static void open_store(watch_cluster *w, unsigned machine)
 {
-    static const char *const seeds[] = {"m0", "m1"};
-    kv_options o = KV_OPTIONS_INIT;
+    const kvt_setup setup = {.nodes = w->nodes,
+                             .seeds = 2,
+                             .creator_asks = true,
+                             .unlisted_clients = w->unlisted,
+                             .options = {.memory = w->memory, .merge = w->merge}};
 
-    o.flags = machine == w->client ? KV_CLIENT : 0;
-    o.listen = machine == w->client && w->unlisted ? NULL : "here";
-    o.start = machine == 0 ? KV_CREATE : KV_JOIN;
-    o.seeds = seeds;
-    o.seed_count = 2;
-    o.memory = w->memory;
-    o.merge = w->merge;
-    OK(kv_sim_open(w->sim, machine, &o, &w->db[machine]));
+    OK(kvt_sim_open(w->sim, setup, machine, &w->db[machine]));
 }
 
 void watch_cluster_open(watch_cluster *w, unsigned machine)
