@@ -9,7 +9,7 @@
 /** Opens the page that the file `url` names, and takes these steps of support/browser.py. */
 static inline void browse(const char *steps)
 {
-    PRINTS("", "python3 \"$KVT_BROWSER\" $(cat url) <<'END'\n%sEND\n", steps);
+    PRINTS("", "python3 \"$KVT_BROWSER\" url <<'END'\n%sEND\n", steps);
 }
 
 #endif

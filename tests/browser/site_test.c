@@ -63,5 +63,5 @@ Test(site, search_finds_what_users_paste, TAGS(clock), .init = kvt_shell_begin,
     PRINTS("", AWAIT "[ -e \"$KVT_SITE/index.html\" ] || exit;"
                      " python3 -u -m http.server -b 127.0.0.1 -d \"$KVT_SITE\" 0 >server 2>log &"
                      " trap \"kill $!\" EXIT; await 'grep -o \"http://[^)]*\" server >url';"
-                     " python3 \"$KVT_BROWSER\" $(cat url) <steps");
+                     " python3 \"$KVT_BROWSER\" url <steps");
 }

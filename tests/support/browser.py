@@ -1,7 +1,8 @@
 """Opens a page in headless Chromium, and uses it as a user does.
 
-    browser.py URL <STEPS
+    browser.py FILE <STEPS
 
+FILE has the URL. That may contain a token, which other users could read in a process's arguments.
 Each line is a step. $NAME stands for a variable of the environment.
 
     until JS        waits until the expression is true; it may use the functions of HELPERS
@@ -11,13 +12,14 @@ Each line is a step. $NAME stands for a variable of the environment.
     press KEY       presses Tab, Enter, Space or ArrowDown
     width PIXELS    sets the width of the window
     scheme NAME     prefers the light or the dark colours
+    visit FILE      goes to the URL in another file, at the same server
     run LINE        runs a line of shell
     keep LINE       names a line of shell, which each check of `kept` runs for its output
     save FILE JS    writes the value of the expression to a file
     shot FILE       saves the whole page as PNG
 
 It fails if the page throws an exception, breaks its Content-Security-Policy, or asks another server
-than that of URL. The browser resolves no name, and has no port: it is driven through two pipes.
+than that of FILE. The browser resolves no name, and has no port: it is driven through two pipes.
 $CHROMIUM names the program.
 """
 
@@ -29,7 +31,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from pathlib import Path
 from typing import Any
+from urllib.parse import urldefrag
 
 PATIENCE_S = 60
 CHECK_S = 0.05
@@ -46,6 +50,10 @@ HELPERS = """
     const column = (css, number) =>
         all(`${css} td:nth-child(${number})`).map((cell) => cell.firstChild.textContent).sort();
 """
+
+
+def read_url(path: str) -> str:
+    return Path(path).read_text(encoding="utf-8").strip()
 
 
 class Browser:
@@ -101,7 +109,7 @@ class Browser:
 
     def observe(self, event: str, details: Any) -> None:
         if event == "Network.requestWillBeSent":
-            wrong = not details["request"]["url"].startswith((self.url, "data:"))
+            wrong = not details["request"]["url"].startswith((urldefrag(self.url).url, "data:"))
         elif event == "Log.entryAdded":
             wrong = details["entry"]["source"] == "security"
         else:
@@ -167,6 +175,8 @@ class Browser:
         elif name == "scheme":
             self.call("Emulation.setEmulatedMedia",
                       features=[{"name": "prefers-color-scheme", "value": argument}])
+        elif name == "visit":
+            self.call("Page.navigate", url=read_url(argument))
         elif name == "run":
             subprocess.run(argument, shell=True, check=True)
         elif name == "keep":
@@ -188,7 +198,7 @@ def main() -> None:
         sys.exit(__doc__)
     steps = os.path.expandvars(sys.stdin.read()).splitlines()
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as home:
-        browser = Browser(sys.argv[1], home)
+        browser = Browser(read_url(sys.argv[1]), home)
         try:
             browser.open()
             for step in steps:

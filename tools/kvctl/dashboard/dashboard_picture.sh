@@ -39,7 +39,7 @@ done
 serve 4 --zone south -s $KVCTL_SEEDS
 (while load 500; do sleep 0.3; done) &
 pids="$pids $!"
-python3 "$here/../../../tests/support/browser.py" "$(cat url)" <<'END'
+python3 "$here/../../../tests/support/browser.py" url <<'END'
 press Tab
 press Tab
 press Tab
