@@ -110,6 +110,24 @@ TEST(page_and_metrics_have_the_end_of_a_certificate, TAGS(clock))
 }
 #endif
 
+TEST(page_without_the_right_token_says_what_to_do, TAGS(clock))
+{
+#define REFUSED "until text('#verdict') === 'No access' && /open the address/.test(text('#why'))\n"
+    kv *db = kvt_shell_cluster();
+
+    OK(kv_put(db, "key", 3, "value", 5, NULL, NULL));
+    PRINTS("", "echo $SEEDS >seeds");
+    kvt_dashboard_start("$(cat seeds)");
+    PRINTS("", "mv url right; cut -d '#' -f 1 right >url; sed 's/=.*/=0123/' right >wrong");
+    browse(REFUSED "until all('#members tr').length === 0\n" TO_KEY "type key\npress Enter\n"
+                   "until /^Cannot find the key: .*open the address/.test(text('#found'))\n"
+                   "visit right\n"
+                   "until column('#members', 2).join() === 'alive'\n"
+                   "until text('#found') === 'key · The primaries agree.'\n"
+                   "until document.cookie === ''\n"
+                   "visit wrong\n" REFUSED);
+}
+
 TEST(page_says_who_does_not_answer, TAGS(clock))
 {
     kvt_nodes_keygen();

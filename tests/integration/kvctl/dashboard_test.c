@@ -125,6 +125,45 @@ TEST(only_reading_requests_for_loopback_are_answered, TAGS(clock))
     dashboard_ends_on(SIGTERM);
 }
 
+/* Prints the statuses of the state and of a lookup, by the command and options in $1 and after. */
+#define STATUSES                                                                                 \
+    "statuses() { how=$1; shift; for page in state explain?key=key; do $how $page \"$@\"" STATUS \
+    "; done; }; "
+
+TEST(state_and_lookups_need_the_token_and_metrics_do_not, TAGS(clock))
+{
+    kv *db = watch_own_node();
+
+    OK(kv_put(db, "key", 3, "value", 5, NULL, NULL));
+    PRINTS("200 200 ", GET STATUSES "statuses get");
+    PRINTS("403 403 1\n", GET STATUSES "statuses get_without_token;"
+                                       " grep -c '^{.error.:.*open the address that' body");
+    PRINTS("403 403 ", GET STATUSES "statuses get_without_token --head");
+    /* The token is empty, too short, too long, or wrong in its first or last digit. */
+    PRINTS("", GET STATUSES "for edit in 's/Bearer .*/Bearer /' 's/.$//' 's/$/0/'"
+                            " 's/Bearer ./Bearer x/' 's/.$/x/'; do"
+                            " sed \"$edit\" authorization >wrong;"
+                            " [ \"$(statuses get_without_token -H @wrong)\" = '403 403 ' ] ||"
+                            " echo \"$edit\"; done");
+    /* What is served without the token does not reveal it, and no answer sets a cookie. */
+    PRINTS("0\n", GET "sed 's/.*#token=//' url >token; for page in '' dashboard.js metrics; do"
+                      " get_without_token \"$page\" --fail -i || exit; done >open;"
+                      " get state -i >>open; grep -c -i -f token -e '^Set-Cookie' open || true");
+    dashboard_ends_on(SIGTERM);
+}
+
+TEST(each_start_has_a_new_token, TAGS(clock))
+{
+    kv *db = watch_own_node();
+
+    OK(kv_put(db, "key", 3, "value", 5, NULL, NULL));
+    PRINTS("1\n", "cp authorization earlier; grep -c '/#token=[0-9a-f]\\{32\\}$' url");
+    dashboard_ends_on(SIGTERM);
+    kvt_dashboard_start("$(cat seeds)");
+    PRINTS("403 403 200 200 ", GET STATUSES "statuses get_without_token -H @earlier; statuses get");
+    dashboard_ends_on(SIGTERM);
+}
+
 TEST(it_listens_only_on_loopback, TAGS(clock))
 {
     watch_own_node();
@@ -172,19 +211,21 @@ static const char SCRAPE_FROM_AFAR[] = TWO_MACHINES
     " --metrics $1:7081 >urls & dashboard=$!\n"
     "m=http://192.0.2.1:7081\n"
     "await 'there $ask $m/metrics && grep \"^kv_up.* 1$\" body'\n"
-    "await 'grep metrics urls'; cat urls\n"
+    "await 'grep metrics urls'; cut -d '#' -f 1 urls\n"
+    "sed -n 's/.*#token=/Authorization: Bearer /p' urls >authorization\n"
     "there $ask -H 'Host: monitored.invalid' $m/metrics; there $ask --head $m/metrics\n"
     "there $ask -X POST $m/metrics; echo\n"
     "for path in '' state 'explain?key=a' dashboard.js metrics/../state; do\n"
     "    there $ask --path-as-is -H 'Host: localhost' $m/$path; done; echo\n"
-    "there $ask http://192.0.2.1:7080/metrics || true; $ask http://127.0.0.1:7080/state; echo\n"
+    "there $ask http://192.0.2.1:7080/metrics || true\n"
+    "$ask -H @authorization http://127.0.0.1:7080/state; echo\n"
     /* The connections are idle, stop within their request, or read no answer. */
     "there bash -c 'trap \"\" PIPE; for i in {1..100}; do"
     " for text in \"\" \"GET /met\" \"GET /metrics HTTP/1.0\\r\\n\\r\\n\"; do"
     " exec {fd}<>/dev/tcp/192.0.2.1/7081; printf \"$text\" >&$fd; done; done;"
     " : >held; exec sleep 600' &\n"
     "await 'test -e held'; there $ask $m/metrics; grep -c '^kv_cluster_up 1' body\n"
-    "$ask http://127.0.0.1:7080/state; echo\n"
+    "$ask -H @authorization http://127.0.0.1:7080/state; echo\n"
     "[ $(ls /proc/$dashboard/fd | wc -l) -lt 100 ]\n"
     "kill $dashboard; wait $dashboard; kill $node; wait $node\n";
 

@@ -93,6 +93,7 @@ void kvt_dashboard_start(const char *options)
            AWAIT "await 'grep ^http n%u.log >url || ! grep -q \"^State:.[^Z]\" /proc/$P%u/status';"
                  " [ -s url ] || cat n%u.log",
            KVT_DASHBOARD, KVT_DASHBOARD, KVT_DASHBOARD);
+    PRINTS("", "sed -n 's/.*#token=/Authorization: Bearer /p' url >authorization");
 }
 
 void kvt_node_start(unsigned i, const char *options)

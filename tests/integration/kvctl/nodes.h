@@ -35,12 +35,17 @@ int kvt_node_stop(unsigned i, int signal);
 void kvt_nodes_serve(unsigned count);
 
 /** Starts `kvctl dashboard` with these further words of shell, in the place of node KVT_DASHBOARD.
- *  Waits until its address is in the file `url`. Skips the test if kvctl has no dashboard. */
+ *  Waits until its address is in the file `url`, and the header with its token in `authorization`.
+ *  Skips the test if kvctl has no dashboard. */
 void kvt_dashboard_start(const char *options);
 #define KVT_DASHBOARD 6
 
-/** Begins a line of shell that uses `get PATH [OPTION OF CURL]...`, which asks the dashboard. */
-#define GET "get() { p=$1; shift; curl -q -sS -g --noproxy '*' \"$@\" \"$(cat url)$p\"; }; "
+/** Begins a line of shell that uses `get PATH [OPTION OF CURL]...`, which asks the dashboard, or
+ *  `get_without_token` with the same arguments. */
+#define GET                                                                  \
+    "get_without_token() { p=$1; shift;"                                     \
+    " curl -q -sS -g --noproxy '*' \"$@\" \"$(cut -d '#' -f 1 url)$p\"; }; " \
+    "get() { get_without_token \"$@\" -H @authorization; }; "
 
 /** Begins a line of shell that uses `k`. */
 #define K "k() { c=$1; shift; kvctl $c -s $NODE_SEEDS --key-file cluster.key \"$@\"; }; "

@@ -1,8 +1,8 @@
 /*
  * kvctl dashboard: serves the metrics of a cluster and a page about it, until a signal comes.
  *
- * 1. It serves the page only on loopback, because it asks for no password. Only --metrics makes it
- *    listen elsewhere.
+ * 1. It serves the page only on loopback, because without TLS the network would show the page's
+ *    token. Only --metrics makes it listen elsewhere.
  * 2. A cluster that does not answer is shown as such, also at the start. The command goes on.
  * 3. All threads block the signals that end it, and the main thread takes them between two polls.
  * 4. A client stays with its cluster. But a recovery makes a new cluster of the remaining nodes. So
@@ -104,7 +104,7 @@ static void close_listener(listener *l)
 /** Prints the URL of a path, or adds it to an object of JSON unless that is NULL. */
 static void report_url(listener *l, const char *path, json_t *object, const char *member)
 {
-    char url[96];
+    char url[128];
 
     snprintf(url, sizeof url, "http://%.*s:%u%s", (int)(strrchr(l->text, ':') - l->text), l->text,
              (unsigned)ntohs(*port_of(&l->address)), path);
@@ -114,11 +114,14 @@ static void report_url(listener *l, const char *path, json_t *object, const char
         puts(url);
 }
 
-static void print_urls(const kvctl *ctl, dashboard *d)
+/** Prints the URLs. The token is in the fragment, which a browser omits from paths and Referer. */
+static void print_urls(const kvctl *ctl, dashboard *d, const char *token)
 {
     json_t *object = ctl->json ? json_object() : NULL;
+    char page[sizeof "/#token=" + DASHBOARD_TOKEN_LEN];
 
-    report_url(&d->page, "/", object, "url");
+    snprintf(page, sizeof page, "/#token=%s", token);
+    report_url(&d->page, page, object, "url");
     if (d->metrics.text)
         report_url(&d->metrics, "/metrics", object, "metrics_url");
     if (object)
@@ -170,7 +173,7 @@ static int serve(kvctl *ctl, dashboard *d)
     if (code == KVCTL_OK && d->metrics.text)
         code = dashboard_export(server, take_socket(&d->metrics));
     if (code == KVCTL_OK) {
-        print_urls(ctl, d);
+        print_urls(ctl, d, dashboard_token(server));
         while (await_turn(d)) {
             before = now;
             follow_new_cluster(ctl, d, server, &before);

@@ -132,11 +132,17 @@ bool dashboard_parse_address(const char *text, dashboard_address *address, int *
 /** Like dashboard_parse_address(), but returns false for an address that is not loopback. */
 bool dashboard_parse_loopback(const char *text, dashboard_address *address, int *port);
 
+#define DASHBOARD_TOKEN_LEN 32 /* hexadecimal digits */
+
 typedef struct dashboard_server dashboard_server;
 
 /** Serves the listening socket, which the server then owns, also after a failure. It takes the
  *  texts as dashboard_publish() does. db must stay open while it uses it. */
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out);
+
+/** Returns the random text without which the server refuses the state and lookups. The server owns
+ *  it. */
+const char *dashboard_token(const dashboard_server *server);
 
 /** Also serves the metrics, and nothing else, to any host at this listening socket. The server then
  *  owns the socket, also after a failure. */

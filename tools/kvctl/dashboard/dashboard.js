@@ -5,6 +5,8 @@
  * 2. A new state replaces no element that can have the focus.
  * 3. A lookup fetches whole values from the replicas. So it is repeated only when a member stops
  *    or returns, and the page says how old it is.
+ * 4. The token is kept only in the fragment of the page's address. Each request reads it from
+ *    there, because a browser does not load the page again if only the fragment changes.
  *
  * dashboard_state.c makes the State and the Placement.
  */
@@ -98,6 +100,11 @@ const NO_SERVER = "kvctl dashboard does not answer";
 
 /** @type {Map<string, string>} The colour class of each member, by its id. */
 const colours = new Map();
+
+/** Returns the header without which the server refuses the state and lookups. */
+function authorization() {
+    return {Authorization: `Bearer ${/^#token=(\w+)/.exec(location.hash)?.[1] ?? ""}`};
+}
 
 /* --- Health, members and ring -------------------------------------------------------------- */
 
@@ -364,7 +371,7 @@ async function lookUp(query) {
     }
     lastQuery = query;
     try {
-        const response = await fetch(`explain?${query}`);
+        const response = await fetch(`explain?${query}`, {headers: authorization()});
         placement = await response.json().catch(() => ({error: response.statusText}));
     } catch (error) {
         placement = {error: NO_SERVER};
@@ -401,13 +408,13 @@ function draw(state) {
     repeatLookupAfterChange(state.members);
 }
 
-/** @returns {Promise<?State>} */
+/** @returns {Promise<State | {error: string} | null>} null: the server does not answer */
 async function fetchState() {
     const patience = new AbortController();
     const timer = setTimeout(() => patience.abort(), PATIENCE_MS);
 
     try {
-        const response = await fetch("state", {signal: patience.signal});
+        const response = await fetch("state", {headers: authorization(), signal: patience.signal});
         return await response.json();
     } catch (error) {
         return null;
@@ -417,18 +424,23 @@ async function fetchState() {
 }
 
 async function refresh() {
-    const state = await fetchState();
+    const answer = await fetchState();
+    const state = answer && !("error" in answer) ? answer : null;
     const pause = state ? Math.max(state.interval_ms / 2, POLL_MIN_MS) : POLL_MAX_MS;
 
     setTimeout(refresh, Math.min(pause, POLL_MAX_MS));
     document.body.classList.toggle("stale", !state);
     if (state) {
         draw(state);
+        return;
+    }
+    if (answer && "error" in answer) {
+        drawHealth("No access", "warn", {why: answer.error, commands: []});
     } else {
         drawHealth("No connection", "warn",
             {why: `${NO_SERVER}. The page keeps trying.`, commands: []});
-        drawFindings({requests: "", findings: []});
     }
+    drawFindings({requests: "", findings: []});
 }
 
 byId("lookup").addEventListener("submit", (event) => {

@@ -18,8 +18,9 @@ const kvctl_command kvctl_dashboard_command = {
     .help =
         "Prints the address of a page, and serves it until SIGTERM or SIGINT. The page shows\n"
         "the ring, the health, the plan in progress, throughput, latencies, and a key's\n"
-        "replicas. /metrics has the metrics of all nodes. Every user of this machine can read\n"
-        "both. With port 0, the system chooses a free one.\n"
+        "replicas. It needs the token in that address, which is new at each start. /metrics has\n"
+        "the metrics of all nodes, and every user of this machine can read it. With port 0, the\n"
+        "system chooses a free one.\n"
         "\n--metrics is for a Prometheus on another machine. It has no password and no TLS, so\n"
         "name an address in a private network. The page stays on loopback.\n",
     .examples = "kvctl dashboard -s 10.0.0.1:7000 --key-file cluster.key\n"

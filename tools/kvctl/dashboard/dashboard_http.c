@@ -9,13 +9,19 @@
  *    only the metrics, and shares no thread and no limit with the page. Its one thread waits for no
  *    scraper, and closes each connection after one answer. If it has too many, it closes the
  *    oldest. So idle and slow ones keep no scraper out, and hold a bounded number of texts.
+ * 5. Every user of the machine can connect. So the state and lookups need a token, which is random
+ *    for each server, and which no answer contains. It comes in the header Authorization, and not
+ *    in a cookie, because a browser sends the cookies of a host to all its ports.
  */
 #include "dashboard.h"
 
+#include <errno.h>
 #include <microhttpd.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
 
 #define CONNECTIONS_MAX 64u
 #define IDLE_S          30u          /* until a connection is closed */
@@ -29,8 +35,13 @@
 #define SCRIPT  "text/javascript; charset=utf-8"
 #define JSON    "application/json"
 
+#define NO_TOKEN                                                                         \
+    "{\"error\":\"the token is missing or from an earlier start: open the address that " \
+    "kvctl dashboard has printed, including its #token=\"}"
+
 struct dashboard_server {
     struct MHD_Daemon *daemon;
+    char token[DASHBOARD_TOKEN_LEN + 1];
     pthread_rwlock_t db_lock; /* lookups hold it for reading */
     kv *db;
     pthread_mutex_t lock; /* protects the texts */
@@ -95,6 +106,22 @@ static kv_slice parameter(struct MHD_Connection *c, const char *name)
     return value ? (kv_slice){value, len} : (kv_slice){"", 0};
 }
 
+/** Returns whether the request has the token. Its duration does not tell which digits are right. */
+static bool has_token(const dashboard_server *s, struct MHD_Connection *c)
+{
+    static const char scheme[] = "Bearer ";
+    const size_t start = sizeof scheme - 1;
+    const char *given =
+        MHD_lookup_connection_value(c, MHD_HEADER_KIND, MHD_HTTP_HEADER_AUTHORIZATION);
+    volatile unsigned char difference = 0; /* so that the compiler cannot end the loop early */
+
+    if (!given || strlen(given) != start + DASHBOARD_TOKEN_LEN || memcmp(given, scheme, start) != 0)
+        return false;
+    for (size_t i = 0; i < DASHBOARD_TOKEN_LEN; i++)
+        difference |= (unsigned char)(given[start + i] ^ s->token[i]);
+    return difference == 0;
+}
+
 static reply answer(dashboard_server *s, struct MHD_Connection *c, const char *path)
 {
     reply r = {.type = JSON};
@@ -104,10 +131,12 @@ static reply answer(dashboard_server *s, struct MHD_Connection *c, const char *p
             return copy_of(MHD_HTTP_OK, f->type, (const char *)f->text);
     if (strcmp(path, "/metrics") == 0)
         return published(s, METRICS, &s->metrics);
+    if (strcmp(path, "/state") != 0 && strcmp(path, "/explain") != 0)
+        return copy_of(MHD_HTTP_NOT_FOUND, PLAIN, "There is no such page. See / and /metrics.\n");
+    if (!has_token(s, c))
+        return copy_of(MHD_HTTP_FORBIDDEN, JSON, NO_TOKEN);
     if (strcmp(path, "/state") == 0)
         return published(s, JSON, &s->state);
-    if (strcmp(path, "/explain") != 0)
-        return copy_of(MHD_HTTP_NOT_FOUND, PLAIN, "There is no such page. See / and /metrics.\n");
     pthread_rwlock_rdlock(&s->db_lock);
     r.status = dashboard_explain(s->db, parameter(c, "keyspace"), parameter(c, "key"),
                                  parameter(c, "escaped").len > 0, &r.body);
@@ -214,13 +243,31 @@ static void on_scraper(void *user, struct MHD_Connection *c, void **context,
     s->scrapes[s->scrape_count++] = c;
 }
 
+static int draw_token(dashboard_server *s)
+{
+    unsigned char bytes[DASHBOARD_TOKEN_LEN / 2];
+
+    if (getentropy(bytes, sizeof bytes) != 0)
+        return kvctl_fail(KVCTL_FAILED, "cannot get random bytes: %s", strerror(errno));
+    for (size_t i = 0; i < sizeof bytes; i++)
+        snprintf(s->token + 2 * i, 3, "%02x", bytes[i]);
+    return KVCTL_OK;
+}
+
 int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_server **out)
 {
     dashboard_server *s = kvctl_resize(NULL, sizeof *s);
+    int code;
 
     *s = (dashboard_server){.db = db, .metrics = metrics, .state = state};
     pthread_mutex_init(&s->lock, NULL);
     pthread_rwlock_init(&s->db_lock, NULL);
+    code = draw_token(s);
+    if (code != KVCTL_OK) {
+        close(listener);
+        dashboard_stop(s);
+        return code;
+    }
     s->daemon = MHD_start_daemon(
         MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_THREAD_PER_CONNECTION | MHD_USE_ITC, 0, NULL, NULL,
         on_request, s, MHD_OPTION_LISTEN_SOCKET, listener, MHD_OPTION_CONNECTION_LIMIT,
@@ -232,6 +279,11 @@ int dashboard_start(int listener, kv *db, char *metrics, char *state, dashboard_
     }
     *out = s;
     return KVCTL_OK;
+}
+
+const char *dashboard_token(const dashboard_server *s)
+{
+    return s->token;
 }
 
 int dashboard_export(dashboard_server *s, int listener)
