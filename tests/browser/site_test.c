@@ -15,7 +15,7 @@ static const struct paste {
     {"kv_put(3)", "kv_put", "kv_put"},
     {"member-dead", "kv_events", "member-dead"},
     {"kv_op.ttl_ms", "kv_put", "Time to live of the value"},
-    {"KV_EUNCERTAIN", "kv", "may or may not"},
+    {"KV_EUNCERTAIN", "kv", "now or later, or never"},
     {"kv_delete(db, key, len, NULL, NULL)", "kv_put", "kv_delete"},
     {"table-set-apart from=a to=b error=\"checksum mismatch\"", "kv_events", "quarantined"},
     {"kv_options.memory", "kv_options", "Memory budget"},
