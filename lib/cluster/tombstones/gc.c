@@ -20,14 +20,15 @@ static void gathered(kvi_gc_scan *g);
 
 static void found_siblings(kvi_gc_scan *g, const kvi_object *o)
 {
-    kvi_sweep_note(&KVI_CONTAINER_OF(g, kvi_gc, garbage)->sweep, g->space, g->partition, o);
+    kvi_sweep_note(&KVI_CONTAINER_OF(g, kvi_gc, garbage)->sweep, g->scanner.space,
+                   g->scanner.partition, o);
 }
 
 void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
 {
     c->replica = r;
     c->off = off;
-    kvi_gc_scan_init(&c->garbage, r->mem, r->effects, r->cluster, r->budget);
+    kvi_gc_scan_init(&c->garbage, r);
     c->resume_ns = r->cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
     kvi_buf_init(&c->items, r->mem);
     kvi_list_init(&c->checks);
@@ -37,7 +38,6 @@ void kvi_gc_init(kvi_gc *c, kvi_replica *r, bool off)
     kvi_sweep_init(&c->sweep, r, &c->garbage, &c->blocked_by);
     c->garbage.gathered = gathered;
     c->garbage.found_siblings = found_siblings;
-    kvi_expiry_init(&c->garbage.expiry, r);
 }
 
 void kvi_gc_deinit(kvi_gc *c)

@@ -159,7 +159,7 @@ typedef struct kvi_gc_stats {
 
 static inline kvi_gc_stats kvi_gc_statistics(const kvi_gc *c)
 {
-    uint64_t waiting = kvi_max_u64(c->garbage.count, kvi_sweep_waiting(&c->sweep));
+    uint64_t waiting = kvi_max_u64(c->garbage.scanner.tombstones, kvi_sweep_waiting(&c->sweep));
     uint64_t member = c->blocked_by ? c->blocked_by : c->sweep.held ? c->sweep.away : 0;
 
     return (kvi_gc_stats){.waiting = waiting,

@@ -1,50 +1,18 @@
 /*
- * Records which ranges have garbage, and scans them; see the header for the contract.
+ * Finds the keys to collect, and gathers them into batches; see the header for the contract.
  */
 #include "cluster/tombstones/gc_scan.h"
 
-#include "cluster/port/timer.h"
 #include "cluster/replica/answers/digests.h"
-#include "cluster/replica/stored/key.h"
 #include "cluster/replica/stored/sum.h"
 #include "cluster/ring/preference.h"
 #include "cluster/vclock/hlc.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* After a scan that has found little garbage, the pause is multiplied by 1 + its cost
- * (kvi_scan_weight()) / PAUSE_WEIGHT, up to a day. */
-#define PAUSE_WEIGHT 4096u
-
 static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
               "what has expired here has expired everywhere");
 static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
-
-void kvi_gc_scan_init(kvi_gc_scan *g, const kvi_mem *mem, kvi_effects *effects,
-                      kvi_cluster *cluster, size_t budget)
-{
-    memset(g, 0, sizeof *g);
-    g->batch_bytes = KVI_GC_BATCH_BYTES;
-    if (budget > 0)
-        g->batch_bytes = kvi_min_size(g->batch_bytes, budget / KVI_GC_BATCH_DIVISOR);
-    g->mem = mem;
-    g->effects = effects;
-    g->cluster = cluster;
-    g->first_ns = cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
-    kvi_map_init(&g->ranges, mem);
-    kvi_pager_init(&g->pager, mem);
-    kvi_buf_init(&g->items, mem);
-}
-
-void kvi_gc_scan_deinit(kvi_gc_scan *g)
-{
-    KVI_ASSERT(!g->scanning);
-    KVI_MAP_EACH(i, &g->ranges)
-        kvi_mem_free(g->mem, kvi_map_at(&g->ranges, i)->value);
-    kvi_map_deinit(&g->ranges);
-    kvi_pager_deinit(&g->pager);
-    kvi_buf_deinit(&g->items);
-}
 
 /* Returns when the last value of o expires or was deleted; INT64_MAX: some value never expires. The
  * result is never before o's last-write-wins stamp, so that writes after the removal get a greater
@@ -98,42 +66,6 @@ bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms)
     return later(end_ms(o), KVI_GC_GRACE_MS) <= wall_ms;
 }
 
-static uint64_t id_of(uint32_t space, uint32_t partition)
-{
-    return (uint64_t)space << 32 | partition;
-}
-
-static kvi_gc_scan_range *range_of(const kvi_gc_scan *g, uint32_t space, uint32_t partition)
-{
-    return kvi_map_find(&g->ranges, id_of(space, partition));
-}
-
-/* Finds or adds a range. Returns NULL if there is no memory; its garbage is then found only after
- * the node restarts. */
-static kvi_gc_scan_range *add_range(kvi_gc_scan *g, uint32_t space, uint32_t partition)
-{
-    kvi_gc_scan_range *range = range_of(g, space, partition);
-
-    if (range)
-        return range;
-    range = kvi_mem_zalloc(g->mem, 1, sizeof *range);
-    if (!range)
-        return NULL;
-    *range = (kvi_gc_scan_range){.space = space, .partition = partition, .ripe_ms = INT64_MAX};
-    if (kvi_map_insert(&g->ranges, id_of(space, partition), range)) {
-        kvi_mem_free(g->mem, range);
-        return NULL;
-    }
-    kvi_timers_invalidate(g->cluster);
-    return range;
-}
-
-static void set_count(kvi_gc_scan *g, kvi_gc_scan_range *range, uint64_t count)
-{
-    g->count += count - range->count;
-    range->count = count;
-}
-
 static bool leads(const kvi_gc_scan *g, uint32_t partition)
 {
     return kvi_ring_owner(g->cluster->ring, partition) == g->cluster->self;
@@ -142,24 +74,25 @@ static bool leads(const kvi_gc_scan *g, uint32_t partition)
 static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item *item)
 {
     int64_t ripe = item->drop ? INT64_MAX : ripe_ms(g, item->space, &item->object);
-    kvi_gc_scan_range *range;
+    kvi_garbage_range *range;
 
     if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
         return; /* only a Paxos promise is stored; it is no garbage if a write follows, as usual */
     if (item->drop)
-        range = range_of(g, item->space, partition);
+        range = kvi_garbage_find(&g->scanner, item->space, partition);
     else
-        range = ripe == INT64_MAX ? NULL : add_range(g, item->space, partition);
+        range = ripe == INT64_MAX ? NULL : kvi_garbage_add(&g->scanner, item->space, partition);
     if (!range)
         return;
     range->ripe_ms = ripe < range->ripe_ms ? ripe : range->ripe_ms;
     range->noted = range->noted || !item->drop;
     if (item->drop) {
         range->gone++;
-        set_count(g, range, range->count > 0 ? range->count - 1 : 0);
+        kvi_garbage_count(&g->scanner, range, range->tombstones > 0 ? range->tombstones - 1 : 0,
+                          true);
     } else if (end_ms(&item->object) <= g->cluster->wall_ms) {
         range->fresh++;
-        set_count(g, range, range->count + 1);
+        kvi_garbage_count(&g->scanner, range, range->tombstones + 1, true);
     }
 }
 
@@ -188,17 +121,6 @@ void kvi_gc_scan_updated(void *user, const kvi_update *u)
         note_items(user, u);
 }
 
-static void forget(kvi_gc_scan *g)
-{
-    KVI_MAP_EACH_BACK(i, &g->ranges) {
-        kvi_gc_scan_range *range = kvi_map_at(&g->ranges, i)->value;
-
-        kvi_map_remove(&g->ranges, id_of(range->space, range->partition));
-        kvi_mem_free(g->mem, range);
-    }
-    g->count = 0;
-}
-
 void kvi_gc_scan_follow(kvi_gc_scan *g)
 {
     const kvi_ring *ring = g->cluster->ring;
@@ -209,8 +131,8 @@ void kvi_gc_scan_follow(kvi_gc_scan *g)
     for (uint32_t p = 0; p < UINT32_C(1) << kvi_ring_bits(ring); p++)
         led = leads(g, p) ? kvi_mix64(led ^ p) : led;
     if (g->epoch != 0 && led != g->led) {
-        forget(g);
-        g->walking = g->first_done = false;
+        kvi_garbage_remove_all(&g->scanner);
+        g->scanner.walking = g->first_done = false;
         g->first_space = g->first_partition = 0;
         g->first_ns = g->cluster->now_ns + KVI_GC_SCAN_FIRST_NS;
     }
@@ -218,88 +140,68 @@ void kvi_gc_scan_follow(kvi_gc_scan *g)
     g->led = led;
 }
 
-static void end_walk(kvi_gc_scan *g, bool through);
+/* Ends the scan of a range. `through` is true if it was completed, false if given up. */
+static void end_walk(kvi_gc_scan *g, bool through)
+{
+    kvi_garbage_scanner *s = &g->scanner;
+    kvi_garbage_range *range = kvi_garbage_find(s, s->space, s->partition);
+    uint64_t weight = kvi_scan_weight(s->seen, s->seen_bytes), known;
+    bool paid_off = kvi_scan_weight(g->taken, g->taken_bytes) * KVI_GC_SCAN_WORTH_FACTOR >= weight;
+    bool wasteful;
+
+    s->walking = false;
+    if (!range && g->due > 0)
+        range = kvi_garbage_add(s, s->space, s->partition);
+    if (!range)
+        return;
+    wasteful = kvi_garbage_pause(&range->rescan, g->cluster->now_ns, weight, paid_off || !through);
+    if (through && g->due == 0 && !range->noted && !wasteful) {
+        kvi_garbage_remove(s, range);
+        return;
+    }
+    known = g->found + range->fresh;
+    if (through)
+        kvi_garbage_count(s, range, known > range->gone ? known - range->gone : 0, true);
+    if (!through || g->taken > 0) /* scan again, to check that the garbage was removed */
+        range->ripe_ms = g->cluster->wall_ms;
+    else
+        range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;
+}
 
 /* Begins the scan of a range. Returns false if it has nothing to read, or if there is no memory. */
 static bool begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
 {
-    kvi_gc_scan_range *range = range_of(g, space, partition);
+    kvi_garbage_range *range = kvi_garbage_find(&g->scanner, space, partition);
     int err;
 
-    g->cursor = kvi_transient_cursor_of(g->cluster->ring, space, partition);
-    g->space = space;
-    g->partition = partition;
-    g->seen = g->due = g->found = g->taken = g->seen_bytes = g->taken_bytes = 0;
+    kvi_garbage_begin(&g->scanner, space, partition);
+    g->due = g->found = g->taken = g->taken_bytes = 0;
     g->ripe_ms = INT64_MAX;
-    g->walking = true;
     /* Count changes from now on, because they may be in a part that the scan has passed. */
     if (range) {
         range->fresh = range->gone = 0;
         range->noted = range->unread = false;
         range->ripe_ms = INT64_MAX;
     }
-    err = kvi_transient_next(&g->index, &g->cursor, &g->pager);
+    err = kvi_garbage_advance(&g->scanner);
     if (err)
         end_walk(g, err == KV_ENOTFOUND);
     return !err;
 }
 
-bool kvi_gc_scan_is_pending(const kvi_gc_scan *g, uint32_t space, uint32_t partition, bool ripe)
+static bool try_range(kvi_garbage_scanner *s, kvi_garbage_range *range)
 {
-    uint64_t token = kvi_ring_first_token(g->cluster->ring, partition);
-
-    return g->index.is_pending(g->index.user, space, token,
-                               ripe || kvi_cluster_refuses_puts(g->cluster));
-}
-
-static void remove_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
-{
-    set_count(g, range, 0);
-    kvi_map_remove(&g->ranges, id_of(range->space, range->partition));
-    kvi_mem_free(g->mem, range);
-}
-
-/* Begins the scan of a range if that is due, and returns true if it has begun. May free the range
- * if it returns false. */
-static bool try_range(kvi_gc_scan *g, kvi_gc_scan_range *range)
-{
+    kvi_gc_scan *g = KVI_CONTAINER_OF(s, kvi_gc_scan, scanner);
     bool ripe = range->ripe_ms <= g->cluster->wall_ms;
 
-    if (!kvi_gc_scan_has_paused(&range->rescan, g->cluster))
-        return false;
     /* The range has no garbage, and was kept only until its pause had ended. */
     if (range->ripe_ms == INT64_MAX && !range->unread) {
-        remove_range(g, range);
+        kvi_garbage_remove(&g->scanner, range);
         return false;
     }
     return (ripe || range->unread) && (g->item_count == 0 || range->space == g->item_space) &&
-           !kvi_gc_scan_is_pending(g, range->space, range->partition, ripe) &&
+           !kvi_garbage_is_pending(s, range->space, range->partition, ripe) &&
            begin_walk(g, range->space, range->partition);
-}
-
-/* Begins the scan of the next range that is due, round-robin. Returns false if there is none. It
- * iterates backwards, because the map moves its last range into the slot of a removed one. */
-static bool choose_range(kvi_gc_scan *g)
-{
-    for (uint32_t left = kvi_map_count(&g->ranges); left > 0; left--) {
-        uint32_t count = kvi_map_count(&g->ranges);
-
-        g->last = (g->last > 0 && g->last <= count ? g->last : count) - 1;
-        if (try_range(g, kvi_map_at(&g->ranges, g->last)->value))
-            return true;
-    }
-    return false;
-}
-
-/* Begins the first scan of a partition, or postpones it until the partition's tree is ready. */
-static bool begin_first_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
-{
-    kvi_gc_scan_range *range =
-        kvi_gc_scan_is_pending(g, space, partition, false) ? add_range(g, space, partition) : NULL;
-
-    if (range)
-        range->unread = true;
-    return !range && begin_walk(g, space, partition);
 }
 
 static bool choose_first(kvi_gc_scan *g)
@@ -325,7 +227,8 @@ static bool choose_first(kvi_gc_scan *g)
         while (g->first_partition < partitions) {
             uint32_t partition = g->first_partition++;
 
-            if (leads(g, partition) && begin_first_walk(g, space, partition))
+            if (leads(g, partition) && !kvi_garbage_defer(&g->scanner, space, partition) &&
+                begin_walk(g, space, partition))
                 return true;
         }
     }
@@ -339,7 +242,7 @@ static bool choose(kvi_gc_scan *g)
 {
     if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
         return false; /* the next partition may be stored on other members */
-    return choose_first(g) || choose_range(g);
+    return choose_first(g) || kvi_garbage_choose(&g->scanner);
 }
 
 static bool is_full(const kvi_gc_scan *g)
@@ -348,148 +251,64 @@ static bool is_full(const kvi_gc_scan *g)
            g->object_bytes >= KVI_GC_BATCH_OBJECT_BYTES;
 }
 
-static int take(kvi_gc_scan *g, kvi_slice physical, kvi_slice key, kvi_slice object, bool prune)
+static int take(kvi_gc_scan *g, const kvi_garbage_object *found, bool prune)
 {
-    kvi_wire_digest digest = {.key = key, .bytes = prune ? 0 : object.len};
+    kvi_wire_digest digest = {.key = found->key, .bytes = prune ? 0 : found->bytes.len};
     int err;
 
-    digest.digest = kvi_sum_of(kvi_digests_seed(g->cluster->ring), physical, object).low;
+    digest.digest =
+        kvi_sum_of(kvi_digests_seed(g->cluster->ring), found->physical, found->bytes).low;
     err = kvi_wire_digests_put(&g->items, &digest);
     if (err)
         return err;
-    g->item_space = g->space;
-    g->object_bytes += object.len;
+    g->item_space = g->scanner.space;
+    g->object_bytes += found->bytes.len;
     g->item_count++;
     g->taken++;
+    g->scanner.stop = is_full(g);
     return KV_OK;
 }
 
-static int check_object(kvi_gc_scan *g, kvi_object *o, kvi_slice physical, kvi_slice object)
+static int check_object(kvi_garbage_scanner *s, kvi_garbage_object *found)
 {
-    kvi_slice key;
-    uint32_t space;
-    uint64_t token;
-    int64_t ripe;
-    int err = kvi_key_parse_data(physical, &space, &token, &key);
+    kvi_gc_scan *g = KVI_CONTAINER_OF(s, kvi_gc_scan, scanner);
+    const kvi_object *o = &found->object;
+    int64_t ripe = ripe_ms(g, s->space, o);
 
-    if (!err)
-        err = kvi_object_decode(o, object);
-    if (err)
-        return err;
-    g->seen++;
-    g->seen_bytes += object.len;
     if (o->count > 1 && g->found_siblings)
         g->found_siblings(g, o);
-    ripe = ripe_ms(g, space, o);
     g->due += ripe != INT64_MAX;
-    g->taken_bytes += ripe <= g->cluster->wall_ms ? object.len : 0;
+    g->taken_bytes += ripe <= g->cluster->wall_ms ? found->bytes.len : 0;
     g->found += end_ms(o) <= g->cluster->wall_ms;
-    if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, space) &&
+    if (ripe <= g->cluster->wall_ms && kvi_cluster_is_strong(g->cluster, s->space) &&
         kvi_gc_has_value(o)) {
-        kvi_expiry_add(&g->expiry, space, key, object.len);
+        kvi_expiry_add(&g->expiry, s->space, found->key, found->bytes.len);
         g->taken++;
     } else if (ripe <= g->cluster->wall_ms) {
-        return take(g, physical, key, object, !kvi_gc_is_removable(o, g->cluster->wall_ms));
+        return take(g, found, !kvi_gc_is_removable(o, g->cluster->wall_ms));
     }
     g->ripe_ms = ripe < g->ripe_ms ? ripe : g->ripe_ms;
     return KV_OK;
 }
 
-static int check_page(kvi_gc_scan *g, bool *more)
-{
-    kvi_slice physical, object;
-    kvi_object o;
-    kvi_page page;
-    int err = KV_OK;
-
-    kvi_object_init(&o, g->mem);
-    page = kvi_pager_page(&g->pager);
-    while (!err && !is_full(g) && kvi_page_next(&page, &physical, &object)) {
-        err = check_object(g, &o, physical, object);
-        if (err == KV_ECORRUPT) /* a corrupt object is not garbage; it is repaired elsewhere */
-            err = KV_OK;
-    }
-    kvi_object_deinit(&o);
-    *more = g->pager.scan.more || page.left > 0;
-    return err ? err : kvi_pager_resume(&g->pager, &page);
-}
-
-bool kvi_gc_scan_pause(kvi_retry *rescan, uint64_t now_ns, uint64_t weight, bool paid_off)
-{
-    bool wasteful = weight > KVI_GC_SCAN_PAGE_KEYS && !paid_off;
-    uint64_t scale = kvi_min_u64(1 + weight / PAUSE_WEIGHT, KVI_DAY_NS / KVI_GC_SCAN_PAUSE_MAX_NS);
-    const kvi_backoff pauses = {.first_ns = KVI_GC_SCAN_PAUSE_NS,
-                                .max_ns = KVI_GC_SCAN_PAUSE_MAX_NS};
-
-    if (!wasteful)
-        kvi_retry_reset(rescan);
-    kvi_retry_tried(rescan, pauses, now_ns);
-    if (wasteful)
-        rescan->due_ns = now_ns + scale * rescan->pause_ns;
-    return wasteful;
-}
-
-bool kvi_gc_scan_has_paused(const kvi_retry *rescan, const kvi_cluster *c)
-{
-    return kvi_retry_is_due(rescan, c->now_ns) ||
-           (c->now_ns >= rescan->sent_ns + rescan->pause_ns && kvi_cluster_refuses_puts(c));
-}
-
-/* Ends the scan of a range. `through` is true if it was completed, false if given up. */
-static void end_walk(kvi_gc_scan *g, bool through)
-{
-    kvi_gc_scan_range *range = range_of(g, g->space, g->partition);
-    uint64_t weight = kvi_scan_weight(g->seen, g->seen_bytes), known;
-    bool paid_off = kvi_scan_weight(g->taken, g->taken_bytes) * KVI_GC_SCAN_WORTH_FACTOR >= weight;
-    bool wasteful;
-
-    g->walking = false;
-    if (!range && g->due > 0)
-        range = add_range(g, g->space, g->partition);
-    if (!range)
-        return;
-    wasteful = kvi_gc_scan_pause(&range->rescan, g->cluster->now_ns, weight, paid_off || !through);
-    if (through && g->due == 0 && !range->noted && !wasteful) {
-        remove_range(g, range);
-        return;
-    }
-    known = g->found + range->fresh;
-    if (through)
-        set_count(g, range, known > range->gone ? known - range->gone : 0);
-    if (!through || g->taken > 0) /* scan again, to check that the garbage was removed */
-        range->ripe_ms = g->cluster->wall_ms;
-    else
-        range->ripe_ms = g->ripe_ms < range->ripe_ms ? g->ripe_ms : range->ripe_ms;
-}
-
-static void next_page(kvi_gc_scan *g);
-
 static void go_on(kvi_gc_scan *g)
 {
-    if (!is_full(g) && kvi_expiry_is_behind(&g->expiry)) {
-        g->resume_ns = g->cluster->now_ns + KVI_EXPIRY_POLL_NS;
+    if (!is_full(g) && kvi_garbage_awaits_expiry(&g->scanner))
         return;
+    if (is_full(g) || !(g->scanner.walking || choose(g))) {
+        g->gathering = false;
+        g->gathered(g);
+    } else if (g->cluster->now_ns >= kvi_gc_scan_deadline(g)) {
+        kvi_garbage_read(&g->scanner);
     }
-    if (!is_full(g) && (g->walking || choose(g))) {
-        next_page(g);
-        return;
-    }
-    g->gathering = false;
-    g->gathered(g);
 }
 
-static void page_done(kvi_store_scan *scan)
+static void page_done(kvi_garbage_scanner *s, int err)
 {
-    kvi_gc_scan *g = KVI_CONTAINER_OF(scan, kvi_gc_scan, pager.scan);
-    bool more = false;
-    int err = scan->err;
+    kvi_gc_scan *g = KVI_CONTAINER_OF(s, kvi_gc_scan, scanner);
 
-    g->scanning = false;
-    kvi_scan_budget_pay_page(g->cluster, KVI_SCAN_GARBAGE, &g->pager);
     if (!err)
-        err = check_page(g, &more);
-    if (!err && !more)
-        err = kvi_transient_next(&g->index, &g->cursor, &g->pager);
+        err = kvi_garbage_advance(s);
     if (err)
         end_walk(g, err == KV_ENOTFOUND);
     if (err == KV_ECANCELED) { /* the store is closing */
@@ -501,12 +320,27 @@ static void page_done(kvi_store_scan *scan)
     go_on(g);
 }
 
-static void next_page(kvi_gc_scan *g)
+void kvi_gc_scan_init(kvi_gc_scan *g, kvi_replica *r)
 {
-    if (g->cluster->now_ns < kvi_gc_scan_deadline(g))
-        return;
-    g->scanning = true;
-    kvi_scan_budget_read(g->cluster, &g->pager, g->effects, KVI_GC_SCAN_PAGE_KEYS, page_done);
+    static const kvi_garbage_action collect = {.page_keys = KVI_GC_SCAN_PAGE_KEYS,
+                                               .try_range = try_range,
+                                               .visit = check_object,
+                                               .page_done = page_done};
+
+    *g = (kvi_gc_scan){.cluster = r->cluster,
+                       .first_ns = r->cluster->now_ns + KVI_GC_SCAN_FIRST_NS,
+                       .batch_bytes = KVI_GC_BATCH_BYTES};
+    if (r->budget > 0)
+        g->batch_bytes = kvi_min_size(g->batch_bytes, r->budget / KVI_GC_BATCH_DIVISOR);
+    kvi_garbage_init(&g->scanner, r, &collect, &g->index, &g->expiry);
+    kvi_expiry_init(&g->expiry, r);
+    kvi_buf_init(&g->items, r->mem);
+}
+
+void kvi_gc_scan_deinit(kvi_gc_scan *g)
+{
+    kvi_garbage_deinit(&g->scanner);
+    kvi_buf_deinit(&g->items);
 }
 
 bool kvi_gc_scan_gather(kvi_gc_scan *g)
@@ -515,7 +349,7 @@ bool kvi_gc_scan_gather(kvi_gc_scan *g)
     kvi_buf_clear(&g->items);
     g->object_bytes = 0;
     g->item_count = 0;
-    if (!g->walking && !choose(g))
+    if (!g->scanner.walking && !choose(g))
         return false;
     g->gathering = true;
     go_on(g);
@@ -525,7 +359,7 @@ bool kvi_gc_scan_gather(kvi_gc_scan *g)
 void kvi_gc_scan_postpone(kvi_gc_scan *g)
 {
     KVI_ASSERT(!g->gathering);
-    if (g->walking)
+    if (g->scanner.walking)
         end_walk(g, false);
 }
 
@@ -537,7 +371,5 @@ void kvi_gc_scan_tick(kvi_gc_scan *g)
 
 uint64_t kvi_gc_scan_deadline(const kvi_gc_scan *g)
 {
-    if (!g->gathering || g->scanning)
-        return UINT64_MAX;
-    return kvi_max_u64(g->resume_ns, kvi_scan_budget_due_ns(g->cluster, KVI_SCAN_GARBAGE));
+    return g->gathering && !g->scanner.reading ? kvi_garbage_due_ns(&g->scanner) : UINT64_MAX;
 }

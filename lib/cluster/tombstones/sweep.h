@@ -16,8 +16,7 @@
  *    collection would remove. It is stripped at any time.
  * 4. The first sweep reads all objects of this node that may become garbage (transient.h), and is
  *    repeated when partitions have moved. Afterwards the node tracks its updates, and scans only
- *    partitions in which a value may be stripped. If a scan has read many more bytes than were
- *    freed in its partition, the pause before the next one grows (kvi_gc_scan_pause()).
+ *    partitions in which a value may be stripped (garbage.h).
  * 5. The first reachable primary of a partition *acts* for it: it counts the tombstones, and
  *    expires the values of strong keyspaces. So each partition counts once, even if its owner is
  *    away.
@@ -38,51 +37,29 @@
 #define KVI_SWEEP_URGENT_NS KVI_SECOND_NS
 #define KVI_SWEEP_PAGE_KEYS 256u /* also the most updates that run at once */
 
-/** A partition of a keyspace that has tombstones, or values that expire. */
-typedef struct kvi_sweep_range {
-    uint32_t space, partition;
-    /* This node is the partition's first reachable primary, and so counts its tombstones. */
-    bool acts;
-    bool unread;          /* the initial scan skipped this range: its Merkle tree was not ready */
-    uint64_t tombstones;  /* objects without a value; an estimate */
-    uint64_t freed_bytes; /* bytes that updates have freed since the last scan ended */
-    int64_t expires_ms;   /* no value expires before this time */
-    int64_t sibling_ms;   /* no value that has siblings expires before this time */
-    kvi_retry rescan;
-} kvi_sweep_range;
-
 typedef struct kvi_sweep {
+    kvi_garbage_scanner scanner; /* the `ripe_ms` of its ranges is the earliest expiry of a value */
     kvi_replica *replica;
     kvi_gc_scan *garbage;       /* the scan of the collections that this node leads */
     const uint64_t *blocked_by; /* the member that blocks this node's collections; 0: none */
-    kvi_map ranges;             /* space << 32 | partition -> kvi_sweep_range */
-    uint32_t next;              /* index of the range to check first */
-    uint64_t epoch, owners; /* epoch of the ring that `ranges` is for, and digest of its owners */
-    unsigned bits;          /* log2 of that ring's number of partitions */
+    uint64_t epoch;             /* epoch of the ring that the ranges are for */
+    uint64_t owners;            /* digest of the owners of that ring's partitions */
+    unsigned bits;              /* log2 of that ring's number of partitions */
     uint64_t poll_ns;
     uint64_t held_ns;  /* since when collections have been blocked; 0: they are not */
     bool held;         /* the sweep runs: `held_ns` is KVI_SWEEP_HELD_NS ago, or it is urgent */
     bool urgent;       /* see 6 */
     uint64_t watch_ns; /* when an update next calls kvi_sweep_watch_disk() */
     uint64_t away;     /* a member that is away; 0: none */
-    uint64_t waiting;  /* tombstones in the ranges whose first reachable primary is this node */
 
     /* The initial scan reads all objects that may become garbage, and has finished the keyspace ids
      * below first_space. `follows` is set when it begins: from then on, updates are tracked. */
     bool follows, first_done;
     uint32_t first_space;
 
-    /* Whether a scan is in progress, whether it covers a whole keyspace instead of one range, and
-     * whether a page is being read. */
-    bool walking, whole, reading;
-    bool more;   /* the pager has not reached the end of its span */
-    bool counts; /* the scan counts the tombstones, because it is the first of its range */
-    uint32_t space, partition;
-    uint64_t seen, seen_bytes;
+    bool whole;  /* the current scan covers a whole keyspace instead of one range */
+    bool counts; /* the current scan counts the tombstones, because it is the first of its range */
     uint32_t updates; /* number of updates in progress */
-    uint64_t resume_ns;
-    kvi_transient_cursor cursor;
-    kvi_pager pager;
 } kvi_sweep;
 
 /** Initializes s, and makes it listen to r's updates. garbage and blocked_by are borrowed. */
@@ -102,7 +79,7 @@ void kvi_sweep_note(kvi_sweep *s, uint32_t space, uint32_t partition, const kvi_
 
 static inline uint64_t kvi_sweep_waiting(const kvi_sweep *s)
 {
-    return s->held ? s->waiting : 0;
+    return s->held ? s->scanner.tombstones : 0;
 }
 
 #endif

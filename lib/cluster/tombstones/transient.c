@@ -1,9 +1,8 @@
 /*
- * Recognizes transient objects, and leads scans to them; see the header for the contract.
+ * Recognizes transient objects; see the header for the contract.
  */
 #include "cluster/tombstones/transient.h"
 
-#include "cluster/replica/stored/key.h"
 #include "cluster/vclock/object_format.h"
 #include "system/base/field.h"
 
@@ -49,27 +48,4 @@ KVI_FLATTEN bool kvi_transient_is(kvi_slice object)
         (void)kvi_field_get_bytes(&in, SIZE_MAX);
     }
     return true;
-}
-
-kvi_transient_cursor kvi_transient_cursor_of(const kvi_ring *ring, uint32_t space,
-                                             uint32_t partition)
-{
-    uint64_t first = kvi_ring_first_token(ring, partition);
-
-    return (kvi_transient_cursor){space, false, first, first | UINT64_MAX >> kvi_ring_bits(ring)};
-}
-
-int kvi_transient_next(const kvi_transient_index *index, kvi_transient_cursor *c, kvi_pager *pager)
-{
-    uint64_t first = c->first, last = c->last;
-    int err;
-
-    if (c->ended || !index->find(index->user, c->space, &first, &last))
-        return KV_ENOTFOUND;
-    err = kvi_key_range(&pager->from, &pager->to, c->space, first, kvi_slice_of(NULL, 0), last);
-    if (err)
-        return err;
-    c->ended = last == c->last;
-    c->first = last + 1;
-    return KV_OK;
 }

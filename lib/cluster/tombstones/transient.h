@@ -14,8 +14,7 @@
 #ifndef KVI_TOMBSTONES_TRANSIENT_H
 #define KVI_TOMBSTONES_TRANSIENT_H
 
-#include "cluster/port/pager.h"
-#include "cluster/ring/ring.h"
+#include "system/base/slice.h"
 
 /* A version vector is pruned once it has this many actors whose writes were all overwritten. */
 #define KVI_GC_PRUNE_ACTORS 8u
@@ -33,20 +32,5 @@ typedef struct kvi_transient_index {
      *  its Merkle tree is not built or verified. With `needed`, the tree is then verified early. */
     bool (*is_pending)(void *user, uint32_t space, uint64_t token, bool needed);
 } kvi_transient_index;
-
-/** The tokens of a keyspace that a scan has not reached. */
-typedef struct kvi_transient_cursor {
-    uint32_t space;
-    bool ended;
-    uint64_t first, last;
-} kvi_transient_cursor;
-
-kvi_transient_cursor kvi_transient_cursor_of(const kvi_ring *ring, uint32_t space,
-                                             uint32_t partition);
-
-/** Sets the bounds of a pager to the next span of tokens that may have transient objects.
- *  KV_ENOTFOUND: there is none. KV_ENOMEM. */
-int kvi_transient_next(const kvi_transient_index *index, kvi_transient_cursor *c, kvi_pager *pager)
-    KVI_NODISCARD;
 
 #endif

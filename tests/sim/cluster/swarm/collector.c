@@ -38,8 +38,9 @@ static void hurry(swarm_cluster *c)
             continue;
         kvi_timers_invalidate(gc->replica->cluster);
         gc->resume_ns = gc->garbage.first_ns = 0;
-        KVI_MAP_EACH(at, &gc->garbage.ranges)
-            ((kvi_gc_scan_range *)kvi_map_at(&gc->garbage.ranges, at)->value)->rescan.due_ns = 0;
+        KVI_MAP_EACH(at, &gc->garbage.scanner.ranges)
+            ((kvi_garbage_range *)kvi_map_at(&gc->garbage.scanner.ranges, at)->value)
+                ->rescan.due_ns = 0;
     }
 }
 
