@@ -17,8 +17,8 @@ void kvi_expiry_init(kvi_expiry *x, kvi_replica *r)
     kvi_list_init(&x->waiting);
 }
 
-/* Starts as many refreshes as the limits allow. While the node closes, each start fails and drops
- * its key, so the queue is empty when the last refresh has ended. */
+/* Starts as many tombstone proposals (refreshes) as the limits allow. While the node closes, each
+ * start fails and drops its key, so the queue is empty when the last proposal has ended. */
 static void start_refreshes(kvi_expiry *x)
 {
     kvi_replica_proposer *proposer = &x->replica->proposer;

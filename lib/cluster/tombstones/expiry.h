@@ -21,7 +21,7 @@
  * single object may exceed the size. */
 #define KVI_EXPIRY_REFRESHES_MAX 64u
 #define KVI_EXPIRY_BYTES_MAX     ((size_t)1 << 20)
-#define KVI_EXPIRY_POLL_NS       (20 * KVI_MS_NS) /* pause between checks of a waiting scan */
+#define KVI_EXPIRY_POLL_NS       (20 * KVI_MS_NS) /* how often a scan checks that no key waits */
 
 typedef struct kvi_expiry {
     kvi_replica *replica;

@@ -29,10 +29,10 @@
 /** A partition of a keyspace that has garbage, or will have. */
 typedef struct kvi_garbage_range {
     uint32_t space, partition;
-    bool acts;   /* this node acts for the range, and so counts its tombstones in the total */
+    bool acts;   /* this node is responsible for the range, and reports its tombstones */
     bool unread; /* the initial scan skipped this range, because its Merkle tree was not ready */
     uint64_t tombstones; /* estimated number of objects without a value */
-    int64_t ripe_ms;     /* no object of the range needs the action before this time */
+    int64_t ripe_ms;     /* no object can be collected or stripped before this time */
     kvi_retry rescan;
 
     /* Only gc_scan.c uses these fields. They describe the writes since the last scan began. */
@@ -55,7 +55,7 @@ typedef struct kvi_garbage_scanner kvi_garbage_scanner;
 
 typedef struct kvi_garbage_action {
     uint32_t page_keys; /* most objects in a page */
-    /** Returns the `acts` of a new range. If NULL, this node acts for every range. */
+    /** Returns true if this node is responsible for a new range. NULL: it always is. */
     bool (*acts)(kvi_garbage_scanner *s, const kvi_garbage_range *range);
     /** Begins the scan of a range if that is due, and returns true if it has begun. */
     bool (*try_range)(kvi_garbage_scanner *s, kvi_garbage_range *range);
@@ -71,7 +71,7 @@ struct kvi_garbage_scanner {
     kvi_expiry *expiry;
     kvi_map ranges;      /* space << 32 | partition -> kvi_garbage_range */
     uint32_t last;       /* index of the range that was tried last */
-    uint64_t tombstones; /* total of the ranges that this node acts for */
+    uint64_t tombstones; /* sum of the tombstones of the ranges that have `acts` set */
 
     bool walking; /* a scan is in progress */
     bool reading; /* a page is being read */
@@ -88,7 +88,7 @@ struct kvi_garbage_scanner {
 /** Initializes s. All pointers are borrowed. */
 void kvi_garbage_init(kvi_garbage_scanner *s, kvi_replica *r, const kvi_garbage_action *action,
                       const kvi_transient_index *index, kvi_expiry *expiry);
-/** Frees the memory of s. No page may be being read. */
+/** Frees the memory of s. No read may be in progress. */
 void kvi_garbage_deinit(kvi_garbage_scanner *s);
 
 kvi_garbage_range *kvi_garbage_find(const kvi_garbage_scanner *s, uint32_t space,
@@ -104,10 +104,11 @@ void kvi_garbage_count(kvi_garbage_scanner *s, kvi_garbage_range *range, uint64_
 
 /** Returns true if the scan of a partition must wait until its Merkle tree has counted the objects
  *  that may become garbage (transient.h). The tree is rebuilt early if the disk is full, or if
- *  `ripe` says that some object needs the action now. */
+ *  `ripe` says that some object can be collected or stripped now. */
 bool kvi_garbage_is_pending(const kvi_garbage_scanner *s, uint32_t space, uint32_t partition,
                             bool ripe);
-/** If the initial scan must skip a pending partition, marks it as `unread` and returns true. */
+/** If a partition's Merkle tree is not ready, marks the range as `unread` and returns true. The
+ *  initial scan then skips the partition. */
 bool kvi_garbage_defer(kvi_garbage_scanner *s, uint32_t space, uint32_t partition);
 
 /** Offers the ranges whose pause is over to `try_range`, round-robin, until a scan begins. Returns

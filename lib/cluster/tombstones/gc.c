@@ -75,8 +75,9 @@ static void hold_up(kvi_gc *c, uint64_t node)
     c->blocked_by = node;
 }
 
-/* Returns true if a collection needs this member's answer. That includes one that was replaced
- * while away: its disk may have a value that was deleted since, or the only copy of a write. */
+/* Returns true if a collection needs this member's answer. A member that was replaced while
+ * offline is needed, too: its disk may have a value that was deleted since, or the only copy of a
+ * write. */
 static bool is_asked(const kvi_ring_member *member)
 {
     return !member->lost; /* a lost member is ignored, so it cannot revive a deleted key */
@@ -97,7 +98,7 @@ static bool is_away(const kvi_cluster *cluster, uint64_t node)
     return member && is_asked(member) && !is_here(cluster, member);
 }
 
-/* Records `node` as the member that blocks collection, unless the one on record is still away.
+/* Records `node` as the member that blocks collection, unless the recorded member is still away.
  * Otherwise batches of different partitions would keep changing the record, and flood the log. */
 static void hold_up_next(kvi_gc *c, uint64_t node)
 {
@@ -187,8 +188,8 @@ static void mark_holders(kvi_gc *c, uint32_t partition)
             c->members[i].node = members[i].node_id;
 }
 
-/* Calls mark_holders() for each partition of the batch. There are several if the ring was split
- * while the batch was gathered. */
+/* Calls mark_holders() for each partition of the batch. A batch has several partitions if the
+ * ring was split while the batch was gathered. */
 static void mark_holders_of_batch(kvi_gc *c)
 {
     const kvi_ring *ring = c->replica->cluster->ring;
@@ -250,7 +251,7 @@ static void begin_batch(kvi_gc *c)
     }
     if (kvi_preference_is_bounded(c->replica->cluster->ring) && is_blocked(c)) {
         kvi_gc_scan_postpone(&c->garbage);
-        rest(c, 0); /* no pause: other partitions may not depend on the blocking member */
+        rest(c, 0); /* go on at once: other partitions may not need the blocking member */
         return;
     }
     for (uint32_t i = 0; i < KVI_GC_BATCH_KEYS; i++)
@@ -265,7 +266,7 @@ static void gathered(kvi_gc_scan *g)
 
     KVI_ASSERT(c->state == KVI_GC_GATHERING);
     if (r->closing || g->item_count == 0) {
-        kvi_buf_deinit(&c->items); /* free both lists, which are large if the keys are long */
+        kvi_buf_deinit(&c->items); /* the lists of keys are large if the keys are long */
         kvi_buf_deinit(&g->items);
         g->item_count = 0;
         rest(c, KVI_GC_PAUSE_NS);
@@ -341,7 +342,7 @@ static void all_answered(kvi_gc *c)
         c->members[i].answered = !c->members[i].has_some;
         c->waiting += c->members[i].has_some;
     }
-    /* Before any key is removed, save up to which write each member has synced its disk. That
+    /* Before any key is removed, save each member's watermark, which is its last synced write. It
      * exposes a member whose directory is later replaced by an older copy (gc.h, 9). */
     if (c->replica->cluster->save_watermarks)
         c->replica->cluster->save_watermarks(c->replica->cluster->user);

@@ -53,7 +53,7 @@
  * 7. An answer that one member gave before a removal, and one that another member gave after it,
  *    must not be combined. The coordinator detects that by their generations
  *    (coordinator/read/read.h, scan.h).
- * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left (4).
+ * 8. With last-write-wins, a new write must be stamped above a tombstone that a crash has left.
  *    The tombstone is KVI_GC_GRACE_MS older than the time of the members. Each member writes that
  *    time with the generation. Until other clocks have confirmed its own, it stamps above that
  *    bound (node/stamp_bound.h).
@@ -70,9 +70,9 @@
  * If collections are blocked, the sweep still frees the space of expired values (sweep.h).
  *
  * The work is bounded: a leader has one batch at a time, and a member checks KVI_GC_CHECKS_MAX of
- * them. A new generation costs each write in flight in its partitions at least
- * two more round trips. A strong write has to restart, which takes longer than a
- * batch. So the leader pauses after a batch that has interrupted a strong write.
+ * them. A new generation costs each write in flight in its partitions at least two more round
+ * trips. A strong write has to restart, which takes longer than a batch. So the leader pauses after
+ * a batch that has interrupted a strong write.
  *
  * gc.c is the leader's side, gc_member.c that of every member. Runs on the node's owner thread, and
  * is used by replication alone.
@@ -92,9 +92,9 @@
 /* In a ring whose partitions were split, the most members that are asked about a batch. If more may
  * hold its keys, the leader waits until some report that they hold none (reports.h). */
 #define KVI_GC_ASKED_MAX           64u
-/** Pause after a search that found nothing. */
+/** The pause after a scan that has found no garbage. */
 #define KVI_GC_PAUSE_NS            (30 * KVI_SECOND_NS)
-#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS) /* pause after a failure */
+#define KVI_GC_RETRY_NS            (5 * KVI_SECOND_NS) /* pause after a batch has failed */
 /* If nothing of a batch could be removed, the pause is this multiple of the batch's duration. */
 #define KVI_GC_FUTILE_PAUSE_FACTOR 8u
 /* The pause after a batch that has interrupted a strong write, in round trips. */
@@ -133,7 +133,7 @@ typedef struct kvi_gc {
     uint64_t removed;     /* keys removed by the collections that this node has led */
     uint64_t pruned;      /* version vectors pruned by the collections that this node has led */
 
-    uint64_t id, epoch, generation, least; /* a retry needs a generation above `least` */
+    uint64_t id, epoch, generation, least; /* a batch needs a generation above `least` */
     unsigned tries;
     kvi_retry resend;
     kvi_gc_member *members;
@@ -144,7 +144,7 @@ typedef struct kvi_gc {
 
     /* gc_member.c */
 
-    kvi_list checks; /* checks in progress */
+    kvi_list checks; /* the batches of keys that this node is checking for their leaders */
     uint32_t check_count;
     kvi_map answers; /* node -> the last answer sent to it, in case it repeats the request */
 } kvi_gc;

@@ -23,7 +23,7 @@ typedef struct checked_key {
     struct key_check *key_check;
     uint64_t digest; /* digest of the leader's object */
     bool prune;      /* the key has a value: only the version vector is pruned */
-    uint8_t has;     /* KVI_WIRE_HAS_… */
+    uint8_t has;     /* this node's answer for the key: KVI_WIRE_HAS_… */
     kvi_update update;
 } checked_key;
 
@@ -133,8 +133,8 @@ static void end(key_check *l, int err, uint64_t generation)
         answer(c, to, &a);
 }
 
-/* Returns true if this node has the ring of this epoch, and no plan changes it. Then a leader with
- * that ring has asked every member that may hold the keys, as far as this node knows. */
+/* Returns true if this node's ring has this epoch, and no ring change is in progress. Only then
+ * does this node know that the leader has asked every member that may hold the keys. */
 static bool is_of_ring(const kvi_replica *r, uint64_t epoch)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -143,9 +143,9 @@ static bool is_of_ring(const kvi_replica *r, uint64_t epoch)
            kvi_ring_stage(ring) == KVI_RING_SERVING;
 }
 
-/* Ends a check when its generation is durable. The check fails if the ring has changed meanwhile:
- * this node may have sent older objects to a new member, which does not know the generation and
- * would accept them. */
+/* Ends the check of a batch when its generation is durable. The check fails if the ring has changed
+ * meanwhile: this node may have sent older objects to a new member, which does not know the
+ * generation and would accept them. */
 static void kept(kvi_generations_write *w)
 {
     key_check *l = KVI_CONTAINER_OF(w, key_check, write);
@@ -174,7 +174,7 @@ static void check_done(key_check *l)
         end(l, KV_ECONFLICT, own);
         return;
     }
-    if (r->cluster->renew_stamp_bound) /* gc.h, 8 */
+    if (r->cluster->renew_stamp_bound) /* so that later writes win over the removed tombstones */
         r->cluster->renew_stamp_bound(r->cluster->user);
     l->write.done = kept;
     err =
@@ -254,7 +254,7 @@ static int check(const kvi_gc *c, const kvi_wire_collect *m)
     if (!is_of_ring(c->replica, m->epoch))
         return kvi_error_set(KV_EBUSY,
                              "this node's ring is not of the requested epoch, or is being changed");
-    /* The age of a tombstone is judged by a time that other clocks have confirmed (gc.h, 8). */
+    /* A node judges the age of a tombstone only after other nodes have confirmed its clock. */
     if (c->replica->cluster->now_ns < c->replica->cluster->time_ns)
         return kvi_error_set(KV_EBUSY, "this node is checking its clock");
     if (c->check_count >= KVI_GC_CHECKS_MAX)
@@ -289,7 +289,7 @@ static int take_keys(key_check *l)
         k->digest = from.digest;
         k->prune = from.bytes == 0;
         u->token = kvi_ring_token(ring, from.key);
-        u->durability = KV_MEMORY; /* the sync of the generation covers this update */
+        u->durability = KV_MEMORY; /* saving the generation later syncs this update */
         u->items[0].space = l->space;
         u->items[0].key = from.key;
         u->decide = key_decide;

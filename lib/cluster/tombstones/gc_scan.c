@@ -15,8 +15,8 @@ static_assert(KVI_GC_GRACE_MS >= KVI_HLC_DRIFT_MAX_MS,
 static_assert(KVI_GC_BATCH_KEYS <= KVI_WIRE_COLLECT_MAX, "a batch is one message");
 
 /* Returns when the last value of o expires or was deleted; INT64_MAX: some value never expires. The
- * result is never before o's last-write-wins stamp, so that writes after the removal get a greater
- * stamp. Otherwise a copy of o that a crash has left on some member could win (gc.h, 4). */
+ * result is never before o's last-write-wins timestamp, so that a write after o's removal gets a
+ * greater one. Otherwise that write could lose to a copy of o that a crash has left (gc.h, 4). */
 static int64_t end_ms(const kvi_object *o)
 {
     int64_t last = o->lww ? kvi_hlc_ms(kvi_object_max_stamp(o, NULL)) : 0;
@@ -76,8 +76,9 @@ static void note_item(kvi_gc_scan *g, uint32_t partition, const kvi_update_item 
     int64_t ripe = item->drop ? INT64_MAX : ripe_ms(g, item->space, &item->object);
     kvi_garbage_range *range;
 
+    /* An object with only a Paxos promise is not recorded as garbage: a write usually follows. */
     if (!item->drop && item->object.count == 0 && kvi_cluster_is_strong(g->cluster, item->space))
-        return; /* only a Paxos promise is stored; it is no garbage if a write follows, as usual */
+        return;
     if (item->drop)
         range = kvi_garbage_find(&g->scanner, item->space, partition);
     else
@@ -177,7 +178,7 @@ static bool begin_walk(kvi_gc_scan *g, uint32_t space, uint32_t partition)
     kvi_garbage_begin(&g->scanner, space, partition);
     g->due = g->found = g->taken = g->taken_bytes = 0;
     g->ripe_ms = INT64_MAX;
-    /* Count changes from now on, because they may be in a part that the scan has passed. */
+    /* Count the writes from now on separately, because the scan may have passed their keys. */
     if (range) {
         range->fresh = range->gone = 0;
         range->noted = range->unread = false;
@@ -194,7 +195,7 @@ static bool try_range(kvi_garbage_scanner *s, kvi_garbage_range *range)
     kvi_gc_scan *g = KVI_CONTAINER_OF(s, kvi_gc_scan, scanner);
     bool ripe = range->ripe_ms <= g->cluster->wall_ms;
 
-    /* The range has no garbage, and was kept only until its pause had ended. */
+    /* A range without garbage is kept only to remember its pause, which has now ended. */
     if (range->ripe_ms == INT64_MAX && !range->unread) {
         kvi_garbage_remove(&g->scanner, range);
         return false;
@@ -236,12 +237,12 @@ static bool choose_first(kvi_gc_scan *g)
     return false;
 }
 
-/* Begins the scan of another range, and returns false if none is due. The first scan after a start
- * has priority. Each range pauses after a scan, so no batch has a key twice. */
+/* Begins the scan of another range, and returns false if none is due. The initial scan has
+ * priority. Each range pauses after a scan, so no batch has a key twice. */
 static bool choose(kvi_gc_scan *g)
 {
     if (g->item_count > 0 && kvi_preference_is_bounded(g->cluster->ring))
-        return false; /* the next partition may be stored on other members */
+        return false; /* a batch has one partition, because others may be on other members */
     return choose_first(g) || kvi_garbage_choose(&g->scanner);
 }
 

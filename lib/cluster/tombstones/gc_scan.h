@@ -1,16 +1,15 @@
 /*
- * Garbage is data that is kept only until all nodes know of it. Objects whose values were all
- * deleted or have expired are to be removed. Version vectors with actors whose writes were all
- * replaced are to be pruned (kvi_object_prune_actors()). An object is *ripe* once it may be removed
- * or pruned. This module tracks the garbage in the partitions whose collection this node leads
- * (gc.h), and finds it by scans.
+ * Finds the garbage in the partitions whose tombstone collection this node leads (gc.h), and
+ * gathers its keys into batches. There are two kinds of garbage. An object whose values were all
+ * deleted or have expired is removed. A version vector is pruned of the actors whose writes were
+ * all replaced (kvi_object_prune_actors()). An object is *ripe* once it may be removed or pruned.
  *
  * 1. An object may be removed KVI_GC_GRACE_MS after it was deleted or has expired. Each node
  *    that has it judges by its own clock, so a single wrong clock cannot cause a removal. Pruning
  *    depends on no clock: it waits for a pause between writes, because all nodes must have the same
  *    object.
- * 2. Ranges with garbage are recorded when it is written, and found by a first scan after each
- *    start.
+ * 2. A range is recorded when garbage is written to it. An initial scan after each start finds the
+ *    older garbage.
  * 3. A range is scanned when an object in it should be ripe, and its pause is over (garbage.h).
  * 4. Garbage that does not fit into a batch is left for the next one, and the scan continues from
  *    there.
@@ -28,13 +27,13 @@
 #include "cluster/tombstones/garbage.h"
 
 #define KVI_GC_GRACE_MS           (10 * KVI_MINUTE_MS)
-#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* no pruning this soon after a write */
+#define KVI_GC_PRUNE_PAUSE_MS     (10 * KVI_SECOND_MS) /* least time from a write to pruning */
 #define KVI_GC_BATCH_KEYS         256u                 /* most keys in a batch */
 /** Most bytes of keys in a batch; the last key may exceed the limit. */
 #define KVI_GC_BATCH_BYTES        (size_t)(256u << 10)
 /** The most bytes of a batch's objects, which are all read at once. */
 #define KVI_GC_BATCH_OBJECT_BYTES (size_t)(4u << 20)
-#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* delay of the first scan after startup */
+#define KVI_GC_SCAN_FIRST_NS      KVI_MINUTE_NS /* delay of the initial scan after a start */
 
 /* The keys of a batch take at most the memory budget divided by this number, which allows for the
  * six copies that a node holds of them. */
@@ -46,7 +45,7 @@ typedef struct kvi_gc_scan {
     uint64_t epoch; /* epoch of the ring that `led` is for */
     uint64_t led;   /* digest of the partitions that this node leads */
 
-    /* The state of the first scan after a start. Its position is a keyspace id and a partition. */
+    /* Whether the initial scan has ended, when it begins, and its next keyspace and partition. */
     bool first_done;
     uint64_t first_ns;
     uint32_t first_space, first_partition;
@@ -54,12 +53,12 @@ typedef struct kvi_gc_scan {
     /* The numbers of objects that the current scan has read and that can be collected now or later
      * (`due`), that have no value (`found`), and that it has put into a batch (`taken`). */
     uint64_t due, found, taken, taken_bytes;
-    int64_t ripe_ms; /* when the next object that was not taken can be collected */
+    int64_t ripe_ms; /* when the first object that the scan has left out of the batch is ripe */
 
     /* The batch: garbage of one keyspace, from one or several ranges. */
     bool gathering;
-    kvi_buf items;      /* encoded as in a COLLECT */
-    size_t batch_bytes; /* limit of `items` */
+    kvi_buf items;      /* keys and digests, encoded as in a COLLECT message */
+    size_t batch_bytes; /* the batch is full when `items` has this size */
     size_t object_bytes;
     uint32_t item_count, item_space;
     void (*gathered)(struct kvi_gc_scan *g);
@@ -75,7 +74,7 @@ void kvi_gc_scan_init(kvi_gc_scan *g, kvi_replica *r);
 /** Frees the memory of g. No scan may be in progress. */
 void kvi_gc_scan_deinit(kvi_gc_scan *g);
 
-/** Returns true if o, which is not empty, may be removed. */
+/** Returns true if the last value of o ended at least KVI_GC_GRACE_MS ago. o must not be empty. */
 bool kvi_gc_is_removable(const kvi_object *o, int64_t wall_ms);
 
 /** Returns true if o has a value, expired or not. In a strong keyspace, such an object must be
@@ -93,8 +92,8 @@ void kvi_gc_scan_updated(void *user, const kvi_update *u);
  *  start. Must not be called while a batch is being gathered. */
 void kvi_gc_scan_follow(kvi_gc_scan *g);
 
-/** Returns true if there is garbage, or may be. That includes a ring which kvi_gc_scan_follow() has
- *  not seen yet, because it may give this node partitions with garbage. */
+/** Returns true if a scan may find garbage. Also returns true until kvi_gc_scan_follow() has seen
+ *  the current ring, which may give this node partitions with garbage. */
 static inline bool kvi_gc_scan_may_find(const kvi_gc_scan *g)
 {
     return !g->first_done || kvi_map_count(&g->scanner.ranges) > 0 ||

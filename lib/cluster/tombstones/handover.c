@@ -50,8 +50,8 @@ static void send_list(const kvi_handover *h, uint64_t to, bool answer, const kvi
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Returns a node of the partition's old preference list to ask, another one in each round. A
- * reachable one is preferred. 0: there is none. */
+/* Returns the node of the partition's old preference list to ask for its generation; 0: none. Each
+ * round of requests picks another node, and prefers reachable ones. */
 static uint64_t pick_donor(const kvi_handover *h, uint32_t partition)
 {
     const kvi_cluster *c = h->replica->cluster;
@@ -181,7 +181,7 @@ static void answer(const kvi_handover *h, uint64_t to, kvi_slice asked)
             err = put_item(&list, p,
                            kvi_generations_of(&r->generations, ring, range_of(ring, p)).own);
     }
-    if (!err) /* after a failure, the other node asks again */
+    if (!err) /* without an answer, the requester asks again */
         send_list(h, to, true, &list);
     kvi_buf_deinit(&list);
 }

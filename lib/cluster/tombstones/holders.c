@@ -36,8 +36,8 @@ static void reset(kvi_holders_member *m, bool known)
     m->known = known;
 }
 
-/* Notes that a member may hold keys of a partition. If its list is full or memory is short, the
- * member is assumed to hold keys of all partitions, which is safe. */
+/* Notes that a member may hold keys of a partition. If the member's list of partitions is full or
+ * memory is short, the member is assumed to hold keys of all partitions, which is safe. */
 static void add_former(kvi_holders_member *m, uint32_t partition)
 {
     uint8_t item[2];
@@ -74,7 +74,8 @@ void kvi_holders_deinit(kvi_holders *h)
     h->epoch = 0;
 }
 
-/* Copies a member's entry. Each partition in `former` becomes its 2^splits parts. */
+/* Copies a member's entry for a ring whose partitions were split `splits` times. Each partition in
+ * `former` is replaced by its 2^splits parts. */
 static void carry_over(const kvi_holders_member *from, unsigned splits, kvi_holders_member *to)
 {
     to->known = from->known;

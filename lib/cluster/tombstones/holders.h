@@ -57,7 +57,7 @@ typedef struct kvi_holders {
     kvi_holders_member *members; /* in the order of the document */
     uint32_t count;
     uint64_t generation; /* the highest tombstone generation that any member has reported */
-    uint64_t changes;    /* counts the changes of this struct's contents */
+    uint64_t changes;    /* incremented whenever this struct changes */
 } kvi_holders;
 
 void kvi_holders_init(kvi_holders *h, const kvi_mem *mem, const kvi_cluster *cluster);

@@ -147,7 +147,7 @@ static int encode_record(kvi_reports *s)
     return err;
 }
 
-/* Writes the record, and makes it durable together with all earlier writes. */
+/* Stores the reports of all members, and syncs them together with all earlier writes. */
 static void save(kvi_reports *s)
 {
     s->save_ns = cluster_of(s)->now_ns + KVI_REPORTS_SAVE_NS;
@@ -183,7 +183,7 @@ static int set_prefix(kvi_buf *out, uint32_t space)
     return kvi_buf_set(out, prefix, kvi_keyspace_put_prefix(prefix, space));
 }
 
-/* Moves the scan to the next partition after the token's whose preference list lacks this node. */
+/* Moves the scan past the token's partition, to the next one that does not list this node. */
 static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -199,8 +199,8 @@ static int skip_listed(kvi_reports *s, uint32_t space, uint64_t token)
                         kvi_slice_of(NULL, 0));
 }
 
-/* Moves the scan past the key that it has found. Returns false if this node cannot report yet, for
- * example because this node is not in the key's preference list. */
+/* Moves the scan past the key that it has found. Returns false if this node cannot report yet that
+ * it has no orphaned data, for example because it is not in the key's preference list. */
 static bool pass_key(kvi_reports *s, kvi_slice physical)
 {
     kvi_slice key;
@@ -278,9 +278,9 @@ static void send_knowledge(kvi_reports *s, uint64_t to, bool answer)
     kvi_buf_deinit(&bytes);
 }
 
-/* Returns the node with which to exchange reports: a neighbour (peers/neighbours.h), to which there
- * is a connection anyway. It is the next owner on the ring after a random partition of this node.
- * If this node owns none, it is the member 2^k places after this node, for a random k. */
+/* Returns the node with which to exchange reports. It is a neighbour (peers/neighbours.h), so a
+ * connection exists anyway: the next owner on the ring after a random partition of this node. If
+ * this node owns no partition, returns the member 2^k places after this node, for a random k. */
 static uint64_t pick_partner(kvi_cluster *c)
 {
     uint32_t mask = (UINT32_C(1) << kvi_ring_bits(c->ring)) - 1, count, steps = 1;

@@ -6,10 +6,9 @@
  *
  *   PAUSED -> SCANNING (for an object of another partition) -> SYNCING -> report
  *
- * 1. The scan waits until all updates in partitions that do not list this
- *    node have ended. None can begin later (replica/placement.h). Hinted handoff and
- *    rebalance/orphans.h delete the objects that the scan finds. The scan repeats until it finds
- *    none.
+ * 1. The scan waits until all updates have ended in the partitions that do not list this node. None
+ *    can begin later (replica/placement.h). Hinted handoff and rebalance/orphans.h delete the
+ *    objects that the scan finds. The scan repeats until it finds none.
  * 2. The node reports after a sync, because a crash must not bring back a deleted object. A new
  *    ring document starts the scan again. There is no report while a plan is in progress.
  * 3. The node exchanges its knowledge with one of its neighbours on the ring at a time. The pause
@@ -28,10 +27,10 @@
 #include "cluster/tombstones/holders.h"
 #include "engine/lsm/keyspace.h"
 
-#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* pause after finding a stray object */
+#define KVI_REPORTS_RESCAN_NS    (2 * KVI_SECOND_NS) /* pause after finding orphaned data */
 #define KVI_REPORTS_PAUSE_NS     (500 * KVI_MS_NS)   /* pause between exchanges after a change */
 #define KVI_REPORTS_PAUSE_MAX_NS (32 * KVI_SECOND_NS)
-#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* pause between writes of the record */
+#define KVI_REPORTS_SAVE_NS      (5 * KVI_SECOND_NS) /* least pause between saves of the reports */
 #define KVI_REPORTS_SENT_MAX     4096u               /* most `former` entries in a message */
 #define KVI_REPORTS_SAVED_MAX    65536u              /* most `former` entries in the record */
 
@@ -46,7 +45,7 @@ typedef struct kvi_reports {
     kvi_replica *replica;
     kvi_holders holders;
     bool busy;   /* a read, scan, write or sync is in progress */
-    bool loaded; /* the record was read */
+    bool loaded; /* the stored reports were read from the disk */
 
     enum kvi_reports_state state;
     uint64_t epoch;   /* epoch of the document that the scan is for */
@@ -56,7 +55,7 @@ typedef struct kvi_reports {
     uint64_t sent_changes; /* holders.changes when the reports were last sent */
     uint64_t sent_ns, pause_ns;
 
-    uint64_t saved; /* holders.changes at the last write */
+    uint64_t saved; /* holders.changes when the reports were last stored */
     uint64_t save_ns;
     uint8_t key[KVI_KEYSPACE_PREFIX_MAX];
     kvi_buf record;

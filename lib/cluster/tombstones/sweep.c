@@ -23,7 +23,7 @@ static bool acts_for(kvi_garbage_scanner *scanner, const kvi_garbage_range *rang
     return false;
 }
 
-/* Returns the latest expiry of the values that may be stripped now. */
+/* Returns the cutoff time: a value that has expired by then may be stripped now. */
 static int64_t ripe_ms(const kvi_sweep *s)
 {
     return s->replica->cluster->wall_ms - (s->urgent ? 0 : KVI_GC_GRACE_MS);
@@ -72,7 +72,7 @@ static void add_tombstone(kvi_sweep *s, uint32_t space, uint32_t partition)
         kvi_garbage_count(&s->scanner, range, range->tombstones + 1, range->acts);
 }
 
-/* Returns true if the initial scan of all objects has passed a key, and so will not count it. */
+/* Returns true if the initial scan has passed a key, and so will not count its tombstone. */
 static bool is_passed(const kvi_sweep *s, const kvi_update_item *item)
 {
     if (s->first_done || item->space < s->first_space)
@@ -234,7 +234,7 @@ static int sweep_object(kvi_garbage_scanner *scanner, kvi_garbage_object *found)
         note_expiry(s, space, partition, expires_ms, false);
     } else if (strip(s, o)) {
         begin_stripping(s, found->token, found->key);
-        /* Keep the range due, because the update may fail. */
+        /* Keep the range due for a scan, because the update that strips the value may fail. */
         note_expiry(s, space, partition, expires_ms, sibling);
     } else {
         /* A wrong clock could have caused the expiry, so keep the value and check again later. */
@@ -302,7 +302,7 @@ static bool try_range(kvi_garbage_scanner *scanner, kvi_garbage_range *range)
     if (range->unread)
         kvi_garbage_count(scanner, range, 0, range->acts);
     range->unread = false;
-    /* Reset both times. The scan and concurrent updates set them from the values that remain. */
+    /* The scan and concurrent updates set the expiry times again, from the values that remain. */
     range->ripe_ms = range->sibling_ms = INT64_MAX;
     return true;
 }
@@ -323,7 +323,7 @@ static void end_scan(kvi_sweep *s)
         &range->rescan, now_ns, kvi_scan_weight(s->scanner.seen, s->scanner.seen_bytes),
         range->freed_bytes >= s->scanner.seen_bytes / KVI_GC_SCAN_WORTH_FACTOR);
     if (s->urgent && !wasteful)
-        range->rescan.due_ns = now_ns + KVI_SWEEP_URGENT_NS / 2; /* before the next check */
+        range->rescan.due_ns = now_ns + KVI_SWEEP_URGENT_NS / 2; /* ends before the next poll */
     range->freed_bytes = 0;
 }
 
@@ -344,8 +344,8 @@ static void choose_scan(kvi_sweep *s)
     (void)kvi_garbage_choose(&s->scanner);
 }
 
-/* Restarts the first sweep if partitions have moved or were split. The counts are invalid then,
- * because whole ranges of objects arrive and disappear without updates. */
+/* Restarts the initial scan if partitions have moved or were split. The counts of tombstones are
+ * invalid then, because whole ranges of objects arrive and disappear without updates. */
 static void follow_owners(kvi_sweep *s)
 {
     const kvi_ring *ring = s->replica->cluster->ring;

@@ -12,7 +12,7 @@ static void skip_number(kvi_field_reader *in)
         continue;
 }
 
-/* This runs for each write, so it skips through the bytes (object_format.h) without decoding. */
+/* Runs for each write, and so skips through the bytes (object_format.h) without decoding them. */
 KVI_FLATTEN bool kvi_transient_is(kvi_slice object)
 {
     kvi_field_reader in = kvi_field_reader_of(object);
