@@ -134,7 +134,6 @@ typedef struct cl_request {
     kvi_buf context;
     kvt_cluster *cluster;
     void (*check)(struct cl_request *q); /* called from done; may be NULL */
-    void *user;
 } cl_request;
 
 /** Prepares a request. key and value are copied; value may be NULL. */
