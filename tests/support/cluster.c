@@ -17,18 +17,6 @@ static bool cl_reachable(void *user, uint64_t node)
     return node >= 1 && node <= n->cluster->count && n->believes[node - 1];
 }
 
-static bool cl_dead(void *user, uint64_t node)
-{
-    const cl_node *n = user;
-
-    return node >= 1 && node <= n->cluster->count && n->dead[node - 1];
-}
-
-static void cl_want_member(void *user, uint64_t node)
-{
-    ((cl_node *)user)->wanted[node - 1]++;
-}
-
 static uint64_t cl_open_id_of(void *user, uint64_t node)
 {
     const cl_node *n = user;
@@ -74,15 +62,6 @@ void cl_time(kvt_cluster *cl)
         cl->nodes[i].fx.cluster.now_ns = cl->now_ns;
         cl->nodes[i].fx.cluster.wall_ms =
             WALL_START_MS + (int64_t)(cl->now_ns / KVI_MS_NS) + 7 * (int)i + cl->ahead_ms[i];
-    }
-}
-
-void cl_declare_dead(kvt_cluster *cl, unsigned node, bool dead)
-{
-    for (unsigned i = 0; i < cl->count; i++) {
-        cl->nodes[i].dead[node] = dead;
-        if (i != node && cl->nodes[i].up)
-            kvi_coordinator_peer_changed(cl->nodes[i].c);
     }
 }
 
@@ -246,8 +225,6 @@ kvt_cluster *kvt_cluster_new(uint64_t seed, unsigned count, uint8_t n, const kvi
         node->fx.cluster.self = i + 1;
         node->fx.cluster.user = node;
         node->fx.cluster.reachable = cl_reachable;
-        node->fx.cluster.dead = cl_dead;
-        node->fx.cluster.want_member = cl_want_member;
         node->fx.cluster.session_id_of = cl_open_id_of;
         node->fx.cluster.want_serving = cl_want_serving;
     }

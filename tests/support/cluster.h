@@ -46,8 +46,6 @@ typedef struct cl_node {
     bool up, dying;
     bool believes[CL_NODES_MAX];
     uint64_t known_session_ids[CL_NODES_MAX];
-    bool dead[CL_NODES_MAX]; /* declared dead by gossip: cl_declare_dead() */
-    unsigned wanted[CL_NODES_MAX];
 } cl_node;
 
 typedef struct kvt_cluster {
@@ -96,9 +94,6 @@ void kvt_cluster_notice(kvt_cluster *cl, unsigned node);
 
 /** Makes n believe this about another node, true or not. */
 void cl_set_view(cl_node *n, unsigned other, bool up, uint64_t session_id);
-
-/** Tells all nodes that gossip has declared this one dead, or alive again. */
-void cl_declare_dead(kvt_cluster *cl, unsigned node, bool dead);
 
 /** Cuts a node off from the others and tells them, or connects it again. */
 void cl_isolate(kvt_cluster *cl, unsigned node, bool away);
