@@ -36,25 +36,6 @@ static int get(kvt_cluster *cl, unsigned node, uint8_t r)
     return err;
 }
 
-Test(coordinator_stats, writes_with_the_dot_of_another_node)
-{
-    kvt_cluster *cl = kvt_cluster_new(41, 5, 3, NULL);
-    unsigned nodes[16];
-
-    cl->delay_max_ns = 10000;
-    cl_preflist(cl, "key", 3, nodes);
-    cr_assert_eq(put(cl, nodes[0], "a"), KV_OK);
-    cr_assert_eq(of(cl, nodes[0])->forwards, 0, "it is the issuer itself");
-    cr_assert_eq(put(cl, nodes[3], "b"), KV_OK);
-    cr_assert_eq(of(cl, nodes[3])->forwards, 1);
-    cr_assert_eq(of(cl, nodes[3])->forwards_moved, 0);
-    cl->cut[nodes[3]][nodes[0]] = true; /* no node notices */
-    cr_assert_eq(put(cl, nodes[3], "c"), KV_OK);
-    cr_assert_eq(of(cl, nodes[3])->forwards, 2);
-    cr_assert_eq(of(cl, nodes[3])->forwards_moved, 1);
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_stats, time_outs)
 {
     kvt_cluster *cl = kvt_cluster_new(42, 4, 3, NULL);

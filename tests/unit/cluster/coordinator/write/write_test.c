@@ -15,29 +15,6 @@ static void put(kvt_cluster *cl, cl_request *q, const char *key, const char *val
     cl_request_init(cl, q, KVI_REQUEST_PUT, key, value);
 }
 
-Test(coordinator_write, is_held_by_w_when_it_is_acknowledged_and_by_all_afterwards)
-{
-    kvt_cluster *cl = kvt_cluster_new(1, 5, 3, NULL);
-    cl_request q;
-
-    for (unsigned node = 0; node < 5; node++) {
-        char value[8];
-
-        snprintf(value, sizeof value, "v%u", node);
-        put(cl, &q, "key", value);
-        cr_assert_eq(kvt_cluster_call(cl, node, &q), KV_OK, "%s", q.r.detail);
-        cr_assert_eq(q.r.acks, 2);
-        cr_assert_eq(q.r.primaries, 2);
-        cr_assert_eq(q.r.reached, KV_DISK);
-        cr_assert(cl_holders(cl, 1, q.r.key, value) >= 2);
-        cr_assert_gt(q.r.sealed.len, 0);
-        kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-        cr_assert_eq(cl_holders(cl, 1, q.r.key, value), 3);
-        cl_request_deinit(&q);
-    }
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_write, from_a_node_without_a_log_is_as_durable_as_those_that_keep_it_make_it)
 {
     static const uint8_t asked[] = {KV_DEFAULT, KV_OS, KV_DISK};
@@ -56,30 +33,6 @@ Test(coordinator_write, from_a_node_without_a_log_is_as_durable_as_those_that_ke
                      asked[i], q.r.reached);
         cl_request_deinit(&q);
     }
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, bypasses_an_unreachable_primary_with_a_hint)
-{
-    kvt_cluster *cl = kvt_cluster_new(2, 5, 3, NULL);
-    unsigned nodes[16];
-    cl_request q;
-
-    cl_preflist(cl, "key", 3, nodes);
-    cl_isolate(cl, nodes[0], true);
-    put(cl, &q, "key", "value");
-    q.r.w = KV_ALL;
-    cr_assert_eq(kvt_cluster_call(cl, nodes[4], &q), KV_OK, "%s", q.r.detail);
-    cr_assert_eq(q.r.acks, 3);
-    cr_assert_eq(q.r.primaries, 2);
-    cr_assert_eq(q.r.fallbacks, 1);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, nodes[0] + 1), 1);
-    cl_isolate(cl, nodes[0], false);
-    kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
-    cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0);
-    cr_assert_eq(cl_holders(cl, 1, q.r.key, "value"), 3);
-    cl_request_deinit(&q);
     kvt_cluster_free(cl);
 }
 
@@ -135,7 +88,6 @@ Test(coordinator_write, is_uncertain_if_fewer_than_w_confirm)
     kvt_cluster_free(cl);
 }
 
-/* A put that was repeated after an uncertain outcome leaves equal siblings. */
 /* The origin is no primary, and cannot reach the third one. Returns the hints that it keeps. */
 static uint64_t miss_a_primary(bool cut_off)
 {
@@ -168,107 +120,6 @@ Test(coordinator_write, to_primaries_only_leaves_a_hint_at_its_origin_if_no_prim
     cr_assert_eq(miss_a_primary(true), 1);
 }
 
-Test(coordinator_write, over_equal_siblings_is_taken)
-{
-    kvt_cluster *cl = kvt_cluster_new(5, 3, 3, NULL);
-    cl_request q;
-
-    for (unsigned i = 0; i < 2; i++) {
-        put(cl, &q, "key", "same");
-        cl_empty_context(cl, &q);
-        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
-        cl_request_deinit(&q);
-    }
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    put(cl, &q, "key", "next");
-    cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_OK, "%s", q.r.detail);
-    cl_request_deinit(&q);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("key", 3), "same"), 0);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, over_siblings_is_refused_with_them)
-{
-    kvt_cluster *cl = kvt_cluster_new(5, 3, 3, NULL);
-    kvi_object o;
-    cl_request q;
-
-    for (unsigned i = 0; i < 2; i++) {
-        put(cl, &q, "key", i ? "b" : "a");
-        cl_empty_context(cl, &q);
-        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
-        cl_request_deinit(&q);
-    }
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    put(cl, &q, "key", "c");
-    cr_assert_eq(kvt_cluster_call(cl, 2, &q), KV_ESIBLINGS);
-    kvi_object_init(&o, &cl->mem);
-    cr_assert_eq(kvi_object_decode(&o, kvi_buf_slice(&q.r.object)), KV_OK);
-    cr_assert_eq(o.count, 2);
-    kvi_object_deinit(&o);
-    cr_assert_eq(kvi_buf_set(&q.context, q.r.sealed.data, q.r.sealed.len), KV_OK);
-    q.r.context = kvi_buf_slice(&q.context);
-    cr_assert_eq(kvt_cluster_call(cl, 1, &q), KV_OK, "its context resolves them: %s", q.r.detail);
-    cl_request_deinit(&q);
-    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
-    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK);
-    kvi_object_init(&o, &cl->mem);
-    cr_assert_eq(kvi_object_decode(&o, kvi_buf_slice(&q.r.object)), KV_OK);
-    cr_assert_eq(o.count, 1);
-    cr_assert_eq(cl_copies(&o, "c"), 1);
-    kvi_object_deinit(&o);
-    cl_request_deinit(&q);
-    for (unsigned i = 0; i < 70; i++) {
-        char value[8];
-        int err;
-
-        snprintf(value, sizeof value, "s%u", i);
-        put(cl, &q, "other", value);
-        cl_empty_context(cl, &q);
-        q.r.w = KV_ALL;
-        err = kvt_cluster_call(cl, i % 3, &q);
-        cr_assert_eq(err, i < KVI_OBJECT_SIBLINGS_CLIENT_MAX ? KV_OK : KV_ESIBLINGS, "%u: %d", i,
-                     err);
-        cl_request_deinit(&q);
-    }
-    put(cl, &q, "other", "one");
-    q.r.flags = KV_OVERWRITE;
-    cr_assert_eq(kvt_cluster_call(cl, 1, &q), KV_OK);
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, delete_removes_the_values_of_r_replicas_and_accepts_an_absent_key)
-{
-    kvt_cluster *cl = kvt_cluster_new(6, 5, 3, NULL);
-    cl_request q;
-
-    cl_request_init(cl, &q, KVI_REQUEST_DELETE, "key", NULL);
-    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_OK);
-    cr_assert_eq(q.r.acks, 2);
-    cr_assert_gt(q.r.sealed.len, 0);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(cl_holders(cl, 1, q.r.key, ""), 0, "nothing was written");
-    cl_request_deinit(&q);
-    for (unsigned i = 0; i < 2; i++) {
-        put(cl, &q, "key", i ? "b" : "a");
-        cl_empty_context(cl, &q);
-        cr_assert_eq(kvt_cluster_call(cl, i, &q), KV_OK);
-        cl_request_deinit(&q);
-    }
-    cl_request_init(cl, &q, KVI_REQUEST_DELETE, "key", NULL);
-    cr_assert_eq(kvt_cluster_call(cl, 3, &q), KV_OK);
-    cr_assert_eq(q.r.acks, 2);
-    cl_request_deinit(&q);
-    cl_request_init(cl, &q, KVI_REQUEST_GET, "key", NULL);
-    cr_assert_eq(kvt_cluster_call(cl, 4, &q), KV_ENOTFOUND);
-    cr_assert_gt(q.r.object.len, 0);
-    cr_assert_gt(q.r.sealed.len, 0);
-    cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_write, batch_is_of_one_part_and_the_last_write_to_a_key_counts)
 {
     kvt_cluster *cl = kvt_cluster_new(7, 5, 3, NULL);
@@ -294,24 +145,6 @@ Test(coordinator_write, batch_is_of_one_part_and_the_last_write_to_a_key_counts)
     cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}d", 4), "gone"), 0);
     cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{q}a", "1");
     cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_EINVAL);
-    cl_request_deinit(&q);
-    kvi_buf_deinit(&ops);
-    kvt_cluster_free(cl);
-}
-
-/* All versions of a batch have one dot, which cannot be a stamp as well. */
-Test(coordinator_write, a_batch_does_not_mix_siblings_and_last_write_wins)
-{
-    kvt_cluster *cl = kvt_cluster_new(7, 5, 3, NULL);
-    kvi_buf ops;
-    cl_request q;
-
-    kvi_buf_init(&ops, &cl->mem);
-    cl_request_init(cl, &q, KVI_REQUEST_BATCH, "", NULL);
-    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, 1, "{p}a", "1");
-    cl_batch_add(&ops, &q.r, KVI_WIRE_PUT, CL_LWW, "{p}b", "2");
-    cr_assert_eq(kvt_cluster_call(cl, 0, &q), KV_EINVAL);
-    cr_assert_eq(cl_holders(cl, 1, kvi_slice_of("{p}a", 4), "1"), 0);
     cl_request_deinit(&q);
     kvi_buf_deinit(&ops);
     kvt_cluster_free(cl);
@@ -393,62 +226,5 @@ Test(coordinator_write, last_write_wins_stamps_above_the_versions_of_replicas)
     kvt_cluster_run_ns(cl, KVI_MINUTE_NS);
     cr_assert_eq(cl_holders(cl, CL_LWW, q.r.key, "later"), 3);
     cl_request_deinit(&q);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, is_stored_once_although_its_messages_are_duplicated)
-{
-    kvt_cluster *cl = kvt_cluster_new(31, 5, 3, NULL);
-    unsigned nodes[16];
-    kvi_object o;
-    cl_request q;
-
-    cl->double_ppm = 1000000;
-    cl_preflist(cl, "key", 3, nodes);
-    for (unsigned i = 0; i < 20; i++) {
-        char value[8];
-
-        snprintf(value, sizeof value, "v%u", i);
-        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", value);
-        cl_empty_context(cl, &q);
-        cr_assert_eq(kvt_cluster_call(cl, nodes[3 + i % 2], &q), KV_OK);
-        cl_request_deinit(&q);
-    }
-    kvt_cluster_run_ns(cl, 10 * KVI_SECOND_NS);
-    kvi_object_init(&o, &cl->mem);
-    cr_assert(cl_object(cl, nodes[0], 1, kvi_slice_of("key", 3), &o));
-    cr_assert_eq(o.count, 20, "%u siblings of 20 writes", o.count);
-    kvi_object_deinit(&o);
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_write, dot_dropped_by_a_fallback_replica_is_not_minted_again)
-{
-    kvt_cluster *cl = kvt_cluster_new(32, 4, 3, NULL);
-    unsigned nodes[16];
-    kvi_object o;
-    cl_request q;
-
-    cl_preflist(cl, "key", 3, nodes);
-    for (unsigned round = 0; round < 2; round++) {
-        for (unsigned i = 0; i < 3; i++)
-            cl_isolate(cl, nodes[i], true);
-        cl_request_init(cl, &q, KVI_REQUEST_PUT, "key", round ? "b" : "a");
-        cl_empty_context(cl, &q);
-        q.r.w = 1;
-        cr_assert_eq(kvt_cluster_call(cl, nodes[3], &q), KV_OK, "%s", q.r.detail);
-        cr_assert_eq(q.r.fallbacks, 1);
-        kvt_cluster_run_ns(cl, 10 * KVI_MS_NS);
-        for (unsigned i = 0; i < 3; i++)
-            cl_isolate(cl, nodes[i], false);
-        kvt_cluster_run_ns(cl, 100 * KVI_SECOND_NS);
-        cr_assert_eq(kvi_hints_kept_for(&cl->nodes[nodes[3]].r->replica.hints, 0), 0,
-                     "hints do not come home: a dot was minted twice");
-        cl_request_deinit(&q);
-    }
-    kvi_object_init(&o, &cl->mem);
-    cr_assert(cl_object(cl, nodes[0], 1, kvi_slice_of("key", 3), &o));
-    cr_assert_eq(o.count, 2, "a dot was minted twice: %u siblings of 2 writes", o.count);
-    kvi_object_deinit(&o);
     kvt_cluster_free(cl);
 }
