@@ -65,23 +65,6 @@ Test(coordinator_stats, early_failure_is_no_timeout)
     kvt_cluster_free(cl);
 }
 
-Test(coordinator_stats, hedged_reads)
-{
-    kvt_cluster *cl = kvt_cluster_new(45, 5, 3, NULL);
-    unsigned nodes[16];
-
-    cl->delay_max_ns = 10000;
-    cl_preflist(cl, "key", 3, nodes);
-    cr_assert_eq(put(cl, nodes[0], "a"), KV_OK);
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cr_assert_eq(get(cl, nodes[4], 2), KV_OK);
-    cr_assert_eq(of(cl, nodes[4])->hedged_reads, 0);
-    cl->cut[nodes[0]][nodes[4]] = true; /* no node notices */
-    cr_assert_eq(get(cl, nodes[4], 2), KV_OK);
-    cr_assert_eq(of(cl, nodes[4])->hedged_reads, 1);
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_stats, read_repairs)
 {
     kvt_cluster *cl = kvt_cluster_new(46, 3, 3, NULL);

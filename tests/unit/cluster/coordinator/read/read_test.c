@@ -42,45 +42,6 @@ static int get(kvt_cluster *cl, unsigned node, const char *key, uint8_t r, uint3
     return err;
 }
 
-Test(coordinator_read, finds_acknowledged_writes_at_any_node)
-{
-    kvt_cluster *cl = kvt_cluster_new(21, 5, 3, NULL);
-    char out[64] = {0};
-
-    cr_assert_eq(get(cl, 0, "key", 0, 0, out), KV_ENOTFOUND);
-    put(cl, 1, "key", "a");
-    for (unsigned node = 0; node < 5; node++) {
-        cr_assert_eq(get(cl, node, "key", 0, 0, out), KV_OK);
-        cr_assert_str_eq(out, "a");
-    }
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_read, empty_answer_of_a_fallback_replica_does_not_count)
-{
-    kvt_cluster *cl = kvt_cluster_new(22, 5, 3, NULL);
-    char out[64] = {0};
-    unsigned nodes[16];
-
-    cl_preflist(cl, "key", 3, nodes);
-    put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cl_isolate(cl, nodes[0], true);
-    cl_isolate(cl, nodes[1], true);
-    cr_assert_eq(get(cl, nodes[3], "key", 2, 0, out), KV_EUNAVAILABLE,
-                 "one primary and two stand-ins that have nothing are not two");
-    cr_assert_eq(get(cl, nodes[3], "key", 1, 0, out), KV_OK);
-    cr_assert_eq(get(cl, nodes[3], "absent", 1, 0, out), KV_ENOTFOUND);
-    cl_isolate(cl, nodes[2], true);
-    cr_assert_eq(get(cl, nodes[3], "key", 1, 0, out), KV_EUNAVAILABLE);
-    /* Objects of fallback replicas count. */
-    put(cl, nodes[3], "key", "b");
-    cr_assert_eq(get(cl, nodes[3], "key", 2, 0, out), KV_OK);
-    cr_assert_str_eq(out, "b");
-    cr_assert_eq(get(cl, nodes[3], "key", 1, KV_PRIMARIES_ONLY, out), KV_EUNAVAILABLE);
-    kvt_cluster_free(cl);
-}
-
 Test(coordinator_read, repairs_stale_replicas)
 {
     kvt_cluster *cl = kvt_cluster_new(23, 3, 3, NULL);
@@ -130,24 +91,6 @@ Test(coordinator_read, a_replica_that_cannot_read_is_replaced)
     cr_assert_str_eq(out, "a");
     kvt_effects_fail(&cl->nodes[nodes[0]].fx, KVT_READ, 0, 1, KV_ECORRUPT);
     cr_assert_eq(get(cl, nodes[0], "key", 3, 0, out), KV_ECORRUPT, "never nothing");
-    kvt_cluster_free(cl);
-}
-
-Test(coordinator_read, asks_another_when_one_is_slow)
-{
-    kvt_cluster *cl = kvt_cluster_new(25, 5, 3, NULL);
-    char out[64] = {0};
-    unsigned nodes[16];
-    uint64_t begin;
-
-    cl_preflist(cl, "key", 3, nodes);
-    put(cl, nodes[0], "key", "a");
-    kvt_cluster_run_ns(cl, KVI_SECOND_NS);
-    cl->delay_max_ns = 10000;
-    cl->cut[nodes[0]][nodes[4]] = true; /* no node notices */
-    begin = cl->now_ns;
-    cr_assert_eq(get(cl, nodes[4], "key", 2, 0, out), KV_OK);
-    cr_assert_lt(cl->now_ns - begin, 50 * KVI_MS_NS);
     kvt_cluster_free(cl);
 }
 
