@@ -9,6 +9,10 @@
  * (settings…). An iterator takes (keyspace, bounds) and gives its next page, and a watch gives its
  * next event. order.c opens the snapshots and the iterators.
  *
+ * An element (future, function) is a turn, which keeps the place of requests that cannot be made
+ * yet. The function returns False while it has to wait, and its owner then wakes the loop.
+ * Otherwise it has put these requests at the front of waiting.
+ *
  * A request moves from waiting to running, and gets its answer, while no bytecode runs. So an
  * exception can neither lose a request nor submit it twice. The result of a future is the answer or
  * the exception.
@@ -287,6 +291,21 @@ static bool parse(const handle *h, PyObject *const *args, Py_ssize_t count, requ
     return q->call != 0;
 }
 
+static bool is_turn(PyObject *element)
+{
+    return PyTuple_Size(element) == 2 && PyCallable_Check(PyTuple_GetItem(element, 1));
+}
+
+/** Like submit(), for a turn. */
+static int take_turn(PyObject *future, PyObject *function)
+{
+    PyObject *taken = PyObject_CallNoArgs(function);
+    int state = taken ? taken == Py_True : -1;
+
+    Py_XDECREF(taken);
+    return state == 1 && !resolve(future, none_if(true)) ? -1 : state;
+}
+
 /** Like submit(), for an element of waiting. */
 static int start(PyObject *element, PyObject *running)
 {
@@ -299,6 +318,8 @@ static int start(PyObject *element, PyObject *running)
     for (Py_ssize_t i = 0; i < count && i < ARGUMENTS_MAX; i++)
         args[i] = PyTuple_GetItem(element, i);
     if (count < 2 || count > ARGUMENTS_MAX || !Py_IS_TYPE(args[1], handle_type)) {
+        if (is_turn(element))
+            return take_turn(PyTuple_GetItem(element, 0), PyTuple_GetItem(element, 1));
         PyErr_SetString(PyExc_TypeError, "not a request");
         return -1;
     }
@@ -336,7 +357,7 @@ static void remember_waiting(session *s, PyObject *waiting, PyObject *running)
 /** Submits the waiting requests in their order, as long as the library takes them. */
 static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
 {
-    bool good = true;
+    bool good = true, refused = false;
     int state = 1;
 
     s->moving++;
@@ -348,6 +369,7 @@ static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
         state = done == 0 ? start(element, running) : 1;
         good = done >= 0 && (state >= 0 || resolve(future, NULL));
         if (state == 0) {
+            refused = !is_turn(element);
             back = PyObject_CallMethod(waiting, "appendleft", "(O)", element);
             good = back != NULL;
             Py_XDECREF(back);
@@ -358,7 +380,7 @@ static bool start_waiting(session *s, PyObject *waiting, PyObject *running)
     remember_waiting(s, waiting, running);
     /* The library counts a request until its callback has returned, so it may refuse one although
        no further end will wake the loop. */
-    if (!good || (state == 0 && s->submitted == 0))
+    if (!good || (refused && s->submitted == 0))
         submit_wake(s);
     return good && !PyErr_Occurred();
 }

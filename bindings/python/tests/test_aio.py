@@ -107,10 +107,10 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await self.store.transact(work), 1)
 
     async def test_a_refused_call_is_not_repeated_behind_a_later_one_of_its_key(self) -> None:
-        async def refuse_once(request: tuple[object, ...]) -> object:
+        async def refuse_once(*arguments: object) -> object:
             if refusals:
                 raise refusals.pop()
-            return await attempt(request)
+            return await attempt(*arguments)
 
         requests = self.store._requests
         attempt, requests.attempt, requests.in_cluster = requests.attempt, refuse_once, True

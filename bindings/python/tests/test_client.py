@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import unittest
 from dataclasses import replace
 
 import libkv
@@ -10,7 +11,7 @@ import test_aio_groups
 import test_keys
 import test_watch
 from fixtures import Case, free_addresses
-from libkv import Options, Policy
+from libkv import Options, Policy, UnavailableError
 
 
 class ThroughClient(Case):
@@ -33,6 +34,107 @@ class AioGroupsTest(test_aio_groups.AioGroupsTest):
 
     async def open_store(self):
         return await libkv.aio.open(None, self.client)
+
+
+async def first_value(store):
+    async for _, value in store.items():
+        return value
+
+
+async def only_value(store):
+    return (await store.get_many([b"key"]))[0]
+
+
+async def transacted_value(store):
+    """Returns what the first attempt reads. A later put is a conflict, which repeats it."""
+    async def read(transaction):
+        values.append(await transaction.get(b"key"))
+
+    values = []
+    await store.transact(read)
+    return values[0]
+
+
+class FirstContactTest(Case, unittest.IsolatedAsyncioTestCase):
+    """The calls of an asyncio client whose cluster starts only after they have begun."""
+
+    async def client(self, timeout=60):
+        (self.address,) = free_addresses(1)
+        store = await libkv.aio.open(None, Options(
+            client=True, seeds=[self.address], cluster_key=b"k" * 32, timeout=timeout))
+        self.addAsyncCleanup(store.close)
+        return store
+
+    def start_cluster(self, serializable=True):
+        self.open("node", Options(
+            listen=self.address, create_cluster=True, cluster_key=b"k" * 32,
+            policy=Policy(n=1, serializable=serializable)))
+
+    async def begin(self, *calls):
+        """Returns a task for each call, after each has taken its first step."""
+        tasks = [asyncio.ensure_future(call) for call in calls]
+        await asyncio.ensure_future(asyncio.sleep(0))  # takes no time, and follows the others
+        return tasks
+
+    async def check_order(self, reads, serializable, blocks=False):
+        store, calls = await self.client(), []
+        values = [b"%d" % i for i in range(len(reads))]
+        for value, read in zip(values, reads):
+            calls += store.put(b"key", value), read(store)
+        tasks = await self.begin(*calls, store.put(b"key", b"later"))
+        self.start_cluster(serializable)
+        if blocks:
+            store.blocking[b"key"] = b"blocking"
+        self.assertEqual((await asyncio.gather(*tasks))[1::2], values)
+        self.assertEqual(await store.get(b"key"), b"blocking" if blocks else b"later")
+
+    async def test_no_put_overtakes_a_read_in_a_serializable_cluster(self):
+        await self.check_order([only_value, first_value, transacted_value], True)
+
+    async def test_no_put_overtakes_a_read_in_a_sharded_cluster(self):
+        await self.check_order([only_value, first_value], False)
+
+    async def test_no_blocking_put_overtakes_a_read(self):
+        await self.check_order([only_value, first_value, transacted_value], True, blocks=True)
+
+    async def test_a_call_behind_a_read_keeps_its_timeout(self):
+        async def write_batch():
+            async with store.batch(timeout=0.01) as batch:
+                batch[b"key"] = b"late"
+
+        store = await self.client()
+        read, *writes = await self.begin(
+            only_value(store), store.put(b"key", b"late", timeout=0.01), write_batch())
+        for write in writes:
+            with self.assertRaises(UnavailableError):
+                await write
+        self.start_cluster()
+        self.assertEqual((await read, await store.get(b"key")), (None, None))
+
+    async def test_canceled_calls_give_up_their_places(self):
+        store = await self.client()
+        read, lost, put = await self.begin(
+            only_value(store), store.put(b"lost", b""), store.put(b"key", b"value"))
+        read.cancel()
+        lost.cancel()
+        await asyncio.wait([read, lost])
+        self.start_cluster()
+        await put
+        self.assertEqual([pair async for pair in store.items()], [(b"key", b"value")])
+
+    async def test_all_calls_fail_without_a_cluster(self):
+        store = await self.client(timeout=0.05)
+        tasks = await self.begin(
+            only_value(store), first_value(store), transacted_value(store), store.get(b"key"))
+        for outcome in await asyncio.gather(*tasks, return_exceptions=True):
+            self.assertIsInstance(outcome, UnavailableError)
+
+    async def test_a_close_ends_the_calls(self):
+        store = await self.client(timeout=1)
+        tasks = await self.begin(only_value(store), first_value(store), store.put(b"key", b""))
+        await store.close()
+        for outcome in await asyncio.gather(*tasks, return_exceptions=True):
+            self.assertIsInstance(outcome, (libkv.Error, ValueError))
 
 
 class ClientTest(ThroughClient):

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -9,14 +10,16 @@ from typing import Any, TypeVar
 
 from . import store as _blocking
 from ._admission import Admission
-from ._core import Handle
+from ._core import Handle, milliseconds
 from ._repeats import Repeats
 from ._types import Buffer
-from .errors import BusyError, NotSupportedError
+from .errors import BusyError, Code, NotSupportedError, UnavailableError
 
 T = TypeVar("T")
+Request = tuple[Any, ...]  # (handle, arguments…)
 
 BUSY_PAUSE_MAX_S = 0.5
+_DEFAULT_TIMEOUT_MS = 5000  # KV_TIMEOUT_DEFAULT_MS
 
 # After this many reads from memory, the loop must take a turn, so that other tasks and timers run.
 # That is about a millisecond. A read counts once more for each _READ_BYTES of its value.
@@ -57,7 +60,7 @@ def _supports(call: Callable[[], object]) -> bool:
 class Requests:
     """The requests of a store. native/submit.c moves them, and sets their futures."""
 
-    def __init__(self, blocking: _blocking.Store, knows_mode: bool) -> None:
+    def __init__(self, blocking: _blocking.Store, knows_mode: bool, timeout: float | None) -> None:
         self._store = store = blocking._handle
         self._close = blocking.close
         self._pid = os.getpid()
@@ -70,16 +73,55 @@ class Requests:
         # There, taking a snapshot would block the loop until the network has answered. None: the
         # store is a client that has not reached its cluster yet.
         self.serializable = self.in_cluster and _is_serializable(store) if knows_mode else None
+        self._turns: set[object] = set()  # one for each call that waits to learn the mode
+        self._timeout_ms = milliseconds(timeout) or _DEFAULT_TIMEOUT_MS
         self._reads_left = _READS_PER_TURN
         self._fd = store.wake_fd()
         self.loop = asyncio.get_running_loop()
         self.loop.add_reader(self._fd, self._collect)
 
-    async def learn_mode(self) -> bool:
-        """Returns `serializable`. It suspends the task only if that is not known yet."""
-        if self.serializable is None:
-            self.serializable = await self.read_in_thread(lambda: _is_serializable(self._store))
-        return self.serializable
+    def _learn_mode(self) -> None:
+        """Waits for the first contact, so it runs in another thread."""
+        self.serializable = _is_serializable(self._store)
+
+    async def _in_turn(self, enqueue: Callable[[], None]) -> None:
+        """Calls enqueue when the mode is known. Later requests wait until then.
+
+        The queue calls it, and not this task, because a blocking call in the loop's thread waits
+        for the queue while no task can run.
+        """
+        def take() -> bool:
+            if self.serializable is None and not self._store.closed():
+                if not learning.done():
+                    return False
+                learning.result()
+            enqueue()
+            return True
+
+        def wake(_: object) -> None:
+            os.write(self._fd, (1).to_bytes(8, sys.byteorder))  # an eventfd
+
+        learning = self._readers.submit(self._learn_mode)
+        learning.add_done_callback(wake)
+        self._turns.add(learning)
+        try:
+            await self.attempt((take,))
+        finally:
+            self._turns.remove(learning)
+            learning.cancel()
+            wake(None)
+
+    def _limit_wait(self, future: "asyncio.Future[Any]", timeout: float | None) -> None:
+        """Ends a request at its timeout if it still waits for the mode. The library cannot."""
+        def expire() -> None:
+            waits = not future.done() and id(future) not in self._running
+            if waits and self._turns and self.serializable is None:
+                message = "the client has not reached its cluster within the timeout"
+                future.set_result(UnavailableError(message, Code.EUNAVAILABLE))
+
+        timer = future.get_loop().call_later(
+            (milliseconds(timeout) or self._timeout_ms) / 1000, expire)
+        future.add_done_callback(lambda _: timer.cancel())
 
     def _collect(self) -> None:
         if self._store.collect(self._waiting, self._running):
@@ -111,11 +153,13 @@ class Requests:
             raise RuntimeError("the store belongs to another event loop")
         self._store.submit(waiting, self._running)
 
-    async def attempt(self, request: tuple[Any, ...]) -> Any:
-        """Returns the answer to (handle, arguments…)."""
+    async def attempt(self, request: Request, timeout: float | None = None) -> Any:
+        """Returns the answer to a request. `timeout` repeats the one among its arguments."""
         loop = asyncio.get_running_loop()
         future = loop.create_future()
         try:
+            if self._turns:
+                self._limit_wait(future, timeout)
             waiting = self._waiting if loop is self.loop else deque()
             waiting.append((future, *request))
             self.submit(waiting)
@@ -127,14 +171,25 @@ class Requests:
             raise outcome
         return outcome
 
-    async def attempt_each(self, requests: Sequence[tuple[Any, ...]]) -> list[Any]:
-        """Returns the answer or the exception of each request. No other comes between them."""
+    async def attempt_each(self, make: Callable[[], Sequence[Request]]) -> list[Any]:
+        """Returns the answer or the exception of each request. No other comes between them.
+
+        It calls make when the mode is known. The requests still have the place of this call.
+        """
+        def elements() -> list[tuple[Any, ...]]:
+            requests = make()
+            futures.extend([loop.create_future() for _ in requests])
+            return [(future, *request) for future, request in zip(futures, requests)]
+
         loop = asyncio.get_running_loop()
-        futures = [loop.create_future() for _ in requests]
+        futures: list[asyncio.Future[Any]] = []
         try:
-            waiting = self._waiting if loop is self.loop else deque()
-            waiting.extend([(future, *request) for future, request in zip(futures, requests)])
-            self.submit(waiting)
+            if self.serializable is None and not self._store.closed():
+                await self._in_turn(lambda: self._waiting.extendleft(reversed(elements())))
+            else:
+                waiting = self._waiting if loop is self.loop else deque()
+                waiting.extend(elements())
+                self.submit(waiting)
             return [await future for future in futures]
         except BaseException:
             for future in futures:
