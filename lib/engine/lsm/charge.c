@@ -3,7 +3,7 @@
  */
 #include "engine/lsm/charge.h"
 
-#define VERSION_PART 4u /* the version may take 1 / this of the budget */
+#define VERSION_PART 4u /* the version takes at most 1 / this of the budget from the open tables */
 
 static size_t descriptions_of(const kvi_version *v)
 {

@@ -2,7 +2,8 @@
  * Charges the memory of the current version to the budget: the descriptions of its tables, and its
  * range tombstones.
  *
- * 1. No flush frees this memory, so it is lent (base/budget.h, 4) and never blocks a write.
+ * 1. No flush frees this memory. So it is charged as *lent* memory, which never blocks a write
+ *    (base/budget.h, 4).
  * 2. Only the current version counts. An older one shares most of its descriptions with it.
  * 3. The version's memory comes out of the share of the open tables (tables.h, 3), up to a quarter
  *    of the budget. Otherwise long keys would leave no memory for flushes and compactions.
@@ -15,7 +16,8 @@
 #include "engine/lsm/tables/tables.h"
 #include "system/base/budget.h"
 
-/** Changes the charge from one version to another. NULL: no version. */
+/** Replaces the memory that is charged to the budget for `before` by that of `after`. Either may be
+ *  NULL: no version. */
 void kvi_lsm_charge_version(kvi_lsm_tables *t, const kvi_version *before, const kvi_version *after);
 
 #endif

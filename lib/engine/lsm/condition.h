@@ -40,7 +40,7 @@ KVI_NODISCARD static inline int kvi_condition_expired_error(void)
                                        "since: do the transaction again");
 }
 
-/** Returns the error of a touch that finds no value. */
+/** Returns the error of a request to set the time to live of a key that has no value. */
 KVI_NODISCARD static inline int kvi_condition_touch_error(void)
 {
     return kvi_error_set(KV_ENOTFOUND, "cannot set the time to live: the key has no value");

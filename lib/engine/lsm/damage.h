@@ -4,27 +4,28 @@
  *   noticed (by a reader, a compaction, kv_verify()) -> quarantined -> lost -> repaired by the
  *   node -> removed
  *
- * 1. Quarantine copies the readable entries to other tables of the same level. A small table with
- *    missing ranges (`incomplete`, table_format.h) takes the place of the rest, between newer and
- *    older data, as the lost blocks were. So a key in these ranges is KV_ECORRUPT until it has a
- *    newer version: never "not found", and never an older version from below. The table is in the
- *    manifest like any other, so it survives a crash.
+ * 1. Quarantine copies the readable entries to other tables of the same level. The lost blocks are
+ *    replaced by a small table with missing ranges (`incomplete`, table_format.h), which lies
+ *    between newer and older data as they did. So a read of a key in these ranges returns
+ *    KV_ECORRUPT until it has a newer version: never "not found", and never an older version from
+ *    below. The table is in the manifest like any other, so it survives a crash.
  * 2. The damaged file is kept under another name for inspection, as long as all such files have at
  *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
- *    deleted when disk space is low. A standalone store spares an intact one, such as a table that
- *    has come back, because it may be the only copy of its keys.
+ *    deleted when disk space is low. A standalone store does not delete a kept file that is intact,
+ *    such as a table that was put back, because it may be the only copy of its keys.
  * 3. Compactions skip tables with missing ranges and work around them (pick.c).
  * 4. A cluster node asks which ranges are missing, fetches their data from other replicas, writes
  *    it again, and reports that (repair/table_repair.h). Then the table with missing ranges is
  *    removed. Data under it is older than the lost data. So if the table may have had a version of
- *    a key, and no newer one exists, a delete replaces the lost version. The table stays as long
- *    as a snapshot is older than the report, because that does not see what was written again.
+ *    a key, and no newer one exists, a delete replaces the lost version. The table stays as long as
+ *    a snapshot is older than the report, because that snapshot does not see what was written
+ *    again.
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
- *    then, reads of that part fail, and the table is checked again from time to time. Only a
- *    cluster node treats a block that the disk cannot read as lost, because replicas can have all
- *    of it. It does so at the second check, a minute after the first: a brief fault may hit all
- *    replicas at once, and no replica has the node's own records. It never does while it accepts no
- *    writes.
+ *    then, reads of that part fail, and the table is checked again from time to time. A cluster
+ *    node treats a block that the disk cannot read as lost, because replicas may have its data. It
+ *    waits for a second check, a minute after the first, because a brief fault may hit all replicas
+ *    at once, and no replica has the node's own records. A node that accepts no writes treats no
+ *    such block as lost.
  * 6. In a standalone store, a table whose file is missing or incomplete stays in place, too,
  *    because a copy may still deliver it. Only a salvage gives it up.
  * 7. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
@@ -46,30 +47,31 @@
 #define KVI_LSM_KEPT_BYTES  (UINT64_C(64) << 20)
 
 enum kvi_lsm_damage_state {
-    KVI_LSM_DAMAGE_FOUND,   /* a read found it damaged */
+    KVI_LSM_DAMAGE_FOUND,   /* a read has found the table damaged */
     KVI_LSM_DAMAGE_LOST,    /* the table has missing ranges */
-    KVI_LSM_DAMAGE_REPAIRED /* the node has written the ranges again, from other replicas */
+    KVI_LSM_DAMAGE_REPAIRED /* the node has fetched the missing ranges from other replicas */
 };
 
 typedef struct kvi_lsm_damaged {
     uint64_t table;
     enum kvi_lsm_damage_state state;
     bool logged;           /* a failure to handle the table has been logged */
-    uint64_t retry_ns;     /* when a file that could not be read is checked again; 0: it could */
-    uint64_t repaired_seq; /* the table stays for snapshots below this sequence; 0: for none */
+    uint64_t retry_ns;     /* after a read error: time of the next check; otherwise 0 */
+    uint64_t repaired_seq; /* snapshots below this sequence still need the table; 0: none do */
 } kvi_lsm_damaged;
 
 typedef struct kvi_lsm_damage {
-    kvi_os_mutex lock; /* a leaf; protects the list */
+    kvi_os_mutex lock; /* protects the list; no other lock is taken under it */
     kvi_lsm_damaged list[KVI_LSM_DAMAGED_MAX];
     uint32_t count;
     _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */
     _Atomic bool fresh;    /* a damaged table was added since the list was last processed */
     /* When the next table that could not be read may be checked again; UINT64_MAX: none. */
     _Atomic uint64_t recheck_ns;
-    /* Number of damaged tables, and of those that were repaired completely. */
+    /* Number of damaged tables that were found, and of those that were repaired completely. */
     _Atomic uint64_t met, repaired;
-    /* Files kept for inspection, including those of earlier sessions. */
+    /* Number and size of the damaged files that are kept for inspection, including those of earlier
+     * sessions. */
     _Atomic uint64_t kept, kept_bytes;
 } kvi_lsm_damage;
 
@@ -87,34 +89,35 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table);
  *  Any thread that holds no lock. */
 bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f);
 
-/** Processes the list. Run by the compaction task between compactions. */
+/** Quarantines the damaged tables on the list, and removes repaired ones. Run by the compaction
+ *  task between compactions. */
 void kvi_lsm_damage_process(kvi_lsm *l);
 
-/** Renames the file of a table that is being removed, if it is to be kept for inspection (2) and
- *  there is space. Returns whether it did: then the file still uses disk space. */
+/** Renames the file of a damaged table that is being removed, to keep it for inspection, if there
+ *  is space. Returns whether it did: then the file still uses disk space. */
 bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f);
-/** Counts a file that an earlier session kept. For opening. */
+/** Counts a damaged file that an earlier session kept for inspection. Called during the open. */
 void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name);
-/** Deletes the kept files to free disk space (2). */
+/** Deletes the damaged files that were kept for inspection, to free disk space. */
 void kvi_lsm_damage_drop_kept(kvi_lsm *l);
 
 /* --- shared by damage*.c ------------------------------------------------------------------ */
 
-/** A table that is being handled. */
+/** A damaged table that is being quarantined, or removed after its repair. */
 typedef struct kvi_lsm_damage_work {
     kvi_lsm *l;
-    kvi_version *version; /* referenced */
-    uint32_t level, at;   /* its position in the version */
+    kvi_version *version; /* holds a reference */
+    uint32_t level, at;   /* position of the table in `version` */
     kvi_version_file *f;
     kvi_os_file *file; /* NULL: the file is missing */
-    bool rechecked;    /* it could not be read at the last check */
+    bool rechecked;    /* the table could not be read at the previous check */
 } kvi_lsm_damage_work;
 
-/** Copies the readable entries to other tables. *incomplete: number of the table with the missing
- *  ranges, or 0 if nothing is lost. */
+/** Copies the readable entries of a damaged table to new tables. Sets *incomplete to the number of
+ *  the table that records the missing ranges, or to 0 if nothing is lost. */
 int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete) KVI_NODISCARD;
-/** Removes the table with missing ranges after its repair. *again, with an error: the table itself
- *  has become damaged, and needs another quarantine. */
+/** Removes a table with missing ranges after its data was written again. Fails and sets *again if
+ *  that table itself has become damaged, and needs another quarantine. */
 int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again) KVI_NODISCARD;
 
 #endif

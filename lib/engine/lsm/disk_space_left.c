@@ -19,7 +19,7 @@ uint64_t kvi_lsm_disk_space_reported(const kvi_lsm *l)
     return left;
 }
 
-/** Returns as many of these free bytes as a limit of the store's files leaves. */
+/** Returns `bytes`, capped at the space that the store's files have left below `limit`. */
 static uint64_t within(const kvi_lsm *l, uint64_t bytes, uint64_t limit)
 {
     if (limit == UINT64_MAX)
@@ -65,7 +65,8 @@ uint64_t kvi_lsm_disk_space_on_disk(const kvi_lsm *l)
 
 int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
 {
-    /* The last refusal of the ballast may be outdated. */
+    /* Ignores disk_space.lacks: the disk may have space again since it last refused to grow the
+     * ballast. */
     uint64_t left = with_ballast(l, kvi_lsm_disk_space_within_quota(l));
 
     if (left >= bytes)
@@ -74,7 +75,8 @@ int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
                          (unsigned long long)left, (unsigned long long)bytes);
 }
 
-/** Adds unfinished tables. They count as left, because the reserve includes them. */
+/** Adds the bytes of unfinished tables to `left`. They count as free, because the reserve includes
+ *  them. */
 static uint64_t with_unfinished(const kvi_lsm *l, uint64_t left)
 {
     for (size_t i = 0; left < UINT64_MAX && i < KVI_LSM_BUILDING; i++)

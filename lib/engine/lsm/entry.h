@@ -15,9 +15,9 @@ typedef struct kvi_lsm_content {
     int64_t expires_ms; /* 0: never */
 } kvi_lsm_content;
 
-/** Returns KV_OK, or KV_ENOTFOUND, without an error detail, for a delete and for a value that has
- *  expired by now_ms. Only KVI_KIND_PUT_EXPIRING uses now_ms. Returns KV_ECORRUPT if the entry is
- *  malformed. */
+/** Decodes a stored entry into *out. Returns KV_ENOTFOUND, without an error detail, for a delete
+ *  and for a value that has expired by now_ms. Only KVI_KIND_PUT_EXPIRING uses now_ms. Returns
+ *  KV_ECORRUPT if the entry is malformed. */
 static inline int kvi_lsm_entry_open(uint64_t tag, kvi_slice stored, int64_t now_ms,
                                      kvi_lsm_content *out)
 {

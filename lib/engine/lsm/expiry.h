@@ -1,6 +1,6 @@
 /*
- * Reclaims the disk space of expired entries. sstable/expiry.h defines when a table is dead or
- * stale.
+ * Reclaims the disk space of expired entries. A table is *dead* when all of it has expired, and
+ * *stale* when half has (sstable/expiry.h).
  *
  * 1. A dead table with nothing older beneath it hides nothing, and is removed without being read.
  * 2. A stale table is worth a rewrite without its expired entries (policy.h).
@@ -8,7 +8,7 @@
  *    stale or dead (timer.c). The timer stops while the machine is suspended. So writes,
  *    reads that find an expired entry, and the statistics trigger the check too
  *    (kvi_lsm_expiry_check()).
- * 4. A table is dead only if it is so by the time of every snapshot that can see one of its
+ * 4. A table is dead only if it has expired by the time of every snapshot that can see one of its
  *    entries. The end of a snapshot that keeps expired values sets the timer.
  */
 #ifndef KVI_LSM_EXPIRY_H
@@ -16,9 +16,9 @@
 
 #include "engine/lsm/lsm.h"
 
-/** Removes dead tables that have nothing beneath them. After the store was opened, also reads when
- *  the next few tables expire, and whether they are loose. Run by the compaction task between
- *  compactions. */
+/** Removes completely expired tables that have nothing beneath them. After the open, each call also
+ *  reads the expiry times and the `loose` flag of a few more tables. Run by the compaction task
+ *  between compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
 #endif

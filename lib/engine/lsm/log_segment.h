@@ -11,28 +11,34 @@
  *  unless their comments say otherwise. */
 typedef struct kvi_lsm_segment {
     kvi_list link;
-    /* Each writer owns the ranges it reserved; the leader of the sync owns the watermark. */
+    /* The file. Each writer owns the byte ranges that it has reserved, and the thread that syncs
+     * owns the watermark. */
     kvi_journal journal;
-    /* Bytes that records may use: all, or fewer until the next segment is requested. */
+    /* Bytes that records may use. It is lowered to the point at which the next segment is to be
+     * requested, and then raised to the whole file. */
     uint64_t capacity;
     uint64_t file_bytes; /* size on disk */
     uint64_t used;       /* offset of the next record */
     uint64_t published;  /* end of the records that are written and readable */
-    /* End of the records that are on disk. The leader of the log reads it without the lock. */
+    /* End of the records that are on disk. The thread that writes the log reads it without the
+     * lock. */
     _Atomic uint64_t synced;
-    uint64_t seq_before; /* fixed once it is in use: the newest sequence in earlier segments */
-    uint64_t last_seq;   /* newest sequence reserved in it; 0: none */
-    uint32_t pins;       /* the leader of a sync is using it */
-    /* The end of the range that the log's leader (log_map.c) last tried to populate, and whether
+    uint64_t seq_before; /* newest sequence in earlier segments; fixed once this one is in use */
+    uint64_t last_seq;   /* newest sequence reserved in this segment; 0: none */
+    uint32_t pins;       /* not 0 while a thread syncs the segment */
+    /* End of the range of the mapping whose pages log_map.c has last tried to fault in, and whether
      * that succeeded. */
     uint64_t populate_end;
     bool populated;
-    /* The newest watermark is not on disk yet. `log_sync_lock` protects this. */
+    /* The header's newest record of the synced length is not on disk yet. `log_sync_lock` protects
+     * this. */
     bool watermark_unsynced;
-    bool remains_synced; /* fixed: the bytes of earlier logs in its file are known to be on disk */
-    bool full;           /* it takes no more records, whatever its capacity */
-    bool in_doubt;       /* its file is not used again (doubt.h) */
-    uint64_t torn_end;   /* the leader's: no partly written record reaches past this offset */
+    bool remains_synced; /* a reused file's old bytes are known to be on disk; never changes */
+    bool full;           /* the segment takes no more records, whatever its capacity */
+    bool in_doubt;       /* contents on disk are unknown: never used again (doubt.h) */
+    /* No partly written record reaches past this offset. Only the thread that writes the log uses
+     * it. */
+    uint64_t torn_end;
 } kvi_lsm_segment;
 
 /** Returns whether the newest segment has space for a record of record_len bytes, switching to the
@@ -41,11 +47,13 @@ typedef struct kvi_lsm_segment {
 bool kvi_lsm_segment_has_space(kvi_lsm *l, size_t record_len);
 /** Makes s, which was just prepared, the newest segment. Requires `write_lock`. */
 void kvi_lsm_segment_use(kvi_lsm *l, kvi_lsm_segment *s);
-/** Lets the disk begin to write the link to s, without waiting for it. Requires `write_lock`. */
+/** Starts to write back the previous segment's header, which names s as the next segment. Does not
+ *  wait. Requires `write_lock`. */
 void kvi_lsm_segment_write_link(kvi_lsm *l, const kvi_lsm_segment *s);
 /** Makes the prepared segment the newest. Requires `write_lock`. */
 void kvi_lsm_segment_switch(kvi_lsm *l);
-/** Makes the prepared segment spare, if there is one. Requires `write_lock`. */
+/** Moves the prepared next segment, if there is one, to the list of spare segments. Requires
+ *  `write_lock`. */
 void kvi_lsm_segment_spare_ready(kvi_lsm *l);
 /** Creates and prepares a segment of at least bytes, reusing a spare one if possible. */
 int kvi_lsm_segment_prepare(kvi_lsm *l, uint64_t bytes, kvi_lsm_segment **out) KVI_NODISCARD;
@@ -60,8 +68,8 @@ static inline uint64_t kvi_lsm_segment_bytes(const kvi_lsm_segment *s)
 /** Returns the segment that takes records, or NULL if there is none. Requires `write_lock`. */
 kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);
 /** Continues the log in the newest segment that was replayed, or in a new one, which is small so
- *  that opening is fast. If the disk is full, there may be none. For opening, which then lets
- *  the manifest name the first segment. */
+ *  that opening is fast. If the disk is full, there may be no segment. Called by the open, which
+ *  then records the first segment in the manifest. */
 int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
 /** Records in the newest segment that it was closed cleanly: everything is synced, and nothing more
  *  will be written. Returns the number of the newest segment with data that is in no table; 0:
@@ -69,16 +77,18 @@ int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
 uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
 /** Returns the size of a small segment, which the log begins with. */
 uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
-/** Closes spare segments: they hold no file descriptors. */
+/** Closes the files of spare segments, so that they hold no file descriptors. */
 void kvi_lsm_segments_close_spare(kvi_lsm *l);
-/** Deletes spare segments until keep are left, none of them in doubt. True: it deleted some. */
+/** Deletes the spare segments that cannot be reused, and others until `keep` are left. Returns
+ *  whether it deleted any. */
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
-/** Makes flushed segments spare, if their number is below min_log, as stored in the manifest: a
- *  segment that the next session would read keeps its name and header. Requires `write_lock`. */
+/** Makes flushed segments spare, if their number is below min_log, which the manifest has stored.
+ *  So a segment that the next session would read keeps its name and header. Requires
+ *  `write_lock`. */
 void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log);
-/** Returns the number of the first segment that takes records or contains a sequence above seq. If
- *  there is none, returns a number that no later segment is below. *exists: there is
- *  one. */
+/** Returns the number of the first segment that takes records or contains a sequence above seq, and
+ *  sets *exists. If there is none, clears *exists and returns a lower bound for the numbers of
+ *  future segments. */
 uint64_t kvi_lsm_segments_min_log(kvi_lsm *l, uint64_t seq, bool *exists);
 
 #endif

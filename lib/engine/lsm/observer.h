@@ -9,7 +9,7 @@
  * 3. The engine calls an observer under `write_lock`, on the thread of any writer. So the function
  *    must be short, must not call the engine, and may take only locks that rank above `write`
  *    (os/lock.h). `write_lock` can protect the observer's own state: see kvi_lsm_observers_lock().
- * 4. Without observers a write pays one load.
+ * 4. Without observers, a write costs only one more memory load.
  *
  * Any thread. No observer is registered when the engine is closed.
  */
@@ -20,15 +20,16 @@
 
 /** An observer. It lives in the caller's memory. */
 typedef struct kvi_lsm_observer {
-    kvi_list link; /* private */
-    /* w has just become readable. Its ops, count and last_seq are valid during the call. Its keys
-     * are physical, and may be of any keyspace, also of the store's own. */
+    kvi_list link; /* private to the engine */
+    /* Called when w has just become readable. Its ops, count and last_seq are valid during the
+     * call. Its keys include their prefix, and may be in any keyspace, including the store's
+     * own. */
     void (*published)(struct kvi_lsm_observer *self, const kvi_lsm_write *w);
 } kvi_lsm_observer;
 
 /** Registers o. Returns the newest readable sequence: o sees exactly the writes after it. */
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o);
-/** Afterwards no call of o is running, and none begins. */
+/** Unregisters o. Afterwards no call of o is running, and none begins. */
 void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o);
 /** Removes o while the caller holds `write_lock`, also from within o's own function. */
 static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)

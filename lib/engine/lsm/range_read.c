@@ -23,7 +23,7 @@ uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entr
     uint64_t newest = newest_of(kvi_memtable_ranges(v->mem), key, reader_seq);
 
     KVI_ASSERT(entry_seq <= reader_seq);
-    for (uint32_t i = 0; i < v->imm_count && newest == 0; i++) /* from newer to older */
+    for (uint32_t i = 0; i < v->imm_count && newest == 0; i++) /* from newer to older memtables */
         newest = newest_of(kvi_memtable_ranges(v->imm[i]), key, reader_seq);
     if (newest == 0)
         newest = newest_of(v->version->ranges, key, reader_seq);
@@ -48,7 +48,7 @@ void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_ls
     s->count = 0;
     if (KVI_LIKELY(!atomic_load(&l->ranged)))
         return;
-    section = kvi_epoch_enter(l->epoch); /* the set of the active memtable may be replaced */
+    section = kvi_epoch_enter(l->epoch); /* a writer may replace the active memtable's tombstones */
     add_parts(s, kvi_memtable_ranges(v->mem));
     for (uint32_t i = 0; i < v->imm_count; i++)
         add_parts(s, kvi_memtable_ranges(v->imm[i]));

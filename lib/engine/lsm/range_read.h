@@ -9,8 +9,8 @@
 
 typedef struct kvi_lsm kvi_lsm;
 
-/** Returns the sequence of the newest tombstone that hides the entry of key with entry_seq from a
- *  reader of the view at reader_seq; 0: none does. Within an epoch. */
+/** Returns the sequence of the newest range tombstone that hides the entry (key, entry_seq) from a
+ *  reader of the view at reader_seq; 0: none does. The caller is within an epoch. */
 uint64_t kvi_lsm_ranges_hide(const kvi_lsm_view *v, kvi_slice key, uint64_t entry_seq,
                              uint64_t reader_seq);
 
@@ -19,25 +19,25 @@ typedef struct kvi_lsm_range_filter {
     uint64_t seq; /* sequence of the reader */
     uint32_t count;
     struct kvi_lsm_range_filter_part {
-        kvi_range_tombstones *ranges; /* one run, referenced */
-        uint32_t place;               /* fragment of the last key (memtable/range_tombstones.h) */
-        uint64_t newest;              /* newest tombstone there; 0: none */
+        kvi_range_tombstones *ranges; /* one sorted run of tombstones; holds a reference */
+        uint32_t place;  /* fragment that has the last key checked (memtable/range_tombstones.h) */
+        uint64_t newest; /* sequence of the newest tombstone over `place`; 0: none */
     } of[KVI_LSM_FULL_MAX + 1 + KVI_RANGE_RUNS_MAX];
 } kvi_lsm_range_filter;
 
-/** Collects the range tombstones for a reader of v at seq. The caller holds v, and loaded seq after
- *  it. */
+/** Collects the range tombstones for a reader of v at seq. The caller holds v, and must have loaded
+ *  seq after v. */
 void kvi_lsm_range_filter_init(kvi_lsm_range_filter *s, kvi_lsm *l, const kvi_lsm_view *v,
                                uint64_t seq);
 void kvi_lsm_range_filter_deinit(kvi_lsm_range_filter *s);
-/** Copies from, with its own references. */
+/** Copies a filter. The copy takes its own references to the tombstones. */
 void kvi_lsm_range_filter_copy(kvi_lsm_range_filter *to, const kvi_lsm_range_filter *from);
-/** Returns the newest tombstone of part i that covers key; 0: none. Moves the part's place to
- *  key. */
+/** Returns the sequence of the newest tombstone in s->of[i] that covers key; 0: none. Remembers the
+ *  position of key there, for the next call. */
 uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_slice key);
-/** Replaces *tables, a cursor over these files as of kvi_lsm_level_cursor(), by one that skips
- *  tables which the tombstones hide completely from the reader and all later ones. Closes *tables
- *  on failure. */
+/** Wraps *tables, a level cursor over these files, in a cursor that skips the tables which range
+ *  tombstones hide completely. These are hidden from all later readers, too. Closes *tables on
+ *  failure. */
 int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *filter,
                                 kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
     KVI_NODISCARD;

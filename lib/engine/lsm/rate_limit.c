@@ -8,7 +8,7 @@
 #define SLICE_NS  (10 * KVI_MS_NS)
 #define NS_PER_S  KVI_SECOND_NS
 #define SPEND_MAX (UINT64_C(1) << 32) /* caps the bytes of one call, against overflow */
-/* Longest postponement in ns, for which a close may have to wait. */
+/* Longest postponement of a task, in ns. A close may have to wait that long. */
 #define DELAY_MAX (50 * KVI_MS_NS)
 
 void kvi_lsm_rate_limit_charge(kvi_lsm *l, uint64_t bytes)

@@ -2,10 +2,10 @@
  * Rate limit for flushes and compactions: kv_options.write_rate, in bytes per second.
  *
  * 1. Bytes written ahead of the limit are a debt that time pays off. No step of a compaction begins
- *    in debt. A flush, for which writers wait, pauses only for a debt of more than a second. So
- *    flushes go before compactions, and both together keep the limit.
- * 2. To wait is to sleep on the env's clock, in short slices: so a single worker thread can run
- *    flushes in between, and a close waits for one slice at most. If the executor delays jobs
+ *    while there is a debt. A flush, for which writers wait, pauses only for a debt of more than a
+ *    second. So flushes go before compactions, and both together keep the limit.
+ * 2. A task waits by sleeping on the env's clock, in short slices. So a single worker thread can
+ *    run flushes in between, and a close waits for one slice at most. If the executor delays jobs
  *    (os/executor.h), nothing sleeps; the task is postponed instead.
  *
  * Any thread may call this; the caller holds no lock.
@@ -17,7 +17,7 @@
 
 #include "system/base/base.h"
 
-#define KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS KVI_SECOND_NS /* debt at which a flush still goes on */
+#define KVI_LSM_RATE_LIMIT_FLUSH_DEBT_NS KVI_SECOND_NS /* a flush pauses only above this debt */
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_lsm_task;
@@ -25,7 +25,7 @@ struct kvi_lsm_task;
 typedef struct kvi_lsm_rate_limit {
     uint64_t rate;              /* bytes per second; 0: no limit. Fixed after open */
     _Atomic uint64_t paid_ns;   /* monotonic time at which the debt is paid off */
-    _Atomic uint64_t waited_ns; /* total */
+    _Atomic uint64_t waited_ns; /* total time that tasks have waited for the limit */
 } kvi_lsm_rate_limit;
 
 /** Adds bytes that were written, or will be, to the debt. */

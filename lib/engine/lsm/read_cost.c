@@ -1,14 +1,15 @@
 /*
- * Adds up what a run costs readers. Each further run is another lookup, and without writes nothing
- * else would merge it. The policy does so when runs have cost as much as their merge writes. This
- * is the ski-rental rule (Karlin et al., "Competitive snoopy caching", 1988). A store that is only
- * written to pays nothing.
+ * Adds up what extra sorted runs cost readers. Each run is another lookup, and without writes
+ * nothing else would merge it. The policy merges runs once they have cost as much as their merge
+ * would write. This is the ski-rental rule (Karlin et al., "Competitive snoopy caching", 1988). A
+ * store that is only written to pays nothing.
  *
  * The same rule flushes the active memtable. If its keys lie between those of the tables, scans
  * take twice as long. Two limits bound the write amplification:
  *
  * 1. Writes lower the cost, because writers that keep going will soon fill the memtable anyway.
- * 2. A memtable that has less than 1 / FILLED_PART of its size stays. So scans alone flush once.
+ * 2. A memtable that has less than 1 / FILLED_PART of its size is not flushed. So scans alone flush
+ *    once.
  *
  * Any thread may charge a cost; that never waits.
  */
@@ -70,7 +71,8 @@ void kvi_lsm_read_cost_rotate(kvi_lsm *l)
         return;
     atomic_store(&l->memtable_cost, 0);
     kvi_os_mutex_lock(&l->write_lock);
-    /* If flushes or compactions lag, a further table would throttle writers. */
+    /* No early flush if flushes or compactions lag, because a further table would throttle
+     * writers. */
     if (l->imm_count == 0 && atomic_load(&l->level0_count) < l->shape.level0_compact &&
         !atomic_load(&l->disk_space.low) && !kvi_lsm_is_broken(l) &&
         kvi_memtable_claimed(l->active) > l->shape.memtable_bytes / FILLED_PART)

@@ -5,9 +5,11 @@
 
 #include "engine/lsm/engine.h"
 
-#define NUMBERS_BITS 18u        /* a secret lasts for 2^18 file numbers */
-#define AHEAD        (1u << 16) /* far more numbers than are taken during one roll (2) */
-#define RETRIES      16u        /* attempts to renew within the life of one secret */
+#define NUMBERS_BITS 18u /* a secret lasts for 2^18 file numbers */
+/* A new secret begins this many file numbers ahead. That is far more than other threads take while
+ * its manifest is written, so no file gets the secret before it is durable. */
+#define AHEAD        (1u << 16)
+#define RETRIES      16u /* attempts to renew within the life of one secret */
 
 static uint64_t per_number(const kvi_lsm *l)
 {

@@ -1,14 +1,16 @@
 /*
  * Counts the encryptions under a store's secret, and renews the secret in time. NIST SP 800-38D,
- * section 8.3, allows 2^32 under one key if the nonces begin at a random number. The limit here is
- * a quarter of that, which leaves a margin for open files, crashes and copies of the store.
+ * section 8.3, allows 2^32 encryptions under one key if the nonces begin at a random number. The
+ * limit here is a quarter of that, which leaves a margin for open files, crashes and copies of the
+ * store.
  *
  * 1. The count is kept in the file numbers, so that it is durable without a field of its own. Each
- *    edit skips a number for every 4096 encryptions since the last one. A new session counts the
- *    records of the log again. The numbers that files take only make the count too high.
+ *    edit of the manifest skips a file number for every 4096 encryptions since the last one. A new
+ *    session counts the records of the log again. Numbers that real files take only overestimate
+ *    the count.
  * 2. A renewal rolls the manifest. The new secret begins with that manifest's number, which is far
- *    ahead of the numbers in use. Those jump there only when CURRENT is durable. So no file needs a
- *    secret that a crash can lose, and no writer waits.
+ *    ahead of the numbers in use. The file numbers jump there only when CURRENT is durable. So no
+ *    file needs a secret that a crash can lose, and no writer waits.
  * 3. Open logs and tables keep their secret. A secret stays in the keyring while the directory has
  *    one of its files, because a reader, a checkpoint or an unfinished compaction may need that.
  *
@@ -26,14 +28,18 @@
 typedef struct kvi_lsm kvi_lsm;
 
 typedef struct kvi_lsm_renewal {
-    uint64_t counted;    /* encryptions of this session, less replayed records; modulo 2^64 */
+    /* Encryptions of this session that skipped file numbers account for, modulo 2^64. It starts at
+     * minus the number of replayed operations, so that these are counted again. */
+    uint64_t counted;
     uint64_t retry_from; /* file number before which a failed renewal is not repeated */
-    atomic_uint holds;   /* checkpoints that are writing the keyring, which must not change */
+    atomic_uint holds; /* checkpoints that are writing the keyring; it must not change meanwhile */
 } kvi_lsm_renewal;
 
-/** Returns the file numbers that the next edit skips (1). */
+/** Returns how many file numbers the next edit skips, to record the encryptions since the last
+ *  edit. */
 uint64_t kvi_lsm_renewal_skip(const kvi_lsm *l);
-/** Skips them, after the edit is durable. */
+/** Advances the next file number by the result of kvi_lsm_renewal_skip(), after the edit is
+ *  durable. */
 void kvi_lsm_renewal_skipped(kvi_lsm *l, uint64_t numbers);
 
 /** If a renewal is due, sets *out to the new secrets, and *no to the number of their manifest.

@@ -7,9 +7,9 @@
  * 2. Everything that was read is written to tables, and a new manifest names them. Until that
  *    manifest is in force, no file in the directory is changed or deleted, so after a crash the
  *    directory can be salvaged again.
- * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again.
- *    A missing table gets a stand-in of that name, which has only the magic number of a footer.
- *    So a later open knows that the table is no orphan if it arrives after all.
+ * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again. A
+ *    missing table gets a placeholder file of that name, which has only the magic number of a
+ *    footer. So a later open knows that the table is no orphan if it arrives after all.
  * 4. A placed store counts as a copy afterwards (identity/directory.h), because it may have
  *    forgotten its votes and acknowledged writes.
  * 5. A read-only salvage changes nothing on disk: everything that was read stays in memory.
@@ -38,9 +38,9 @@ typedef struct kvi_lsm_salvage {
     kvi_buf damaged; /* names of the damaged files, kvi_file_name each */
     kvi_buf missing; /* numbers of the tables that are lost as a whole, uint64_t each */
     uint64_t losses; /* number of places where something is missing or damaged */
-    /* The version contains all tables that were found, at any level where they fit. A lower level
-     * may have newer entries, and two tables may have the same ones. It stays so in a read-only
-     * session. */
+    /* The version contains all tables that were found, each at any level where it fits. So a deeper
+     * level may have newer entries, and two tables may have the same ones. A read-only session
+     * never restores the order. */
     bool mixed;
     bool outdated;   /* the manifest is intact, but other files have later writes */
     bool incomplete; /* the version has damaged tables, and reads skip their missing ranges */
@@ -51,31 +51,33 @@ typedef struct kvi_lsm_salvage {
 void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout);
 void kvi_lsm_salvage_deinit(kvi_lsm *l);
 
-/** Handles err, with this thread's detail, which opening the store encountered in a file; name
- *  NULL: in none that exists. If it is damage and a salvage was requested, logs the loss and
- *  returns KV_OK: continue without the lost data. Otherwise returns err. */
+/** Handles an error that the open has met in the file `name`, which is NULL if the file does not
+ *  exist. If err means damage and a salvage was requested, logs the loss with this thread's error
+ *  detail, and returns KV_OK: continue without the lost data. Otherwise returns err. */
 int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODISCARD;
 
-/** Has the file kept like a damaged one, although no loss is known. */
+/** Marks a file to be renamed and kept like a damaged one, although no loss is known. */
 int kvi_lsm_salvage_plan_to_keep(kvi_lsm *l, const char *name) KVI_NODISCARD;
 
-/** Replaces files and *state, which is not mixed, by a mixed one if the manifest is an older copy.
- *  The caller owns the version of *state, also after a failure. */
+/** If other files show that the intact manifest is an older copy, replaces files and *state by a
+ *  state with all tables that exist (kvi_lsm_salvage.mixed). The caller owns the version of *state,
+ *  also after a failure. */
 int kvi_lsm_salvage_use_newer(kvi_lsm *l, struct kvi_dir_listing *files, kvi_manifest_state *state)
     KVI_NODISCARD;
 
-/** Records each table and log as damaged that the salvage does not use, although it has writes that
- *  the salvage lacks. */
+/** Records as damaged each unused table or log that has writes which the salvaged store lacks, so
+ *  that the file is kept. */
 int kvi_lsm_salvage_keep_newer(kvi_lsm *l, const struct kvi_dir_listing *files,
                                const kvi_manifest_state *state) KVI_NODISCARD;
 
 /** Finds out the state of the store without its manifest, which cannot be read or does not match
- *  the existing tables. err: the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
+ *  the existing tables. err is the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
  *  requested. Replaces files, which is empty or an earlier listing, by the store's own files. */
 int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
                           kvi_manifest_state *out) KVI_NODISCARD;
 
-/** Logs and records each table of v that is missing in left; left NULL: logs each damaged one. */
+/** Logs and records as lost each table of v that the version `left` lacks. If left is NULL, logs
+ *  each damaged table of v instead. */
 void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_version *left);
 
 /** Reads all tables of an intact manifest. Records each missing or damaged one, and removes the
@@ -95,22 +97,25 @@ bool kvi_lsm_salvage_is_damaged(const kvi_lsm *l, const kvi_version_file *f);
 /** Records a damaged table. Used as kvi_sst_env.damaged while a salvage reads tables. */
 void kvi_lsm_salvage_note_table(void *lsm, uint64_t table);
 
-/** Sets the layout to KV_PLACED if the layout was lost and the key exists only in placed stores. */
+/** If the layout was lost with the manifest, and only cluster nodes have this key, sets the layout
+ *  to KV_PLACED. */
 void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key);
 
-/** Writes the newest entry of each key of a mixed version to new tables, to which nothing refers
- *  yet, and replaces the version by one with these tables. Returns KV_ENOSPC if there is no space:
- *  they need about as much as the old ones. */
+/** Writes the newest entry of each key of a version whose levels are out of order to new tables, to
+ *  which nothing refers yet, and replaces the version by one with these tables. The new tables need
+ *  about as much space as the old ones. Returns KV_ENOSPC if that is lacking. */
 int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
 
-/** Makes a placed store count as a copy. Called before the new manifest is written. */
+/** Marks a salvaged cluster node as a copy, because it may have forgotten votes and writes. Called
+ *  before the new manifest is written. */
 int kvi_lsm_salvage_mark_as_copy(kvi_lsm *l) KVI_NODISCARD;
 
-/** Renames the file, to which nothing refers, if it is damaged, and returns true; otherwise returns
- *  false. Called once the new manifest is in force. */
+/** If this unreferenced file was recorded as damaged, renames it to NAME.damaged and returns true.
+ *  Called once the new manifest is in force. */
 bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name);
 
-/** Writes the stand-ins of the missing tables (3). Called after the damaged files are renamed. */
+/** Writes a placeholder NAME.damaged for each missing table, so that a later open keeps the table
+ *  if it turns up. Called after the damaged files are renamed. */
 void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l);
 
 /** Returns whether f, to which nothing refers, is a table that the store has given up, and has at

@@ -1,15 +1,15 @@
 /*
  * A sampling estimates which part of the tables' bytes is garbage: entries that a compaction to the
  * last level would drop now (retention.h). It looks at the entries at evenly spread points of the
- * bytes, so each value counts by its compressed size. It needs no record in a table, and knows
- * nothing of how an entry became garbage.
+ * bytes, so each value counts by its compressed size. It needs no record in a table, and does not
+ * depend on how an entry became garbage.
  *
  * 1. An entry is garbage if it is a tombstone that no snapshot needs, if it has expired, or if the
- *    oldest reader that could see it sees a newer entry or a range tombstone instead. Those of the
- *    memtables count too. So data that a snapshot pins is not garbage.
+ *    oldest reader that could see it sees a newer entry or a range tombstone instead. Newer entries
+ *    in memtables count too. So data that a snapshot pins is not garbage.
  * 2. A sampling runs in steps, and holds nothing in between. Each step looks at the current
  *    version.
- * 3. Each point reads one block, past the cache, and asks the filters of the newer tables.
+ * 3. Each point reads one block, bypassing the cache, and asks the filters of the newer tables.
  * 4. Damaged data counts as live, because no compaction can drop it.
  * 5. No result of a read depends on the estimate.
  *
@@ -26,21 +26,21 @@
 struct kvi_lsm_retention;
 
 typedef struct kvi_lsm_sampling {
-    uint32_t points;  /* to look at */
-    uint32_t seen;    /* points so far */
-    uint32_t garbage; /* of the points seen */
-    uint32_t expired; /* of the garbage */
-    /* The earliest times at which live entries of the points expire, ascending. */
+    uint32_t points;  /* number of points to sample */
+    uint32_t seen;    /* number of points sampled so far */
+    uint32_t garbage; /* sampled points that are garbage */
+    uint32_t expired; /* sampled points that are garbage because they have expired */
+    /* The earliest expiry times among the sampled live entries, ascending. */
     uint32_t expiry_count;
     int64_t expiries_ms[KVI_LSM_SAMPLING_EXPIRIES];
-    uint64_t draws; /* points of all samplings so far: each sampling has other points */
+    uint64_t draws; /* points of all samplings so far; seeds the position of the next one */
 } kvi_lsm_sampling;
 
 /** Begins another sampling. s is zeroed, or was used for an earlier one. */
 void kvi_lsm_sampling_begin(kvi_lsm_sampling *s, uint32_t points);
 
-/** Looks at some more points of the table `only`, or of all tables of v if that is NULL. v has a
- *  table. readers: knows the snapshots and the time. KV_ENOMEM, KV_EMFILE. */
+/** Samples some more points of the table `only`, or of all tables of v if that is NULL. v has a
+ *  table. `readers` has the snapshots and the time. Fails with KV_ENOMEM or KV_EMFILE. */
 int kvi_lsm_sampling_step(kvi_lsm_sampling *s, kvi_lsm *l, const kvi_version *v,
                           kvi_version_file *only, const struct kvi_lsm_retention *readers)
     KVI_NODISCARD;

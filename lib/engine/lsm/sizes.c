@@ -6,47 +6,52 @@
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
 
-#define MEMTABLE_MAX    ((size_t)512 << 20) /* a record of one write must fit a journal */
+#define MEMTABLE_MAX    ((size_t)512 << 20) /* the log record of one write must fit a journal */
 #define MAP_STEP        (64u << 10)
 #define MAP_AFTER       64u
 #define SEGMENT_LEAST   ((size_t)2 << 20)
 #define SEGMENT_MOST    ((size_t)8 << 20)
-#define LOG_REST        ((size_t)2 << 20) /* more than is written while a segment is prepared */
-/* In memory: three memtables hold all writes in flight. */
+/* Default size of an idle log: more than writers add while the next segment is prepared. */
+#define LOG_REST        ((size_t)2 << 20)
+/* Least memtable size of a store in memory, so that three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
-#define TABLE_LEAST     ((size_t)2 << 20) /* each table costs a sync */
-/* Tables per level. Twice as many, plus those of the upper levels, can still all be open. */
+#define TABLE_LEAST     ((size_t)2 << 20) /* least table size, because each table costs a sync */
+/* Tables that a level aims at. Twice as many, plus those of the upper levels, still fit the limit
+ * of open tables. */
 #define LEVEL_TABLES    96u
-/* Tables that fill level 0. Each costs readers a lookup, and a wider merge writes fewer bytes. */
+/* Tables in level 0 that trigger a compaction. More tables cost readers more lookups, but merging
+ * more at once writes fewer bytes. */
 #define LEVEL0_COMPACT  8u
-#define LEVEL0_OPEN     4u  /* limit of LEVEL0_COMPACT if few files can be open */
+#define LEVEL0_OPEN     4u  /* the least level0_compact, even if few files can be open */
 #define SEGMENTS_MAX    16u /* segments per memtable, at most: each is an open file */
-/* With this value, an overwritten byte costs 4/3 bytes in the last level, and files have about 7/4
- * of the live data at most. */
+/* Default of overwrite_percent. With it, each overwritten byte causes 4/3 bytes to be rewritten in
+ * the last level, and the files have at most about 7/4 of the live data. */
 #define GARBAGE_PERCENT 75u
 
 #define ROOM_UNITS     64u
 #define RESERVE_UNITS  8u
-#define MANIFEST_PART  4u /* the manifest is rolled at 1 / this of a unit */
+#define MANIFEST_PART  4u /* the manifest is rewritten at 1 / this of kvi_lsm_room.unit */
 #define MEMTABLE_FLOOR (UINT64_C(16) << 10)
 #define TABLE_FLOOR    (UINT64_C(32) << 10)
-#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* its file does not grow before that */
-#define CHANGE_PART    8u /* the room is known only roughly, so a smaller change is ignored */
+#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* a smaller manifest fits its preallocated file */
+/* Changes of the disk size below 1 / this are ignored, because it is known only roughly. */
+#define CHANGE_PART    8u
 
 /* --- by the budget ------------------------------------------------------------------------ */
 
-/* Free memory in the heap of a node: 1 / HEAP_PART of the budget, and at most HEAP_MOST. */
+/* A node's cache leaves 1 / HEAP_PART of the budget, at most HEAP_MOST, for freed memory that the C
+ * library keeps. */
 #define HEAP_PART     10u
 #define HEAP_MOST     ((size_t)32 << 20)
-/* Of the memory for whole indexes, a node leaves this much to its cache. */
+/* A node gives this many bytes of the memory for whole indexes to its block cache instead. */
 #define PIECES_BYTES  ((size_t)768 << 10)
 /* A standalone store leaves 1 / HEADROOM_PART of the budget free, at most HEADROOM_MOST. */
 #define HEADROOM_PART 16u
 #define HEADROOM_MOST ((size_t)1 << 20)
 
-/** Returns the segment size. To prepare a segment costs syncs, whatever its size, so small ones are
- *  full before the next is ready. After a crash, the segment in which the last flush ended is read
- *  again, which is slow if segments are large. */
+/** Returns the size of log segments. Preparing a segment costs syncs, whatever its size, so small
+ *  ones would be full before the next is ready. Large ones slow down recovery, which reads the
+ *  segment in which the last flush ended again. */
 static size_t derive_segment(size_t memtable)
 {
     size_t least = kvi_min_size(2 * memtable, SEGMENT_LEAST);
@@ -67,7 +72,7 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = s->memtable_bytes / 2;
     if (!s->merge_tables)
         s->merge_tables = 4;
-    if (!s->description_bytes) /* descriptions count as data; larger tables would not fit */
+    if (!s->description_bytes) /* no limit, because larger tables would not fit into memory */
         s->description_bytes = UINT64_MAX;
     if (!s->level0_compact)
         s->level0_compact = 4;
@@ -75,8 +80,8 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->level0_stall = 12;
 }
 
-/** Limits the writes that are only in the log: they are those in the memtables. The largest write
- *  does not depend on that limit. */
+/** Sizes the memtables so that all of them together, and so the unflushed writes, stay within
+ *  log_limit. The limit of a single write does not depend on log_limit. */
 static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
 {
     size_t usual = kvi_min_size(memory / 8, MEMTABLE_MAX);
@@ -107,7 +112,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
     if (!s->level_tables)
         s->level_tables = LEVEL_TABLES;
-    /* A builder keeps 8 bytes for each key, for the filter. They take 1/8 of the budget at most. */
+    /* A table builder keeps 8 bytes for each key, for the filter. This limits them to 1/8 of the
+     * budget. */
     if (!s->table_entries)
         s->table_entries = memory / 64;
     if (!s->description_bytes)
@@ -160,7 +166,7 @@ void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o)
                        !o->shape.segment_bytes && !o->shape.table_bytes;
 }
 
-/* --- by the room -------------------------------------------------------------------------- */
+/* --- by the disk space -------------------------------------------------------------------- */
 
 static void fit_to_unit(kvi_lsm_sizes *s, const kvi_lsm_sizes *ample, uint64_t unit)
 {
@@ -224,10 +230,10 @@ bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const kvi_version_file *table)
     return table->number < atomic_load(&l->room.split_below) && is_large(l, table);
 }
 
-/** Keeps the cache of a node from memory that its process needs, beside that of zstd's contexts.
- *  Other nodes write to it at any time, and then it needs a second memtable. The blocks that the
- *  cache would evict for that are scattered, so their pages would stay. And the C library keeps
- *  much of what the node's many requests have freed. A standalone store needs only headroom. */
+/** A standalone store's cache leaves only some headroom, beside the memory of zstd's contexts. A
+ *  node's cache leaves more, for two reasons. Other nodes write to it at any time, which needs a
+ *  second memtable, and evicting scattered blocks for that would free no pages. And the C library
+ *  keeps much of the memory that the node's many requests have freed. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
 {
     if (l->ephemeral || l->read_only)
@@ -240,8 +246,9 @@ void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
     }
     kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
                         kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
-    /* With that free memory and its own state, a small node would have no cache beside its whole
-     * indexes. Each lookup in any other table would then read a piece of its index or filter. */
+    /* Without this, a small node would have no memory left for its cache beside the pinned indexes.
+     * Each lookup in a table without a pinned index would then read a piece of its index or
+     * filter. */
     if (!l->shape.whole_bytes)
         l->tables.whole_max -= kvi_min_size(l->tables.whole_max / 2, PIECES_BYTES);
 }

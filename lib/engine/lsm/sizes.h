@@ -7,8 +7,8 @@
  *    so each measurement of the disk space (disk_space.h) fits the sizes again.
  * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
  *    and the reserve eight. Each has a floor, because files take whole blocks.
- * 3. No size exceeds the one that the budget gives. So a room of at least 16 budgets and 256 MiB
- *    changes nothing. With less, the room is *tight*.
+ * 3. No size exceeds the one that the memory budget gives. So a room of at least 16 budgets and 256
+ *    MiB changes nothing. With less, the room is *tight*, which other comments call a *small disk*.
  * 4. Files that were made for a larger room stay until disk space is low. Then the log is replaced
  *    (log_shrink.h), and each large table is split once, because the reserve is a multiple of the
  *    largest. That includes the table of a memtable that was filled before the room shrank.
@@ -28,31 +28,35 @@ struct kvi_version_file;
 
 typedef struct kvi_lsm_room {
     /* Fixed after open: */
-    bool followed;       /* the sizes follow the room, and the log follows the contents */
-    kvi_lsm_sizes ample; /* the sizes by the budget alone */
+    bool followed;       /* the sizes adapt to the disk, and an idle log shrinks with the data */
+    kvi_lsm_sizes ample; /* the sizes that the memory budget gives on a large disk */
     /* Written under `write_lock`, like the sizes: */
-    uint64_t unit;                /* in bytes; 0: not measured yet */
-    _Atomic bool tight;           /* the disk space, not the budget, limits the sizes */
-    _Atomic uint64_t split_below; /* tables with lower numbers may be from a larger room (4) */
+    uint64_t unit;      /* 1/64 of the disk space for the store, in bytes; 0: not measured yet */
+    _Atomic bool tight; /* the disk space, not the budget, limits the sizes */
+    /* Tables with lower numbers may have been made when the disk had more space, and may need a
+     * split. */
+    _Atomic uint64_t split_below;
 } kvi_lsm_room;
 
-/** Sets the sizes that the options leave open. For opening. */
+/** Derives the sizes that the options leave at 0 from the memory budget. Called by the open. */
 void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
 
-/** Decides how much of the budget the block cache and whole indexes leave free. That depends on the
- *  traits, so the opening thread calls it after recovery, and before any task runs. */
+/** Decides how much of the budget the block cache and the pinned indexes leave free. That depends
+ *  on the traits, so the opening thread calls it after recovery, and before any task runs. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l);
 
-/** Returns the least room that is not tight (3). */
+/** Returns the least disk space, in bytes, at which no size has to shrink. */
 uint64_t kvi_lsm_sizes_ample_room(const kvi_lsm *l);
 
-/** Fits the sizes to a room of this many bytes. Takes `write_lock`. */
+/** Adapts the sizes to `room`, the bytes of the store's files plus the free space. Takes
+ *  `write_lock`. */
 void kvi_lsm_sizes_fit(kvi_lsm *l, uint64_t room);
 
-/** Notes that a flush has written this table (4). Takes `write_lock`. */
+/** Notes that a flush has written this table, so that it can be split if it is too large for a
+ *  small disk. Takes `write_lock`. */
 void kvi_lsm_sizes_note_flush(kvi_lsm *l, const struct kvi_version_file *table);
 
-/** Returns whether the table was made for a larger room, and can be split (4). */
+/** Returns whether the table is too large for the present disk space, and can be split. */
 bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const struct kvi_version_file *table);
 
 #endif

@@ -2,8 +2,9 @@
  * Snapshots: sequence numbers and times on a list that compactions read. A snapshot is taken under
  * the lock at the published sequence and the present time, and appended to the list. So the list
  * ascends by sequence, and a snapshot that a compaction did not see is at or above the sequence and
- * the time that the compaction used. The exception is a snapshot at an earlier sequence: a snapshot
- * that keeps all newer entries has stood in for it. Snapshots are dropped in any order.
+ * the time that the compaction used. The exception is a snapshot of kvi_lsm_snapshot_take_at(), at
+ * an earlier sequence. Until it was taken, another snapshot has kept all entries that it sees.
+ * Snapshots are dropped in any order.
  */
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
@@ -11,7 +12,8 @@
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
-    /* The time is read first, so that the snapshot has every renewal up to that time. */
+    /* The time is read before the sequence, so that the snapshot sees every write that has extended
+     * an expiry by that time. */
     out->now_ms = kvi_lsm_now_ms(l);
     out->seq = atomic_load(&l->published);
     out->keeps_newer = false;

@@ -5,25 +5,27 @@
 
 #include "system/base/check.h"
 
-#define SET_FROM    (18262 * KVI_DAY_MS) /* 2020-01-01 */
-/* A later clock counts as this one, so that the numbers of a note stay within their limit. */
+#define SET_FROM    (18262 * KVI_DAY_MS) /* 2020-01-01: an earlier wall clock has lost the date */
+/* Wall clock readings are capped at this value, so that the saved times stay within
+ * KVI_TIME_NOTE_LIMIT. */
 #define WALL_LIMIT  (INT64_MAX / 32)
-/* The clock was set if it differs from the time since boot by more than this. */
+/* The wall clock counts as set if it jumps by more than this against the time since boot. */
 #define JUMP_MS     INT64_C(50)
 #define READINGS    4u /* attempts to read both clocks without being preempted */
-/* An offset replaces the previous one if they differ by less. So drift displaces no setting. */
+/* A new clock offset replaces the previous one if they differ by less than this. So drift does not
+ * push real settings of the clock out of the short history. */
 #define SETTING_MS  KVI_MINUTE_MS
-/* Clocks drift, so a downtime may seem negative. It is as likely as a positive one that is this
- * many times as long. */
+/* Clocks drift, so a downtime may seem negative. A negative one counts as no more likely than a
+ * positive one that is this many times as long. */
 #define NEGATIVE_BY 64
 
-/* The least pauses between notes: after an event that a crash must not undo, while expiries are
- * written, and while values are alive in an idle store. */
+/* The least pauses between saves of the time: after an event that a crash must not undo, while
+ * expiries are written, and while values are alive in an idle store. */
 #define URGENT_PAUSE_MS KVI_SECOND_MS
 #define PAUSE_MS        KVI_MINUTE_MS
 #define IDLE_PAUSE_MS   (10 * KVI_MINUTE_MS)
-/* The last one grows to this part of the idle time. That is the part of its time to live by which
- * a crash and the loss of the clock can prolong a value. */
+/* In an idle store, the pause between saves of the time grows to 1 / IDLE_PART of the idle time. So
+ * a crash that loses the clock prolongs a value by at most that part of its time to live. */
 #define IDLE_PART       8
 
 static int64_t earlier(int64_t a, int64_t b)
@@ -51,7 +53,7 @@ static int64_t uptime_ms(const kvi_store_time *t)
     return (int64_t)(kvi_os_boot_ns(t->clock) / KVI_MS_NS);
 }
 
-/** Reads both clocks at the same moment. Returns the wall clock. */
+/** Reads the wall clock and the uptime at the same moment. Returns the wall clock. */
 static int64_t read_clocks(const kvi_store_time *t, int64_t *uptime)
 {
     int64_t wall, before;
@@ -72,7 +74,8 @@ static int64_t with_skip(kvi_store_time *t, int64_t ms)
     return ms > atomic_load(&t->skip_at_ms) ? ms + atomic_load(&t->skip_ms) : ms;
 }
 
-/** Returns when the time with the skip reaches ms. */
+/** The inverse of with_skip(): returns the time without the skipped downtime at which the store's
+ *  time reaches ms. */
 static int64_t without_skip(kvi_store_time *t, int64_t ms)
 {
     int64_t at_ms = atomic_load(&t->skip_at_ms);
@@ -80,7 +83,8 @@ static int64_t without_skip(kvi_store_time *t, int64_t ms)
     return ms > at_ms ? later(ms - atomic_load(&t->skip_ms), at_ms + 1) : ms;
 }
 
-/** Makes a skip that has happened a part of the offsets, so that another one can follow. */
+/** If the time has already skipped a downtime, adds that skip to the time and the offsets, so that
+ *  another skip can follow. */
 static void absorb_skip(kvi_time_note *n)
 {
     if (n->time_ms <= n->skip_at_ms)
@@ -98,14 +102,15 @@ static bool is_unset(const kvi_time_note *n, uint32_t i)
     return n->time_ms - n->offsets_ms[i] < SET_FROM;
 }
 
-/** Forgets the newest offsets. */
+/** Removes the `count` newest clock offsets from the note. */
 static void pop(kvi_time_note *n, uint32_t count)
 {
     n->count -= count;
     memmove(n->offsets_ms, n->offsets_ms + count, n->count * sizeof *n->offsets_ms);
 }
 
-/** Adds the offset of a new setting. Only the newest offset can be that of an unset clock. */
+/** Adds the offset of a new setting of the wall clock. It replaces the newest offset if that is
+ *  nearly equal, or belongs to a clock that had lost the date. */
 static void push(kvi_time_note *n, int64_t offset_ms)
 {
     if (n->count > 0 && (is_unset(n, 0) || is_within(offset_ms, n->offsets_ms[0], SETTING_MS)))
@@ -115,8 +120,9 @@ static void push(kvi_time_note *n, int64_t offset_ms)
     n->offsets_ms[0] = offset_ms;
 }
 
-/** Returns the most likely setting of the clock from `first` on (3), or n->count if there is none.
- *  An unset clock and a set one never have the same setting. */
+/** Returns the index, from `first` on, of the saved offset that best explains this wall clock,
+ *  which is the one that gives the shortest downtime. Returns n->count if there is none. A clock
+ *  that has lost the date never matches the offset of a valid one, or the reverse. */
 static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wall)
 {
     uint32_t best = n->count;
@@ -134,7 +140,8 @@ static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wal
     return best;
 }
 
-/** Follows a clock that was set while the time was n->time_ms. */
+/** Updates the offsets after the wall clock was set to `wall` at n->time_ms. If the clock has
+ *  returned to an earlier setting, that offset is used again. */
 static void follow_setting(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 0, wall);
@@ -145,8 +152,9 @@ static void follow_setting(kvi_time_note *n, int64_t wall)
         push(n, n->time_ms - wall);
 }
 
-/** Follows a clock that was set after an unknown downtime (4). A store that has never known the
- *  date skips to it. */
+/** Handles a wall clock that was corrected after an unknown downtime: schedules a skip of the
+ *  store's time by that downtime (store_time.h, 4). A store that has never known the date skips to
+ *  it. */
 static void catch_up(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 1, wall);
@@ -161,7 +169,8 @@ static void catch_up(kvi_time_note *n, int64_t wall)
     n->guarded_ms = 0;
 }
 
-/** Advances n->time_ms by the downtime. Returns false if that is unknown. */
+/** Advances n->time_ms by the time since the last session, as the wall clock shows it. Returns
+ *  false if that downtime is unknown. */
 static bool measure_downtime(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 0, wall);
@@ -179,7 +188,8 @@ static bool measure_downtime(kvi_time_note *n, int64_t wall)
     return wall >= SET_FROM;
 }
 
-/** Lets other threads use the offsets and the skip of t->note. */
+/** Copies the clock offsets and the skipped downtime of t->note to the atomic fields that other
+ *  threads read. */
 static void publish(kvi_store_time *t)
 {
     const kvi_time_note *n = &t->note;
@@ -231,7 +241,8 @@ void kvi_store_time_resume(kvi_store_time *t, const kvi_time_note *note)
 
 /* --- reading the time ------------------------------------------------------------------------- */
 
-/** Finds the new offset if the clock was set. Returns the time without the skip. */
+/** Updates the offset if the wall clock was set. Returns the store's time without any skipped
+ *  downtime. */
 KVI_COLD static int64_t notice_setting(kvi_store_time *t)
 {
     kvi_time_note *n = &t->note;
@@ -306,7 +317,8 @@ bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms)
 
 /* --- expiries --------------------------------------------------------------------------------- */
 
-/** Returns whether a skip after a crash would cut a value's life by more than the usual pause. */
+/** Returns whether the saved guarded_ms is so outdated that, after a crash, skipping the downtime
+ *  would shorten a value's life by more than PAUSE_MS. */
 static bool guard_lags(const kvi_store_time *t)
 {
     return t->note.guarded_ms > t->noted_guard_ms + PAUSE_MS;
@@ -362,7 +374,7 @@ int64_t kvi_store_time_note_due(kvi_store_time *t)
     int64_t noted_ms = atomic_load(&t->noted_ms), due_ms = KVI_STORE_TIME_NEVER;
     bool alive;
 
-    (void)read_time(t); /* notices a setting of the clock */
+    (void)read_time(t); /* detects whether the wall clock was set */
     kvi_os_mutex_lock(&t->lock);
     alive = noted_ms < t->note.last_expiry_ms;
     if (atomic_load(&t->found_expired) || (t->new_offset && t->wrote_expiry) ||
@@ -399,7 +411,7 @@ static kvi_time_note make_note(kvi_store_time *t, bool takes)
 
     (void)read_time(t);
     kvi_os_mutex_lock(&t->lock);
-    if (takes) /* before the time is loaded, so that the note covers every read up to here */
+    if (takes) /* before the time is loaded, so that the saved time covers all reads so far */
         atomic_store(&t->found_expired, false);
     note = t->note;
     note.time_ms = atomic_load(&t->last_ms);
@@ -425,7 +437,8 @@ kvi_time_note kvi_store_time_take_note(kvi_store_time *t)
 void kvi_store_time_note_failed(kvi_store_time *t)
 {
     kvi_os_mutex_lock(&t->lock);
-    t->wrote_expiry = true; /* which makes the next note due after a pause, and at the close */
-    t->noted_guard_ms = 0;  /* the guard on disk is unknown, so one that matters is urgent again */
+    t->wrote_expiry = true; /* so the time is saved again after a pause, and at the close */
+    /* The guarded_ms on disk is unknown now. So if it matters, saving it is urgent again. */
+    t->noted_guard_ms = 0;
     kvi_os_mutex_unlock(&t->lock);
 }

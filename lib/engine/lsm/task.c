@@ -108,7 +108,7 @@ void kvi_lsm_task_request(kvi_lsm_task *t)
 void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns)
 {
     KVI_ASSERT(atomic_load(&t->requests) > 0);
-    t->job.due_ns = due_ns; /* the executor does not have the job while it runs */
+    t->job.due_ns = due_ns; /* safe, because the executor does not hold a running job */
     kvi_lsm_task_request(t);
 }
 

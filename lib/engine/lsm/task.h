@@ -22,10 +22,10 @@
 typedef struct kvi_lsm_task_group {
     kvi_os_executor *exec;    /* borrowed */
     _Atomic uint32_t busy;    /* tasks queued or running, plus 1 until the group is stopped */
-    _Atomic uint32_t running; /* tasks inside run */
+    _Atomic uint32_t running; /* tasks that are inside their `run` function */
     _Atomic bool stopping;
     kvi_os_event idle;
-    void (*after)(void *user); /* called after each run, when it no longer counts as running */
+    void (*after)(void *user); /* called after each run of a task, once `running` excludes it */
     void *user;
     kvi_os_job timer;
     _Atomic(struct kvi_lsm_task *) timed; /* the task that the timer requests */
@@ -57,12 +57,12 @@ void kvi_lsm_task_init(kvi_lsm_task *t, kvi_lsm_task_group *task_group, bool urg
 /** Runs the task, or runs it once more if it is running now. */
 void kvi_lsm_task_request(kvi_lsm_task *t);
 
-/** Runs the task again, no earlier than due_ns. Called by run itself, on an executor that delays
- *  jobs. */
+/** Runs the task again, no earlier than due_ns. Only the task's own `run` calls this, and only on
+ *  an executor that delays jobs. */
 void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns);
 
 /** Sets the timer of the task's group to request the task after delay_ns, in place of its earlier
- *  setting. KVI_OS_STEP_NONE: only cancels that. Calls for one group do not overlap. */
+ *  setting. KVI_OS_STEP_NONE only cancels the timer. Calls for one group do not overlap. */
 void kvi_lsm_task_request_after(kvi_lsm_task *t, uint64_t delay_ns);
 
 #endif

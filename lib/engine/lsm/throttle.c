@@ -10,11 +10,11 @@
 #define US_PER_S     (KVI_SECOND_NS / KVI_US_NS)
 #define HALF_LIFE_US US_PER_S /* time after which measurements lose half of their weight */
 #define BYTES_MAX    (UINT64_C(1) << 32) /* caps the bytes of one call, against overflow */
-/* Limit of `lowered`, which never decays while the clock stands still. */
+/* Caps `lowered`, which would grow without bound while the clock stands still. */
 #define LOWERED_MAX  (UINT64_C(1) << 40)
-#define RATE_MAX     (UINT64_C(1) << 40) /* no product overflows */
+#define RATE_MAX     (UINT64_C(1) << 40) /* caps rates, so that no product overflows */
 #define TABLE        KVI_LSM_THROTTLE_TABLE_PARTS
-#define SLOWEST      8u /* writers always get at least this fraction of the rate */
+#define SLOWEST      8u /* writers always get at least 1 / this of the measured rate */
 
 /** Returns rate, measured over a short time, capped at kv_options.write_rate. */
 static uint64_t allowed(const kvi_lsm *l, uint64_t rate)
@@ -23,7 +23,8 @@ static uint64_t allowed(const kvi_lsm *l, uint64_t rate)
 }
 
 /** Returns the bytes of level 0 that compactions remove per second; 0: unknown. Before the first
- *  measurement, returns a fraction of the flush rate, because flushes go first. */
+ *  measurement, returns a fraction of the flush rate, because flushes have priority over
+ *  compactions. */
 static uint64_t lowering_rate(const kvi_lsm *l)
 {
     const kvi_lsm_throttle *b = &l->throttle;
@@ -72,13 +73,14 @@ static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
     return kvi_min_u64(rate, RATE_MAX) * headroom / unmerged + 1;
 }
 
-/** Returns the rate at which writers may fill the last memtable; 0: unknown. It falls with the free
- *  space, which then lasts for a flush that takes several times as long as the earlier ones. */
+/** Returns the rate at which writers may fill the last memtable; 0: unknown. The rate falls with
+ *  the memtable's free space. So that space lasts even if a flush takes several times as long as
+ *  the earlier ones. */
 static uint64_t filling_rate(kvi_lsm *l)
 {
     uint64_t begin_ns = atomic_load(&l->throttle.flush_begin_ns), rate = l->throttle.flush_rate;
     uint64_t ns = begin_ns > 0 ? kvi_os_mono_ns(l->env.clock) - begin_ns : 0;
-    /* A table is somewhat larger than the data in it. */
+    /* At most 7/8 of the flush rate, because a table is somewhat larger than the data in it. */
     uint64_t part = kvi_min_u64(memtable_headroom(l), TABLE - TABLE / 8);
 
     if (ns >= KVI_LSM_THROTTLE_MIN_NS) {
@@ -117,7 +119,7 @@ static void pay(kvi_lsm *l)
     }
     bytes = ns * b->rate / NS_PER_S;
     b->paid += bytes;
-    b->paid_ns += time_ns(b, bytes); /* keeps the fraction of a byte */
+    b->paid_ns += time_ns(b, bytes); /* not `now`, so that a fraction of a byte is not lost */
 }
 
 void kvi_lsm_throttle_update(kvi_lsm *l)

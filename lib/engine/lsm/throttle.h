@@ -14,8 +14,8 @@
  * 2. Bytes written ahead of the limit are a debt, which time pays off at the current rate, in the
  *    order of the writes. A writer waits until its own bytes are paid for, so its delay is in
  *    proportion to their number. It asks again after KVI_LSM_THROTTLE_MAX_NS, because the rate
- *    changes. The debt ends with the limit, and when background work has stopped after a failure.
- *    The engine itself never sleeps for this, least of all under a lock.
+ *    changes. The debt is cancelled when the limit ends, and when background work has stopped after
+ *    a failure. The engine itself never sleeps for this, least of all under a lock.
  * 3. No rate exceeds kv_options.write_rate, which also serves as the flush rate until a flush was
  *    measured. Without that option, a clock that stands still during background work measures
  *    nothing, and no writer is delayed.
@@ -32,7 +32,7 @@
 
 #define KVI_LSM_THROTTLE_MIN_NS      KVI_MS_NS
 #define KVI_LSM_THROTTLE_MAX_NS      (20 * KVI_MS_NS)
-/* Fractions of a table in which level 0 is measured. */
+/* The size of level 0 is measured in fractions of a table. One table has this many. */
 #define KVI_LSM_THROTTLE_TABLE_PARTS UINT64_C(1024)
 
 typedef struct kvi_lsm kvi_lsm;
@@ -47,13 +47,15 @@ enum kvi_lsm_throttle_reason {
 typedef struct kvi_lsm_throttle {
     uint64_t rate; /* bytes per second that writers may add; 0: no limit */
     enum kvi_lsm_throttle_reason why;
-    uint64_t charged, paid;         /* bytes since the open; their difference is the debt */
+    uint64_t charged, paid;         /* bytes written and paid for; their difference is the debt */
     uint64_t paid_ns;               /* monotonic time up to which `paid` is computed */
     uint64_t lowered, compacted_us; /* bytes that left level 0 recently, and the time that took */
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
-    uint64_t unmerged;   /* fractions that it still has to merge; 0: none */
+    uint64_t unmerged;   /* fractions of level 0 tables that are still to be merged; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
-    /* What the last flush has found (background/flush.c, 6). Only the flush task uses them. */
+    /* The last flush has found the disk slower than compression, and writers had to wait for it.
+     * Both decide whether the next flush compresses (background/flush.c, 6). Only the flush task
+     * uses them. */
     bool disk_is_slow, flush_was_late;
     _Atomic uint64_t flush_begin_ns; /* start of the running flush, or 0; set without a lock */
 } kvi_lsm_throttle;
@@ -66,8 +68,9 @@ void kvi_lsm_throttle_start(kvi_lsm *l);
  *  measurements, has changed. Requires `write_lock`. */
 void kvi_lsm_throttle_update(kvi_lsm *l);
 
-/** Records that a compaction worked for ns and moved bytes out of level 0. merged and unmerged:
- *  fractions, done and to do, of the level 0 tables that it will remove. */
+/** Records that a compaction worked for ns and moved bytes out of level 0. `merged` and `unmerged`
+ *  are the parts of its level 0 tables that are done and still to do, in
+ *  KVI_LSM_THROTTLE_TABLE_PARTS per table. */
 void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_t merged,
                                 uint64_t unmerged);
 

@@ -1,12 +1,12 @@
 /*
  * Events in the threads of writers and readers that give the compaction task work: a write to an
  * idle store, the end of a snapshot, the expiry of a table, and uses of the store's time that must
- * be recorded. See garbage.h, expiry.h and store_time.h. A given time (lsm.h) takes the place of
- * the store's clock here, so that clock never learns of it.
+ * be recorded. See garbage.h, expiry.h and store_time.h. If kvi_lsm_give_time() has set a time, the
+ * functions here use it instead of the store's clock, which stays unchanged.
  */
 #include "engine/lsm/engine.h"
 
-/* The limits of the pause while a given time is late. */
+/* Limits of the retry pause while the time from kvi_lsm_give_time() lags behind its estimate. */
 #define LATE_MIN_MS 5
 #define LATE_MAX_MS (5 * KVI_SECOND_MS)
 
@@ -27,7 +27,8 @@ void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, const kvi_lsm_snapshot *s)
     kvi_os_mutex_lock(&l->write_lock);
     kvi_lsm_garbage_wake(l);
     kvi_os_mutex_unlock(&l->write_lock);
-    /* Deletes wait only for work that is requested (disk_space.h, 10). */
+    /* Start the compaction at once: stalled deletes wait only for work that is requested, not for a
+     * timer (disk_space.h, 10). */
     if (atomic_load(&l->room.tight) && kvi_lsm_disk_space_is_low(l))
         kvi_lsm_task_request(&l->compact_task);
 }
@@ -38,7 +39,7 @@ void kvi_lsm_expiry_check(kvi_lsm *l, int64_t now_ms)
 
     if (next_ms == 0 || now_ms < next_ms || l->read_only)
         return;
-    atomic_store(&l->expiry_next_ms, 0); /* request it only once */
+    atomic_store(&l->expiry_next_ms, 0); /* so that the task is requested only once */
     kvi_lsm_task_request(&l->compact_task);
 }
 
@@ -62,7 +63,7 @@ void kvi_lsm_give_time(kvi_lsm *l, int64_t time_ms, int64_t offset_ms)
     kvi_lsm_expiry_check(l, time_ms);
 }
 
-/** Returns the time that would probably be given now. */
+/** Estimates, by the wall clock, the time that kvi_lsm_give_time() would set now. */
 static int64_t estimate_given(kvi_lsm *l)
 {
     int64_t wall_ms = clamp(kvi_lsm_wall_ms(l), 0, KVI_LSM_GIVEN_MAX);
@@ -71,7 +72,8 @@ static int64_t estimate_given(kvi_lsm *l)
                  KVI_LSM_GIVEN_MAX);
 }
 
-/* A pause is as long as the given time is late, so successive pauses double. */
+/* Returns the milliseconds until the given time should reach at_ms. If it is overdue, returns by
+ * how much, so that successive pauses double. */
 static uint64_t until_given(kvi_lsm *l, int64_t at_ms)
 {
     int64_t now_ms = estimate_given(l);

@@ -22,7 +22,8 @@
 #include "system/base/epoch.h"
 
 #define KVI_LSM_IMM_MAX  2u /* immutable memtables that wait for their flush */
-/* Limit in a read-only store, which keeps the log in memtables (replay.h). */
+/* Limit of the immutable memtables in a read-only store, which keeps the whole log in them
+ * (replay.h). */
 #define KVI_LSM_FULL_MAX 7u
 
 typedef struct kvi_lsm_view {

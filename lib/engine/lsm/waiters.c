@@ -69,7 +69,7 @@ int kvi_lsm_await_write(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
         return KV_OK;
     waiter->seq = seq;
     kvi_os_mutex_lock(&l->write_lock);
-    /* A write that fails gives its sequences back. */
+    /* A failed write releases its sequence numbers, so seq may not be reserved any more. */
     in_flight = seq > atomic_load(&l->published) && seq < l->next_seq;
     if (in_flight)
         kvi_list_push_back(&l->write_waiters, &waiter->link);
@@ -77,19 +77,20 @@ int kvi_lsm_await_write(kvi_lsm *l, uint64_t seq, kvi_lsm_waiter *waiter)
     return in_flight ? KVI_PENDING : KV_OK;
 }
 
-/** Returns whether helper can do nothing before another thread has made progress, which then wakes
- *  the stalled writers or requests helper. Requires `write_lock`. */
+/** Returns whether the task `helper` can do nothing until another thread has made progress. That
+ *  thread then wakes the stalled writers or requests the task. Requires `write_lock`. */
 static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
 {
     if (helper == &l->segment_task)
         return l->preparing;
     if (helper == &l->flush_task)
         return l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] > atomic_load(&l->published);
-    return helper == &l->clean_task && kvi_lsm_background_is_busy(l); /* its end wakes writers */
+    /* A flush or compaction wakes the stalled writers when it ends. */
+    return helper == &l->clean_task && kvi_lsm_background_is_busy(l);
 }
 
-/* The end of any task wakes the stalled writers. So a writer that requested a task without work
- * would spin. */
+/* Does not request a task that can do nothing yet. The end of any task wakes the stalled writers,
+ * so the writer would spin. */
 int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     waiter->goes_on = false;
@@ -104,10 +105,11 @@ static void end_grace(kvi_retired *grace)
     kvi_lsm *l = KVI_CONTAINER_OF(grace, kvi_lsm, grace);
 
     atomic_store(&l->grace_state, GRACE_OVER);
-    kvi_lsm_task_request(&l->clean_task); /* this thread may hold `write_lock` */
+    kvi_lsm_task_request(&l->clean_task); /* no direct wakeup: `write_lock` may be held here */
 }
 
-/* Waits for one grace period, not until nothing is retired, because readers may keep evicting. */
+/* Waits for one grace period, not until all retired memory is freed, because readers may keep
+ * evicting more blocks. */
 bool kvi_lsm_await_readers(kvi_lsm *l)
 {
     bool retired = kvi_epoch_poll(l->epoch);
@@ -149,15 +151,16 @@ void kvi_lsm_unstall_idle(void *lsm)
 
     if (atomic_load(&l->task_group.running) > 0)
         return;
-    /* A slice frees little memory, so writers do not retry after every slice. */
+    /* One short step of a flush or compaction frees little memory, so writers retry only after
+     * every SLICES_A_TRY steps. */
     if (kvi_lsm_sliced(l) && atomic_load(&l->unfinished) > 0 &&
         atomic_fetch_add(&l->slices, 1) % SLICES_A_TRY != 0)
         return;
     kvi_lsm_unstall(l);
 }
 
-/** Fails the stalled writers for lack of disk space, except the deletes that may go on
- *  (disk_space.h, 14). */
+/** Fails the stalled writers for lack of disk space. Deletes on a small disk are told to retry
+ *  instead, because they may still fill the last memtable (disk_space.h, 14). */
 static void fail_stalled_on_full_disk(kvi_lsm *l)
 {
     kvi_list woken;
@@ -177,8 +180,8 @@ static void fail_stalled_on_full_disk(kvi_lsm *l)
 void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
 {
     KVI_ASSERT(err < 0);
-    /* In a full store in memory, deletes may go on without the work that has failed. Admission
-     * refuses the other writers (disk_space.h, 3 and 6). */
+    /* In a full store in memory, deletes may go on without the work that has failed. So all writers
+     * retry, and admission refuses the others (disk_space.h, 3 and 6). */
     if (err != KV_ENOSPC || atomic_load(&l->broken) != KV_OK)
         wake_list(l, &l->stalled, err);
     else if (l->ephemeral)
