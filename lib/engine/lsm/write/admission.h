@@ -24,21 +24,22 @@
 
 /** The space that a write needs, computed before it is reserved. */
 typedef struct kvi_lsm_write_size {
-    size_t memtable;  /* upper limit */
-    size_t payload;   /* bytes of its log record's payload */
+    size_t memtable;  /* upper limit of the bytes in the memtable */
+    size_t payload;   /* bytes of the log record's payload */
     size_t record;    /* bytes of the log record with header and padding; 0: no log */
     uint32_t deletes; /* deleted keys and ranges */
     uint32_t ranges;  /* deleted ranges */
 } kvi_lsm_write_size;
 
 /** Claims space for w in the active memtable, which it replaces if that is full, and checks that
- *  there is space in the log and on the disk. KVI_PENDING: w was put on the list of stalled
- *  writers, and is woken to try again. KV_ENOSPC, KV_ENOMEM: waiting would not help. Requires
+ *  there is space in the log and on the disk. Returns KVI_PENDING if w is stalled: its waiter is
+ *  woken to try again. Returns KV_ENOSPC or KV_ENOMEM if waiting would not help. Requires
  *  `write_lock`. */
 int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
 
 /** Returns the number of tables in level 0 that stalls writers. It is small while disk space is
- *  low, because deletes free space only by compaction. Long keys lower it too (table_size.h). */
+ *  low, because deletes free space only by compaction. It is 1 if the long keys of these tables
+ *  take too much memory (table_size.h). */
 static inline uint32_t kvi_lsm_level0_stall(const kvi_version *v, const kvi_lsm_sizes *shape,
                                             bool low_space)
 {

@@ -13,14 +13,14 @@
  *    gets its space before it is used.
  * 4. If it is unknown whether a record is in the log, its write fails with KV_EIO. A lack of disk
  *    space then puts the log in doubt (doubt.h). Any other failure breaks the engine.
- * 5. A leader hands over after GROUPS_MAX groups, and where a group needs a sync: it wakes the next
+ * 5. A leader hands over after GROUPS_MAX groups, or if a group needs a sync: it wakes the next
  *    queued writer with KVI_LEAD, and that writer's thread leads from then on.
  * 6. A writer that needs no sync and may wait does not queue at once. It spins until no thread
  *    leads, then leads itself, because sleeping and waking would cost more than the write. It has
  *    no sequence number yet, so no other write waits for it, even if its thread never runs again.
  *
  * Functions that require `write_lock` say so. `logging` is set while a thread leads, or has been
- * told to.
+ * told to lead.
  */
 #include <stdio.h>
 
@@ -29,14 +29,16 @@
 #include "system/base/check.h"
 
 #define GROUPS_MAX  8u
-#define GROUP_BYTES ((uint64_t)256 << 10) /* limit of a group with more than one record */
-#define BYTES_KEPT  ((size_t)512 << 10)   /* a larger buffer is freed after use */
+#define GROUP_BYTES ((uint64_t)256 << 10) /* byte limit of a group with more than one record */
+#define BYTES_KEPT  ((size_t)512 << 10)   /* a larger log buffer is freed after use */
 
 /** Consecutive writes of the queue with adjacent records in one segment. */
 typedef struct group {
     kvi_lsm_write *first, *last; /* last is NULL if the group is empty */
-    bool synced;                 /* at least one of them needs a sync */
-    uint64_t doubted_seq; /* the writes after them, up to this one, may be in the log; 0: none */
+    bool synced;                 /* at least one write of the group needs a sync */
+    /* After a failed log write: the failed writes up to this sequence may be in the log
+     * nevertheless. 0: none may. */
+    uint64_t doubted_seq;
 } group;
 
 static kvi_lsm_write *write_of(kvi_list *n)
@@ -49,7 +51,7 @@ static group take_group(kvi_lsm *l, kvi_lsm_write *first)
 {
     group g = {first, first, first->synced, 0};
 
-    /* A write that was reserved while no thread led is alone in its group. */
+    /* A write that was reserved while no thread was writing the log is alone in its group. */
     if (first->state == KVI_LSM_WRITE_IN_GROUP)
         return g;
     kvi_os_mutex_lock(&l->write_lock);
@@ -128,7 +130,8 @@ static void encode_all(const group *g, uint8_t *bytes)
     }
 }
 
-/** Takes the place of encode_all(), so that a plain store tests for a key only once per group. */
+/** Like encode_all(), for an encrypted store. It is separate so that an unencrypted store tests for
+ *  a key only once per group. */
 static KVI_NOINLINE int encode_encrypted(const kvi_lsm_write *first, const kvi_lsm_write *last,
                                          uint8_t *bytes)
 {
@@ -148,14 +151,14 @@ static KVI_NOINLINE int encode_encrypted(const kvi_lsm_write *first, const kvi_l
     }
 }
 
-/** Returns whether the store goes on after the log has failed with err. */
+/** Returns whether err only refuses this write to the log, and does not break the engine. */
 static bool is_refusal(int err)
 {
     return err == KV_ENOSPC || err == KV_ENOMEM;
 }
 
-/** Shortens g, whose records are in bytes, to the writes that are in the log although writing them
- *  has failed with err after done bytes. Returns the next write. */
+/** Handles a write of g's records that has failed with err after `done` of their bytes. Shortens g
+ *  to the writes that are completely in the log, and returns the first failed write. */
 static kvi_lsm_write *split(kvi_lsm *l, group *g, const uint8_t *bytes, size_t done, int err)
 {
     uint64_t begin = g->first->record_at, end = begin + done;
@@ -231,14 +234,15 @@ static void take_back(kvi_lsm *l, kvi_lsm_write *first, kvi_list *failed)
     for (uint32_t i = 0; i < l->imm_count; i++) {
         if (l->imm_last_seq[i] <= last)
             continue;
-        l->imm_last_seq[i] = last; /* the writes that replace them go to a later memtable */
+        l->imm_last_seq[i] = last; /* writes that reuse these sequences go to a later memtable */
         l->imm_log_end[i] = kvi_lsm_log_end(l);
     }
     if (l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published))
         kvi_lsm_task_request(&l->flush_task);
 }
 
-/** Returns whether w is retried after it failed for lack of disk space. */
+/** Returns whether w, which failed with err, gets a second attempt: it frees disk space, and the
+ *  disk was full. */
 static bool is_retried(const kvi_lsm_write *w, int err)
 {
     return err == KV_ENOSPC && w->frees && !w->retried;
@@ -273,14 +277,14 @@ static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_w
     return mine;
 }
 
-/** Fails lost and all writes after it, which the log did not take because of err and this thread's
- *  detail. Ends this thread's lead. Returns the result of own, as notify_failed(). */
+/** Fails `lost` and all writes after it with err and this thread's detail, because the log did not
+ *  take them. Ends this thread's lead. Returns the result of own, as notify_failed() does. */
 static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_write *own, int err)
 {
     kvi_list failed, woken;
 
     if (!is_refusal(err) || kvi_lsm_is_broken(l)) {
-        err = KV_EIO; /* the record may be in the log, and other codes say that it is not */
+        err = KV_EIO; /* the record may be in the log, which other codes would deny */
         if (!kvi_lsm_is_broken(l))
             kvi_lsm_break(l, err);
     } else if (err == KV_ENOSPC && kvi_lsm_disk_space_work_failed(l, err)) {
@@ -305,7 +309,8 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
 {
     uint32_t iteration = 0;
 
-    /* The writer has been told to lead, so it would wait for itself. */
+    /* A synced write does not spin. Nor does one that was told to lead, because it would wait for
+     * itself. */
     if (w->synced || w->state == KVI_LSM_WRITE_NEXT_LEADER)
         return;
     while (atomic_load_explicit(&l->logging, memory_order_relaxed) &&
@@ -336,15 +341,16 @@ static kvi_lsm_write *pass_on(kvi_lsm *l, const group *g, unsigned groups)
     return mine ? next : NULL;
 }
 
-/** Wakes the writers of a synced group before it hands over, so that their next writes can join the
- *  next sync. */
+/** After a synced group, the leader wakes that group's writers before it hands over, so that their
+ *  next writes can join the next sync. */
 int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
 {
     kvi_lsm_write *next = own;
     int result = KVI_PENDING;
 
-    /* The memory for the insertion then arrives during the system call for the log. A merged
-     * write has many keys, so the first one hardly matters. */
+    /* Prefetches the memtable's cache lines for the insertion, so that they arrive during the
+     * system call for the log. Not for a merged write: it has many keys, so the first one hardly
+     * matters. */
     if (!own->merged)
         kvi_memtable_prefetch(own->memtable, own->ops[0].key, own->ops[0].value.len);
     for (unsigned groups = 1; next; groups++) {

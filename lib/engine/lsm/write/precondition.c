@@ -9,7 +9,7 @@
  * reserved. Keys that share a slot only cause retries.
  *
  * 1. The slots are allocated by the first conditional write. Until then, they cost each write one
- *    load.
+ *    memory load.
  * 2. A deleted range writes to every key in it, and so changes all slots.
  * 3. Sequences that are released after a full disk are removed from the slots, which then hold the
  *    newest remaining one. At worst a writer retries needlessly.
@@ -66,7 +66,9 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
     out->expires_ms = 0;
     out->seen = atomic_load(&g->last[slot]);
     if (out->seen > atomic_load(&l->published)) {
-        int r = kvi_lsm_check_broken(l); /* a write that broke the log is never published */
+        /* A write that has broken the log is never published, so the caller must not wait for
+         * it. */
+        int r = kvi_lsm_check_broken(l);
 
         return r < 0 ? r : KVI_AGAIN;
     }
@@ -95,8 +97,8 @@ void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w)
         return;
     for (uint32_t i = 0; i < w->count; i++) {
         if (KVI_UNLIKELY(w->ops[i].kind == KVI_KIND_DELETE_RANGE)) {
-            /* No fence for each slot: a precondition that is taken from an old value fails under
-             * `write_lock`. */
+            /* No fence for each slot: if a writer takes its precondition from an old value, the
+             * check under `write_lock` fails. */
             for (uint32_t slot = 0; slot < PRECONDITION_SLOTS; slot++)
                 atomic_store_explicit(&g->last[slot], w->last_seq, memory_order_release);
             return; /* all slots are changed */

@@ -9,7 +9,7 @@
  * 3. A write keeps the set that it replaced until it is in the log. So undoing a write that the log
  *    did not take needs no memory.
  *
- * engine.h says which of these functions require `write_lock`.
+ * write_impl.h says which of these functions require `write_lock`.
  */
 #include "engine/lsm/write/write_impl.h"
 #include "system/base/check.h"
@@ -25,7 +25,8 @@ bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more)
     return count == 0 || count + more <= l->shape.ranges_memtable;
 }
 
-/** Adds the tombstones of e, at least one, to m. The caller gets the previous set. */
+/** Adds the range tombstones of e, at least one, to m. Sets *before to the previous set, which the
+ *  caller then owns. */
 static int change(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e,
                   kvi_range_tombstones **before)
 {

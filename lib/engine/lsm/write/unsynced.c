@@ -5,8 +5,8 @@
  * asked for no sync, does not wait for one.
  *
  * 1. A write is noted before it is published, so no reader can miss it.
- * 2. A range may include other sequence numbers: if all ranges are in use, or if a write was
- *    undone. That only makes a reader wait.
+ * 2. If all ranges are in use, or if a write was undone, a range may include other sequence
+ *    numbers. That only makes a reader wait.
  */
 #include "engine/lsm/write/write_impl.h"
 

@@ -10,8 +10,8 @@
 enum kvi_lsm_write_state {
     KVI_LSM_WRITE_NEW,         /* not reserved */
     KVI_LSM_WRITE_QUEUED,      /* waits for the leader to log it */
-    KVI_LSM_WRITE_NEXT_LEADER, /* its thread was told to lead */
-    KVI_LSM_WRITE_IN_GROUP,    /* a thread is logging or inserting it */
+    KVI_LSM_WRITE_NEXT_LEADER, /* the writer's thread was told to lead */
+    KVI_LSM_WRITE_IN_GROUP,    /* a thread is logging or inserting the write */
     KVI_LSM_WRITE_DONE         /* complete; readable once all earlier writes are */
 };
 
@@ -25,8 +25,8 @@ int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own) KVI_NODISCARD;
  *  is not one of these writes. */
 int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, kvi_lsm_write *own);
 /** Writes the records of first and the writes after it, up to last_seq, and makes the log durable
- *  up to there. Sets *done and returns errors as append in os/fs.h. A failed sync has put the log
- *  in doubt (KV_ENOSPC), or has broken the engine. */
+ *  up to there. Sets *done and returns errors like `append` in os/fs.h. After a failed sync, the
+ *  log is unusable until it is replaced (KV_ENOSPC, doubt.h), or the engine is broken. */
 int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
                          const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
 /** Writes the records of first and the writes after it without a sync, through the mapping of their
@@ -34,17 +34,18 @@ int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_s
 int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
                         size_t *done) KVI_NODISCARD;
 /** Makes sure that recovery never finds the record of w, of which only `written` bytes are in the
- *  log. Returns false if it may. */
+ *  log. Returns false if recovery may still find it. */
 bool kvi_lsm_sync_refusal(kvi_lsm *l, const kvi_lsm_write *w, const uint8_t *record,
                           size_t written);
-/** Syncs all published writes. KV_ENOSPC: the log is in doubt (doubt.h). */
+/** Syncs all published writes. Returns KV_ENOSPC if a full disk has left the log's contents unknown
+ *  (doubt.h). */
 int kvi_lsm_sync_published(kvi_lsm *l) KVI_NODISCARD;
 
 /** Runs the segment task. A writer that waits for a segment may also call it, on any thread that
  *  holds no lock. */
 void kvi_lsm_segment_run(void *lsm);
 
-/** unsynced.c: Records that w, which has its sequences, will be synced after it is published.
+/** Records that w, which has its sequences, will be synced after it is published (unsynced.c).
  *  Requires `write_lock`. */
 void kvi_lsm_unsynced_note(kvi_lsm *l, const kvi_lsm_write *w);
 
@@ -52,15 +53,18 @@ void kvi_lsm_unsynced_note(kvi_lsm *l, const kvi_lsm_write *w);
 
 /** Returns whether the precondition of w still holds. Requires `write_lock`. */
 bool kvi_lsm_precondition_holds(kvi_lsm *l, const kvi_lsm_write *w);
-/** Records that the ops of w are reserved. Requires `write_lock`. */
+/** Records the keys of w, which was just reserved, so that conditional writes detect the conflict.
+ *  Requires `write_lock`. */
 void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w);
-/** Forgets sequences above last, which were released. Requires `write_lock`. */
+/** Lowers all conflict slots to at most `last`, after a failed log write has released the higher
+ *  sequences. Requires `write_lock`. */
 void kvi_lsm_preconditions_lower(kvi_lsm *l, uint64_t last);
 void kvi_lsm_preconditions_free(kvi_lsm *l);
 
 /* --- range tombstones (range_write.c) --------------------------------------------------------- */
 
-/** Returns whether the active memtable takes this many more. Requires `write_lock`. */
+/** Returns whether the active memtable can take `more` further range tombstones. Requires
+ *  `write_lock`. */
 bool kvi_lsm_ranges_have_space(kvi_lsm *l, uint32_t more);
 /** Adds the range tombstones of w, which is about to get its sequences, to the active memtable.
  *  Readers see them according to their sequence. On failure adds nothing. Requires `write_lock`. */
@@ -68,7 +72,8 @@ int kvi_lsm_ranges_write(kvi_lsm *l, kvi_lsm_write *w) KVI_NODISCARD;
 /** Makes the range tombstones of w final, once w is in the log: afterwards
  *  kvi_lsm_ranges_undo() cannot undo them. */
 void kvi_lsm_ranges_commit(kvi_lsm *l, kvi_lsm_write *w);
-/** Undoes kvi_lsm_ranges_write(); of several writes, the newest first. Requires `write_lock`. */
+/** Undoes kvi_lsm_ranges_write(). Several writes must be undone newest first. Requires
+ *  `write_lock`. */
 void kvi_lsm_ranges_undo(kvi_lsm *l, kvi_lsm_write *w);
 /** Adds the range tombstones of e to a memtable. One thread at a time. */
 int kvi_lsm_ranges_insert(kvi_lsm *l, kvi_memtable *m, const kvi_range_tombstone_edit *e)

@@ -45,7 +45,8 @@ static void publish_one(kvi_lsm *l, kvi_lsm_write *w)
 }
 
 /** Publishes all complete writes up to the first incomplete one. Moves their waiters to woken,
- *  except that of own, and also those of kvi_lsm_await_write(). Requires `write_lock`. */
+ *  except that of own. Also moves the callers of kvi_lsm_await_write() that wait for these writes.
+ *  Requires `write_lock`. */
 static void publish_ready(kvi_lsm *l, const kvi_lsm_write *own, kvi_list *woken)
 {
     while (!kvi_list_empty(&l->order)) {
@@ -93,6 +94,6 @@ int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, 
     kvi_os_mutex_unlock(&l->write_lock);
     kvi_lsm_waiters_wake(&woken, KV_OK);
     if (ranges)
-        kvi_lsm_task_request(&l->compact_task); /* some tables may be hidden completely */
+        kvi_lsm_task_request(&l->compact_task); /* the deleted ranges may hide whole tables */
     return among && !pending ? KV_OK : KVI_PENDING;
 }
