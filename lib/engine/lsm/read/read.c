@@ -17,30 +17,32 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define REFUSALS_PAID 512u /* negative filter checks that are charged at once */
+#define REFUSALS_PAID 512u /* negative filter checks that are added to the read cost at once */
 
 /* A lookup and its counters. */
 typedef struct lookup {
     kvi_lsm *l;
     kvi_lsm_reader *reader;
     kvi_slice key;
-    uint64_t hash; /* computed with the tables' seed */
+    uint64_t hash; /* hash of the key, with the seed of the tables' filters */
     uint64_t max_tag;
-    enum kvi_sst_wait wait;     /* unless `progress` has one */
-    kvi_lsm_progress *progress; /* NULL: it cannot be resumed */
+    enum kvi_sst_wait wait;     /* which reads the lookup waits for, if `progress` is NULL */
+    kvi_lsm_progress *progress; /* NULL: the lookup cannot be resumed */
     uint32_t tables;            /* with `progress`: number of tables reached so far */
     uint64_t filters_asked, filters_no, filters_wrong, peeked;
-    kvi_lsm_table *table; /* the one that is being searched */
+    kvi_lsm_table *table; /* the table that is being searched */
     kvi_sst_get_info info;
 } lookup;
 
 /* The newest entry that is visible to the reader. */
 typedef struct hit {
-    bool found; /* not set if the active memtable has the key */
+    /* Whether an immutable memtable or a table has the key. Not set if the active memtable has
+     * it. */
+    bool found;
     uint64_t tag;
     kvi_slice value;
-    /* Contains the value, and stays valid until the reader pauses; NULL: it is in a memtable or in
-     * a mapped table. */
+    /* The block that contains the value. It stays valid until the reader leaves its epoch. NULL:
+     * the value is in a memtable or in a mapped table. */
     kvi_sst_block *block;
     bool owned; /* `block` carries a reference that the reader must release */
 } hit;
@@ -95,7 +97,8 @@ KVI_NOINLINE static int open_table(lookup *k, kvi_version_file *f)
 
 /* --- searching ---------------------------------------------------------------------------- */
 
-/* Sets *wait for the next attempt if a part of the table is not in memory. */
+/* Looks for the key in one table. If a part of the table is not in memory, returns KVI_AGAIN and
+ * sets *wait for the next attempt. */
 static KVI_ALWAYS_INLINE int search_table(lookup *k, kvi_version_file *f, enum kvi_sst_wait *wait,
                                           hit *out)
 {
@@ -202,13 +205,13 @@ static int own_value(const kvi_lsm *l, hit *h)
     return err;
 }
 
-/* Searches all tables, for a version with levels that are not in order, or with damaged tables
- * (salvage.h): any table may have the newest remaining entry. */
+/* Searches all tables for the newest remaining entry. For a salvaged version whose levels are out
+ * of order or have damaged tables (salvage.h), so that any table may have it. */
 static int search_unordered(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
 
-    k->progress = NULL; /* it would forget the entries of the tables that it has passed */
+    k->progress = NULL; /* a resumed lookup would forget the entries that it has found so far */
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++) {
             hit found = {.found = false}, older;
@@ -233,7 +236,8 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
     return r;
 }
 
-/* Counts tables that the filter excluded. Charges them, many at once, to the read cost. */
+/* Counts n tables whose filter excluded the key. Adds them to the read cost in batches of
+ * REFUSALS_PAID. */
 static void count_refusals(kvi_lsm *l, kvi_lsm_reads *reads, uint64_t n)
 {
     uint64_t before = atomic_fetch_add_explicit(&reads->filters_no, n, memory_order_relaxed);
@@ -304,8 +308,9 @@ KVI_NOINLINE static int search_older(kvi_lsm *l, kvi_lsm_reader *reader, const k
     return search_tables(l, reader, g, p, out);
 }
 
-/* Finds the entry that a reader sees. An absent key gets a delete with sequence 0, and a key
- * in a deleted range one with the sequence of that range. After a failure *out has no reference. */
+/* Finds the entry that a reader sees. For an absent key, *out is a delete with sequence 0. For a
+ * key in a deleted range, it is a delete with the sequence of that range. After a failure *out has
+ * no reference. */
 static KVI_ALWAYS_INLINE int find(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g,
                                   kvi_lsm_progress *p, hit *out)
 {
@@ -397,7 +402,8 @@ int kvi_lsm_get_from(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g, k
     return r == KV_OK ? answer(l, &h, g->now_ms, copy, out) : r;
 }
 
-/* Called after the view was loaded: see view.h. */
+/* Returns the sequence at which the get reads. Must be called after the view was loaded, so that
+ * the view lacks no entry that is visible at it (view.h, 2). */
 static uint64_t reader_seq(kvi_lsm *l, const kvi_lsm_get *g)
 {
     return g->seq == KVI_LSM_SEQ_LATEST ? atomic_load(&l->published) : g->seq;

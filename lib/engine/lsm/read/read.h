@@ -13,12 +13,15 @@
 
 typedef struct kvi_lsm_reader {
     kvi_epoch_section section;
-    kvi_lsm_view *view; /* NULL: it has left an epoch without keeps_view */
+    kvi_lsm_view *view; /* NULL once the reader has left its epoch, unless keeps_view is set */
     bool keeps_view;
-    /* NULL until it has left an epoch. Only then are the other fields valid. */
+    /* NULL until the reader first leaves its epoch, and then holds a reference. Only then are
+     * `table` and `deleted` valid. */
     kvi_version *version;
-    kvi_lsm_table *table; /* the last one whose file it has used, or NULL */
-    uint64_t deleted; /* without a view: the newest range tombstone that covers its key; 0: none */
+    kvi_lsm_table *table; /* the last table whose file the reader has used, or NULL */
+    /* If `view` is NULL: sequence of the newest range tombstone that covers the reader's key; 0:
+     * none. */
+    uint64_t deleted;
 } kvi_lsm_reader;
 
 /** Enters an epoch and loads the current view. */
@@ -30,8 +33,8 @@ static inline void kvi_lsm_reader_begin(kvi_lsm *l, kvi_lsm_reader *r, bool keep
     r->version = NULL;
 }
 
-/** Takes the reader's references, and leaves the epoch. table, which may be NULL, replaces the
- *  reader's table. */
+/** Takes references to what the reader may still read, and leaves the epoch. table, which may be
+ *  NULL, replaces r->table. */
 void kvi_lsm_reader_pause(kvi_lsm *l, kvi_lsm_reader *r, kvi_lsm_table *table);
 
 static inline void kvi_lsm_reader_resume(kvi_lsm *l, kvi_lsm_reader *r)
@@ -51,7 +54,8 @@ static inline void kvi_lsm_reader_end(kvi_lsm *l, kvi_lsm_reader *r)
     kvi_version_unref(r->version);
 }
 
-/** Does the work of kvi_lsm_get_value(). g->seq was loaded after the view. p may be NULL. */
+/** Does the work of kvi_lsm_get_value(). g->seq must have been loaded after the reader's view. p,
+ *  which may be NULL, lets the lookup be resumed after KVI_AGAIN. */
 int kvi_lsm_get_from(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g, kvi_lsm_progress *p,
                      kvi_buf *copy, kvi_lsm_value *out) KVI_NODISCARD;
 

@@ -16,11 +16,11 @@
 
 #include "engine/lsm/read/read.h"
 
-/* Three times a read from the page cache, less than one from a disk. */
+/* A get that takes longer has gone to the disk. This is three times a read from the page cache. */
 #define SLOW_NS (30 * KVI_US_NS)
 
 #define EPOCH_READS   64u  /* limit of the reads within one epoch */
-#define SUSPENDED_MAX 256u /* fills the queue of a device */
+#define SUSPENDED_MAX 256u /* limit of the lookups that wait at once; fills the queue of a device */
 #define CLOSED_MAX    128u /* limit of the tables that are opened together */
 
 typedef struct lookup {
@@ -84,7 +84,8 @@ static bool advance(reading *g, lookup *k, bool may_open)
     return r->err == KVI_AGAIN;
 }
 
-/* Reads keys as long as that is quick (1). Returns the number of those that are done. */
+/* Reads keys one by one, until one has needed the disk or a closed table. Returns the number of
+ * keys that are done. */
 static size_t read_one_by_one(reading *g, kvi_lsm_read *reads, size_t count)
 {
     uint64_t before = kvi_os_mono_ns(g->l->env.clock);
@@ -130,13 +131,14 @@ static void note_if_closed(reading *g, closed_tables *c, kvi_version_file *f, kv
         open_together(g, c);
 }
 
-/* Opens the tables that these lookups may need, those of upper levels first (tables.h, 5). */
+/* Opens the tables that these lookups may need. Upper levels come first, because they get the
+ * memory for whole indexes first (tables.h, 5). */
 static void open_tables(reading *g, const lookup *lookups, size_t count)
 {
     const kvi_version *v = g->reader.view->version;
     closed_tables c = {.count = 0};
 
-    if (g->l->salvage.mixed) /* its levels cannot be searched */
+    if (g->l->salvage.mixed) /* the levels are out of order, and cannot be searched */
         return;
     for (uint32_t at = 0; at < v->level[0].count; at++)
         for (size_t i = 0; i < count; i++)
@@ -186,7 +188,7 @@ void kvi_lsm_get_many(kvi_lsm *l, kvi_lsm_view **kept, uint64_t *seq, kvi_lsm_re
         *kept = g.reader.view;
     }
     if (*seq == KVI_LSM_SEQ_LATEST)
-        *seq = atomic_load(&l->published); /* after the view: see view.h */
+        *seq = atomic_load(&l->published); /* must be loaded after the view (view.h, 2) */
     g.seq = *seq;
     done = read_one_by_one(&g, reads, count);
     if (done < count)

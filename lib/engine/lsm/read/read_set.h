@@ -27,23 +27,24 @@
 
 /** A read set. Its address must not change. */
 typedef struct kvi_lsm_read_set {
-    /* The owner may set this while there is no snapshot. The set then uses it instead of taking
-     * one. It must have been taken by the first read, and is borrowed until the set is cleared. */
+    /* A snapshot for the set to use instead of taking its own, or NULL. The owner may set this
+     * while the set has none. The snapshot must be taken before the first read, and must last until
+     * the set is cleared. */
     const kvi_lsm_snapshot *borrowed;
-    /* private */
+    /* private to the engine */
     kvi_lsm *lsm;
     kvi_key_map spans;
     kvi_lsm_snapshot snapshot;
     bool has_snapshot;
     int64_t expires_ms; /* earliest expiry of the values that were read; 0: none */
     kvi_buf scratch;
-    /* While it is registered, `write_lock` protects the rest. */
+    /* While the observer is registered, `write_lock` protects the rest. */
     kvi_lsm_observer observer;
     bool registered, stale;
-    uint64_t awaited; /* the unpublished write for which step 3 has refused; 0: none */
+    uint64_t awaited; /* sequence of the unpublished write that has blocked the commit; 0: none */
 } kvi_lsm_read_set;
 
-/** Makes an empty set, whose keys lie in pool. Does not allocate. */
+/** Makes an empty set, which will store its keys in pool. Does not allocate. */
 void kvi_lsm_read_set_init(kvi_lsm_read_set *r, kvi_lsm *l, kvi_key_pool *pool);
 void kvi_lsm_read_set_deinit(kvi_lsm_read_set *r);
 /** Empties the set, and drops its snapshot. Called before the pool is cleared. */
@@ -57,15 +58,15 @@ static inline uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r)
     return kvi_lsm_read_set_snapshot(r)->seq;
 }
 
-/** Add a key, or the keys with from <= key < to, that are read from the snapshot. from < to.
- *  Fail like kvi_key_pool_take(). */
+/** Add a key, or the range from <= key < to, to the set, for a read from its snapshot. from must be
+ *  below to. Both fail like kvi_key_pool_take(). */
 int kvi_lsm_read_set_add_key(kvi_lsm_read_set *r, kvi_slice key) KVI_NODISCARD;
 int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 /** Adds the expiry of a value that was read; 0: it has none. */
 void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 
-/** Reads a key from the snapshot like kvi_lsm_get_value(), at the snapshot's time, and adds it.
- *  copy NULL: a small value is valid until the next call on the set. */
+/** Reads a key from the snapshot like kvi_lsm_get_value(), at the snapshot's time, and adds it. If
+ *  copy is NULL, a small value is valid until the next call on the set. */
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;
 
@@ -73,18 +74,21 @@ int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_
  *  kvi_lsm_write_ops() checks. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
-/** After KVI_STALE: returns the sequence of the unpublished write that was the reason, or 0. Until
- *  that write has ended (kvi_lsm_await_write()), another attempt would be refused again. */
+/** After KVI_STALE, returns the sequence of the unpublished write that touches the set, or 0 if
+ *  there was another reason. Until that write has ended (kvi_lsm_await_write()), another attempt
+ *  would be refused again. */
 static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
 {
     return r->awaited;
 }
 
-/** Only compares one moment's state with the snapshot, for a commit without writes. Returns like
- *  kvi_lsm_read_set_check(). *seq: that of the snapshot; 0: there is none. */
+/** Checks that the reads would find the same versions now, for a commit without writes. Returns
+ *  like kvi_lsm_read_set_check(). Sets *seq to the sequence of the set's snapshot, or to 0 if it
+ *  has none. */
 int kvi_lsm_read_set_compare(kvi_lsm_read_set *r, uint64_t *seq) KVI_NODISCARD;
 
-/** Returns whether the set's write may be reserved (step 3). Requires `write_lock`. */
+/** Returns whether the set's write may be reserved: no other write has touched the set since the
+ *  check began, and no value that was read has expired. Requires `write_lock`. */
 bool kvi_lsm_read_set_holds(kvi_lsm_read_set *r);
 
 #endif
