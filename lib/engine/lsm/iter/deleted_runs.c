@@ -10,29 +10,33 @@
 #include "system/base/check.h"
 #include "system/base/rng.h"
 
-#define RUN_KEYS       3u  /* a run stores `from`, `to` and `limit` */
-#define BUDGET_DIVISOR 32u /* the runs take this part of the budget, or the space of one run */
-#define SPLITS_DIVISOR 8u  /* this part of their memory is kept free for splits */
-#define SPLITS_EARNED  8u  /* splits of runs that each report allows */
+#define RUN_KEYS       3u /* a run stores `from`, `to` and `limit` */
+/* The runs may take 1 / this of the budget, or the space of one run if that is more. */
+#define BUDGET_DIVISOR 32u
+#define SPLITS_DIVISOR 8u /* 1 / this of the runs' memory is kept free for splits */
+#define SPLITS_EARNED  8u /* each report of a reader allows puts to split this many runs */
 #define SPLITS_MAX     1024u
 #define VICTIM_STRIDE  32u /* the next run to evict is at most this far from the last one */
 
-/** A key, or the beginning of a longer one, which is lower. `bytes` has space for key_max. */
+/** A key, truncated to key_max bytes, which is the size of `bytes`. Truncation can only lower a
+ *  key. */
 typedef struct run_key {
     uint8_t *bytes;
     size_t len;
 } run_key;
 
 typedef struct run {
-    struct run *lower, *higher; /* subtrees, in which no priority is above its own */
-    /* from <= to <= limit. `from` is a whole key, and its allocation has all three. */
+    struct run *lower, *higher; /* treap subtrees; no priority in them is above this run's */
+    /* The deleted keys are those in [from, to), and to <= limit. `from` is never truncated. Its
+     * allocation also holds `to` and `limit`. */
     run_key from, to;
-    /* No put with a sequence above `watched` has a key in [from, limit). Empty: no limit. */
+    /* No put with a sequence above `watched` has a key in [from, limit), so the run may grow up to
+     * `limit`. Empty: no limit. */
     run_key limit;
     uint64_t watched;
     uint64_t seq;
-    int64_t expired_ms; /* the run holds from this time on */
-    struct run *next;   /* begins at or above `limit` */
+    int64_t expired_ms; /* the run is valid from this time on, when all its keys have expired */
+    struct run *next;   /* the next run in key order; it begins at or above `limit` */
     uint32_t priority, key_max;
 } run;
 
@@ -191,7 +195,8 @@ static void forget_all(runs *t)
 }
 
 /** Forgets random runs while they take too much memory. If the least recently used one were
- *  evicted, queues that are served in turn would lose each run just before its next use. */
+ *  evicted, an application that serves many queues in turn would lose each run just before its next
+ *  use. */
 static void trim(runs *t)
 {
     while (t->bytes > t->bytes_max - t->bytes_max / SPLITS_DIVISOR && t->first && t->first->next) {
@@ -213,7 +218,7 @@ static void limit_at(run *r, kvi_slice key)
         set_key(r, &r->to, key);
 }
 
-/** Copies the part of r above key, which it includes, to a new run. */
+/** Copies the part of r above key to a new run. key lies within r. */
 static void split(runs *t, run *r, kvi_slice key)
 {
     bool is_last = r->to.len == key.len + 1 && r->to.bytes[key.len] == 0 &&
@@ -250,7 +255,8 @@ void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w)
 
 /* --- readers ------------------------------------------------------------------------------ */
 
-/** Returns the run that includes key, if it holds for the reader. */
+/** Returns the run that includes key, if it is valid at the reader's sequence and time. Otherwise
+ *  returns NULL. */
 static const run *run_at(const runs *t, const kvi_lsm_run_reader *reader, kvi_slice key)
 {
     const run *r = last_up_to(t, key);
@@ -299,7 +305,7 @@ static void add_after(runs *t, run *before, kvi_slice from)
         limit_at(before, from);
 }
 
-/** Lets r reach to a key, up to which nothing is visible at this sequence and time. */
+/** Moves the end of r to `to`. No key below that is visible from this sequence and time on. */
 static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
 {
     set_key(r, &r->to, to);
@@ -307,13 +313,14 @@ static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
     r->expired_ms = expired_ms > r->expired_ms ? expired_ms : r->expired_ms;
 }
 
-/** Extends r, after whose end the reader sees no key below to. */
+/** Extends r towards `to`, as far as newer puts allow. The reader sees no key between the end of r
+ *  and `to`. */
 static void extend(runs *t, run *r, kvi_slice to, const kvi_lsm_run_reader *reader)
 {
     if (reader->seq < r->watched)
         return;
     (void)widen(t, r, r->next && !is_below(to, &r->next->from) ? r->next->from.len : to.len);
-    if (reader->seq == t->l->next_seq - 1) /* the reader has seen all puts */
+    if (reader->seq == t->l->next_seq - 1) /* no put is newer than the reader */
         watch(t, r);
     if (r->limit.len > 0 && !is_below(to, &r->limit))
         to = slice_of(&r->limit);

@@ -5,15 +5,16 @@
  *
  * 1. No key of a run is visible at the run's sequence or at a later one, from the run's time on. A
  *    put into a run shortens it when the put is reserved, which is before any reader can see it.
- * 2. An iterator knows only its own sequence. So it extends a run only as far as no newer put has
- *    come. For that, a run notes the lowest key that was put after its last extension.
+ * 2. An iterator knows only its own sequence. So it may extend a run only up to the first key that
+ *    a newer put has written. For that, a run notes the lowest key that was put after its last
+ *    extension.
  * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.
  * 4. Runs are only in memory, and may be forgotten at any time. They take a part of the budget, or
  *    the space of one run. Beyond that, random ones are evicted. Until there is a run, they cost
- *    each write one load.
+ *    each write one memory load.
  * 5. The part of a run above a put becomes another run, so that an urgent item does not make the
- *    reader pass the other items' tombstones again. Readers earn these splits, so writes that fill
- *    a deleted range again make only few.
+ *    reader pass the other items' tombstones again. Each report of a reader allows only a few such
+ *    splits, so writes that fill a deleted range again cause few.
  *
  * `write_lock` protects the runs. Iterators take it only after several deleted keys in a row. They
  * never wait for it: while a writer has it, they go on without the runs.
@@ -23,28 +24,31 @@
 
 #include "engine/lsm/lsm.h"
 
-/** A reader that asks for runs or reports them. */
+/** An iterator that looks up or reports runs of deleted keys. */
 typedef struct kvi_lsm_run_reader {
     uint64_t seq;
     int64_t now_ms;
-    int64_t expired_ms; /* the last expiry among the keys that it has passed; 0: none */
+    int64_t expired_ms; /* latest expiry among the expired keys that it has passed; 0: none */
 } kvi_lsm_run_reader;
 
-/** Returns whether the reader may skip a run that includes *key. Then it raises reader->expired_ms,
- *  and replaces *key by the end of the run, or by its first key if `down` is set. */
+/** Returns whether *key lies in a known run of deleted keys that the reader may skip. If so,
+ *  replaces *key by the end of the run, or by its first key if `down` is set, and raises
+ *  reader->expired_ms. */
 bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_lsm_run_reader *reader, bool down, kvi_buf *key);
 
-/** Tells that the reader sees no key within the bounds, both of which are given. Extends the runs
- *  there. create: creates one if none includes keys.from. Without memory it does nothing. */
+/** Records that the reader sees no key within the bounds, both of which are given, and extends the
+ *  runs there. If `create` is set and no run includes keys.from, creates one. Does nothing if
+ *  memory is lacking. */
 void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_reader *reader, kvi_lsm_bounds keys,
                                  bool create);
 
-/** Shortens the runs that the ops of w put into. Called when w is reserved. Requires
+/** Shortens the runs of deleted keys into which w puts a key. Called when w is reserved. Requires
  *  `write_lock`. */
 void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w);
 
-/** Enclose a change that makes keys visible without a write (ingest.h). All runs are forgotten, and
- *  no iterator that may have missed those keys reports another. The caller holds no lock. */
+/** Call these before and after a change that makes keys visible without a write (ingest.h). They
+ *  forget all runs, and ignore later reports of iterators that may have missed those keys. The
+ *  caller holds no lock. */
 void kvi_lsm_deleted_runs_suspend(kvi_lsm *l);
 void kvi_lsm_deleted_runs_resume(kvi_lsm *l);
 

@@ -15,7 +15,7 @@
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 
-/* Entries of a key that are skipped one by one before the cursor seeks past the rest. */
+/* After skipping this many entries of one key, the cursor seeks past the rest. */
 #define PASSED_MAX 32u
 
 static bool below_range(const kvi_lsm_iter *it, kvi_slice key)
@@ -25,7 +25,7 @@ static bool below_range(const kvi_lsm_iter *it, kvi_slice key)
 
 static inline bool above_range(const kvi_lsm_iter *it, kvi_slice key)
 {
-    /* The first bytes usually decide. */
+    /* The first bytes of the key usually decide. */
     if (KVI_LIKELY(kvi_slice_head(key) < it->to_head))
         return false;
     return it->to.len > 0 && kvi_slice_cmp(key, kvi_buf_slice(&it->to)) >= 0;
@@ -51,7 +51,7 @@ static int save_key(kvi_lsm_iter *it, kvi_slice key)
     if (KVI_UNLIKELY(key.len > it->key.cap))
         return kvi_buf_set(&it->key, key.data, key.len);
     it->key.len = key.len;
-    /* Runs for each step, so avoid a call. */
+    /* This runs for each step, so keys of usual length are copied inline, without a call. */
     if (KVI_LIKELY(key.len >= sizeof a && key.len <= 2 * sizeof a)) {
         memcpy(a, from, sizeof a);
         memcpy(b, from + key.len - sizeof b, sizeof b);
@@ -82,7 +82,7 @@ void kvi_lsm_iter_set_time(kvi_lsm_iter *it, int64_t now_ms)
     it->now_known = true;
 }
 
-/* Returns the time of the iterator. One that was not given any reads it now. */
+/* Returns the time by which the iterator judges expiry. If it has none yet, reads the clock. */
 static int64_t now_ms(kvi_lsm_iter *it)
 {
     if (!it->now_known)
@@ -112,7 +112,8 @@ static int open_entry(kvi_lsm_iter *it, kvi_lsm_content *out)
     return err;
 }
 
-/* Keeps the detail, because a caller that collects entries reports only the next move's error. */
+/* Marks the iterator as failed. Saves the error detail for later moves, because a caller that
+ * collects entries reports only the next move's error. */
 KVI_COLD static int fail(kvi_lsm_iter *it, int err)
 {
     KVI_ASSERT(err < 0 || err == KVI_AGAIN);
@@ -134,12 +135,12 @@ static int failed_before(const kvi_lsm_iter *it)
 /* --- deleted keys ------------------------------------------------------------------------- */
 
 /* An iterator skips the runs of deleted and expired keys that are known, and reports those that it
- * finds (deleted_runs.h). One that skips damaged blocks does neither, because it does not see all
- * keys. */
+ * finds (deleted_runs.h). An iterator that skips damaged blocks does neither, because it does not
+ * see all keys. */
 
-#define CREATE_AFTER 64u /* deleted keys in a row that are worth a run */
-#define FIRST_AFTER  16u /* like CREATE_AFTER, before the first entry, as in a queue */
-#define ASK_AFTER    8u  /* deleted keys in a row that cost more than a seek */
+#define CREATE_AFTER 64u /* deleted keys in a row that are worth remembering as a run */
+#define FIRST_AFTER  16u /* like CREATE_AFTER, if they precede the first entry, as in a queue */
+#define ASK_AFTER    8u  /* after this many deleted keys in a row, look for a known run */
 
 /** Counts a deleted key. Returns true if the iterator has reached its limit of them. */
 static inline bool takes_too_long(kvi_lsm_iter *it)
@@ -156,8 +157,9 @@ static inline void stretch_begin(kvi_lsm_iter *it)
     it->stretch.reader.expired_ms = 0;
 }
 
-/** Counts `key` as deleted. Returns true if it has replaced `key` by the far end of a run, to which
- *  the caller moves the cursor. */
+/** Counts it->key as deleted, and now and then looks for a known run of deleted keys around it. If
+ *  there is one, replaces it->key by its far end, and returns true: the caller moves the cursor
+ *  there. */
 static bool stretch_add(kvi_lsm_iter *it, bool down)
 {
     kvi_lsm_iter_stretch *s = &it->stretch;
@@ -174,8 +176,8 @@ static bool stretch_add(kvi_lsm_iter *it, bool down)
     return found;
 }
 
-/** Reports the keys between the start of the stretch and `key`. Of these two the lower one is
- *  included, and must not be visible. */
+/** Reports the deleted keys that this move has passed, between stretch.start and it->key, so that
+ *  later iterators skip them. The lower of the two keys is included, and must not be visible. */
 static inline void stretch_end(kvi_lsm_iter *it, bool down)
 {
     const kvi_lsm_iter_stretch *s = &it->stretch;
@@ -189,7 +191,8 @@ static inline void stretch_end(kvi_lsm_iter *it, bool down)
 
 /* --- forward ------------------------------------------------------------------------------ */
 
-/* Skips the current entry: moves one step or, after many of them, seeks to (`key`, tag). */
+/* Skips the current entry by one step. After PASSED_MAX such steps, seeks to (it->key, tag)
+ * instead. */
 static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
 {
     if (++*passed < PASSED_MAX)
@@ -203,8 +206,8 @@ void kvi_lsm_iter_limit_skips(kvi_lsm_iter *it, uint32_t most)
     it->skips_left = most + 1;
 }
 
-/* Begins to skip the current key, which is deleted or has expired. *passing: the cursor may still
- * be on that key. */
+/* Begins to skip the current key, which is deleted or has expired. Sets *passing if the cursor may
+ * still be on that key. */
 static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
 {
     int err = takes_too_long(it) ? KVI_AGAIN : save_key(it, it->c->key);
@@ -217,7 +220,8 @@ static int pass_key(kvi_lsm_iter *it, unsigned *passed, bool *passing)
     return it->c->ops->seek(it->c, kvi_buf_slice(&it->key), KVI_TAG_SEEK(it->seq));
 }
 
-/* Finds the first visible entry from the cursor's position on. passing: skips entries of `key`. */
+/* Finds the first visible entry from the cursor's position on. If `passing` is set, first skips the
+ * entries of it->key. */
 KVI_NOINLINE static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content *found)
 {
     unsigned passed = 0;
@@ -226,7 +230,7 @@ KVI_NOINLINE static int find_up(kvi_lsm_iter *it, bool passing, kvi_lsm_content 
     stretch_begin(it);
     while (!err && it->c->valid && !above_range(it, it->c->key)) {
         if (passing && on_saved_key(it)) {
-            if (it->c->cached && it->stretch.deleted == 0) /* a flush drops replaced values */
+            if (it->c->cached && it->stretch.deleted == 0) /* a flush would drop this old value */
                 it->lost_memtable += KVI_LSM_READ_COST_MEMTABLE;
             err = pass(it, 0, &passed);
         } else if (too_new(it)) {
@@ -268,8 +272,8 @@ static inline bool is_plain(const kvi_lsm_iter *it)
            it->filter.count == 0 && !above_range(it, c->key) && !on_saved_key(it);
 }
 
-/* Moves from the current entry to the next. A plain step within a memtable adds nothing to its
- * cost, so queues and scans of the newest keys cause no flush. */
+/* Moves from the current entry to the next. A plain step within a memtable adds nothing to the
+ * memtable's read cost (read_cost.c), so queues and scans of the newest keys cause no flush. */
 KVI_FLATTEN static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
 {
     bool from_memtable = it->c->cached, plain;
@@ -318,8 +322,9 @@ static int move_up(kvi_lsm_iter *it, kvi_lsm_content *found)
     return err ? err : find_up(it, false, found);
 }
 
-/* Lends the current entry of the cursor. Copies an entry of a memtable, so that the iterator never
- * keeps the memtable. Counts the block of a large one as lent. */
+/* Returns the current entry of the cursor in *out, usually without a copy. Copies an entry of a
+ * memtable, so that the iterator never pins the memtable. For a large value, charges its block to
+ * the budget as lent memory. */
 static int lend_entry(kvi_lsm_iter *it, const kvi_lsm_content *found, kvi_lsm_entry *out)
 {
     kvi_slice key = it->c->key, value = found->value;
@@ -382,7 +387,8 @@ static int to_last(kvi_lsm_iter *it)
     return it->to.len > 0 ? to_below(it, kvi_buf_slice(&it->to)) : it->c->ops->last(it->c);
 }
 
-/* Saves the current entry of the cursor. *live: it is visible. */
+/* Copies the current entry of the cursor into the iterator, if it is visible. Sets *live to whether
+ * it is. */
 static int save_entry(kvi_lsm_iter *it, bool *live)
 {
     kvi_lsm_content content;
@@ -408,8 +414,8 @@ static int jump_over_key(kvi_lsm_iter *it, bool *live)
     return err ? err : to_below(it, key);
 }
 
-/* Moves the cursor from the oldest entry of `key` to before all of them, and saves the visible
- * one. */
+/* Moves the cursor backward over all entries of it->key, from the oldest on, and saves the visible
+ * one. Sets *live if there is one. */
 static int go_over_key(kvi_lsm_iter *it, bool *live)
 {
     unsigned passed = 0;
@@ -427,7 +433,8 @@ static int go_over_key(kvi_lsm_iter *it, bool *live)
     return err;
 }
 
-/* Ends a stretch just above `key`, which is visible. */
+/* Reports the deleted keys that a backward move has passed. it->key is visible, so their range
+ * begins just above it. */
 static void stretch_end_above(kvi_lsm_iter *it)
 {
     if (it->stretch.start.len == 0 || kvi_buf_append(&it->key, "", 1) != KV_OK)
@@ -502,7 +509,7 @@ static int prev_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
     KVI_ASSERT(it->place == ITER_ON_SAVED);
     if (KVI_UNLIKELY(it->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX ||
                      (it->c->valid && it->c->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX)))
-        kvi_lsm_iter_drop_cursor(it); /* the cursor holds another large value, or soon will */
+        kvi_lsm_iter_drop_cursor(it); /* it holds another large value in memory, or soon will */
     if (out)
         *out = (kvi_lsm_entry){
             kvi_buf_slice(&it->key),

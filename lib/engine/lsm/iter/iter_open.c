@@ -4,13 +4,14 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/check.h"
 
-/* A renewed iterator charges its accumulated cost (read_cost.c) only if it is at least this
+/* A renewed iterator charges its accumulated read cost (read_cost.c) only if it is at least this
  * many bytes, because all threads share the counter. */
 #define LOST_PAID ((uint64_t)64 << 10)
 
 /* Returns the current view with a reference. If *seq is KVI_LSM_SEQ_LATEST, adds `own` to the list
  * of snapshots and sets *seq to its sequence. Otherwise the caller keeps a snapshot at *seq, and
- * `own` is not on the list. The view is loaded after the sequence: see view.h. */
+ * `own` is not on the list. The view is loaded after the sequence, so that it has all writes up to
+ * that (view.h, 2). */
 static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
 {
     kvi_epoch_section section;
@@ -47,7 +48,7 @@ static void relist(kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
     if (!kvi_list_empty(&from->link)) {
         to->seq = from->seq;
         to->now_ms = from->now_ms;
-        kvi_list_push_back(&from->link, &to->link); /* inserts it before from */
+        kvi_list_push_back(&from->link, &to->link); /* inserts `to` before `from` */
         kvi_list_remove(&from->link);
     }
 }
@@ -163,7 +164,8 @@ int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter *
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
-    /* A full memtable's flush is requested already. If it fails, readers must not retry it. */
+    /* If there is an immutable memtable, a flush is requested already. Readers must not retry it if
+     * it fails. */
     if (it->lost_memtable > 0 && it->how != KVI_SST_ONE_PASS && it->view &&
         it->view->imm_count == 0)
         kvi_lsm_read_cost_charge_memtable(it->l, (uint64_t)it->lost_memtable);
@@ -183,7 +185,7 @@ static bool renew_in_place(kvi_lsm_iter *it, uint64_t seq)
     kvi_list_init(&own.link);
     kvi_os_mutex_lock(&l->snapshot_lock);
     if (latest)
-        kvi_lsm_snapshot_add(l, &own); /* before the view: see view.h */
+        kvi_lsm_snapshot_add(l, &own); /* must precede the load of the view (view.h, 2) */
     same = atomic_load(&l->view) == it->view && !atomic_load(&l->ranged);
     if (same)
         relist(&it->own, &own);
@@ -308,7 +310,7 @@ void kvi_lsm_iter_close(kvi_lsm_iter *it)
     if (it->c)
         it->c->ops->close(it->c);
     if (it->view)
-        kvi_lsm_view_unref(it->view); /* after the cursor, which borrows from it */
+        kvi_lsm_view_unref(it->view); /* after the cursor, which borrows from the view */
     kvi_lsm_range_filter_deinit(&it->filter);
     kvi_buf_deinit(&it->from);
     kvi_buf_deinit(&it->to);

@@ -1,10 +1,11 @@
 /*
  * Prefetches the blocks that the next seek of an iterator will read, in all sorted runs at once. An
- * iterator that stands on an entry needs none of this, because its cursors read ahead.
+ * iterator that is positioned on an entry needs none of this, because its cursors read ahead.
  */
 #include "engine/lsm/iter/iter_impl.h"
 
-/** Returns like kvi_sst_table_prefetch(). */
+/** Prefetches the blocks of f that a seek within the bounds needs. Returns false if a later call
+ *  may prefetch more. */
 static bool prefetch_file(kvi_lsm *l, kvi_version_file *f, kvi_lsm_bounds b, bool backward)
 {
     kvi_lsm_table *t;

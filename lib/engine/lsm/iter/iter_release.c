@@ -47,8 +47,9 @@ void kvi_lsm_iter_end_loan(kvi_lsm_iter *it)
 
 /* --- on the iterator's thread ------------------------------------------------------------- */
 
-/* Makes the iterator's position depend only on the key of its entry. lending: the entry is still
- * lent. Returns false if there is no memory. */
+/* Makes the iterator's position depend only on the key of its entry, not on the cursor. If
+ * `lending` is set, the caller may still use the entry, so its block is kept. Returns false if
+ * there is no memory. */
 static bool position_on_key(kvi_lsm_iter *it, bool lending)
 {
     if (it->place == ITER_ON_ENTRY && !it->c->cached) {
@@ -146,7 +147,8 @@ static uint32_t take_some(kvi_lsm *l, uint64_t request, taken *out)
         kvi_lsm_iter *it = KVI_CONTAINER_OF(n, kvi_lsm_iter, link);
 
         if (count == TAKEN_MAX) {
-            /* The list now begins here, so that the next call does not pass the others again. */
+            /* Rotates the list to begin here, so that the next call does not scan the earlier
+             * iterators again. */
             kvi_list_remove(&l->iters);
             kvi_list_push_back(n, &l->iters);
             break;

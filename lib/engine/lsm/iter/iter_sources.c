@@ -39,8 +39,9 @@ static bool within(const sources *s, const kvi_version_file *f)
            (s->to.len == 0 || kvi_slice_cmp(f->smallest, s->to) < 0);
 }
 
-/* Completes the next source, which is a cursor over these files. A single pass is usually short and
- * has several sources, so each would read far ahead of its end. */
+/* Completes the next source, which is a cursor over these files. A one-pass scan is told its upper
+ * bound: it is usually short and has several sources, each of which would otherwise read far past
+ * the end. */
 static int add_tables(sources *s, kvi_version_file *const *files, uint32_t count)
 {
     int err;
@@ -71,7 +72,7 @@ static int add_level0(sources *s, const kvi_version *v)
     return err;
 }
 
-/* Adds the files of a level that overlap the bounds, which are adjacent. */
+/* Adds one source for the files of a level that overlap the bounds. */
 static int add_level(sources *s, const kvi_version *v, uint32_t level)
 {
     uint32_t all = v->level[level].count, low = 0, high = all;
@@ -111,7 +112,7 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
         err = add_level(&s, v->version, level);
     KVI_ASSERT(s.count <= most);
     if (!err)
-        err = kvi_lsm_merge_cursor(l->mem, s.list, s.count, &out->c); /* closes them on failure */
+        err = kvi_lsm_merge_cursor(l->mem, s.list, s.count, &out->c); /* a failure closes sources */
     else
         for (uint32_t i = 0; i < s.count; i++)
             s.list[i]->ops->close(s.list[i]);

@@ -1,12 +1,13 @@
 /*
  * Spans: the fast path by which an iterator steps forward within one block. A span consists of the
  * entries after the current one that come before the entries of all other sources, before the upper
- * bound, and before the next edge of a range tombstone. Each of these limits is reduced once to a
- * head of the block (sstable/block_entry.h). A step then compares two numbers, and moves only the
- * block's cursor (sstable/cursor.h, invariant 7).
+ * bound, and before the next edge of a range tombstone. Each of these limits is converted once to a
+ * *head*, a number made of the first key bytes after the block's common prefix
+ * (sstable/block_entry.h). A step then compares two numbers, and moves only the block's cursor
+ * (sstable/cursor.h, invariant 7).
  *
- * 1. A step returns only a visible value that has no expiry time, needs no loan, and has another
- *    key than the entry before it. At any other entry it changes nothing, and the general move of
+ * 1. A step returns only a visible value that has no expiry time, is not large, and has another key
+ *    than the entry before it. At any other entry it changes nothing, and the general move of
  *    iter.c continues.
  * 2. `span` is valid only at ITER_ON_ENTRY. Each general move that ends there sets it.
  * 3. Entries that writers add to a memtable meanwhile are too new, so they do not end a span.
@@ -19,8 +20,8 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/shortcut.h"
 
-/** Ends the span before key, which is not below the current entry. A key without the block's common
- *  prefix is therefore above the whole block. */
+/** Ends the span before key, which is not below the current entry. So a key without the block's
+ *  common prefix is above the whole block, and changes nothing. */
 static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
 {
     size_t skip = s->block->layout.skip;
@@ -29,8 +30,9 @@ static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
         s->head_limit = kvi_min_u64(s->head_limit, kvi_sst_head(key, skip));
 }
 
-/** Sets the span after the entry that a general move has just lent. That move must have checked the
- *  entry against the range filter, which positions each part of the filter at the entry's key. */
+/** Finds the following entries of the block that kvi_lsm_span_step() may return, after a move of
+ *  iter.c has returned an entry. That move must have checked the entry against the range filter,
+ *  which positions each part of the filter at the entry's key. */
 static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
 {
     kvi_sst_block_cursor *b = it->c->block;
@@ -45,7 +47,7 @@ static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
     if (it->c->second)
         kvi_lsm_span_limit(s, it->c->second->key);
     if (kvi_sst_layout_head(&b->layout, b->at + 1) >= s->head_limit) {
-        s->block = NULL; /* usual if the sources take turns */
+        s->block = NULL; /* the span is empty, as is usual if the sources interleave */
         return;
     }
     if (it->to.len > 0)
@@ -59,8 +61,8 @@ static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
     }
 }
 
-/** Moves to the next entry of the span, and lends it. Returns false if the span has ended. Called
- *  after kvi_lsm_iter_enter(). */
+/** Moves to the next entry of the span, and returns it in *out without a copy. Returns false if the
+ *  span has ended. Called after kvi_lsm_iter_enter(). */
 static inline bool kvi_lsm_span_step(kvi_lsm_iter *it, kvi_lsm_entry *out)
 {
     kvi_sst_block_cursor *b;

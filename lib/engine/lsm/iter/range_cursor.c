@@ -15,7 +15,7 @@ typedef struct range_cursor {
     const kvi_mem *mem;
     kvi_cursor *tables;
     kvi_version_file *const *files; /* the tables' files: disjoint, ascending by key */
-    uint32_t count, at;             /* at: the last file used */
+    uint32_t count, at;             /* number of files, and the index of the one last used */
     kvi_lsm_range_filter filter;
 } range_cursor;
 
@@ -46,7 +46,8 @@ static const struct kvi_lsm_range_filter_part *find_hiding_part(range_cursor *s,
     return NULL;
 }
 
-/* Lends the current entry of the tables. Ends every move. */
+/* Exposes the current entry of the wrapped cursor as this cursor's own. Every move ends with
+ * this. */
 static int settle(range_cursor *s, int err)
 {
     s->c.valid = !err && s->tables->valid;
@@ -60,8 +61,8 @@ static int settle(range_cursor *s, int err)
     return err;
 }
 
-/* Moves forward from the current entry of the tables to the first one that no such tombstone
- * covers. */
+/* Moves forward from the current entry, past all entries whose whole table is older than a range
+ * tombstone that covers them. */
 static int settle_up(range_cursor *s, int err)
 {
     const struct kvi_lsm_range_filter_part *part;
