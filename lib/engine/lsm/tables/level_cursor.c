@@ -15,7 +15,7 @@ typedef struct level_cursor {
     kvi_version_file *const *files;
     uint32_t count;
     enum kvi_sst_scan how;
-    kvi_cursor *table; /* over files[at], or NULL */
+    kvi_cursor *table; /* cursor over files[at], or NULL */
     uint32_t at;
 } level_cursor;
 
@@ -45,7 +45,7 @@ static int enter(level_cursor *lc, uint32_t at)
         if (err)
             leave(lc);
     }
-    /* If descriptors are short, the table that was just released may have had the last one. */
+    /* Retry after a lack of descriptors, because closing the previous table may have freed one. */
     if (err == KV_EMFILE)
         err = kvi_lsm_tables_cursor(lc->tables, lc->files[at], lc->how, &lc->table);
     if (!err)
@@ -64,7 +64,8 @@ static void lend(level_cursor *lc)
     lc->c.weight = lc->table->weight;
 }
 
-/* Lends the current entry of the table, if there is one. Ends every move. */
+/* Exposes the table's current entry, if there is one, as this cursor's own. Every move ends with
+ * this. */
 static int settle(level_cursor *lc, int err)
 {
     if (!err && lc->table->valid) {

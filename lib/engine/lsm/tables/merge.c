@@ -11,7 +11,7 @@
  * found by binary search, and only pointers are moved.
  *
  * A large block is only in memory while its source is the first: the other sources release theirs
- * (rest). So a merge of many tables needs the memory of one or two large blocks.
+ * (they *rest*). So a merge of many tables needs the memory of one or two large blocks.
  */
 #include "engine/lsm/tables/merge.h"
 
@@ -101,8 +101,8 @@ static inline void let_rest(kvi_cursor *c)
         c->ops->rest(c);
 }
 
-/* Handles a heavy source that was repositioned before `sorted` is built: only the one that comes
- * first keeps its block. */
+/* Called for each source that a seek has moved, before `sorted` is built. Of the sources with a
+ * large block, only the one that comes first keeps it. *awake is that source so far, or NULL. */
 static void rest_unless_first(const merge *m, kvi_cursor *c, kvi_cursor **awake)
 {
     if (KVI_LIKELY(c->weight != KVI_CURSOR_HEAVY))
@@ -135,7 +135,8 @@ KVI_COLD static int wake_first(merge *m)
         kvi_cursor *c = m->sorted[0];
 
         err = c->ops->wake(c, m->forward);
-        /* Not stays_first(): a salvage merges tables with equal entries, which would take turns. */
+        /* stays_first() would not do here: a salvage merges tables with equal entries, which would
+         * swap places for ever. */
         if (!err && (!c->valid || (m->live > 1 && comes_before(m, m->sorted[1], c)))) {
             reorder(m);
             let_rest(c);
@@ -144,7 +145,8 @@ KVI_COLD static int wake_first(merge *m)
     return err;
 }
 
-/* Lends the current entry of the first source, if there is one. Ends every move. */
+/* Exposes the current entry of the first source, if there is one, as the merge's own. Every move
+ * ends with this. */
 static int settle(merge *m, int err)
 {
     if (!err && m->live > 0 && KVI_UNLIKELY(m->sorted[0]->weight == KVI_CURSOR_RESTING))
@@ -234,7 +236,7 @@ int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
     return err;
 }
 
-/* Changes the direction: moves all sources except the first to its other side. */
+/* Changes the direction: moves every other source to the other side of the current entry. */
 KVI_NOINLINE static int turn(merge *m, bool forward)
 {
     const kvi_cursor *first = m->sorted[0];
@@ -256,7 +258,7 @@ KVI_NOINLINE static int turn(merge *m, bool forward)
     return settle(m, err);
 }
 
-/* Flattened, because a scan over several runs comes here for most entries. */
+/* All calls are inlined, because a scan over several runs comes here for most entries. */
 KVI_FLATTEN static int op_next(kvi_cursor *c)
 {
     merge *m = self(c);

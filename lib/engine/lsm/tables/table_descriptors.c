@@ -3,7 +3,7 @@
  */
 #include "engine/lsm/tables/table_descriptors.h"
 
-/* Requires wait_lock. */
+/* Wakes the threads that wait for a file descriptor. Requires wait_lock. */
 static void wake(kvi_lsm_tables *t)
 {
     t->wakeups++;
@@ -39,7 +39,8 @@ bool kvi_lsm_tables_await(kvi_lsm_tables *t)
     any = t->awaited > 0;
     seen = t->wakeups;
     kvi_os_mutex_unlock(&t->wait_lock);
-    (void)kvi_epoch_poll(t->epoch); /* if readers delay it, the last one wakes this thread */
+    /* Closes evicted tables. If readers delay that, the last of them wakes this thread. */
+    (void)kvi_epoch_poll(t->epoch);
     kvi_os_mutex_lock(&t->wait_lock);
     while (any && t->wakeups == seen)
         kvi_os_cond_wait(&t->woken, &t->wait_lock);

@@ -5,14 +5,16 @@
  * 1. The members of a pool together keep at most pool->max tables open, including those that are
  *    closing (tables.h, 7). Only tables that are in use, and a few for each store, can exceed that,
  *    so no store fails or waits for the limit.
- * 2. A store that opens a table at the limit advances the clock hand of the next other member. So
- *    idle stores lose all their tables to busy ones. If that member has more open tables, it loses
- *    one even if all are in demand. Otherwise the store may have to close one of its own.
+ * 2. A store that opens a table at the limit advances the eviction clock hand of the next other
+ *    member. So idle stores lose all their tables to busy ones. If that member has more open
+ *    tables, it loses one even if all are in demand. Otherwise the store may have to close one of
+ *    its own.
  * 3. The opening thread closes the other store's table itself, because that store may have no
  *    thread. Meanwhile it holds no lock, and keeps the store from leaving the pool.
- * 4. A table is *awaited* while it has a descriptor, but is neither in the clock nor used by a
- *    cursor. Then running calls will add it to the clock or close it, without the help of the
- *    application. A thread that lacks a descriptor sleeps only for such tables.
+ * 4. A table is *awaited* while it has a descriptor, but is neither in the eviction list (the
+ *    *clock*) nor used by a cursor. Then running calls will add it to the clock or close it,
+ *    without the help of the application. A thread that lacks a descriptor sleeps only for such
+ *    tables.
  *
  * Any thread.
  */
@@ -23,16 +25,20 @@
 
 #define KVI_LSM_TABLES_OPEN_MIN 4u /* tables that a store may always keep open */
 
-/** Returns how many tables may be in the clock now. Requires t->lock. */
+/** Returns how many tables this store may keep open now, within the limit that it shares with
+ *  others. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 
-/** Sleeps until an awaited table may have been closed or added. Returns false if there is none. */
+/** Sleeps until a table that is being opened or closed may be done. Returns false at once if there
+ *  is no such table. */
 bool kvi_lsm_tables_await(kvi_lsm_tables *t);
 
-/** Records whether threads that lack a descriptor may wait for the table: never with a cursor. */
+/** Records whether threads that lack a descriptor may wait for this table to be opened or closed.
+ *  They never wait for one that a cursor holds. */
 void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited);
 
-/** Wakes the threads that lack a descriptor, so that they poll the epoch. */
+/** Wakes the threads that wait for a file descriptor, so that they poll the epoch, which closes
+ *  evicted tables. */
 void kvi_lsm_tables_wake(kvi_lsm_tables *t);
 
 #endif

@@ -1,9 +1,9 @@
 /*
  * Open tables; see the header for the contract.
  *
- * Each table in the clock has one reference, which is released with its removal: through the epoch
- * if readers may have loaded the table from its file (eviction), or at once if none can
- * (kvi_lsm_tables_forget()).
+ * The eviction list (the clock) holds one reference to each of its tables. An eviction releases it
+ * through the epoch, because readers may have loaded the table. kvi_lsm_tables_forget() releases it
+ * at once, because no reader can have.
  */
 #include "engine/lsm/tables/tables.h"
 
@@ -13,17 +13,19 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* Open tables take at most 1 / BUDGET_SHARE of the budget. Those that are open whole leave a part
- * of that to the others: they take at most WHOLE_EIGHTHS eighths of the budget. Whole tables are
- * faster, and memory saves more reads in an index than in data blocks. */
+/* Open tables take at most 1 / BUDGET_SHARE of the budget. Those with their whole index and filter
+ * in memory take at most WHOLE_EIGHTHS eighths of the budget, which leaves some for the others.
+ * These shares are large, because whole tables are faster, and memory saves more reads in an index
+ * than in data blocks. */
 #define BUDGET_SHARE  2
 #define WHOLE_EIGHTHS 3
 
-/* Upper levels that together have at most 1 / STAYING_SHARE of the open tables are asked so often
- * that the clock keeps them open. */
+/* If the upper levels together have at most 1 / STAYING_SHARE of the open tables, lookups use them
+ * so often that they are never evicted. */
 #define STAYING_SHARE 8u
 
-/* While this many tables are closing, none is added to the clock (tables.h, 7). */
+/* While this many evicted tables still wait for their readers, newly opened tables are not cached
+ * (tables.h, 7). */
 #define CLOSING_MAX 4u
 
 /* After a lack of descriptors: time until twice as many tables may be open again. */
@@ -85,7 +87,7 @@ void kvi_lsm_table_unref(kvi_lsm_table *t)
     kvi_mem_free(t->owner->sst->mem, t);
 }
 
-/* Releases the clock's reference to a closing table. Called without the lock. */
+/* Releases the eviction list's reference to an evicted table. Called without the lock. */
 static void release(kvi_retired *retired)
 {
     kvi_lsm_table *table = KVI_CONTAINER_OF(retired, kvi_lsm_table, retired);
@@ -177,8 +179,8 @@ static bool is_within_limits(const kvi_lsm_tables *t)
     return t->open_count <= kvi_lsm_tables_open_limit(t) && t->memory <= t->memory_max;
 }
 
-/* Sets the clock hand to a place that depends only on a file's number. If readers use the tables in
- * turn, the oldest one is needed next, so a hand that keeps its place would make every use miss. */
+/* Moves the clock hand to a pseudo-random place, derived from a file number. If readers use the
+ * tables in turn, the oldest one is needed next, so evicting in order would make every use miss. */
 static void move_hand(kvi_lsm_tables *t, uint64_t number)
 {
     kvi_list *first = t->clock.next;
@@ -189,7 +191,8 @@ static void move_hand(kvi_lsm_tables *t, uint64_t number)
     kvi_list_push_back(first, &t->clock);
 }
 
-/* Moves the clock hand past one table, and removes it unless it is keep or is spared. */
+/* Moves the clock hand past one table, and evicts that table unless it is `keep` or spared() is
+ * true. */
 static void check_next(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
 {
     kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
@@ -215,15 +218,16 @@ static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicte
         check_next(t, keep, evicted);
 }
 
-/* Returns whole_max, or less if descriptions have lowered memory_max (charge.h). Tables must be
- * opened in pieces before the clock has to close any. */
+/* Returns the memory for tables with a whole index: whole_max, or less if the version's metadata
+ * has lowered memory_max (charge.h). So tables switch to partitioned indexes before any has to be
+ * evicted. */
 static size_t whole_limit(const kvi_lsm_tables *t)
 {
     return kvi_min_size(t->whole_max, t->memory_max / 8 * WHOLE_EIGHTHS * BUDGET_SHARE);
 }
 
-/* Removes whole tables of the levels deeper than `upper` until all tables are within that limit.
- * Leaves referenced tables, because closing them would free nothing. */
+/* Evicts tables with a whole index from the levels deeper than `upper`, until the open tables are
+ * within whole_limit(). Leaves referenced tables, because closing them would free nothing. */
 static void evict_deeper(kvi_lsm_tables *t, uint32_t upper, kvi_list *evicted)
 {
     for (uint32_t i = KVI_LSM_LEVELS - 1; i > upper; i--) {
@@ -320,8 +324,9 @@ bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists)
     return retire_all(t, &evicted);
 }
 
-/* Returns whether too many tables are closing. Releases those that are due first, because the store
- * may have no thread that does so. The caller holds no lock and is not within an epoch. */
+/* Returns whether too many evicted tables still wait for their readers. First closes those that no
+ * reader uses any more, because the store may have no thread that does so. The caller holds no lock
+ * and is not within an epoch. */
 static bool is_held_up(kvi_lsm_tables *t)
 {
     if (t->closing >= CLOSING_MAX)
@@ -329,8 +334,9 @@ static bool is_held_up(kvi_lsm_tables *t)
     return t->closing >= CLOSING_MAX;
 }
 
-/* Closes a table of the next other member that has more than `above`. Returns whether it did.
- * lacks: the caller needs that descriptor, and so waits for it. */
+/* Closes a table of the next other store of the pool that has more than `above` open tables.
+ * Returns whether it did. If `lacks` is set, the caller needs that descriptor, so this waits until
+ * it is closed. */
 static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
 {
     kvi_os_descriptor_pool *pool = t->pool;
@@ -360,7 +366,8 @@ static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
     return closed;
 }
 
-/* Called before a table is opened (table_descriptors.h, 2). The caller holds no lock and is not
+/* If the pool is at its limit of open tables, tries to close one of another store
+ * (table_descriptors.h, 2). Called before a table is opened. The caller holds no lock and is not
  * within an epoch. */
 static void make_space(kvi_lsm_tables *t)
 {
@@ -395,9 +402,9 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
     return err ? err : kvi_crypt_file_reader(t->sst->crypt, t->sst->mem, f->number, out);
 }
 
-/* Returns the memory that the table of f may take for its whole index and filter. If no more
- * tables may be open, one of a large level will soon be closed, and should read as little as
- * possible. */
+/* Returns the memory that the table of f may take for its whole index and filter. Returns 0 for a
+ * table of a large level if no more tables may be open: it will soon be closed again, and should
+ * read as little as possible. */
 static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
     size_t taken, limit;
@@ -437,7 +444,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     err = kvi_sst_table_open_within(t->sst, file, f->number, space_for_whole(t, f), &table->table);
     if (!err && t->sst->decoded_often)
         kvi_sst_table_count_decoding(table->table, &f->decoded, kvi_version_file_decoded_limit(f));
-    if (!err && t->sst->map_files) /* not a damaged table, which may have bad sectors */
+    if (!err && t->sst->map_files) /* never map a damaged table, which may have bad sectors */
         kvi_sst_table_map(table->table);
     if (err == KV_ECORRUPT || err == KV_EIO)
         err = kvi_sst_table_open_damaged(t->sst, file, f->number, &recorded, &table->table);
@@ -452,7 +459,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
 
 fail:
     if (file)
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     kvi_lsm_table_set_awaited(table, false);
     kvi_mem_free(mem, table);
     if (!kvi_sst_is_damage(err))
@@ -522,8 +529,8 @@ static bool may_open_more(kvi_lsm_tables *t)
     return may;
 }
 
-/* Each pass waits for what the one before has prefetched. Files are closed in between, because
- * descriptors may be scarce, and the page cache does not need them. */
+/* Works in three passes, each of which waits for what the one before has prefetched. Files are
+ * closed in between, because descriptors may be scarce, and prefetching continues without them. */
 void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files, size_t count)
 {
     kvi_lsm_table *unused;
@@ -536,7 +543,7 @@ void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files
 
         if (!t->sst->crypt || file->ops->size(file, &size) == KV_OK)
             kvi_sst_table_prefetch_tail(file, size);
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
         if (!supported)
             return;
     }

@@ -8,15 +8,17 @@
  *    reference closes it.
  * 3. Beyond the tables in use, at most open_max are open, and their indexes and filters use at most
  *    half of the budget.
- * 4. A table is opened whole while that keeps all open tables within whole_max bytes. Otherwise it
- *    is opened in pieces (sstable/table.h).
+ * 4. A table is opened *whole*, with its index and filter in memory, as long as all open tables
+ *    stay within whole_max bytes. Otherwise it is opened in *pieces*, which are read through the
+ *    block cache (sstable/table.h).
  * 5. Upper levels get that allowance first, because lookups ask each of their tables more often.
  *    Whole tables of deeper levels are closed for them, the deepest first, and are opened again at
  *    their next use.
  * 6. The stores of a process also share a limit of open tables (table_descriptors.h).
  * 7. An evicted table is *closing* until its epoch ends, which a preempted reader can delay for any
- *    time. While a few tables are closing, no table is added to the clock. A reader then opens a
- *    table only for itself, and its last reference closes it. So no reader waits for another.
+ *    time. While a few tables are closing, no table is added to the eviction list (the *clock*). A
+ *    reader then opens a table only for itself, and its last reference closes it. So no reader
+ *    waits for another.
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -33,19 +35,21 @@ typedef struct kvi_lsm_table {
     kvi_retired retired;
     _Atomic uint32_t refs;
     _Atomic uint32_t cursors; /* references of cursors, which may last for any time */
-    bool awaited;             /* under wait_lock: see table_descriptors.h, 4 */
-    _Atomic bool used;        /* used since the clock hand last passed */
+    /* Threads that lack a descriptor may wait for this table (table_descriptors.h, 4). wait_lock
+     * protects it. */
+    bool awaited;
+    _Atomic bool used; /* used since the clock hand last passed */
     kvi_sst_table *table;
-    kvi_version_file *file; /* no reference: a file closes its table before it is freed */
+    kvi_version_file *file; /* holds no reference: a file closes its table before it is freed */
     kvi_list link;          /* in the clock (the eviction list) */
-    kvi_list whole_link;    /* in `whole` of its level, if it could be opened in pieces */
+    kvi_list whole_link;    /* in kvi_lsm_open_level.whole, if its index could be partitioned */
     struct kvi_lsm_tables *owner;
 } kvi_lsm_table;
 
 /** The open tables of one level. */
 typedef struct kvi_lsm_open_level {
     uint32_t count;
-    kvi_list whole;      /* the tables that are open whole, but could be opened in pieces */
+    kvi_list whole; /* tables with their whole index in memory, which could do with pieces of it */
     size_t whole_memory; /* memory of the tables in `whole` */
 } kvi_lsm_open_level;
 
@@ -57,27 +61,27 @@ typedef struct kvi_lsm_tables {
     kvi_os_mutex lock; /* rank TABLES; protects the clock; never held during I/O */
     kvi_list clock;
     _Atomic uint32_t open_count; /* other stores read it without the lock */
-    _Atomic uint32_t closing;    /* number of closing tables (7); written under the lock */
+    _Atomic uint32_t closing;    /* evicted tables that readers may still use; written under lock */
     uint32_t open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
-    uint64_t changed_ns;       /* when open_max last changed after that */
+    uint64_t changed_ns;       /* when open_max last changed after a lack of descriptors */
     size_t memory, memory_max; /* bytes of open tables' indexes and filters, and their limit */
     size_t whole_max;
     kvi_lsm_open_level level[KVI_LSM_LEVELS];
 
-    /* Of table_descriptors.h: */
-    _Atomic(kvi_os_descriptor_pool *) pool; /* written under `lock`; NULL: it shares no limit */
+    /* The state for the shared limit of descriptors (table_descriptors.h): */
+    _Atomic(kvi_os_descriptor_pool *) pool; /* written under `lock`; NULL: no shared limit */
     kvi_list pool_link;                     /* under the pool's lock */
-    uint32_t visitors; /* under the pool's lock: threads of other stores that close a table here */
+    uint32_t visitors; /* threads of other stores closing a table here; under the pool's lock */
     kvi_os_mutex wait_lock; /* rank LEAF; protects the rest */
     kvi_os_cond woken;
     uint32_t awaited, wakeups;
 } kvi_lsm_tables;
 
 /** How far a lookup has got in the tables of a version, so that it can be resumed after KVI_AGAIN.
- *  With this, kvi_lsm_get.memory_only only keeps it from opening a table. */
+ *  If a lookup has this state, kvi_lsm_get.memory_only only keeps it from opening a table. */
 typedef struct kvi_lsm_progress {
-    uint32_t passed;        /* tables that it has searched */
+    uint32_t passed;        /* number of tables that the lookup has searched */
     enum kvi_sst_wait wait; /* what the search of the next table waits for */
 } kvi_lsm_progress;
 
@@ -92,15 +96,15 @@ bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
  *  and begins at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
-/** Closes one table, and returns whether it did. Unless it insists, it checks only the table at the
- *  clock hand. The caller holds no lock and is not within an epoch. */
+/** Closes one table, and returns whether it did. Unless `insists` is set, tries only the next table
+ *  of the eviction list. The caller holds no lock and is not within an epoch. */
 bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists);
 
 /** Closes the tables without a reference, to free their memory. The caller holds no lock and is not
  *  within an epoch. */
 void kvi_lsm_tables_close_unused(kvi_lsm_tables *t);
 
-/** All tables must be closed. */
+/** Requires that all tables are closed. */
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
 
 /** Notes that the file, which may be open, was added or moved to this level. */
@@ -111,20 +115,21 @@ static inline kvi_lsm_table *kvi_lsm_tables_peek(kvi_version_file *f)
 {
     kvi_lsm_table *table = atomic_load(&f->table);
 
-    /* A reader writes here once per pass of the clock hand, not with every get. */
+    /* Tests the flag first, so that readers write this cache line once per pass of the clock hand,
+     * not with every get. */
     if (table && KVI_UNLIKELY(!atomic_load_explicit(&table->used, memory_order_relaxed)))
         atomic_store_explicit(&table->used, true, memory_order_relaxed);
     return table;
 }
 
 /** Returns the file's table with a reference, and opens it if necessary. The caller is not within
- *  an epoch. memory_only: returns KVI_AGAIN instead of opening it. */
+ *  an epoch. If memory_only is set, returns KVI_AGAIN instead of opening it. */
 int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
                        kvi_lsm_table **out) KVI_NODISCARD;
 
-/** Prepares closed tables for their use, with reads that overlap, and opens those that can stay
- *  open. Does nothing if files cannot prefetch. Leaves errors to the reader that needs the table.
- *  The caller is not within an epoch. */
+/** Prefetches the indexes and filters of closed tables, with reads that overlap, and opens the
+ *  tables that can stay open. Does nothing if files cannot prefetch. Leaves errors to the reader
+ *  that needs the table. The caller is not within an epoch. */
 void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files, size_t count);
 
 /** Opens the file itself, for reading it without the table cache. The caller closes it. Returns
@@ -168,8 +173,8 @@ void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f);
 int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
                           kvi_cursor **out) KVI_NODISCARD;
 
-/** Switches such a cursor to another file, where it is not positioned. After a failure, it can only
- *  be closed or switched again. */
+/** Switches a cursor of kvi_lsm_tables_cursor() to another file, where it is not positioned. After
+ *  a failure, it can only be closed or switched again. */
 int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
     KVI_NODISCARD;
 
