@@ -32,8 +32,8 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
     kvi_lsm_task_request(&l->clean_task);
 }
 
-/** Removes the table's blocks from the cache. An open table knows where they are; other threads may
- *  be closing it. */
+/** Removes the table's blocks from the cache. If the table is open, it knows where they are. A
+ *  reference is needed for that, because other threads may be closing it. */
 static void uncache(kvi_lsm *l, kvi_version_file *f)
 {
     kvi_lsm_table *t;
@@ -46,7 +46,8 @@ static void uncache(kvi_lsm *l, kvi_version_file *f)
     }
 }
 
-/** Deletes the file of a table. A missing file uses no disk space either. */
+/** Deletes the file of a table, and stops counting its disk space. A file that is already missing
+ *  counts as deleted. */
 static int delete_file(kvi_lsm *l, const kvi_version_file *f)
 {
     kvi_file_name name;
@@ -127,7 +128,9 @@ void kvi_lsm_clean_request(void *lsm)
 {
     kvi_lsm *l = lsm;
 
-    kvi_lsm_tables_wake(&l->tables); /* a thread that lacks a descriptor may be the only worker */
+    /* A thread that waits for a descriptor may be the only worker, so it must poll the epoch
+     * itself. */
+    kvi_lsm_tables_wake(&l->tables);
     if (!l->read_only)
         kvi_lsm_task_request(&l->clean_task);
 }
@@ -141,7 +144,7 @@ void kvi_lsm_clean_run(void *lsm)
         return;
     }
     kvi_lsm_clean(l);
-    /* Without a view, opening the store has just failed, and is releasing its tables. */
+    /* If there is no view, the open has just failed, and is only releasing its tables. */
     if (!atomic_load(&l->view))
         return;
     kvi_lsm_log_yield(l);

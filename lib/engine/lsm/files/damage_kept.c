@@ -41,11 +41,10 @@ void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name)
         count_kept(l, bytes);
         kvi_lsm_disk_space_add(l, bytes);
     }
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
 }
 
-/** Deletes all kept files to free disk space. Some may be gone already, deleted after an
- *  inspection. */
+/** Reads all entries of the table, to find out whether it is damaged. */
 static int read_all(kvi_sst_table *t)
 {
     kvi_cursor *c;
@@ -67,7 +66,7 @@ static bool may_be_intact(kvi_lsm *l, const char *name, uint64_t number)
     kvi_sst_table *t;
     int r = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
 
-    env.damaged = NULL; /* the table is not the store's to repair */
+    env.damaged = NULL; /* do not report damage: the table is not part of the store */
     if (r == KV_OK)
         r = kvi_crypt_file_reader(l->store.crypt, l->mem, number, &file);
     if (r == KV_OK)
@@ -76,7 +75,7 @@ static bool may_be_intact(kvi_lsm *l, const char *name, uint64_t number)
         r = read_all(t);
         kvi_sst_table_close(t);
     } else if (file) {
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     }
     return r != KV_ECORRUPT && r != KV_EFORMAT;
 }
@@ -87,7 +86,7 @@ void kvi_lsm_damage_drop_kept(kvi_lsm *l)
     kvi_dir_listing files;
 
     if (kvi_dir_listing_read(&files, l->mem, l->dir) < 0)
-        return; /* it is tried again while disk space is low */
+        return; /* the next call tries again, while disk space is low */
     atomic_store(&l->damage.kept, 0);
     kvi_lsm_disk_space_sub(l, atomic_exchange(&l->damage.kept_bytes, 0));
     for (size_t i = 0; i < files.count; i++) {

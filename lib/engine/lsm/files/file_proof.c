@@ -16,10 +16,11 @@
 #define MAGIC_LEN  4u
 #define HEAD_LEN   512u
 #define BLOCKS_LEN (64u << 10) /* bytes of a table that are searched for a block */
-#define TRIES_MAX  64u         /* checksums that are computed in that search */
+#define TRIES_MAX  64u /* limit of the checksums that are computed in the search for a block */
 
 /** Returns whether the first bytes of a table contain a data block of this store and this file. A
- *  compressed block does not store its length, so it is sought after the previous trailer. */
+ *  compressed block does not store its length, so it is assumed to begin after the previous
+ *  trailer. */
 static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t *bytes, size_t len)
 {
     const kvi_sst_env env = {.store_seed = kvi_hash64(store_id, 16, 0)};
@@ -48,8 +49,9 @@ static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t
     return false;
 }
 
-/** Looks for the footer, or an encrypted page. A damaged table may have no footer, and neither has
- *  one that libkv 0.1.0 was writing at a crash. Then it looks for a block. */
+/** Sets *own if the table has a footer or an encrypted page. Failing that, looks for a data block,
+ *  because a damaged table may have no footer, and neither has one that libkv 0.1.0 was writing at
+ *  a crash. */
 static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t number, uint64_t size,
                        bool *own)
 {
@@ -134,7 +136,7 @@ int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, 
         err = prove_table(p, file, f->number, entry.size, own);
     else
         err = prove_head(p, file, f, entry.size, own);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 
@@ -158,7 +160,7 @@ int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own
         *own = err == KV_OK;
         kvi_journal_reader_close(&reader);
     }
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
@@ -176,7 +178,7 @@ int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f)
     if (err)
         return err == KV_ENOENT ? kvi_error_set(KV_ECORRUPT, "table %s is missing", name) : err;
     err = file->ops->read(file, f->size - len, end, len, &got);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     if (err || (got == len && memcmp(end, zeros, len) != 0))
         return err;
     return kvi_error_set(KV_ECORRUPT, "table %s is incomplete: it should have %llu bytes", name,
@@ -205,6 +207,6 @@ int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t numb
         *used = reader.synced > 0 && (reader.generation > 1 || reader.file_size != reader.synced);
         kvi_journal_reader_close(&reader);
     }
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }

@@ -17,11 +17,11 @@
 typedef struct kvi_lsm_prover {
     const kvi_mem *mem;
     kvi_os_dir *dir;
-    const uint8_t *store_id; /* 16 bytes; NULL: unknown, so only magic numbers count */
+    const uint8_t *store_id; /* 16 bytes; NULL: unknown, so only magic numbers identify files */
 } kvi_lsm_prover;
 
-/** Sets *own to whether f is a regular file with a sign of the kind that its name says. On failure
- *  *own is false. */
+/** Sets *own to whether f is a regular file whose contents show that libkv wrote it, as the kind of
+ *  file that its name says. On failure *own is false. */
 int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
 /** Like kvi_lsm_file_prove(), for a file that was f and has been renamed to name. */
 int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
@@ -35,8 +35,9 @@ int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own
  *  is too short, or its end is allocated but not written. */
 int kvi_lsm_file_check_complete(kvi_os_dir *dir, const kvi_version_file *f) KVI_NODISCARD;
 
-/** Sets *used to whether CURRENT has named this manifest. One that a crash has left unused has
- *  nothing after its first record. store_id: gets the 16 bytes from its header. */
+/** Sets *used to whether CURRENT has ever named this manifest. A manifest that a crash has left
+ *  unused has nothing after its first record. Copies the 16 bytes of the store's id from its header
+ *  to store_id. */
 int kvi_lsm_manifest_was_used(const kvi_mem *mem, kvi_os_dir *dir, uint64_t number,
                               uint8_t *store_id, bool *used) KVI_NODISCARD;
 

@@ -5,9 +5,9 @@
  *    disk can fail.
  * 2. Removed files are marked for deletion only after that, and deleted when the last version that
  *    contains them is freed.
- * 3. The manifest is rolled when it has grown, or when the state has shrunk. A failed roll does no
- *    harm: the old manifest stays in use. A manifest that is damaged or in doubt (doubt.h) is
- *    rolled before the next edit.
+ * 3. The manifest is *rolled*, or rewritten as a new file, when it has grown, or when the state has
+ *    shrunk. A failed roll does no harm: the old manifest stays in use. A manifest that is damaged
+ *    or in doubt (doubt.h) is rolled before the next edit.
  * 4. A store in memory records no edits, because no later session reads them. With long keys they
  *    would take much of its budget.
  */
@@ -16,8 +16,8 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/** Unmarks the files that are now in force, and marks the removed ones for deletion. A file that
- *  only moved to another level stays. */
+/** Clears `doomed` for the files that the edit adds, and sets it for those that it removes. A file
+ *  that only moved to another level stays. */
 static void settle_files(const kvi_version_edit *edit, const kvi_version *before)
 {
     for (uint32_t i = 0; i < edit->add_count; i++)
@@ -37,8 +37,8 @@ static void settle_files(const kvi_version_edit *edit, const kvi_version *before
     }
 }
 
-/** Replaces the view by one with the new version. flushed: without the oldest immutable memtable.
- *  Requires `manifest_lock` and `write_lock`. */
+/** Replaces the view by one with the new version. If `flushed` is set, drops the oldest immutable
+ *  memtable. Requires `manifest_lock` and `write_lock`. */
 static void replace_view(kvi_lsm *l, kvi_lsm_view *next, kvi_version *version, bool flushed)
 {
     kvi_lsm_view *old;
@@ -72,8 +72,9 @@ static void wake_flushed(kvi_lsm *l)
     kvi_lsm_waiters_wake(&woken, KV_OK);
 }
 
-/** Replaces the manifest by a new one with the current state, and sets *no to its number. renewed:
- *  NULL, or the secrets of a renewal, which has set *no. Requires `manifest_lock`. */
+/** Replaces the manifest by a new one with the current state, and sets *no to its number. If
+ *  `renewed` is not NULL, the new manifest gets these secrets, and *no is already set. Requires
+ *  `manifest_lock`. */
 static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *no)
 {
     kvi_manifest_state state = {
@@ -96,13 +97,14 @@ static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *
         return r;
     }
     kvi_file_name_manifest(name, old_no);
-    kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+    kvi_os_dir_unlink_quietly(l->dir, name); /* a leftover is deleted by the next open */
     kvi_version_unref(l->doubt.version);
     l->doubt.version = NULL;
     return KV_OK;
 }
 
-/** Requires `manifest_lock`. */
+/** Rewrites the manifest if it has grown too long. A failure is only logged. Requires
+ *  `manifest_lock`. */
 static void roll_if_long(kvi_lsm *l, kvi_version *version)
 {
     uint64_t no;
@@ -114,7 +116,8 @@ static void roll_if_long(kvi_lsm *l, kvi_version *version)
                    kvi_log_text("error", kvi_error_detail()));
 }
 
-/** Requires `manifest_lock`. */
+/** Switches to a new encryption secret, with a new manifest, if that is due (renewal.h). Requires
+ *  `manifest_lock`. */
 static void renew_if_due(kvi_lsm *l, kvi_version *version)
 {
     kvi_crypt *renewed = NULL;
@@ -134,7 +137,8 @@ static void renew_if_due(kvi_lsm *l, kvi_version *version)
     }
 }
 
-/** Requires `manifest_lock`. */
+/** Rewrites the manifest if it is damaged, or if a full disk has left its contents unknown.
+ *  Requires `manifest_lock`. */
 static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
 {
     uint64_t no;
@@ -144,8 +148,8 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
     return roll(l, version, NULL, &no);
 }
 
-/** Publishes the state of the manifest, and releases `manifest_lock`. result: that of the work
- *  under the lock. */
+/** Publishes the size and the state of the manifest, and releases `manifest_lock`. If the work
+ *  under the lock has failed (`result`) and broken the manifest, breaks the engine. */
 static void unlock_manifest(kvi_lsm *l, int result)
 {
     int broken = l->manifest.broken;
@@ -243,7 +247,7 @@ int kvi_lsm_install(kvi_lsm *l, kvi_version_edit *edit, bool flushed)
     for (uint32_t i = 0; i < edit->add_count; i++)
         kvi_lsm_tables_set_level(&l->tables, edit->adds[i].file, edit->adds[i].level);
     kvi_lsm_charge_version(&l->tables, base, version);
-    if (flushed) /* kv_flush() may return as soon as flushed_seq is stored */
+    if (flushed) /* counted first: kv_flush() may return once flushed_seq is stored */
         kvi_lsm_count(&l->stats.flushes, 1);
     kvi_os_mutex_lock(&l->write_lock);
     if (edit->flushed_seq)

@@ -7,7 +7,7 @@
 #include "system/base/check.h"
 
 #define REST_NS    (10 * KVI_SECOND_NS)
-/* A store at rest may keep a log of LOG_FACTOR times its contents, or of LOG_LEAST bytes. */
+/* An idle store may keep a log of LOG_FACTOR times its data, or of LOG_LEAST bytes. */
 #define LOG_FACTOR 4u
 #define LOG_LEAST  (UINT64_C(64) << 10)
 
@@ -46,7 +46,8 @@ static uint64_t contents_bytes(const kvi_lsm *l)
     return bytes;
 }
 
-/** Returns the limit of a segment that may have this multiple of the contents (6). */
+/** Returns the size limit of a segment. If the store has become idle, that is `factor` times its
+ *  data, and otherwise there is none. */
 static uint64_t rested_max(const kvi_lsm *l, unsigned factor)
 {
     uint64_t bytes = factor * l->log_rest.contents;
@@ -66,7 +67,8 @@ static uint64_t idle_bytes(const kvi_lsm *l)
     return kvi_min_u64(l->shape.idle_log_bytes, rested_max(l, 1));
 }
 
-/** Returns whether the newest segment has the idle size and is at least half free. */
+/** Returns whether the newest segment is no larger than an idle store needs, and is at least half
+ *  free. */
 static bool is_small(const kvi_lsm *l)
 {
     const kvi_lsm_segment *s = kvi_lsm_segment_newest(l);
@@ -99,7 +101,8 @@ static void postpone_next(kvi_lsm *l, kvi_lsm_segment *newest)
 
 /* --- the small segment -------------------------------------------------------------------- */
 
-/** Returns the size of the small segment, or 0 if the log stays as it is. */
+/** Begins to shrink the log, and keeps other threads from preparing a segment. Returns the size of
+ *  the small segment, or 0 if the log stays as it is. */
 static uint64_t begin(kvi_lsm *l, uint64_t last_seq)
 {
     uint64_t bytes = 0;
@@ -123,14 +126,14 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
 
     if (bytes == 0)
         return;
-    (void)kvi_lsm_segments_trim(l, 0); /* otherwise a large one would be reused */
+    (void)kvi_lsm_segments_trim(l, 0); /* otherwise a large spare segment would be reused */
     r = kvi_lsm_segment_prepare(l, bytes, &s);
     kvi_os_mutex_lock(&l->write_lock);
     KVI_ASSERT(l->preparing);
     l->preparing = false;
     rests = r == KV_OK && is_last(l, last_seq);
     if (r == KV_OK) {
-        kvi_lsm_segment_spare_ready(l); /* a prepared segment has a lower number */
+        kvi_lsm_segment_spare_ready(l); /* a segment prepared earlier must not follow s */
         if (!l->log_rest.resting)
             kvi_lsm_log_has_grown(l);
         if (rests)
@@ -141,7 +144,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
     kvi_os_mutex_unlock(&l->write_lock);
     if (rests)
         return;
-    kvi_lsm_task_request(&l->segment_task); /* writers' requests were ignored meanwhile */
+    kvi_lsm_task_request(&l->segment_task); /* writers' requests were ignored during this call */
     kvi_lsm_unstall(l);
 }
 
@@ -149,7 +152,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
 static void shrink_flushed(kvi_lsm *l, uint64_t flushed_seq)
 {
     kvi_lsm_log_shrink(l, flushed_seq);
-    (void)!kvi_lsm_install_numbers(l); /* on failure, the next edit records it */
+    (void)!kvi_lsm_install_numbers(l); /* on failure, the next edit records the number */
 }
 
 bool kvi_lsm_log_is_idle(kvi_lsm *l)
@@ -173,11 +176,12 @@ void kvi_lsm_log_has_grown(kvi_lsm *l)
     if (!l->room.followed || l->log_rest.due)
         return;
     l->log_rest.due = true;
-    kvi_lsm_garbage_wake(l); /* its timer leads to kvi_lsm_log_rest() */
+    kvi_lsm_garbage_wake(l); /* sets the timer that calls kvi_lsm_log_rest() */
 }
 
-/** Returns whether the log is too large for the contents (5). On a full disk, waiting puts shrink
- *  it. Requires `write_lock`. */
+/** Notes that the store has become idle. Returns whether its log is too large for its data, and
+ *  should shrink. Returns false on a full disk, where the waiting puts shrink it instead. Requires
+ *  `write_lock`. */
 static bool begin_rest(kvi_lsm *l)
 {
     kvi_lsm_segment *s = kvi_lsm_segment_newest(l);
@@ -193,7 +197,8 @@ static bool begin_rest(kvi_lsm *l)
     return log_bytes(l) > kvi_max_u64(LOG_FACTOR * rest->contents, LOG_LEAST);
 }
 
-/** Begins the rest of an open store. Returns whether its log should shrink without a flush. */
+/** Notes that an open store has become idle, and starts a flush if its log is too large. Returns
+ *  whether the log should shrink without a flush. */
 static bool come_to_rest(kvi_lsm *l, uint64_t flushed_seq)
 {
     bool large, shrinks;
@@ -202,7 +207,7 @@ static bool come_to_rest(kvi_lsm *l, uint64_t flushed_seq)
     large = begin_rest(l);
     if (large && kvi_memtable_claimed(l->active) > 0 && l->imm_count == 0 &&
         atomic_load(&l->level0_count) < l->shape.level0_stall)
-        (void)!kvi_lsm_rotate(l, 0); /* without memory for that, the log stays */
+        (void)!kvi_lsm_rotate(l, 0); /* on failure, the log just keeps its size */
     shrinks = large && can_shrink(l, flushed_seq);
     kvi_os_mutex_unlock(&l->write_lock);
     return shrinks;

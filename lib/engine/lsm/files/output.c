@@ -10,22 +10,29 @@
 #include "system/base/check.h"
 
 #define COUNT_STEP          (64u << 10)
-/* Limit of a block's growth without Huffman codes, which take at least a bit per byte. */
+/* A block grows at most by this factor if it is rewritten without Huffman codes, because those take
+ * at least a bit per byte. */
 #define GROWTH_MAX          8u
-/* Size of a store, in memory budgets, up to which its indexes may take twice the memory. */
+/* Blocks may have half the size while the store is smaller than this many memory budgets. That
+ * doubles the memory of the indexes. */
 #define HALF_BLOCKS_BUDGETS 16u
-#define FLUSH_LEVEL_MAX     3 /* higher levels of zstd are slower than a writer */
-#define LOOSEN_LEVEL        1 /* a program that sets a higher level prefers size to speed */
-/* A store in memory compresses new tables from 1 / PLAIN_PART of its budget on. Below that, the
- * cache has space for a second copy of them. From 1 / FULL_PART on, it compresses the old ones. */
+#define FLUSH_LEVEL_MAX     3 /* flushes avoid higher zstd levels, which are slower than a writer */
+/* Only tables with this zstd level are rewritten for faster reads. A program that sets a higher one
+ * prefers size to speed. */
+#define LOOSEN_LEVEL        1
+/* A store in memory compresses new tables once its files take 1 / PLAIN_PART of the budget. Below
+ * that, the cache has space for a second copy of them. From 1 / FULL_PART on, it also compresses
+ * the existing tables. */
 #define PLAIN_PART          3u
 #define FULL_PART           2u
 
-/* Records are kept apart from their copies (keyspace.h, 4). The copies are kept apart from the
- * filter: if both were lost, a get of a record in an older table could fail for both keys. */
+/* Groups of entries that must not share a block or page: the store's own records, and their second
+ * copies (keyspace.h, 4). The copies are also kept apart from the filter. If both were lost, a get
+ * of a record in an older table could fail for the record and for its copy. */
 enum { RECORDS = 1, COPIES };
 
-/** Records the current size of the file, including data that is not written yet. */
+/** Counts the growth of the file to `size`, including data that is not written yet, as used disk
+ *  space and against the rate limit. A flush may sleep here. */
 static void count(kvi_lsm_output *o, uint64_t size)
 {
     uint64_t more = size - o->counted;
@@ -51,9 +58,10 @@ static bool has_space_for_speed(const kvi_lsm *l)
 }
 
 /** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
- *  compressed blocks have half the size if each put needs a get, too, and in a store that
- *  prefers speed to size. A rewrite for readers keeps the size: the allocator would not reuse the
- *  memory of the cache's old blocks for smaller ones, and the process would exceed its budget. */
+ *  compressed blocks have half the size if each put needs a get, too, and in a store that prefers
+ *  speed to size. A table that is only rewritten for faster reads keeps the size: the allocator
+ *  would not reuse the memory of the cache's old blocks for smaller ones, and the process would
+ *  exceed its budget. */
 static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
     bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST;
@@ -69,7 +77,8 @@ static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compr
     const kvi_sst_builder_options options = {number, block_bytes(l, compression), compression};
     int r = kvi_sst_builder_new(&l->sst, &options, file, &o->builder);
 
-    /* A small disk is there to be filled, and padding would stay when it is. */
+    /* Aligned blocks need padding. A small disk is likely to fill up, and the padding would waste
+     * space then. */
     if (r == KV_OK && has_space_for_speed(l) && !atomic_load(&l->room.tight))
         kvi_sst_builder_align_blocks(o->builder);
     return r;
@@ -112,7 +121,8 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
     return open_output(o, l, level, l->compression);
 }
 
-/** Returns whether the running compaction may write more than it reads, which no reserve covers. */
+/** Returns whether the disk has so much space that the running compaction may write more than it
+ *  reads. The reserve does not cover that. */
 static bool may_grow(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *d = &l->disk_space;
@@ -269,7 +279,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     info = (kvi_version_file_info){o->number,     built.file_size, built.entries,  built.deletes,
                                    built.seq_min, built.seq_max,   built.smallest, built.largest};
     fault = kvi_version_file_info_fault(&info);
-    if (fault) { /* an input has wrong contents under right checksums */
+    if (fault) { /* an input had wrong contents, although its checksums were right */
         r = kvi_error_set(KV_ECORRUPT, "cannot make a table from damaged ones: %s", fault);
         goto fail;
     }
@@ -281,7 +291,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     kvi_file_name_table(name, o->number);
     r = kvi_new_file_name(l->dir, o->number, name, NULL);
     if (r < 0) {
-        kvi_mem_free(l->mem, f); /* nothing refers to it yet */
+        kvi_mem_free(l->mem, f); /* nothing refers to f yet */
         goto fail;
     }
     f->delete_seq_min = o->delete_seq_min;
@@ -296,7 +306,7 @@ int kvi_lsm_output_finish(kvi_lsm_output *o, kvi_version_file **out)
     atomic_store(&f->stale_ms, built.expiry.stale_ms);
     atomic_store(&f->dead_ms, built.expiry.dead_ms);
     count(o, kvi_max_u64(o->counted, built.file_size));
-    /* The last block was compressed after it was counted. */
+    /* The count may be too high, because the last block was counted before it was compressed. */
     kvi_lsm_disk_space_sub(l, o->counted - built.file_size);
     kvi_sst_builder_free(o->builder);
     *o = (kvi_lsm_output){0};

@@ -7,7 +7,8 @@
  * 2. The directory is not synced here. One sync covers all outputs of a change, before it is
  *    installed.
  * 3. An ingested table leaves the page cache when it is synced. A node may receive far more data
- *    than the machine has memory, which would displace the pages that it and its host read.
+ *    than the machine has memory, which would displace the pages that the node and its application
+ *    read.
  */
 #ifndef KVI_LSM_OUTPUT_H
 #define KVI_LSM_OUTPUT_H
@@ -21,12 +22,12 @@ typedef struct kvi_lsm_output {
     kvi_lsm *lsm; /* NULL: no table is open */
     uint64_t number;
     kvi_os_file *file;
-    kvi_os_file null_file; /* takes the bytes of a dry run; its file number is 0 */
+    kvi_os_file null_file; /* discards the bytes of a dry run, which has the file number 0 */
     int compression;
     bool paused, was_paused; /* compression is paused now, or was at some time */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
-    uint64_t counted;                       /* bytes already counted in disk_space.h */
+    uint64_t counted;                       /* bytes already added to kvi_lsm_disk_space.used */
     uint64_t delete_seq_min, value_seq_max; /* as in kvi_version_file */
 } kvi_lsm_output;
 
@@ -37,19 +38,21 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODIS
  *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Like kvi_lsm_output_open(), for a table that readers get faster: one with KV_COMPRESS_FAST on a
- *  disk, and one without compression in memory. */
+/** Like kvi_lsm_output_open(), for a *loose* table, which is larger but faster to read. It gets
+ *  KV_COMPRESS_FAST on a disk, and no compression in memory. */
 int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
-/** Returns the size of the largest table that the disk has space to rewrite as a loose one. Returns
- *  0 unless the store has the default compression, and the disk could hold it a second time. */
+/** Returns the size of the largest table that the disk has space to rewrite with faster
+ *  compression. Returns 0 unless the store has the default compression, and the disk could hold the
+ *  store a second time. */
 uint64_t kvi_lsm_output_loosen_bytes(const kvi_lsm *l);
 /** Returns whether a store in memory is so small that compression would only cost time. */
 bool kvi_lsm_output_stays_plain(const kvi_lsm *l);
-/** Returns whether a store in memory needs the space of its loose tables. */
+/** Returns whether a store in memory is so full that its uncompressed tables must be compressed. */
 bool kvi_lsm_output_fills_memory(const kvi_lsm *l);
 
-/** Begins a table for a flush. Its table gets KV_COMPRESS_FAST in place of a zstd level, unless it
- *  is `alone`, and so may reach the last level unchanged, and the level is fast enough. */
+/** Begins a table for a flush. It gets KV_COMPRESS_FAST in place of a zstd level. The exception is
+ *  a table that overlaps no other (`alone`), and so may reach the last level unchanged: it keeps a
+ *  low zstd level. */
 int kvi_lsm_output_open_flush(kvi_lsm_output *o, kvi_lsm *l, bool alone) KVI_NODISCARD;
 
 /** Stops or resumes the compression of the open table. */
