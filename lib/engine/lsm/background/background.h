@@ -10,7 +10,7 @@ struct kvi_lsm_request;
 struct kvi_lsm_retention;
 
 /** Writes the visible entries of the memtable to a new table of level 0. Syncs the table, but not
- *  its name. *out is NULL if no entry is left. beneath: the version with all other tables. */
+ *  its name. *out is NULL if no entry is left. `beneath` is the version with all other tables. */
 int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_version_file **out)
     KVI_NODISCARD;
 
@@ -22,19 +22,20 @@ int kvi_lsm_flush_oldest(kvi_lsm *l) KVI_NODISCARD;
 void kvi_lsm_flush_abandon(kvi_lsm *l);
 void kvi_lsm_compact_run(void *lsm);
 
-/** Sets *out to the next compaction of v, or to no pick, and *request to the request that it is a
- *  step of, or to NULL. KV_ENOSPC, KV_ECORRUPT: writers are stalled, and no compaction can help. */
+/** Sets *out to the next compaction of v, or its level to KVI_LSM_PICK_NONE. Sets *request to the
+ *  kv_compact() request that it is a step of, or to NULL. Returns KV_ENOSPC or KV_ECORRUPT if
+ *  writers are stalled, and no compaction can help. */
 int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
                            const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
                            struct kvi_lsm_request **request) KVI_NODISCARD;
-/** Does the compactions that a closing session must not leave to the next. begun: one was running,
- *  which the last flushes may have abandoned. No task runs. */
+/** Does the compactions that a closing session must not leave to the next. `begun` says that one
+ *  was running at the close, which the last flushes may have abandoned. No task runs. */
 void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun);
 /** Abandons the compaction in progress and deletes its files. Nothing else runs. */
 void kvi_lsm_compact_abandon(kvi_lsm *l);
 
-/** Removes tables in which every entry is hidden, without reading them, and tombstones that no
- *  longer hide anything. Run by the compaction task between compactions. */
+/** Removes tables that range tombstones hide completely, without reading them, and range tombstones
+ *  that no longer hide anything. Run by the compaction task between compactions. */
 int kvi_lsm_ranges_reclaim(kvi_lsm *l) KVI_NODISCARD;
 
 #endif

@@ -22,7 +22,7 @@
 
 struct kvi_lsm_compaction {
     kvi_lsm *lsm;
-    kvi_version *version; /* referenced; holds the input */
+    kvi_version *version; /* holds a reference, which keeps the input tables */
     kvi_lsm_pick pick;
     kvi_lsm_request *request; /* the request that this compaction is a step of, or NULL */
     uint64_t written;         /* bytes of the finished outputs */
@@ -32,23 +32,27 @@ struct kvi_lsm_compaction {
     kvi_lsm_output output;
     kvi_version_edit edit; /* removes the input, adds the outputs so far */
     kvi_buf last_key;      /* last key of the open output */
-    /* Per level: files before this index are below all keys to come. */
+    /* For each level: the files before this index end below all keys that are still to be
+     * merged. */
     uint32_t beneath_at[KVI_LSM_LEVELS];
-    uint64_t cover;    /* in a split: bytes of the next level under the open output */
-    uint32_t cover_at; /* first file of the next level that is not counted yet */
+    uint64_t cover;    /* when a table is split: bytes of the next level under the open output */
+    uint32_t cover_at; /* first file of the next level that `cover` does not include yet */
     uint64_t read_entries, expected_entries;
-    uint64_t new_keys;       /* new keys of the input below level 0; the outputs share them */
+    /* Estimated entries of the input below level 0 that overwrite nothing. They are divided among
+     * the outputs. */
+    uint64_t new_keys;
     uint64_t level0_bytes;   /* size of the input from level 0, without compression */
-    uint64_t reported_bytes; /* part of level0_bytes that throttling knows about */
-    uint64_t reported_ns;    /* end of the work that throttling knows about */
+    uint64_t reported_bytes; /* part of level0_bytes that was reported to the write throttling */
+    uint64_t reported_ns;    /* time of the last report to the write throttling */
 };
 
 /** Chooses and begins a compaction. Sets *out to NULL if there is nothing to compact now. */
 int kvi_lsm_compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out) KVI_NODISCARD;
 /** Does one step. Sets *done if the compaction is installed. */
 int kvi_lsm_compaction_continue(struct kvi_lsm_compaction *c, bool *done) KVI_NODISCARD;
-/** Reports to the write throttling how fast level 0 is compacted. `done` of
- *  KVI_LSM_THROTTLE_TABLE_PARTS parts of the input are merged; with all, its tables are gone. */
+/** Reports to the write throttling how fast level 0 is compacted. `done` is the merged share of the
+ *  input, out of KVI_LSM_THROTTLE_TABLE_PARTS. The full value means that the input tables are
+ *  gone. */
 void kvi_lsm_compaction_report(struct kvi_lsm_compaction *c, uint64_t done);
 /** Frees c, which may be NULL, and deletes the tables that it has not installed. */
 void kvi_lsm_compaction_free(struct kvi_lsm_compaction *c);

@@ -4,10 +4,11 @@
  *
  * 1. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
  *    woken, and ask for it again, without end. It may wait for a running flush (disk_space.h, 8).
- * 2. A close abandons the running compaction. But if compactions have been due ever since the open,
- *    and the session has added a table by its writes, it completes one, and goes on while level 0
- *    would stall writers. Otherwise short sessions would begin the same work for ever. One that
- *    lacks disk space, or the newest secret, completes one even without writes.
+ * 2. A close abandons the running compaction. The exception is a session that has flushed writes,
+ *    and in which compactions have been due ever since the open. It completes one compaction, and
+ *    goes on while level 0 would stall writers. Otherwise short sessions would begin the same work
+ *    for ever. A session that lacks disk space, or has tables without the newest secret, completes
+ *    one even without writes.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/background/compact.h"
@@ -29,8 +30,8 @@ static void count_compaction(kvi_lsm *l, const struct kvi_lsm_compaction *c)
 }
 
 /** Returns whether another attempt may need fewer file descriptors than the one that has just
- *  failed. Each attempt closes unused tables. From the third on, each takes half as many tables of
- *  level 0 as the one before. */
+ *  failed. Each attempt closes unused tables. From the third on, each attempt takes half as many
+ *  tables of level 0 as the one before. */
 static bool can_need_fewer(kvi_lsm *l)
 {
     bool closed = kvi_lsm_tables_free_descriptors(&l->tables);
@@ -57,7 +58,8 @@ static void compaction_failed(kvi_lsm *l, int err)
     bool again = err == KV_EMFILE && can_need_fewer(l);
 
     l->compaction_lacked_fds = again;
-    /* KV_EEXIST: another program has taken the name of a table. */
+    /* Retries at once if space was freed, or after KV_EEXIST, which means that another program has
+     * taken the name of a table. */
     if (err == KV_EEXIST ||
         (err == KV_ENOSPC && kvi_lsm_disk_space_make_way(l, KVI_LSM_FOR_COMPACTION))) {
         kvi_lsm_task_request(&l->compact_task);
@@ -67,7 +69,7 @@ static void compaction_failed(kvi_lsm *l, int err)
         kvi_os_log(&l->env, KV_LOG_ERROR, "compaction-failed",
                    kvi_log_text("error", kvi_error_detail()));
     if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) {
-        kvi_lsm_task_request(&l->compact_task); /* the damage will be avoided */
+        kvi_lsm_task_request(&l->compact_task); /* the retry needs fewer files, or avoids damage */
         return;
     }
     kvi_lsm_fail_stalled(l, err);
@@ -75,7 +77,8 @@ static void compaction_failed(kvi_lsm *l, int err)
     kvi_lsm_garbage_failed(l);
 }
 
-/** Returns whether tables were just removed, each of which is deleted in its own slice. */
+/** Returns whether replaced tables await their deletion, on an executor that asks for short slices.
+ *  Each deletion then takes a slice of its own. */
 static bool has_obsolete_tables(kvi_lsm *l)
 {
     if (!kvi_lsm_sliced(l))
@@ -113,7 +116,7 @@ static bool advance(kvi_lsm *l)
     if (r == KV_OK && !done) {
         kvi_lsm_compaction_report(
             c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
-                           PARTS - 1)); /* a damaged table may exceed its count */
+                           PARTS - 1)); /* a damaged table may have extra entries */
         return true;
     }
     if (done) {
@@ -165,12 +168,14 @@ void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
     bool due = l->conversion.overdue || lacks_files ||
                (owes && (begun || atomic_load(&l->level0_count) >= l->shape.level0_compact));
 
-    l->caught_up &= !lacks_files; /* the last flush has taken a file (disk_space.h, 15) */
+    /* If files are scarce, the last flush has taken one, which a compaction must free again
+     * (disk_space.h, 15). */
+    l->caught_up &= !lacks_files;
     if (l->caught_up || l->read_only || l->ephemeral)
         return;
-    if (l->conversion.overdue) /* the last flushes may have abandoned a rewrite */
+    if (l->conversion.overdue) /* the last flushes may have abandoned a rewrite for a new secret */
         l->conversion.due_ns = 0;
-    kvi_lsm_flush_abandon(l); /* its version would keep the replaced tables on the disk */
+    kvi_lsm_flush_abandon(l); /* the flush's version would keep replaced tables on the disk */
     while (due) {
         if (kvi_lsm_is_broken(l) ||
             (!l->compaction && kvi_lsm_compaction_begin(l, &l->compaction) < 0))

@@ -21,12 +21,15 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define PACE_BYTES     (64u << 10) /* between two checks whether writers wait (6) */
-/* After a late flush, the burst goes on if writers fill this part of a memtable during the next. */
+#define PACE_BYTES     (64u << 10) /* bytes between two checks whether writers wait for the flush */
+/* If writers had to wait for the previous flush, and fill 1 / this of a memtable during the present
+ * one, their burst counts as going on. */
 #define BURST_PART     4u
-#define SMALL_ENTRY    64u /* bytes: a shorter entry is compressed in less time than it is put */
-/* Bytes per second. The fastest compression takes less time than such a disk needs for the bytes
- * that it saves. */
+/* Compression never pauses for entries of fewer bytes, because it keeps up with the puts of
+ * those. */
+#define SMALL_ENTRY    64u
+/* A disk that writes fewer bytes per second is slow. There, the fastest compression takes less time
+ * than writing the bytes that it saves. */
 #define SLOW_DISK_RATE (128u << 20)
 
 static bool overlaps_any_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest)
@@ -48,9 +51,9 @@ typedef struct table_build {
     kvi_lsm_retention retention;
     kvi_lsm_output output; /* opened for the first entry that is kept */
     kvi_lsm_overwrites garbage;
-    bool alone;    /* no table overlaps it, as when keys arrive in order */
-    bool caches;   /* its blocks also go into the block cache */
-    bool recovers; /* the open of the store waits for the table */
+    bool alone;    /* no other table overlaps this one, as when keys arrive in order */
+    bool caches;   /* the table's blocks also go into the block cache */
+    bool recovers; /* recovery builds the table, so the open waits for it */
     bool late;     /* writers have had to wait for this flush */
     uint64_t unpaced_entries;
     uint64_t unpaced; /* bytes of entries since the last check whether writers wait */
@@ -69,7 +72,7 @@ static int begin_input(table_build *b, const kvi_version *beneath)
     return r;
 }
 
-/** The caller ends b by build_deinit(), even after a failure. */
+/** Begins to build a table from m. The caller must call build_deinit(), even after a failure. */
 static int build_begin(table_build *b, kvi_lsm *l, kvi_memtable *m, kvi_version *beneath)
 {
     uint64_t hits, misses;
@@ -93,7 +96,8 @@ static bool is_awaited(table_build *b, kvi_lsm *l)
         atomic_load(&l->disk_space.low))
         return false;
     kvi_os_mutex_lock(&l->write_lock);
-    /* Without a next segment, a stalled writer probably waits for that. */
+    /* A stalled writer counts only if the next log segment is ready. Otherwise it probably waits
+     * for that segment, not for the flush. */
     b->late |=
         l->imm_count == KVI_LSM_IMM_MAX || (!kvi_list_empty(&l->stalled) && (l->ready || !l->log));
     in_burst = l->throttle.flush_was_late &&
@@ -121,7 +125,8 @@ static int add_entry(table_build *b, kvi_lsm *l, kvi_slice key, uint64_t tag, kv
     return kvi_lsm_output_add(&b->output, key, tag, value);
 }
 
-/** Copies the entries to keep (retention.h), until all are read, or `most` bytes. */
+/** Copies the entries that must be kept (retention.h) to the table, until the memtable ends or
+ *  `most` bytes are read. */
 static int build_slice(table_build *b, kvi_lsm *l, uint64_t most)
 {
     kvi_cursor *c = b->input;
@@ -187,14 +192,14 @@ int kvi_lsm_build_level0(kvi_lsm *l, kvi_memtable *m, kvi_version *beneath, kvi_
 
 /** A flush in progress. */
 struct kvi_lsm_flushing {
-    kvi_version *version; /* referenced; has the older tables */
+    kvi_version *version; /* the tables that existed when the flush began; holds a reference */
     uint64_t last_seq;    /* last sequence of the memtable */
     uint64_t begin_ns;
     table_build build;
     kvi_version_edit edit;
     kvi_version_file *table; /* complete and synced, not in the edit yet */
     bool built;
-    bool shrunk; /* the log was shrunk, if nothing else was written */
+    bool shrunk; /* kvi_lsm_log_shrink() was called for this flush */
 };
 
 /** Returns the oldest immutable memtable that is ready to be flushed, or NULL. The view holds it,
@@ -228,11 +233,12 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
     kvi_version_unref(f->version);
     atomic_store(&l->disk_space.flush_version, NULL);
     kvi_mem_free(l->mem, f);
-    /* Even after a failure, because a compaction may have waited (disk_space.h, 8). */
+    /* Requested even after a failure, because on a full disk a compaction may have waited for this
+     * flush (disk_space.h, 8). */
     kvi_lsm_task_request(&l->compact_task);
 }
 
-/** *out NULL: no memtable is ready. */
+/** Begins the flush of the oldest immutable memtable. Sets *out to NULL if none is ready. */
 static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
 {
     struct kvi_lsm_flushing *f;
@@ -293,7 +299,8 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
     return r;
 }
 
-/** Notes that the end of a table of this size, which is mostly its sync, has taken ns. */
+/** Decides whether the disk is slow, from the ns that it took to finish a table of this size, which
+ *  is mostly its sync. */
 static void note_sync(kvi_lsm *l, uint64_t bytes, uint64_t ns)
 {
     l->throttle.disk_is_slow =
@@ -301,8 +308,8 @@ static void note_sync(kvi_lsm *l, uint64_t bytes, uint64_t ns)
         (l->rate_limit.rate > 0 && l->rate_limit.rate < SLOW_DISK_RATE);
 }
 
-/** Does one step: some entries, the end of the table, the log, or the installation. *done: the
- *  flush is complete. */
+/** Does one step of the flush: writes some entries, finishes the table, shrinks the log, or
+ *  installs the table. Sets *done if the flush is complete. */
 static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
 {
     int r;
@@ -326,7 +333,7 @@ static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
             f->table->new_keys =
                 kvi_lsm_overwrites_new_keys(&f->build.garbage, l, f->version, f->table);
             kvi_lsm_count(&l->stats.flush_bytes, f->table->size);
-            atomic_store(&f->table->doomed, true); /* until it is installed */
+            atomic_store(&f->table->doomed, true); /* deleted unless it gets installed */
         }
         return r;
     }
@@ -340,8 +347,8 @@ static int flushing_step(kvi_lsm *l, struct kvi_lsm_flushing *f, bool *done)
     return r;
 }
 
-/** Continues the flush in progress, or begins one. *again: it is not complete, or there may be
- *  another memtable. */
+/** Continues the flush in progress, or begins one. Sets *again if the flush is not complete, or if
+ *  there may be another memtable. */
 static int flush_some(kvi_lsm *l, bool *again)
 {
     bool done = false;
@@ -423,7 +430,8 @@ void kvi_lsm_flush_run(void *lsm)
     kvi_lsm_fail_flushes(l, r);
 }
 
-/** Stalls a flush until helper has made space, or has checked for it. Requires `write_lock`. */
+/** Stalls the caller of kvi_lsm_flush() until the task `helper` has run, which may make space.
+ *  Requires `write_lock`. */
 static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     /* In a store in memory, a flush that fails wakes the waiter without an error
@@ -452,7 +460,7 @@ static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
         return wait_for_space(l, waiter, &l->flush_task);
     if (kvi_lsm_await_readers(l))
         return wait_for_space(l, waiter, NULL);
-    /* A running compaction holds buffers, which are large if its values are. */
+    /* Waits for a running compaction to free its buffers, which are large if its values are. */
     if (atomic_load(&l->disk_space.compacting) > 0)
         return wait_for_space(l, waiter, &l->clean_task);
     return kvi_lsm_rotate_pressed(l, 0);

@@ -16,29 +16,29 @@
 #include "system/base/check.h"
 
 #define INGEST_BYTES_MAX      ((size_t)4 << 20)
-#define INGEST_LEAST_DIVISOR  32u /* the smallest table, as a fraction of the usual ingestion */
-#define INGESTS_PER_S         4u  /* if the write rate is limited */
+#define INGEST_LEAST_DIVISOR  32u /* the smallest table has 1 / this of a usual ingestion's bytes */
+#define INGESTS_PER_S         4u  /* ingestions per second, if the write rate is limited */
 #define INGEST_FLUSHES_MAX    3u
-#define INGEST_BOUNDS_SHORT   512u /* bytes of first and last key that any table may have */
-#define INGEST_BOUNDS_DIVISOR 64u  /* longer keys may take 1 / this of the table */
+#define INGEST_BOUNDS_SHORT   512u /* any table's first and last key may total this many bytes */
+#define INGEST_BOUNDS_DIVISOR 64u  /* a longer first and last key may take 1 / this of the table */
 
 enum phase { PHASE_BEGIN, PHASE_LOOK_UP, PHASE_WRITE, PHASE_INSTALL, PHASE_DONE };
 
 typedef struct kvi_lsm_ingestion {
     kvi_lsm *lsm;
-    kvi_lsm_ingest_entry *entries; /* until the end, `taken` means that an entry is to be taken */
+    kvi_lsm_ingest_entry *entries; /* until the end, `taken` marks the entries to be written */
     uint32_t count;
     kvi_lsm_waiter *waiter;
     enum phase phase;
-    uint32_t at; /* the next entry of this phase */
+    uint32_t at; /* index of the next entry of this phase */
     uint64_t seq;
 
     kvi_lsm_waiter flush;
     _Atomic bool flushing;
     unsigned flushes;
 
-    kvi_lsm_view *view; /* referenced while keys are looked up */
-    kvi_cursor *stored; /* over all entries of the view */
+    kvi_lsm_view *view; /* holds a reference while keys are looked up */
+    kvi_cursor *stored; /* cursor over all entries of `view` */
 
     kvi_lsm_output output;
     uint32_t table_end; /* the entry after the last one of the open output */
@@ -51,7 +51,8 @@ kvi_lsm_ingest_sizes kvi_lsm_ingest_sizes_of(const kvi_lsm *l)
     size_t usual = kvi_min_size(l->shape.memtable_bytes / 2, INGEST_BYTES_MAX);
     kvi_lsm_ingest_sizes s = {usual / INGEST_LEAST_DIVISOR + 1, usual};
 
-    if (l->rate_limit.rate > 0) /* the caller holds up writes of these keys meanwhile */
+    /* Keeps ingestions short, because the caller delays writes of these keys meanwhile. */
+    if (l->rate_limit.rate > 0)
         s.usual = (size_t)kvi_min_u64(usual, l->rate_limit.rate / INGESTS_PER_S + 1);
     return s;
 }
@@ -95,7 +96,8 @@ static void end_look_up(ingestion *g)
     g->view = NULL;
 }
 
-/* The next step finds out whether the flush has helped. */
+/* Resumes the ingestion. The result is ignored, because the next step checks whether the flush has
+ * helped. */
 static void flush_ended(kvi_lsm_waiter *self, int result)
 {
     ingestion *g = KVI_CONTAINER_OF(self, ingestion, flush);
@@ -122,7 +124,8 @@ static int flush_first(ingestion *g)
     return r;
 }
 
-/* Twice the size must be free beyond the reserve, because the reserve grows with the tables. */
+/* Checks that twice the size of the entries is free beyond the reserve, because the reserve grows
+ * with the tables. */
 static int check_space(const ingestion *g)
 {
     kvi_lsm_disk_space *space = &g->lsm->disk_space;
@@ -137,7 +140,8 @@ static int check_space(const ingestion *g)
                          (unsigned long long)bytes);
 }
 
-/* Chooses the entries that no range tombstone would hide. Returns whether those are all. */
+/* Marks the entries that no range tombstone would hide as to be taken. Returns whether that is all
+ * of them. */
 static bool choose_visible(ingestion *g)
 {
     kvi_lsm_range_filter ranges;
@@ -220,8 +224,9 @@ typedef struct table_place {
     uint64_t bytes;
 } table_place;
 
-/* The engine keeps the first and last key of each table in memory. Compaction leaves a table alone
- * unless it overlaps another one. So the longer these keys are, the larger a new table must be. */
+/* Returns whether these entries are enough for a table. The engine keeps the first and last key of
+ * each table in memory, and compaction leaves a table alone unless it overlaps another. So the
+ * longer these keys are, the larger a new table must be. */
 static bool is_worth_a_table(const kvi_lsm *l, const table_place *place)
 {
     size_t bounds = place->smallest.len + place->largest.len;
@@ -230,8 +235,9 @@ static bool is_worth_a_table(const kvi_lsm *l, const table_place *place)
            (bounds <= INGEST_BOUNDS_SHORT || place->bytes / INGEST_BOUNDS_DIVISOR >= bounds);
 }
 
-/* Opens a table for the entries from g->at, which is to be taken, up to the next gap or the size of
- * a table. Leaves them out if they are too few, or if no level has a gap for them. */
+/* Opens a table for the entries from g->at on, up to the next `after_gap` or the size of a table.
+ * The entry at g->at must be marked as `taken`. Leaves the entries out if they are too few, or if
+ * each level has a table that overlaps them. */
 static int open_table(ingestion *g, uint32_t busy_level)
 {
     kvi_lsm *l = g->lsm;
@@ -285,7 +291,7 @@ static int close_table(ingestion *g)
 
     if (r < 0)
         return r;
-    atomic_store(&f->doomed, true); /* until it is installed */
+    atomic_store(&f->doomed, true); /* deleted unless it gets installed */
     kvi_lsm_count(&g->lsm->stats.flush_bytes, f->size);
     return kvi_version_edit_add(&g->edit, g->level, f);
 }

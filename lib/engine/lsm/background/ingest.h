@@ -8,12 +8,13 @@
  * 2. The caller writes none of the keys until the ingestion has ended. If it deletes a range
  *    meanwhile, the keys in that range may be deleted or not.
  * 3. The entries get the last sequence number that was flushed, because the log must have all later
- *    ones. So an ingestion is no write in the order of lsm.h, 2: snapshots and iterators that are
- *    open may see its keys, and it may survive a crash that earlier unsynced writes do not survive.
+ *    ones. So an ingestion is no write in sequence order (lsm.h, 2): snapshots and iterators that
+ *    are open may see its keys, and it may survive a crash that earlier unsynced writes do not
+ *    survive.
  * 4. All taken entries become readable at once, and are durable by then. After a crash either all
  *    of them are present, or none.
  * 5. An ingestion takes nothing if a step fails, or if it would use the reserve of disk space. The
- *    caller's own writes then meet the reason.
+ *    caller then writes the entries in the usual way, and meets the same error there.
  * 6. The compaction task does the work, between the steps of its compactions. So nothing else
  *    changes the levels from 1 on, or removes a range tombstone, while an ingestion runs.
  *
@@ -26,29 +27,30 @@
 
 typedef struct kvi_lsm_ingest_entry {
     kvi_slice key, value;
-    /* No table has both this entry and the one before, because other keys will lie between them. */
+    /* This entry must begin a new table, because other keys will lie between it and the entry
+     * before. */
     bool after_gap;
-    bool taken; /* out: the store has it */
+    bool taken; /* out: the entry was ingested */
 } kvi_lsm_ingest_entry;
 
 /** The amounts of keys and values that suit an ingestion, in bytes. */
 typedef struct kvi_lsm_ingest_sizes {
-    size_t least; /* adjacent entries with fewer bytes are not worth a file, and are not taken */
+    size_t least; /* adjacent entries with fewer bytes are not worth a file, and are left out */
     size_t usual;
 } kvi_lsm_ingest_sizes;
 
 kvi_lsm_ingest_sizes kvi_lsm_ingest_sizes_of(const kvi_lsm *l);
 
 /** Starts to ingest count entries, at least 1, whose keys ascend strictly. They belong to the
- *  engine until the waiter is woken. Its result is KV_OK, or the failure for which nothing was
- *  taken. If that has broken the engine, or left the manifest in doubt (doubt.h), the next session
+ *  engine until the waiter is woken. Its result is KV_OK, or an error, and then no entry was taken.
+ *  If that error has broken the engine, or left the manifest in doubt (doubt.h), the next session
  *  may have the entries nevertheless. If this call fails, with KV_ENOMEM or with KV_ENOTSUP for a
  *  store that is read-only, the waiter is not woken. */
 int kvi_lsm_ingest(kvi_lsm *l, kvi_lsm_ingest_entry *entries, uint32_t count,
                    kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
-/** Does a step of the ingestion, for the compaction task. busy_level: the level to which the
- *  compaction in progress writes; 0: there is none. Returns false if there is no step to do. */
+/** Does a step of the ingestion, for the compaction task. busy_level is the level to which the
+ *  compaction in progress writes, or 0. Returns false if there is no step to do. */
 bool kvi_lsm_ingest_step(kvi_lsm *l, uint32_t busy_level);
 
 #endif

@@ -7,7 +7,8 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-/* Uses a mixed hash, because a filter's probes depend on the lower bits of the hash itself. */
+/* Returns whether a key belongs to the sample. Mixes the hash first, because a filter's probes
+ * depend on the lower bits of the hash itself. */
 static bool is_in(const kvi_lsm_overwrites *g, uint64_t hash)
 {
     return (kvi_mix64(hash) & g->mask) == 0;
@@ -40,7 +41,8 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
 {
     kvi_lsm_table *t;
 
-    /* Opening a table may take longer than a slice. */
+    /* If work is sliced, uses only tables that are open already, because opening one may take
+     * longer than a slice. */
     if (kvi_lsm_tables_get(&l->tables, older, kvi_lsm_sliced(l), &t) == KV_OK) {
         uint32_t kept = 0;
 
@@ -68,7 +70,8 @@ uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kv
     uint32_t sampled = g->count, lookups = count_overlapping(beneath, f), absent;
     size_t keys_len = lookups > 0 ? f->smallest.len + f->largest.len : 0;
 
-    /* An open table holds its two keys, so with long keys the lookups would exceed the budget. */
+    /* Skips the lookups if there are too many, or if keys are long. Each open table holds its first
+     * and last key, so long keys would exceed the budget. */
     if (lookups > KVI_LSM_OVERWRITES_TABLES ||
         keys_len > l->shape.description_bytes / KVI_LSM_OVERWRITES_TABLES)
         g->count = 0;

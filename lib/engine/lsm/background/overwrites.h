@@ -1,10 +1,10 @@
 /*
  * Estimates how many entries of a new table replace older ones in the tables under it. About as
  * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
- * looked up in the Bloom filters of those tables. That spares a small store, and one whose keys
- * arrive in order, the merges that would free nothing. A table that overlaps many others is too
- * small to matter beside them, and all its entries count as replacements. So do those of a table
- * with very long keys, if it overlaps any.
+ * looked up in the Bloom filters of those tables. That avoids merges that would free nothing, in a
+ * small store or one whose keys arrive in order. A table that overlaps many others is too small to
+ * matter beside them, and all its entries count as replacements. So do those of a table with very
+ * long keys, if it overlaps any.
  *
  * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
  *    order.
@@ -29,11 +29,11 @@ typedef struct kvi_lsm_overwrites {
     uint64_t mask; /* a key is in the sample if its mixed hash has none of these bits */
 } kvi_lsm_overwrites;
 
-/** Offers a key of the new table to the sample. hash: computed with the store's filter seed. */
+/** Offers a key of the new table to the sample. hash is computed with the store's filter seed. */
 void kvi_lsm_overwrites_sample(kvi_lsm_overwrites *g, uint64_t hash);
 
-/** Estimates how many entries of f have no older one in beneath. The sample has the keys of f.
- *  Tables that cannot be opened now count as empty. Empties the sample. */
+/** Estimates how many entries of f have no older entry in `beneath`. g is a sample of the keys of
+ *  f, and is emptied. Tables that cannot be opened now count as empty. */
 uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kvi_version *beneath,
                                      const kvi_version_file *f);
 

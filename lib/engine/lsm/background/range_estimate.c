@@ -10,7 +10,8 @@
 #define LOOKUP_BYTES  (4u << 10)
 #define COMPARE_BYTES 8u
 
-/** Returns the points of the blocks that end within the range. */
+/** Returns a bit for each of the table's evenly spread sample points whose block ends within the
+ *  range. */
 static uint64_t points_within(const kvi_sst_table *table, const kvi_version_file *f,
                               const kvi_range_tombstone *range)
 {
@@ -30,8 +31,9 @@ static uint64_t points_within(const kvi_sst_table *table, const kvi_version_file
     return points;
 }
 
-/** Returns whether the tombstone hides the first entry in its range. The index alone would make
- *  each session rewrite the tables that an earlier one has cleared. */
+/** Returns whether the tombstone hides the first entry in its range. The index cannot tell whether
+ *  the entries are older than the tombstone, so without this check each session would rewrite the
+ *  same tables again. */
 static bool hides_first_entry(kvi_sst_table *table, const kvi_range_tombstone *range)
 {
     kvi_cursor *c;

@@ -4,8 +4,8 @@
  *
  * 1. A table has KVI_VERSION_FILE_POINTS points, spread evenly over its blocks. A tombstone marks
  *    those in its range. So overlapping tombstones count once.
- * 2. Each tombstone is compared with each table once in a session. That costs two lookups in the
- *    index if they overlap, and a data block if it would mark another point.
+ * 2. Each tombstone is compared with each table once in a session. If they overlap, that costs two
+ *    lookups in the index. If it would mark another point, it also costs the read of a data block.
  * 3. A table that cannot be read now counts as live. Sampling finds its garbage later, and also
  *    large values among small ones (garbage.h). No result of a read depends on the estimate.
  *
@@ -17,7 +17,8 @@
 #include "engine/lsm/policy/retention.h"
 #include "engine/manifest/version.h"
 
-/** Does a step of the work. Returns whether the estimates of all tables of v are current. */
+/** Does a step of estimating how much of each table range tombstones hide. Returns whether the
+ *  estimates of all tables of v are current. */
 bool kvi_lsm_ranges_estimate(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers);
 
 #endif

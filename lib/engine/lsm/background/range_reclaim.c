@@ -20,17 +20,20 @@
 #include "engine/lsm/policy/retention.h"
 #include "system/base/check.h"
 
-#define FEW_MEMTABLES 4u /* the tombstones of this many memtables are checked each time */
+/* As long as there are no more range tombstones than this many memtables hold, all are checked each
+ * time. */
+#define FEW_MEMTABLES 4u
 
-/* What decides whether entries are hidden. */
+/* The range tombstones and the snapshots, which together decide whether entries are hidden. */
 typedef struct hiding {
     kvi_lsm *l;
     const kvi_range_tombstones *set;
     const kvi_lsm_retention *readers;
 } hiding;
 
-/* Returns the oldest tombstone above seq in a fragment of a run (memtable/range_tombstones.h), if
- * no reader of the table is older than it. Otherwise returns KVI_RANGE_TOMBSTONE_NONE. */
+/* Returns the sequence of the oldest range tombstone above seq in the fragment `place` of a run
+ * (memtable/range_tombstones.h). Returns KVI_RANGE_TOMBSTONE_NONE if there is none, or if a
+ * snapshot older than the tombstone can see entries of f. */
 static uint64_t hidden_by(const hiding *h, const kvi_range_tombstones *run, uint32_t place,
                           const kvi_version_file *f, uint64_t seq)
 {
@@ -45,7 +48,7 @@ static uint64_t hidden_by(const hiding *h, const kvi_range_tombstones *run, uint
 static bool is_hidden(const hiding *h, const kvi_version_file *f)
 {
     const kvi_range_tombstones *run = h->set;
-    kvi_slice key = f->smallest; /* all entries below it are hidden */
+    kvi_slice key = f->smallest; /* all entries below this key are known to be hidden */
 
     while (run && kvi_range_tombstones_last(run) > f->seq_max) {
         uint32_t place = kvi_range_tombstones_fragment(run, key, 0);
@@ -105,9 +108,9 @@ static bool find_hidden(const kvi_version *v, const hiding *h, uint32_t *level, 
 
 typedef struct reclaim_scan {
     kvi_lsm *l;
-    kvi_version *version; /* referenced */
+    kvi_version *version; /* holds a reference */
     kvi_lsm_retention readers;
-    hiding flushed; /* with the tombstones of the version */
+    hiding flushed; /* uses the range tombstones of the version, not of the memtables */
     kvi_version_edit edit;
 } reclaim_scan;
 
@@ -122,7 +125,7 @@ static int drop_tables(reclaim_scan *t)
     return err;
 }
 
-/* Returns whether a table that is kept may have entries that this tombstone hides. */
+/* Returns whether a table that is not removed may have entries that this tombstone hides. */
 static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
 {
     const kvi_version *v = t->version;
@@ -172,7 +175,8 @@ static uint32_t count_due(reclaim_scan *t)
     uint32_t count = kvi_range_tombstones_count(s), *checked = &t->l->ranges_checked;
     bool many = count > FEW_MEMTABLES * t->l->shape.ranges_memtable;
 
-    /* The task also runs for each timer and each end of a snapshot. */
+    /* With many tombstones, checks only after the version has changed, because the task also runs
+     * for each timer and each end of a snapshot. */
     if (many && t->version->edits < t->l->ranges_check_edits && t->edit.remove_count == 0)
         return 0;
     if (count < *checked)
@@ -211,7 +215,7 @@ static void flush_for_ranges(reclaim_scan *t)
     if (worth && !kvi_lsm_is_broken(l)) {
         kvi_os_mutex_lock(&l->write_lock);
         if (l->active == view->mem && l->imm_count < KVI_LSM_IMM_MAX)
-            /* Without memory for that, the flush waits until the memtable is full. */
+            /* If the rotation lacks memory, the flush waits until the memtable is full. */
             (void)!kvi_lsm_rotate(l, 0);
         kvi_os_mutex_unlock(&l->write_lock);
     }
