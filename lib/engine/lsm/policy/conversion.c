@@ -7,11 +7,12 @@
 #include "engine/lsm/policy/requested.h"
 #include "system/base/retry.h"
 
-#define BYTE_NS        (KVI_SECOND_NS >> 22) /* 4 MiB per second */
-#define FIRST_PAUSE_NS KVI_SECOND_NS /* so a session that only changes the key rewrites nothing */
+#define BYTE_NS        (KVI_SECOND_NS >> 22) /* pause per byte, for 4 MiB per second */
+/* The delay of the first rewrite, so that a session that only changes the key rewrites nothing. */
+#define FIRST_PAUSE_NS KVI_SECOND_NS
 
-/* The pauses while disk space or damage allows no rewrite. That may last for ever, and an idle
- * appliance should rarely wake. */
+/* The pauses between attempts while disk space or damage prevents a rewrite. They are long, because
+ * that may last for ever, and an idle device should rarely wake. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
                                            .max_ns = 360 * KVI_SECOND_NS};
 
@@ -82,7 +83,7 @@ void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const kvi_lsm_p
         l->conversion.due_ns = UINT64_MAX;
     } else if (pick->level == KVI_LSM_PICK_NONE) {
         l->conversion.due_ns = now + kvi_backoff_ns(BLOCKED_PAUSES, l->conversion.blocked++);
-        kvi_lsm_task_request(&l->clean_task); /* it measures the disk space again */
+        kvi_lsm_task_request(&l->clean_task); /* the clean task measures the disk space again */
     }
 }
 

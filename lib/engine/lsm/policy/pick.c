@@ -139,7 +139,8 @@ static bool is_possible(const kvi_lsm_pick *pick, const kvi_lsm_pick_limits *lim
     return kvi_lsm_pick_bytes(pick) <= limits->max_bytes && !kvi_lsm_pick_has_missing_ranges(pick);
 }
 
-/** Returns whether f has keys beside a table with missing ranges under it. */
+/** Returns whether `under` has a table with missing ranges, and f extends beyond that table's
+ *  keys. */
 static bool reaches_past_damage(const kvi_version_file *f, const kvi_lsm_run *under)
 {
     for (uint32_t i = 0; i < under->count; i++)
@@ -149,8 +150,8 @@ static bool reaches_past_damage(const kvi_version_file *f, const kvi_lsm_run *un
     return false;
 }
 
-/** Replaces the merge of one table with the next level by the split of that table, if the merge
- *  does not fit and the table would have several parts. */
+/** Replaces the merge of one table with the next level by a split of that table, if the merge
+ *  exceeds the limits. Does nothing if the split would give only one part. */
 static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
 {
     const kvi_lsm_run *under = &pick->run[pick->level + 1];

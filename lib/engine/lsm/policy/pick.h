@@ -28,7 +28,8 @@ typedef struct kvi_lsm_run {
     uint32_t count;
 } kvi_lsm_run;
 
-/** A table above shape.table_bytes ends when it has reached either of these. */
+/** The target size of new tables. A table that is larger than shape.table_bytes ends when it
+ *  reaches either limit. */
 typedef struct kvi_lsm_table_size {
     uint64_t bytes, entries;
 } kvi_lsm_table_size;
@@ -37,11 +38,12 @@ typedef struct kvi_lsm_pick {
     uint32_t level;  /* level of the input; KVI_LSM_PICK_NONE: nothing to compact */
     uint32_t to;     /* level of the output: below `level`, or `level` itself */
     bool trivial;    /* trivial move: the tables go down unchanged, and only run[level] has any */
-    bool join;       /* the input is to become one table (table_size.h) */
+    bool join;       /* the input is several small tables, which become one (table_size.h) */
     bool if_garbage; /* the input is one table, which stays if a rewrite would not change it */
     bool converts;   /* the input is one table, which is rewritten for the newest secret */
-    int compression; /* the input is one table, which is rewritten for this setting; 0: it is not */
-    /* In a split: limit of the next level's bytes under each output, plus one table; 0: none. */
+    int compression; /* not 0: the input is one table, which is rewritten with this compression */
+    /* If not 0, a table is split: each output ends once more than this many bytes of the next level
+     * lie under it. */
     uint64_t cover;
     kvi_lsm_table_size size; /* size of the outputs; kvi_lsm_compact_choose() sets it */
     /* The input, borrowed from the version: files of the levels from `level` to `to`. */
@@ -51,11 +53,11 @@ typedef struct kvi_lsm_pick {
 /** The limits of the next compaction. */
 typedef struct kvi_lsm_pick_limits {
     uint64_t usual_bytes; /* a larger pick is divided, as far as that is possible */
-    uint64_t max_bytes;   /* the disk space for its new tables */
-    uint64_t spare_bytes; /* the disk space by which tables may grow (table_size.h) */
-    uint64_t part_bytes;  /* the disk space of a table beside its entries; 0: it is negligible */
-    uint64_t table_bytes; /* files are scarce, so tables may be this large; 0: they are not */
-    uint32_t inputs;      /* it can open this many tables of level 0, and as many levels */
+    uint64_t max_bytes;   /* the disk space for the new tables */
+    uint64_t spare_bytes; /* disk space beyond the reserve, for larger tables (table_size.h) */
+    uint64_t part_bytes;  /* overhead on disk of each further table; 0: it is negligible */
+    uint64_t table_bytes; /* a larger table size if the disk limits the number of files; or 0 */
+    uint32_t inputs;      /* limit of the level 0 tables, and of the levels, that are opened */
     bool may_join;
 } kvi_lsm_pick_limits;
 
@@ -66,8 +68,9 @@ static inline kvi_lsm_run kvi_lsm_run_of(const kvi_version *v, uint32_t level)
 
 uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run);
 
-/** Picks `top`, and the tables under it down to level `to`. Of level 0, `top` includes the oldest
- *  table, and `to` is at least 1. If out->to is the last level, no table lies beneath the input. */
+/** Picks the tables `top` of a level, and the tables under them down to level `to`. In level 0,
+ *  `top` must include the oldest table, and `to` must be at least 1. If out->to is the last level,
+ *  no table lies beneath the input. */
 void kvi_lsm_pick_merge(const kvi_version *v, uint32_t level, kvi_lsm_run top, uint32_t to,
                         kvi_lsm_pick *out);
 
@@ -77,21 +80,25 @@ void kvi_lsm_pick_rewrite(uint32_t level, kvi_lsm_run run, kvi_lsm_pick *out);
 /** Picks tables below level 0 that can move down unchanged. Returns false if there are none. */
 bool kvi_lsm_pick_move(const kvi_version *v, kvi_lsm_pick *out);
 
-/** Returns whether the pick needs no division. */
+/** Returns whether the compaction is within the limits and reads no damaged table, so that it need
+ *  not be divided. */
 bool kvi_lsm_pick_fits(const kvi_lsm_pick *pick, const kvi_lsm_pick_limits *limits);
 
-/** Replaces a pick that does not fit by its first part: fewer tables, fewer levels, the split of
- *  its table, or a compaction that clears the way for level 0. Returns false if disk space or
- *  tables with missing ranges allow none of these. *pick is undefined then. */
+/** Replaces a compaction that exceeds the limits by its first part. That is one with fewer tables
+ *  or fewer levels, the split of its table, or a compaction that clears the way for level 0.
+ *  Returns false, and leaves *pick undefined, if disk space or tables with missing ranges allow
+ *  none of these. */
 bool kvi_lsm_pick_divide(const kvi_version *v, const kvi_lsm_pick_limits *limits,
                          kvi_lsm_pick *pick);
 
-/** Returns the deepest level from 1 on that has a gap for these keys, or KVI_LSM_PICK_NONE. For a
- *  table whose keys are in no other (ingest.h). A compaction is writing to busy_level. */
+/** Returns the deepest level from 1 on in which no table overlaps these keys, or KVI_LSM_PICK_NONE.
+ *  Skips busy_level, to which a compaction is writing. For an ingested table, whose keys are in no
+ *  other table (ingest.h). */
 uint32_t kvi_lsm_pick_free_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest,
                                  uint32_t busy_level);
 
-/** Returns whether the compaction would have to read a table with missing ranges (3). */
+/** Returns whether the compaction would have to read a damaged table with missing ranges, which is
+ *  not allowed. */
 bool kvi_lsm_pick_has_missing_ranges(const kvi_lsm_pick *pick);
 
 /** Returns the largest possible size of the new tables. A trivial move makes none. */

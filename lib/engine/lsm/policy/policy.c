@@ -9,21 +9,24 @@
 #include "engine/sstable/expiry.h"
 #include "system/base/check.h"
 
-/* The bytes that may be written for 100 merged ones. Two equal runs would need 200. */
+/* A merge is due if it writes at most this many bytes for each 100 that it adds to an older run.
+ * Two equal runs would need 200, so they are not merged. */
 #define MERGE_PERCENT      150u
-#define READ_REWRITES      32u /* bytes that a merge for readers may write per merged byte */
+#define READ_REWRITES      32u /* a merge for readers may write this many bytes per merged byte */
 #define DELETE_REWRITES    8u  /* bytes that may be written per deleted byte */
-/* A deleted entry counts as at most this many bytes. Sampling finds larger garbage (garbage.h). */
+/* The gain of a delete assumes an entry of at most this many bytes. Sampling finds larger garbage
+ * (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
-#define LOW_SPACE_WEIGHT   4u  /* on a full disk, freeing space must outpace new deletes */
-/* On a small disk that is full, earlier parts are merged before another table is split. */
+#define LOW_SPACE_WEIGHT   4u  /* raises the worth of freeing space on a full disk */
+/* On a full small disk, divides the worth of a split, so that the parts of earlier splits are
+ * merged first. */
 #define SPLIT_PENALTY      1024
-/* Replaced entries of less than this part of a memtable are ignored. Otherwise a small store would
- * be rewritten with every flush. */
+/* Overwritten entries are ignored while they total less than 1 / this of a memtable. Otherwise a
+ * small store would be rewritten with every flush. */
 #define REPLACED_PART      4u
 #define SMALL_PART         8u  /* tables below 1 / this of a memtable stay in level 0 */
-#define WEIGHT_LEAST_PART  16u /* an expiring table keeps 1 / this of its merge gain */
+#define WEIGHT_LEAST_PART  16u /* a table about to expire keeps 1 / this of its merge gain */
 
 /** The search for the best candidate. */
 typedef struct search {
@@ -34,7 +37,7 @@ typedef struct search {
     bool full;                 /* level 0 is full */
     kvi_lsm_pick *best;
     double worth;      /* the best candidate's gain per written byte; -1: there is none */
-    uint64_t read_due; /* the lowest read cost at which a candidate is worth its bytes */
+    uint64_t read_due; /* the lowest read cost at which some candidate becomes due */
 } search;
 
 /* --- what a candidate gains --------------------------------------------------------------- */
@@ -42,20 +45,23 @@ typedef struct search {
 /** Sums over the tables of a candidate. */
 typedef struct tally {
     uint64_t bytes, entries, largest_run, newest_value;
-    /* Bytes that are merged between levels, and within level 0. Each run adds its size, or that of
-     * all runs above it if that is less. */
+    /* The bytes that the merge adds to an older run: between levels, and within level 0. Each run
+     * counts by its size, or by that of all runs above it if that is less. */
     uint64_t merged, merged_level0;
-    uint64_t written; /* like bytes, without ingested entries */
-    /* `merged`, weighted by each run's time to expiry; merged_written omits ingested upper runs. */
+    uint64_t written; /* like `bytes`, without the entries below level 0 that overwrite nothing */
+    /* Like `merged`, with less weight for runs that expire soon. merged_written counts the upper
+     * runs only by `written`, which leaves out ingested ones. */
     uint64_t merged_living, merged_written;
-    double life_ms;           /* longest time until one of its tables expires, or 0 */
-    double weight;            /* weight of its oldest run: see weigh_by_life() */
+    double life_ms;           /* longest time until one of the candidate's tables expires, or 0 */
+    double weight;            /* weight of the candidate's oldest run: see weigh_by_life() */
     uint64_t replaced, stale; /* bytes of overwritten entries, and of expired ones */
     uint64_t deletes;         /* number of deletes that no snapshot needs */
-    uint64_t deleted;         /* bytes that they free, by the average entry of their tables */
+    uint64_t deleted; /* estimated bytes that `deletes` free, by their tables' average entry */
     uint64_t oldest_delete;
-    double runs;      /* runs that readers are spared; a part of one counts by its bytes */
-    double read_cost; /* what these runs have cost readers so far */
+    /* Number of sorted runs that readers no longer search after the merge. A part of a level counts
+     * by its share of the level's bytes. */
+    double runs;
+    double read_cost; /* what the runs that the merge removes have cost readers so far */
 } tally;
 
 /** Returns the bytes of the entries that may replace older ones. */
@@ -64,8 +70,8 @@ static uint64_t replacing_bytes(const kvi_version_file *f)
     return f->new_keys < f->entries ? f->size - f->size / f->entries * f->new_keys : 0;
 }
 
-/** Returns the time until the table has expired, or else until half of it has. Returns 0 if that is
- *  not to come. */
+/** Returns the time until all of the table has expired or, if some entries never do, until half of
+ *  it has. Returns 0 if that time has passed or never comes. */
 static double life_ms(const search *s, const kvi_version_file *f)
 {
     int64_t end_ms = atomic_load(&f->dead_ms), now_ms = s->p->readers->now_ms;
@@ -75,8 +81,9 @@ static double life_ms(const search *s, const kvi_version_file *f)
     return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
 }
 
-/* A snapshot that sees only a part of the table may keep few of its values. If it has kept most of
- * them in a rewrite, the next one waits for its end. */
+/* Returns whether half of the table has expired for the snapshots. Usually only those that see all
+ * of the table count, because the others may keep few of its values. But if a rewrite has left the
+ * table half expired, all count, so that the next rewrite waits for their end. */
 static bool is_half_expired(const search *s, const kvi_version_file *f)
 {
     int64_t stale_ms = atomic_load(&f->stale_ms);
@@ -85,9 +92,10 @@ static bool is_half_expired(const search *s, const kvi_version_file *f)
     return stale_ms != 0 && stale_ms <= kvi_lsm_retention_time(s->p->readers, seq);
 }
 
-/** Sets the weight of merging the run with the newer ones. A table that expires costs no merge.
- *  So merging gains only until then, and afterwards the output carries its entries as garbage. The
- *  weight is the cube of the share of the output's life that the table has left (COMPACTION.md). */
+/** Sets t->weight, which scales the gain of merging this run with the newer ones. An expired table
+ *  is dropped without a merge. So merging it gains only until it expires, and afterwards the output
+ *  carries its entries as garbage. A table's weight is the cube of its remaining life divided by
+ *  that of the output (COMPACTION.md). */
 static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
 {
     double lost = 0;
@@ -106,7 +114,8 @@ static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
         lost > 0 ? 1 - (lost - lost / WEIGHT_LEAST_PART) / (double)kvi_lsm_run_bytes(run) : 1;
 }
 
-/** upper: the candidate has an older run. */
+/** Adds what compacting f gains to t. `upper` says that the candidate has an older run than that of
+ *  f. */
 static void count_gains(const search *s, uint32_t level, const kvi_version_file *f, bool upper,
                         tally *t)
 {
@@ -128,7 +137,8 @@ static void count_gains(const search *s, uint32_t level, const kvi_version_file 
         t->read_cost += share * (double)(s->p->read_cost - f->read_cost_before);
 }
 
-/** divided: only the top run is sure to take part, so the gains of the others do not count. */
+/** Adds up the sizes and gains of a candidate. If it will be `divided`, only the top run is sure to
+ *  take part, so the gains of the others do not count. */
 static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
 {
     uint64_t all = kvi_lsm_pick_bytes(pick);
@@ -164,8 +174,8 @@ static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
     return t;
 }
 
-/** Returns the gain of fewer runs. Level 0 waits until it is full, and then pays for itself.
- *  Ingested runs wait until writes need their levels. */
+/** Returns the gain of having fewer sorted runs. Level 0 gains nothing until it is full, and then
+ *  gains its own size. Ingested runs count only when level 0 is full and level 1 is occupied. */
 static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tally *t)
 {
     bool levels_taken = s->full && s->v->level[1].count > 0;
@@ -177,8 +187,8 @@ static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tall
     return kvi_lsm_run_bytes(&pick->run[0]) + merged / 100 * MERGE_PERCENT;
 }
 
-/** Returns the gain of disk space. deepest: no further table can join the candidate, so its entries
- *  meet all that they hide. */
+/** Returns the gain of freeing disk space. `deepest` says that no deeper table can join the
+ *  candidate, so that its overwrites and deletes meet all entries that they hide. */
 static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tally *t, bool deepest)
 {
     uint64_t replaced = kvi_min_u64(t->replaced, t->bytes - t->largest_run), gain = 0;
@@ -192,7 +202,8 @@ static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tall
     return gain;
 }
 
-/** Returns the gain of readers, and notes when it will be enough. */
+/** Returns what the candidate's runs have cost readers, if that pays for the merge. Otherwise
+ *  returns 0, and lowers s->read_due to the read cost at which it will. */
 static double read_gain(search *s, const tally *t)
 {
     double lacking = (double)t->bytes - t->read_cost;
@@ -204,9 +215,9 @@ static double read_gain(search *s, const tally *t)
     return lacking > 0 ? 0 : t->read_cost;
 }
 
-/** Returns whether a deepest candidate may free any space. Deletes free none while a snapshot is
- *  older than all of them, and sees every value. Puts count while the upper runs together have more
- *  than their share. */
+/** Returns whether a candidate that reaches the oldest data may free any space. Deletes free none
+ *  while a snapshot is older than all of them, and sees every value. Overwrites count while the
+ *  upper levels together exceed TIGHT_PERCENT of the last one. */
 static bool may_free(const search *s, const tally *t)
 {
     uint64_t last = s->v->level[KVI_LSM_LAST_LEVEL].bytes;
@@ -232,8 +243,9 @@ static void offer(search *s, kvi_lsm_pick pick, double worth)
     s->worth = worth;
 }
 
-/** Offers a candidate for the case that nothing fits on a full disk. It may take the space of other
- *  work. Failing that, it may count on each of its deletes to drop an entry. */
+/** Offers a candidate when nothing else fits on a full disk. It may take the space that is reserved
+ *  for other work. If that is too little, its output is estimated as if each of its deletes dropped
+ *  an entry. */
 static void offer_as_last_resort(search *s, const kvi_lsm_pick *pick, const tally *t)
 {
     uint64_t kept = t->entries - kvi_min_u64(2 * t->deletes, t->entries);
@@ -261,7 +273,7 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
 
     if (worth < 1 && !needed)
         return;
-    if (divided && worth > 1) /* work that is done in one piece costs less */
+    if (divided && worth > 1) /* prefer candidates that fit in one piece, which cost less */
         worth = 1;
     if (frees)
         worth *= LOW_SPACE_WEIGHT;
@@ -272,7 +284,8 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
         offer_as_last_resort(s, pick, &t);
 }
 
-/** Judges the merges of `top` down to level `to`, and down to each deeper one. */
+/** Judges the merge of the tables `top` down to level `to`, and their merges down to each deeper
+ *  level. */
 static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to)
 {
     kvi_lsm_pick pick, next;
@@ -283,7 +296,7 @@ static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to
 
         pick = next;
         if (level > 0 && top.count > 1 && !kvi_lsm_pick_fits(&pick, &s->p->limits))
-            return; /* its halves are candidates too */
+            return; /* too large: judge_level() tries the halves of `top`, too */
         if (!deepest) {
             kvi_lsm_pick_merge(s->v, level, top, pick.to + 1, &next);
             deepest = pick.to > level && kvi_lsm_pick_has_missing_ranges(&next);
@@ -308,7 +321,8 @@ static void judge_level(search *s, uint32_t level)
         }
 }
 
-/** Returns whether the key ranges of the files are disjoint. There are few files. */
+/** Returns whether the key ranges of the files are disjoint. Compares all pairs, because there are
+ *  few files. */
 static bool disjoint(const kvi_lsm_run *run)
 {
     for (uint32_t i = 0; i < run->count; i++)
@@ -318,8 +332,8 @@ static bool disjoint(const kvi_lsm_run *run)
     return true;
 }
 
-/** The best pick has only tables of level 0, which do not overlap. Narrows it to the oldest ones
- *  that can move down unchanged, or to the oldest ones that lack their compression. */
+/** Narrows the best pick, which has only disjoint tables of level 0, to its oldest tables. If these
+ *  have the store's compression, they move down unchanged. Otherwise they are rewritten. */
 static void move_level0(search *s)
 {
     const kvi_lsm_run all = s->best->run[0];
@@ -333,8 +347,9 @@ static void move_level0(search *s)
     s->best->trivial = moves;
 }
 
-/** Small tables are merged within level 0. In a level of their own they would soon force a merge
- *  of large runs. They go down only if that leaves one run, or if they cannot be merged. */
+/** Judges the candidates of level 0. Small tables are merged within level 0, because in a level of
+ *  their own they would soon force a merge of large runs. They go down only if that leaves one run,
+ *  or if they cannot be merged. */
 static void judge_level0(search *s)
 {
     const kvi_lsm_run all = kvi_lsm_run_of(s->v, 0);
@@ -355,7 +370,8 @@ static void judge_level0(search *s)
         move_level0(s);
 }
 
-/** Offers the best join of a level. table_size.h has judged it. */
+/** Offers the best merge of small neighbouring tables of a level. kvi_lsm_pick_join() has already
+ *  decided that it is worth its cost. */
 static void offer_join(search *s, uint32_t level)
 {
     kvi_lsm_pick pick;
@@ -375,8 +391,9 @@ static double hidden_worth(const kvi_version_file *f)
     return (double)(count * DELETE_REWRITES) / KVI_VERSION_FILE_POINTS;
 }
 
-/** Judges the rewrite of each table that deleted ranges overlap. Their tombstones apply to every
- *  level, so a merge would gain no more. too_many: the tombstones themselves are the gain. */
+/** Judges the rewrite of each table that range tombstones overlap. These apply to every level, so a
+ *  merge would gain no more than a rewrite. If `too_many` is set, the gain is the number of
+ *  tombstones, not the space. */
 static void judge_ranges(search *s, bool too_many)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -405,8 +422,9 @@ static int due_compression(const kvi_lsm_policy *p, const kvi_version_file *f)
     return p->must_tighten && f->loose ? p->compression : 0;
 }
 
-/** Picks a table whose compression no longer suits its readers or the space. It is never divided:
- *  its parts would lose the reason for their rewrite. */
+/** Picks a table to be rewritten with faster compression for its readers, or with the store's own
+ *  to save space. The table is never split, because its parts would lose the reason for their
+ *  rewrite. */
 static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     for (uint32_t level = KVI_LSM_LEVELS; level-- > 0;)
@@ -423,8 +441,8 @@ static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_
         }
 }
 
-/** Picks the oldest table that is due for the newest secret. It leaves the reserve alone, because a
- *  checkpoint may keep the old file, so that the rewrite frees nothing. */
+/** Picks the oldest table that is due to be encrypted with the newest secret. The rewrite must fit
+ *  beyond the reserve, because a checkpoint may keep the old file, so that it frees nothing. */
 static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     uint64_t below = p->convert_below;
@@ -432,7 +450,8 @@ static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_l
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; i < v->level[level].count; i++) {
             kvi_version_file **f = &v->level[level].files[i];
-            /* Each page gets a nonce and a tag, and two blocks may be padded to a page. */
+            /* The encrypted size: each page gets a nonce and a tag, and two blocks may be padded to
+             * a page. */
             uint64_t bytes = (*f)->size + (*f)->size / 64 + UINT64_C(2) * KVI_CRYPT_PAGE_LEN;
 
             if ((*f)->number >= below || bytes > p->free_bytes || atomic_load(&(*f)->incomplete))
@@ -479,7 +498,9 @@ uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_
     }
     if (v->level[0].count > 0)
         judge_level0(&s);
-    if (!s.full || out->level == KVI_LSM_PICK_NONE) /* a wide range must not throttle writers */
+    /* A full level 0 goes first, so that the rewrites for a wide range delete do not throttle
+     * writers. */
+    if (!s.full || out->level == KVI_LSM_PICK_NONE)
         judge_ranges(&s, false);
     if (out->level == KVI_LSM_PICK_NONE)
         pick_compression(p, v, out);

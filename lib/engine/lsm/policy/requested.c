@@ -36,7 +36,8 @@ int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter)
 
 /* --- the list of requests ----------------------------------------------------------------- */
 
-/** Only the compaction task removes requests, so the result stays valid. */
+/** Returns the oldest waiting request, or NULL. The result stays valid without the lock, because
+ *  only the compaction task removes requests. */
 static kvi_lsm_request *first_request(kvi_lsm *l)
 {
     kvi_lsm_request *r = NULL;
@@ -110,8 +111,9 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_pick step;
 
-    /* A table that has become loose since the request began stays so. Otherwise the request and the
-     * policy could undo each other's work without end. */
+    /* A table of the last level is done if it was written or checked since the request began. That
+     * includes one that the policy has rewritten for faster reads (`loose`). Otherwise the two
+     * could undo each other's work without end. */
     if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file &&
         ((*f)->has_compression || (*f)->loose || !r->waiter))
         return false;
@@ -130,7 +132,8 @@ static void pick_step(const kvi_lsm_request *r, const kvi_version *v,
 
     if (level < KVI_LSM_LAST_LEVEL)
         top = level == 0 ? kvi_lsm_run_of(v, 0) : covered_from(r, v, level, at);
-    /* Each step also rewrites the tables at its edges, which the next step would rewrite again. */
+    /* A wide request takes the rest of the level. Smaller steps would rewrite the deeper tables at
+     * their edges twice. */
     if (r->wide && level > 0 && level < KVI_LSM_LAST_LEVEL)
         top.count = v->level[level].count - at;
     kvi_lsm_pick_merge(v, level, top, KVI_LSM_LAST_LEVEL, &step);
@@ -151,7 +154,8 @@ static void pick_join(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_vers
     }
 }
 
-/** Returns whether a table must be rewritten even if a damaged table blocks its way down (7). */
+/** Returns whether the request must rewrite f because it lacks the newest secret. That holds even
+ *  if a damaged table blocks its way down. */
 static bool needs_secret(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version_file *f)
 {
     return kvi_crypt_is_old(l->store.crypt, f->number) &&
@@ -195,7 +199,8 @@ static uint64_t bytes_left(const kvi_lsm *l, const kvi_lsm_request *r, const kvi
 void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
                           const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
-    kvi_lsm_pick_limits step = *limits; /* short, so that the caller can report progress or stop */
+    /* Steps are short, so that the caller can report progress or stop. */
+    kvi_lsm_pick_limits step = *limits;
 
     if (!r->wide)
         step.usual_bytes =
@@ -209,7 +214,8 @@ void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_
     }
 }
 
-/** Returns whether replaced old tables are not deleted yet. The task then runs again soon (8). */
+/** Returns whether the request must wait because replaced tables with an old secret are not deleted
+ *  yet. If so, makes the task run again soon. Gives up after POLLS_MAX checks. */
 static bool awaits_deletions(kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v)
 {
     const kvi_lsm_conversion *c = &l->conversion;
@@ -245,7 +251,9 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     while ((r = first_request(l)) != NULL) {
-        if (r->first_file == 0) /* its caller requests the task once more */
+        /* The request is not admitted yet. kvi_lsm_request_step() runs the task once more for
+         * it. */
+        if (r->first_file == 0)
             return NULL;
         kvi_lsm_request_pick(l, r, v, limits, out);
         if (out->level == KVI_LSM_PICK_NONE)

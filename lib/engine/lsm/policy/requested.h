@@ -15,13 +15,16 @@
  *    task begins only work that writers need. Otherwise it would often free the garbage itself, and
  *    the caller would report that nothing was freed.
  * 6. A request with a caller also applies the compression of this session. No table records its
- *    setting, so a dry run builds the table again (output.h). It is rewritten if its size would
- *    change, or if it has too many keys to be built within the budget. A table that the policy
- *    has made loose (COMPACTION.md) after the first step stays so.
- * 7. It also rewrites each table of an encrypted store that lacks the newest secret: within its
- *    level if it is blocked (4). One with missing ranges is rewritten by its quarantine.
- * 8. It ends when the deletions of these tables are durable, and fails if one of them fails. It
- *    waits only a few seconds, because a checkpoint or an iterator may keep a table for any time.
+ *    setting, so a dry run (output.h) measures the size that it would have. The table is rewritten
+ *    if its size would change, or if it has too many keys to be built within the budget. A table
+ *    that the policy has rewritten for faster reads (COMPACTION.md) since the first step stays as
+ *    it is.
+ * 7. A request also rewrites each table of an encrypted store that lacks the newest secret. If a
+ *    damaged table blocks its way down (4), it is rewritten within its level. A table with missing
+ *    ranges is rewritten by its quarantine.
+ * 8. A request ends when the deletions of the tables with an old secret are durable, and fails if
+ *    one of them fails. It waits only a few seconds, because a checkpoint or an iterator may keep a
+ *    table for any time.
  *
  * Any thread. The store is not closed while a caller waits.
  */
@@ -30,47 +33,58 @@
 
 #include "engine/lsm/policy/pick.h"
 
-/** The caller sets `keys` and `seq`, or only `table`, and zeroes the rest. */
+/** A request for a compaction. The caller sets `keys` and `seq`, or only `table`, and zeroes the
+ *  rest. */
 typedef struct kvi_lsm_request {
     kvi_lsm_bounds keys; /* borrowed */
-    uint64_t seq;        /* all writes up to here are in tables */
-    uint64_t table;      /* the number of an old table, which is rewritten within its level */
-    bool wide;           /* its steps are as long as other compactions, and may reach past `keys` */
+    uint64_t seq;        /* covers the writes up to this sequence, which must all be in tables */
+    uint64_t table;      /* number of one table to rewrite in its level for the newest secret */
+    bool wide;           /* steps are as large as other compactions, and may reach past `keys` */
     bool done;           /* out: the last step found nothing left to do */
-    /* Out: the bytes that the steps have read and written, and those of tables that need one. */
+    /* Out: the bytes that the steps have read and written so far, and the bytes of the tables that
+     * still need a step. */
     uint64_t read, written, left;
-    /* private */
+    /* private to the engine */
     kvi_list link;
     kvi_lsm_waiter *waiter;
-    uint64_t first_file; /* tables written since its admission have this number or more; 0: new */
-    uint64_t undeleted;  /* kvi_lsm_conversion.undeleted when it was admitted */
-    uint32_t polls;      /* checks so far whether the replaced tables are deleted */
+    /* Tables that were written since the request was admitted have this number or a higher one. 0:
+     * it is not admitted yet. */
+    uint64_t first_file;
+    uint64_t undeleted; /* kvi_lsm_conversion.undeleted when the request was admitted */
+    uint32_t polls;     /* how often the request has checked that replaced tables are deleted */
 } kvi_lsm_request;
 
-/** Holds back other compactions, from before the caller's flush until its first step has ended. */
+/** Between these calls, compactions run only if writers need them. The caller of kv_compact() holds
+ *  them back from before its flush until its first step has ended, so that it can report the freed
+ *  space itself. */
 void kvi_lsm_request_hold(kvi_lsm *l);
 void kvi_lsm_request_release(kvi_lsm *l);
 
 /** Starts the next step. Returns KVI_PENDING, or KV_EIO if the engine is broken. The waiter gets
- *  KV_OK, KV_ENOSPC if no step fits on the disk, KV_EIO (8), or the error of a compaction. */
+ *  KV_OK, KV_ENOSPC if no step fits on the disk, KV_EIO if a table with an old secret could not be
+ *  deleted, or the error of a compaction. */
 int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter) KVI_NODISCARD;
 
 /* --- for the compaction task, which holds no lock --------------------------------------------- */
 
-/** Returns `first_file` for a new request. It is above every table's `number` and `checked`. */
+/** Returns `first_file` for a new request: a number above kvi_version_file.number and .checked of
+ *  every table. */
 uint64_t kvi_lsm_request_first_file(kvi_lsm *l);
 
-/** Admits the new requests. Called before the version and the snapshots for a pick are read, which
- *  then are at least as new as those requests. */
+/** Sets `first_file` of the requests that have just arrived. Called before the version and the
+ *  snapshots for the next compaction are read, so that these are at least as new as the
+ *  requests. */
 void kvi_lsm_requested_admit(kvi_lsm *l);
 
-/** Picks a step, and returns its request. Returns NULL, and *out without a pick, if no request has
- *  one. Wakes the callers of those that have none. */
+/** Sets *out to the next step of a waiting request, and returns that request. Returns NULL, and no
+ *  compaction in *out, if no request has a step. Wakes the callers of the requests that have none
+ *  left. */
 kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
                                         const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out);
 
-/** Picks the highest step within the limits. *out has no pick on entry. Also for a request that has
- *  no caller. If its `first_file` is 0, it checks no table of the last level. */
+/** Sets *out, which is empty on entry, to the request's next step within the limits, in the highest
+ *  level that has one. Also works for a request without a caller. If r->first_file is 0, no table
+ *  of the last level is checked for garbage. */
 void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
                           const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out);
 

@@ -8,8 +8,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Lowers each time to the earliest after it. A snapshot of kvi_lsm_snapshot_take_at() may have a
- *  later time than one with a higher sequence. */
+/** Replaces each snapshot's time by the minimum of it and all that follow. The times need not
+ *  ascend: a snapshot of kvi_lsm_snapshot_take_at() may be later than one with a higher
+ *  sequence. */
 static void lower_times(kvi_buf *times)
 {
     int64_t earliest = INT64_MAX, ms;
@@ -30,7 +31,7 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
     kvi_buf_init(&s->times, l->mem);
-    s->now_ms = kvi_lsm_now_ms(l); /* a snapshot that comes later has a later time */
+    s->now_ms = kvi_lsm_now_ms(l); /* read first, so any snapshot missed below has a later time */
     s->kept_from = UINT64_MAX;
     s->beneath = beneath;
     s->user = user;
@@ -117,7 +118,8 @@ uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq
 
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min)
 {
-    /* The oldest snapshot may still see what newer tombstones hide. */
+    /* The table was not cleared for range tombstones newer than its oldest snapshot, which may
+     * still see what they hide. */
     return s->ranges ? kvi_min_u64(first_seeing(s, seq_min), kvi_range_tombstones_last(s->ranges))
                      : 0;
 }
@@ -164,7 +166,8 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
     *keep = !hidden;
     if (hidden || !deletes(s, *tag, *value))
         return KV_OK;
-    /* A reader older than the delete sees the entry that it deletes. */
+    /* A delete can go only if no snapshot is older, and nothing lies beneath. Otherwise it must
+     * hide the older entry that is kept. */
     if (seq <= snapshot_at(s, 0) && !s->beneath(s->user, key)) {
         *keep = false;
         return KV_OK;

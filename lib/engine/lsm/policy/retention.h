@@ -5,10 +5,11 @@
  * Entries are passed in ascending order of their keys, newest first for each key. An entry is kept
  * if it is visible at some live snapshot s: seq <= s, and both the next newer entry of the key and
  * every range tombstone that covers it have a sequence above s. The latest published sequence
- * counts as a snapshot. An entry above that sequence is always kept. A value becomes a delete if
- * it has expired for every snapshot at or above its sequence. A delete is dropped if its sequence
- * is at or below that of every snapshot, and no table outside the input can have an older entry of
- * the key. Each sequence above that of kvi_lsm_snapshot_take_keeping() counts as a snapshot.
+ * counts as a snapshot. An entry above that sequence is always kept. A value becomes a delete if it
+ * has expired for every snapshot at or above its sequence. A delete is dropped if its sequence is
+ * at or below that of every snapshot, and no table outside the input can have an older entry of the
+ * key. While there is a snapshot of kvi_lsm_snapshot_take_keeping(), each sequence above it counts
+ * as a snapshot.
  */
 #ifndef KVI_LSM_RETENTION_H
 #define KVI_LSM_RETENTION_H
@@ -21,18 +22,20 @@
 typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 
 typedef struct kvi_lsm_retention {
-    kvi_buf snapshots;  /* uint64_t each, ascending; the last is the newest readable sequence */
-    kvi_buf times;      /* int64_t each: for each snapshot but the last, the earliest from it on */
+    kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
+    /* One int64_t for each of `snapshots` but the last: the earliest time of that snapshot and the
+     * later ones. */
+    kvi_buf times;
     uint64_t kept_from; /* every sequence from this one on counts as a snapshot */
     int64_t now_ms;
     kvi_lsm_has_older_fn *beneath;
     void *user;
-    kvi_buf key;    /* key of the last entry */
-    bool any;       /* there was a last entry */
-    uint64_t newer; /* sequence of the last entry */
+    kvi_buf key;    /* key of the previous entry */
+    bool any;       /* there was a previous entry */
+    uint64_t newer; /* sequence of the previous entry */
     /* Borrowed, set after init: range tombstones that hide entries, or NULL. */
     const kvi_range_tombstones *ranges;
-    uint32_t places[KVI_RANGE_RUNS_MAX]; /* fragment of the last entry in each run of `ranges` */
+    uint32_t places[KVI_RANGE_RUNS_MAX]; /* the previous entry's fragment in each run of `ranges` */
 } kvi_lsm_retention;
 
 /** Records the snapshots that exist now. The caller calls kvi_lsm_retention_deinit(), even after a
@@ -53,13 +56,14 @@ uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min);
 
 /** Decides whether the next entry is kept. If *keep is true, the caller writes the entry with *tag
- *  and *value, which this call changes if the value has expired. KV_ENOMEM. KV_ECORRUPT: the
- *  entries are out of order. */
+ *  and *value, which this call changes if the value has expired. Fails with KV_ENOMEM, or with
+ *  KV_ECORRUPT if the entries are out of order. */
 int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, kvi_slice *value,
                             bool *keep) KVI_NODISCARD;
 
 /** Returns the time by which a value with a sequence of at least seq must have expired to be
- *  removed: the earliest of the snapshots at or above seq, or else the present. */
+ *  removed. That is the earliest time of the snapshots at or above seq, or the present if there are
+ *  none. */
 int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq);
 
 #endif

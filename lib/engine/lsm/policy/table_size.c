@@ -5,11 +5,11 @@
 
 #include "engine/lsm/keyspace.h"
 
-#define GROWTH_MAX  16u /* times shape.table_bytes */
+#define GROWTH_MAX  16u /* tables grow to at most this many times shape.table_bytes */
 #define DISK_TABLES 32u /* tables grow while the disk has space for this many */
 #define LEVEL0_PART 4u  /* level 0 is full at 1 / this of shape.description_bytes */
-#define SPLITS_MAX  2u  /* data that was split this often is not joined */
-#define RETRY_PART  8u  /* after a join in vain, the number of tables must grow by this part */
+#define SPLITS_MAX  2u  /* data that was split this often is not joined again */
+#define RETRY_PART  8u  /* after a failed join, the next waits for 1 / this more tables */
 
 #define TINY_PART    4u /* a tiny table has less than 1 / this of shape.table_bytes */
 /* Tiny tables may waste 1 / WASTE_PART of all bytes, and WASTE_BLOCKS blocks more. */
@@ -34,7 +34,8 @@ static uint64_t description_bytes(const kvi_version *v, uint32_t first_level)
     return bytes;
 }
 
-/** Returns the size of tables that their descriptions ask for (5). */
+/** Returns the table size at which the metadata of all tables, with their first and last keys,
+ *  takes half of shape.description_bytes. */
 static uint64_t size_for_descriptions(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
     uint64_t each = description_bytes(v, 0) / kvi_max_u64(kvi_lsm_table_count(v), 1);
@@ -47,7 +48,7 @@ bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes 
     return kvi_version_description_bytes(v, 0) > shape->description_bytes / LEVEL0_PART;
 }
 
-/** Returns whether the unused ends of tiny tables' blocks take much of the disk space (8). */
+/** Returns whether tiny tables waste much disk space, because each takes whole blocks. */
 static bool blocks_are_wasted(const kvi_version *v, const kvi_lsm_sizes *shape)
 {
     uint64_t bytes = 0, wasted = 0;
@@ -114,7 +115,9 @@ static bool may_join(const kvi_version_file *first, const kvi_version_file *f, u
            kvi_keyspace_is_copy(f->largest) == kvi_keyspace_is_copy(first->smallest);
 }
 
-/* Returns the longest join (4) at the beginning of `among`. It has no table if there is none. */
+/* Returns the longest run at the beginning of `among` that may be joined into one table: it is
+ * within `aim`, and no table has more than two thirds of its bytes. The run is empty if there is
+ * none. */
 static kvi_lsm_run gather(kvi_lsm_run among, uint32_t level, kvi_lsm_table_size aim)
 {
     kvi_lsm_run run = {among.files, 0};
@@ -151,7 +154,8 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
         run = gather((kvi_lsm_run){among.files + at, among.count - at}, level, aim);
         if (run.count < 2 || kvi_lsm_run_bytes(&run) / (run.count - 1) >= least)
             continue;
-        /* With much data or with damage under it, the table would be split again. */
+        /* Skips the join if much data or a damaged table lies under it, because the new table would
+         * be split again. */
         kvi_lsm_pick_merge(v, level, run, level + 1, &down);
         if (kvi_lsm_pick_bytes(&down) > step / 2 || kvi_lsm_pick_has_missing_ranges(&down))
             continue;
