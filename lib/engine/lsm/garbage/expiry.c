@@ -15,9 +15,9 @@ static bool is_usable(const kvi_version_file *f)
     return !atomic_load_explicit(&f->incomplete, memory_order_relaxed);
 }
 
-/* Reads when a table expires, and whether it is loose, which the manifest does not record. After
- * KV_EMFILE and KV_ENOMEM it is tried again. A table that cannot be read never expires: damage.h
- * handles it. */
+/* Reads two facts that the manifest does not record: when a table expires, and whether it was
+ * compressed less for faster reads (`loose`). Returns KV_EMFILE and KV_ENOMEM, so that the caller
+ * tries again later. A table that cannot be read never expires: damage.h handles it. */
 static int learn(kvi_lsm *l, kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -30,13 +30,13 @@ static int learn(kvi_lsm *l, kvi_version_file *f)
         err = kvi_sst_meta_read(&l->sst, file, f->number, &meta);
         if (!err && meta.expiry.dead_ms == 0)
             err = kvi_sst_expiry_sample(&l->sst, file, f->number, &recorded, now_ms, &meta.expiry);
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     }
     if (err == KV_EMFILE || err == KV_ENOMEM)
         return err;
     if (err)
         meta.expiry = (kvi_sst_expiry){KVI_SST_EXPIRY_NEVER, KVI_SST_EXPIRY_NEVER};
-    f->loose = meta.loose && l->compression > 0; /* only a zstd level would make it smaller */
+    f->loose = meta.loose && l->compression > 0; /* only a zstd level makes the table smaller */
     atomic_store(&f->stale_ms, meta.expiry.stale_ms);
     atomic_store(&f->dead_ms, meta.expiry.dead_ms);
     return KV_OK;
@@ -59,10 +59,10 @@ static void learn_some(kvi_lsm *l, const kvi_version *v)
             if (learn(l, f) != KV_OK)
                 return;
         }
-    l->expiry_known = true; /* newer tables know their expiry */
+    l->expiry_known = true; /* tables of this session get their expiry when they are written */
 }
 
-/* Returns whether another table may have an older entry of one of its keys. */
+/* Returns whether another table may have an older entry of a key of the table at this position. */
 static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
 {
     const kvi_version_file *f = v->level[level].files[at];
@@ -92,7 +92,8 @@ static int find_dead(const kvi_version *v, const kvi_lsm_retention *readers, kvi
     return err;
 }
 
-/* Finds the last time up to now_ms at which a table has become stale or dead, and the next one. */
+/* Finds the last time up to now_ms, and the first one after it, at which half or all of a table
+ * expires. */
 static void find_times(const kvi_version *v, int64_t now_ms, int64_t *last_ms, int64_t *next_ms)
 {
     *last_ms = 0;
@@ -121,7 +122,7 @@ static int remove_dead(kvi_lsm *l, const kvi_version *v)
     if (!err && edit.remove_count > 0) {
         err = kvi_lsm_install(l, &edit, false);
         if (!err)
-            /* Other tables may have nothing beneath them now. */
+            /* With these tables gone, other expired tables may have nothing beneath them. */
             kvi_lsm_task_request(&l->compact_task);
     }
     kvi_version_edit_deinit(&edit);
@@ -138,7 +139,8 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
     if (!l->expiry_known)
         learn_some(l, v);
     find_times(v, kvi_lsm_now_ms(l), &last_ms, &next_ms);
-    /* This comes first, because a snapshot may end right after it was seen. */
+    /* This must precede remove_dead(), because a snapshot that keeps a table may end right after
+     * that has seen it. */
     kvi_lsm_garbage_watch_expiry(&l->garbage, last_ms);
     err = last_ms > 0 ? remove_dead(l, v) : KV_OK;
     atomic_store(&l->expiry_next_ms, next_ms);

@@ -9,34 +9,38 @@
 #include "engine/lsm/policy/retention.h"
 
 #define IDLE_NS      KVI_LSM_IDLE_NS
-#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* between samplings; used by a busy store */
+#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* longest pause between samplings, as in a busy store */
 
-/* A collection begins when 1 / PART of all bytes is garbage. It takes tables with half of that. */
+/* A collection begins when garbage is 1 / *_PART of all bytes: in an idle store, after many
+ * deletes, in a busy store, and on a full disk. It compacts the tables that have at least half of
+ * that share. */
 #define IDLE_PART      4u
 #define DELETING_PART  3u
 #define BUSY_PART      2u
 #define LOW_SPACE_PART 8u
 
-/* A sampling with n points errs by less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends
- * that close to the threshold, a larger one decides. */
+/* The sizes of the first and second sampling, and their errors. A sampling with n points errs by
+ * less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends that close to the threshold, the
+ * second one decides. */
 #define FIRST_POINTS  64u
-#define FIRST_ERROR   8u /* in points */
+#define FIRST_ERROR   8u /* error of the first sampling, in points */
 #define SECOND_POINTS 512u
 #define SECOND_ERROR  22u
 #define TABLE_POINTS  32u
 
-/* A busy store is sampled early when its new deletes are this part of all entries. */
+/* A busy store is sampled early when its new deletes are 1 / this of all entries. */
 #define NEW_DELETES_PART 16u
 
-#define FEW_REPLACED_PART 16u /* few are replaced: at most 1 / this of the points */
+#define FEW_REPLACED_PART 16u /* overwritten values are few up to 1 / this of the samples */
 
-#define REPORT_PART 16u /* less reported garbage than this part of a memtable is ignored */
-#define FUTILE_PART 32u /* a collection that frees less than this part of the store is futile */
+#define REPORT_PART 16u /* reported garbage below 1 / this of a memtable is ignored */
+#define FUTILE_PART 32u /* a collection that frees less than 1 / this of the store is futile */
 
 static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
 /* Pauses after a collection that could not compact. Space may return at any time. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
-/* Pauses after a futile collection, which may have rewritten the store. At most 12 days. */
+/* Pauses after a collection that has freed little, although it may have rewritten the store. At
+ * most 12 days. */
 static const kvi_backoff FUTILE_PAUSES = {.first_ns = PAUSE_MAX_NS, .max_ns = IDLE_NS << 20};
 
 static uint64_t now_ns(const kvi_lsm *l)
@@ -44,8 +48,9 @@ static uint64_t now_ns(const kvi_lsm *l)
     return kvi_os_mono_ns(l->env.clock);
 }
 
-/** Returns the bytes of garbage that are never collected. A collection flushes the memtable, so
- *  with less a small store that is overwritten would be rewritten for each few writes. */
+/** Returns the bytes of garbage below which no collection begins. A collection flushes the
+ *  memtable, so without this a small store that is overwritten would be rewritten after every few
+ *  writes. */
 static uint64_t least_bytes(const kvi_lsm *l, bool busy)
 {
     return busy ? 2 * (uint64_t)l->shape.memtable_bytes : l->shape.memtable_bytes / 2;
@@ -95,15 +100,16 @@ static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
         make_due(l);
     if (seq != g->seen_seq)
         g->written_ns = now_ns(l);
-    if (flushes != g->seen_flushes) /* a flush costs more than a sampling */
+    if (flushes != g->seen_flushes) /* after a flush, a sampling costs little in comparison */
         kvi_retry_reset(&g->samplings);
     g->seen_seq = seq;
     g->seen_bytes = bytes;
     g->seen_flushes = flushes;
 }
 
-/** Returns whether the tables have many deletes that no early sampling has seen, and notes them as
- *  seen. The policy cannot tell how large the values under them are. */
+/** Returns whether the tables have many new deletes since deletes last caused a sampling, and notes
+ *  them as seen. A sampling is needed then, because the policy cannot tell how large the deleted
+ *  values are. */
 static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
 {
     uint64_t deletes = 0, entries = 0;
@@ -120,7 +126,8 @@ static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
     return many;
 }
 
-/** Returns whether the oldest data expires, and half of the store is newer than the sample. */
+/** Returns whether much of the last level will expire, and flushes since the last sampling have
+ *  written half of the store's size. */
 static bool has_turned_over(kvi_lsm *l, const kvi_version *v)
 {
     const kvi_lsm_run last = kvi_lsm_run_of(v, KVI_LSM_LAST_LEVEL);
@@ -147,7 +154,8 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
     if (kvi_version_bytes(v) <= least_bytes(l, false)) {
         g->due = false;
         g->expiry_ms = 0;
-        kvi_lsm_timer_set(l, KVI_OS_STEP_NONE, false); /* no write matters before the next flush */
+        /* The store is too small to collect, so no write matters until a flush. */
+        kvi_lsm_timer_set(l, KVI_OS_STEP_NONE, false);
         return;
     }
     if (!g->due) {
@@ -164,7 +172,7 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
         kvi_lsm_timer_set(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
     }
-    g->due = g->busy; /* a busy store is sampled again when it has come to rest */
+    g->due = g->busy; /* a busy store is sampled again once it is idle */
     g->due_ns = now;
     g->sampled_flush_bytes = atomic_load(&l->stats.flush_bytes);
     g->expiry_ms = 0;
@@ -174,7 +182,8 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
     g->phase = KVI_LSM_GARBAGE_SAMPLING;
 }
 
-/** Has the active memtable flushed, or returns KVI_AGAIN. Requires `write_lock`. */
+/** Makes the active memtable immutable, so that it is flushed. Returns KVI_AGAIN if that is not
+ *  possible now. Requires `write_lock`. */
 static int rotate(kvi_lsm *l)
 {
     if (kvi_memtable_claimed(l->active) == 0)
@@ -187,17 +196,18 @@ static void begin_collection(kvi_lsm *l)
     kvi_lsm_garbage *g = &l->garbage;
 
     kvi_os_mutex_lock(&l->write_lock);
-    (void)rotate(l); /* if that fails, it collects what it can */
+    (void)rotate(l); /* on failure, the collection leaves out the active memtable */
     g->collection.seq = l->imm_count > 0 ? l->imm_last_seq[0] : atomic_load(&l->flushed_seq);
     kvi_os_mutex_unlock(&l->write_lock);
     g->flush_until_ns = now_ns(l) + PAUSE_MAX_NS;
     g->phase = KVI_LSM_GARBAGE_FLUSHING;
 }
 
-/** Returns when the garbage may reach `enough` points by expiry, or 0. */
+/** Returns the time at which so many more of the sampled entries have expired that the garbage may
+ *  reach `enough` points. Returns 0 if there is no such time. */
 static int64_t expiry_of(const kvi_lsm_sampling *s, uint32_t enough, uint32_t error)
 {
-    uint32_t more = error / 2; /* so that the next sampling sees a difference */
+    uint32_t more = error / 2; /* at least this many, so that the next sampling sees a difference */
 
     if (s->garbage + more + error < enough)
         more = enough - error - s->garbage;
@@ -248,14 +258,15 @@ int kvi_lsm_reclaim(kvi_lsm *l, uint64_t freed, unsigned part, uint64_t *bytes)
     return r;
 }
 
-/** Begins a collection of all keys if reported garbage is in tables by now. */
+/** Begins a collection of all keys if kvi_lsm_reclaim() has reported garbage, and the writes up to
+ *  that report are flushed. Returns whether it did. */
 static bool begin_reported(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
     kvi_lsm_collection *c = &g->collection;
     uint64_t seq = atomic_load(&g->reported_seq);
 
-    if (seq == 0 || atomic_load(&l->flushed_seq) < seq) /* each flush requests the task again */
+    if (seq == 0 || atomic_load(&l->flushed_seq) < seq) /* the flush will run this task again */
         return false;
     c->seq = c->keys_seq = seq;
     c->first_file = 0;
@@ -263,7 +274,8 @@ static bool begin_reported(kvi_lsm *l)
     return true;
 }
 
-/** Begins the search once the flush is in v. A flush that fails is not awaited for ever. */
+/** Begins the search for tables with garbage once v includes the collection's flush. If the flush
+ *  fails, begins without it at flush_until_ns. */
 static void await_flush(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -274,7 +286,7 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     kvi_os_mutex_lock(&l->write_lock);
     flushed = atomic_load(&l->flushed_seq) >= c->seq && atomic_load(&l->view)->version == v;
     kvi_os_mutex_unlock(&l->write_lock);
-    if (!flushed && now < g->flush_until_ns) { /* each flush requests the compaction task */
+    if (!flushed && now < g->flush_until_ns) { /* the flush will run this task again */
         kvi_lsm_timer_set(l, g->flush_until_ns - now, false);
         return;
     }
@@ -285,7 +297,7 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     c->compacted = false;
     kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     g->phase = KVI_LSM_GARBAGE_SEARCHING;
-    kvi_lsm_task_request(&l->compact_task); /* the next run sees newer snapshots */
+    kvi_lsm_task_request(&l->compact_task); /* the next run of the task sees newer snapshots */
 }
 
 /** Ends a sampling or a collection. Another sampling follows. */
@@ -305,7 +317,7 @@ static void end_collection(kvi_lsm *l, const kvi_version *v)
     uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
     bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
 
-    if (c->first_file == 0) { /* clears the report, unless a newer one has come */
+    if (c->first_file == 0) { /* clears the report of kvi_lsm_reclaim(), unless there is a newer */
         (void)atomic_compare_exchange_strong(&g->reported_seq, &c->seq, 0);
     } else if (freed) {
         kvi_retry_reset(&g->collections);
@@ -338,7 +350,7 @@ static int note_keys(kvi_lsm_collection *c, const kvi_version_file *f)
     c->from_len = f->smallest.len;
     if (!err)
         err = kvi_buf_append(&c->keys, f->largest.data, f->largest.len);
-    return err ? err : kvi_buf_append(&c->keys, "", 1); /* the next possible key */
+    return err ? err : kvi_buf_append(&c->keys, "", 1); /* makes the upper bound exclusive */
 }
 
 static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers)
@@ -352,7 +364,9 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
         end_collection(l, v);
         return KV_OK;
     }
-    if (f->number != c->next_file) /* also if another compaction has taken the last table */
+    /* A new table begins a new sampling, also if a compaction has removed the table being
+     * sampled. */
+    if (f->number != c->next_file)
         kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     c->next_file = f->number;
     err = kvi_lsm_sampling_step(&g->sampling, l, v, f, readers);
@@ -436,7 +450,8 @@ void kvi_lsm_garbage_failed(kvi_lsm *l)
 
     if (kvi_lsm_is_broken(l))
         return;
-    /* Failures within one pause count once, however many writes or flushes cause them. */
+    /* Ends the collection, and extends the backoff. Failures within one pause count once, however
+     * many writes or flushes cause them. */
     if (g->phase != KVI_LSM_GARBAGE_RESTING || kvi_retry_is_due(&g->collections, now)) {
         kvi_retry_tried(&g->collections, BLOCKED_PAUSES, now);
         stop(l);

@@ -11,22 +11,23 @@
 #include "system/base/hash.h"
 
 #define STEP_BYTES  (1u << 20)
-#define POINT_BYTES (16u << 10) /* a point costs as much as a compaction of this many bytes */
+#define POINT_BYTES (16u << 10) /* one sample costs as much as compacting this many bytes */
 
-/** The entry at a point. */
+/** The entry at a sampled byte position of a table. */
 typedef struct sample {
     kvi_buf key;
     uint64_t seq;
-    uint64_t reader_seq; /* sequence of the oldest reader that could see it */
+    uint64_t reader_seq; /* sequence of the oldest reader that could see the entry */
     size_t bytes;
     int64_t expires_ms; /* 0: never */
     bool garbage, expired;
-    double end; /* share of its table at which it ends */
+    double end; /* where the entry ends, as a fraction of its table's bytes */
 } sample;
 
 /* --- one entry ---------------------------------------------------------------------------- */
 
-/** Judges the cursor's entry by what its own table says. Moves the cursor. */
+/** Fills e from the cursor's entry, and decides whether its own table shows it to be garbage:
+ *  deleted, expired or overwritten. Moves the cursor. */
 static int judge_in_table(kvi_cursor *c, const kvi_lsm_retention *readers, sample *e)
 {
     kvi_lsm_content content = {.expires_ms = 0};
@@ -41,7 +42,8 @@ static int judge_in_table(kvi_cursor *c, const kvi_lsm_retention *readers, sampl
     if (err && err != KV_ENOTFOUND)
         return err;
     e->expires_ms = content.expires_ms;
-    /* While an older snapshot exists, the key of an expired value stays as a tombstone. */
+    /* While an older snapshot exists, the key of an expired value stays as a tombstone. So the
+     * entry is garbage only if its value is larger than its key. */
     e->garbage = err == KV_ENOTFOUND && (e->seq <= kvi_lsm_retention_first_reader(readers, 0) ||
                                          c->value.len > c->key.len);
     e->expired = e->garbage && kvi_tag_kind(c->tag) == KVI_KIND_PUT_EXPIRING;
@@ -109,7 +111,8 @@ static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
     return KV_OK;
 }
 
-/** Judges an entry of the table own by all newer data. */
+/** Sets e->garbage if a memtable, a range tombstone or a table above `own` hides the entry, which
+ *  is from `own`. */
 static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);
@@ -147,7 +150,7 @@ static int take_sample(kvi_lsm *l, kvi_version_file *f, double share,
     *e = (sample){.key = e->key, .end = 1};
     if (!atomic_load(&f->incomplete))
         err = read_sample(l, f, share, readers, e);
-    if (e->expires_ms != 0 && e->expires_ms <= readers->now_ms) { /* a snapshot keeps it alive */
+    if (e->expires_ms != 0 && e->expires_ms <= readers->now_ms) { /* only a snapshot keeps it */
         kvi_lsm_garbage_watch_expiry(&l->garbage, e->expires_ms);
         e->expires_ms = 0;
     }
@@ -164,14 +167,16 @@ void kvi_lsm_sampling_begin(kvi_lsm_sampling *s, uint32_t points)
     s->seen = s->garbage = s->expired = s->expiry_count = 0;
 }
 
-/** Returns the next point, as a share of all bytes. Each point has its own stretch, and a random
- *  place within it, so that no regular pattern of values can hide between the points. */
+/** Returns the position of the next sample, as a fraction of all bytes. The bytes are divided into
+ *  equal intervals, with one sample at a random place in each. So no regular pattern of values can
+ *  hide between the samples. */
 static double next_point(const kvi_lsm_sampling *s)
 {
     return (s->seen + (double)(uint16_t)kvi_mix64(s->draws + 1) / (UINT16_MAX + 1)) / s->points;
 }
 
-/** Returns the table with this byte of all tables, and in *before the bytes before that table. */
+/** Returns the table that contains this offset into all tables laid end to end. Sets *before to the
+ *  offset at which that table begins. */
 static kvi_version_file *table_at(const kvi_version *v, uint64_t byte, uint64_t *before)
 {
     uint32_t level = 0, at = 0;
@@ -198,8 +203,8 @@ static void note_expiry(kvi_lsm_sampling *s, int64_t expires_ms)
     s->expiries_ms[at] = expires_ms;
 }
 
-/** Counts the sample for the next point, and for further ones below end: a large value is read
- *  once, however many points lie in it. */
+/** Counts the entry e for the next sample point, and for all further points below `end`. So a large
+ *  value is read once, however many points lie in it. */
 static void count_points(kvi_lsm_sampling *s, const sample *e, double end)
 {
     do {

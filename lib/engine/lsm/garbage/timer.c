@@ -8,7 +8,8 @@
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/time_record.h"
 
-/* Timers stop while the machine is suspended, but the store's time does not. */
+/* Longest delay of the timer for an expiry. Timers stop while the machine is suspended, but the
+ * store's time does not. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
 
 /** Returns the delay until a time of the store; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
