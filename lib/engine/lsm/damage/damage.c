@@ -8,7 +8,8 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/* Time until a table that the disk failed to read is checked again, and one that is incomplete. */
+/* Time until a table is checked again: one that the disk failed to read, and one whose file is
+ * missing or incomplete. */
 #define RETRY_NS            KVI_MINUTE_NS
 #define RETRY_INCOMPLETE_NS (100 * KVI_MS_NS)
 /* Time until a repaired table checks again whether older snapshots still need it. */
@@ -50,8 +51,9 @@ static void recount(kvi_lsm_damage *d)
     atomic_store(&d->recheck_ns, recheck_ns);
 }
 
-/** Finds the table with the lowest number above `after` that is lost, or, if lost is false, that
- *  needs work by the compaction task. */
+/** Finds the listed table with the lowest number above `after`. If `lost` is set, only tables with
+ *  missing ranges that await their repair count. Otherwise only the others do, which need work by
+ *  the compaction task. */
 static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *out)
 {
     bool any = false;
@@ -80,7 +82,7 @@ static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
     x = find(d, table);
     KVI_ASSERT(x);
     *x = d->list[--d->count];
-    x = other ? find(d, other) : NULL; /* a reader may have added it already */
+    x = other ? find(d, other) : NULL; /* a reader may have listed `other` already */
     if (other)
         *(x ? x : &d->list[d->count++]) = (kvi_lsm_damaged){.table = other, .state = state};
     recount(d);
@@ -111,7 +113,7 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
     if (fresh)
         d->list[d->count++] = (kvi_lsm_damaged){.table = table, .state = KVI_LSM_DAMAGE_FOUND};
     kvi_os_mutex_unlock(&d->lock);
-    if (l->read_only) /* only its checkpoints use the list */
+    if (l->read_only) /* a read-only store repairs nothing; only checkpoints use the list */
         return;
     if (fresh)
         atomic_store(&d->fresh, true);
@@ -126,7 +128,8 @@ bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f)
     kvi_os_mutex_lock(&d->lock);
     listed = find(d, f->number) != NULL;
     kvi_os_mutex_unlock(&d->lock);
-    /* A quarantine sets these flags before it removes the table from the list. */
+    /* The flags cover tables that have left the list: a quarantine sets them before it removes the
+     * table from it. */
     return listed || atomic_load(&f->kept) || atomic_load(&f->incomplete);
 }
 
@@ -179,7 +182,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     bool again = false;
     int err;
 
-    if (!find_table(&w, x->table)) { /* it was compacted, or removed as a whole */
+    if (!find_table(&w, x->table)) { /* the table was compacted, or removed as a whole */
         settle(&l->damage, x->table, 0, x->state);
         kvi_version_unref(w.version);
         return true;
@@ -202,12 +205,13 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     else
         settle(&l->damage, x->table, incomplete, KVI_LSM_DAMAGE_LOST);
     if (w.file)
-        (void)w.file->ops->close(w.file); /* it was only read */
+        (void)w.file->ops->close(w.file); /* read-only, so an error loses nothing */
     kvi_version_unref(w.version);
     return err == KV_OK;
 }
 
-/** Removes tables from the list that disappeared in another way: with a deleted range. */
+/** Removes tables with missing ranges from the list if the version no longer has them, as after a
+ *  range delete. */
 static void forget_gone(kvi_lsm *l)
 {
     kvi_lsm_damage_work w = {.l = l, .version = kvi_lsm_version_current(l)};
@@ -247,7 +251,8 @@ static bool stays_for_snapshot(kvi_lsm *l, kvi_lsm_damaged *x)
     return x->repaired_seq != 0;
 }
 
-/** Handles each table once. Returns whether some were handled and others were not. */
+/** Handles each listed table once. Returns whether some succeeded and others failed, so that
+ *  another pass may help. */
 static bool handle_all(kvi_lsm *l)
 {
     kvi_lsm_damaged x = {.table = 0};
@@ -272,7 +277,7 @@ void kvi_lsm_damage_process(kvi_lsm *l)
     atomic_store(&l->damage.fresh, false);
     if (atomic_load(&l->damage.lost) > 0)
         forget_gone(l);
-    while (handle_all(l)) /* a table above another damaged one has to wait for it */
+    while (handle_all(l)) /* repeats, because a damaged table may wait for one beneath it */
         ;
 }
 

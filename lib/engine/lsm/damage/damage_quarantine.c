@@ -20,15 +20,16 @@ typedef struct quarantine {
     bool open;            /* `left` is open */
     uint32_t first, last; /* first and last damaged block; `last` is inclusive */
     bool any;             /* there are damaged blocks */
-    bool fresh;           /* some of them are not placeholders of an earlier quarantine */
+    bool fresh;           /* some damage is new, not a missing range of an earlier quarantine */
     kvi_slice from, to;   /* first and last key of the table with missing ranges */
-    enum part part;       /* part that the output is for */
+    enum part part;       /* the part of the table that `output` is writing */
     kvi_lsm_output output;
     kvi_version_edit edit;
     uint64_t incomplete; /* number of the table with missing ranges; 0: not written yet */
 } quarantine;
 
-/* Returns whether a block that the disk failed to read with err is lost (damage.h, 5). */
+/* Returns whether a block whose read has failed with err counts as lost. A corrupt one does. After
+ * an I/O error it does only in a cluster node that can write, at the second check (damage.h, 5). */
 static bool is_lost(const quarantine *a, int err)
 {
     kvi_lsm *l = a->w->l;
@@ -75,7 +76,7 @@ static int close_output(quarantine *a)
 
     if (err)
         return err;
-    atomic_store(&f->doomed, true); /* until it is installed */
+    atomic_store(&f->doomed, true); /* deleted unless it gets installed */
     f->cleared_seq = a->w->f->cleared_seq;
     if (a->part == INCOMPLETE) {
         atomic_store(&f->incomplete, true);
@@ -84,7 +85,7 @@ static int close_output(quarantine *a)
     return kvi_version_edit_add(&a->edit, a->w->level, f);
 }
 
-/* Switches the output to the table of a part. */
+/* Makes the output the table for this part of the keys, and finishes that of the previous part. */
 static int enter(quarantine *a, enum part part)
 {
     int err = KV_OK;
@@ -156,7 +157,7 @@ static int copy(quarantine *a)
         err = kvi_sst_table_salvage_read(&a->left, i);
         if (!err)
             err = copy_block(a);
-        else if (is_lost(a, err) && lost) /* a block outside the range ends the copy */
+        else if (is_lost(a, err) && lost) /* damage outside the known range fails the copy */
             err = lose_block(a, i);
     }
     return err || !a->output.lsm ? err : close_output(a);
@@ -184,7 +185,8 @@ static void log_quarantine(const quarantine *a)
                    kvi_log_text("to", kvi_sst_key_text(sst, last, to)));
 }
 
-/* damaged: the file has new damage, so it is kept and reported. */
+/* Replaces the table by copies of its readable entries and a table with the missing ranges. If
+ * `damaged` is set, the damage is new, so the old file is kept and reported. */
 static int replace(quarantine *a, bool damaged)
 {
     kvi_lsm *l = a->w->l;
@@ -220,7 +222,7 @@ static bool is_whole(const quarantine *a)
     if (a->any || kvi_lsm_tables_open_file(&l->tables, a->w->f, &file))
         return false;
     if (kvi_sst_table_open(&l->sst, file, a->w->f->number, &t)) {
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
         return false;
     }
     kvi_sst_table_close(t);
@@ -237,7 +239,8 @@ static bool is_quarantined(const quarantine *a)
            kvi_slice_cmp(a->to, f->largest) >= 0;
 }
 
-/* A file that could not be read before may have been put back, without a sync. */
+/* Returns a table that has turned out to be intact to normal use. If it could not be read before,
+ * syncs it first, because someone may have put the file back without a sync. */
 static int use_again(const kvi_lsm_damage_work *w)
 {
     kvi_file_name name;
@@ -247,7 +250,7 @@ static int use_again(const kvi_lsm_damage_work *w)
     err = w->rechecked ? kvi_os_dir_sync_file(w->l->dir, name) : KV_OK;
     if (err)
         return err;
-    atomic_store(&w->f->incomplete, false); /* it was set if a check has failed */
+    atomic_store(&w->f->incomplete, false); /* a failed earlier check has set this flag */
     kvi_lsm_tables_reopen(&w->l->tables, w->f);
     return KV_OK;
 }
@@ -262,7 +265,7 @@ static int run_quarantine(quarantine *a)
         choose_range(a);
     if (is_quarantined(a)) {
         if (kvi_crypt_is_old(a->w->l->store.crypt, a->w->f->number))
-            return replace(a, false); /* rewritten here: no compaction can give it the new secret */
+            return replace(a, false); /* no compaction can give this table the new secret */
         a->incomplete = a->w->f->number;
         atomic_store(&a->w->f->incomplete, true);
         kvi_lsm_count(&a->w->l->damage.met, 1);

@@ -20,7 +20,7 @@ typedef struct ending {
     kvi_lsm_damage_work *w;
     kvi_sst_table_salvage left;
     bool fresh;          /* a further block of the table is damaged */
-    uint32_t block;      /* next block to read; left.entries is a cursor over the one before */
+    uint32_t block;      /* next block to read; left.entries is a cursor over the block before it */
     kvi_cursor *beneath; /* cursor over everything older than the table */
     kvi_buf key, value;  /* the current key, and a buffer for values that are not needed */
     kvi_lsm_output output;
@@ -98,7 +98,7 @@ static bool has_beneath(const ending *e)
 
 /* --- one key at a time -------------------------------------------------------------------- */
 
-/* Finds the lowest remaining key. *any: there is one. */
+/* Sets e->key to the lowest remaining key, and *any to whether there is one. */
 static int next_key(ending *e, bool *any)
 {
     const kvi_cursor *own = &e->left.entries.c, *beneath = e->beneath;
@@ -115,9 +115,9 @@ static bool is_on_key(const ending *e, const kvi_cursor *c)
     return c->valid && kvi_slice_eq(c->key, kvi_buf_slice(&e->key));
 }
 
-/* Decides whether a lost version hides the key: the table may have had one that was newer than all
- * readable versions there and beneath, and no newer table has the key. *seq: sequence of the delete
- * that replaces it. */
+/* Sets *hidden if the key's newest version may have been lost. That is so if the damaged table may
+ * have had a version newer than all readable ones in it and beneath it, and no newer table has the
+ * key. Sets *seq to the sequence of the delete that replaces the lost version. */
 static int is_hidden(ending *e, uint64_t *seq, bool *hidden)
 {
     const kvi_version_file *f = e->w->f;
@@ -184,7 +184,7 @@ static int replace(ending *e)
     if (!err && e->output.lsm)
         err = kvi_lsm_output_finish(&e->output, &f);
     if (!err && f) {
-        atomic_store(&f->doomed, true); /* until it is installed */
+        atomic_store(&f->doomed, true); /* deleted unless it gets installed */
         err = kvi_version_edit_add(&e->edit, e->w->level, f);
     }
     if (!err)
