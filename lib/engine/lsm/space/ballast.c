@@ -12,12 +12,13 @@
 #include "system/base/check.h"
 
 #define FILES            KVI_LSM_BALLAST_FILES
-#define PROBE_FILE       FILES                /* the number in the name of the probe's file */
-#define PROBE_PAUSE_NS   (100 * KVI_MS_NS)    /* between probes of a store that does not change */
-#define WRITING_PAUSE_NS (500 * KVI_MS_NS)    /* between probes that have to write */
-#define LIMIT_AGE_NS     (60 * KVI_SECOND_NS) /* after this time, a limit is tested again */
-/* A probe has at least this many budgets or bytes, whichever is less. So it finds a small quota
- * early, while there is space for the ballast of a tight room. */
+#define PROBE_FILE       FILES /* the index in the name of the file for trial allocations */
+#define PROBE_PAUSE_NS   (100 * KVI_MS_NS)    /* between quota tests of an unchanged store */
+#define WRITING_PAUSE_NS (500 * KVI_MS_NS)    /* least time between quota tests that write zeros */
+#define LIMIT_AGE_NS     (60 * KVI_SECOND_NS) /* age at which a hidden disk limit is tested again */
+/* A trial allocation has at least PROBE_BUDGETS times the memory budget, or PROBE_LEAST bytes if
+ * that is less. So it finds a small quota early, while there is still space for the ballast that a
+ * small disk needs. */
 #define PROBE_BUDGETS    8u
 #define PROBE_LEAST      (UINT64_C(32) << 20)
 
@@ -76,7 +77,7 @@ static void drop(kvi_lsm *l, uint32_t file)
     kvi_file_name name;
 
     name_of(name, file);
-    kvi_os_dir_unlink_quietly(b->dir, name); /* if that fails, the file is replaced later */
+    kvi_os_dir_unlink_quietly(b->dir, name); /* on failure, create() replaces the file later */
     atomic_fetch_sub(&l->disk_space.held, b->bytes[file]);
     kvi_lsm_disk_space_sub(l, b->bytes[file]);
     b->bytes[file] = 0;
@@ -93,7 +94,7 @@ static void find(kvi_lsm *l)
         name_of(name, file);
         if (b->dir->ops->stat(b->dir, name, &entry) < 0 || entry.type != KVI_OS_REGULAR)
             continue;
-        /* A file that another directory has too would free no space. */
+        /* A hard-linked file is no use as ballast, because deleting it would free no space. */
         if (file == PROBE_FILE || entry.size == 0 || entry.links > 1)
             kvi_os_dir_unlink_quietly(b->dir, name);
         else
@@ -181,7 +182,8 @@ bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l)
 
 /* --- the size ----------------------------------------------------------------------------- */
 
-/** Returns the size that the free space allows (3). Requires the lock. */
+/** Returns the largest size that the ballast may have: seven eighths of the free space, including
+ *  its own. Requires the lock. */
 static uint64_t possible_bytes(const kvi_lsm *l)
 {
     uint64_t left = kvi_lsm_disk_space_for_ballast(l);
@@ -192,7 +194,8 @@ static uint64_t possible_bytes(const kvi_lsm *l)
     return left - left / 8;
 }
 
-/** Requires the lock. */
+/** Creates or enlarges ballast files until the wanted size is reached, or the disk refuses.
+ *  Requires the lock. */
 static void refill(kvi_lsm *l)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -213,7 +216,7 @@ static void refill(kvi_lsm *l)
         possible = possible_bytes(l);
         held -= replaces ? b->bytes[smallest(b)] : 0;
         if (!replaces && (enough || held + each > possible))
-            bytes = KVI_LSM_DISK_BLOCK; /* the file holds an inode */
+            bytes = KVI_LSM_DISK_BLOCK; /* a minimal file, which only reserves an inode */
         if (held + bytes > possible)
             break;
         if (replaces)
@@ -280,7 +283,8 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
         any = true;
     if (any)
         b->paused_ns = now_ns(l) + KVI_SECOND_NS;
-    /* Work that has used up the ballast was planned for more space than there is. */
+    /* Allows failed work a retry. That includes work that has used up the ballast: it was planned
+     * for more space than there is, and is planned smaller now. */
     if (any || (b->given && now_ns(l) >= b->replanned_ns)) {
         b->replanned_ns = now_ns(l) + KVI_SECOND_NS;
         atomic_store(&l->disk_space.retries, UINT32_MAX);
@@ -306,7 +310,7 @@ bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
 
 void kvi_lsm_ballast_note_no_file(kvi_lsm *l)
 {
-    /* Work that has just failed is planned differently now. */
+    /* Allows work that has just failed a retry, because it is now planned with fewer files. */
     if (!kvi_lsm_ballast_files_are_scarce(l))
         atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.ballast->few_files_ns, now_ns(l) + LIMIT_AGE_NS);
@@ -331,27 +335,30 @@ bool kvi_lsm_ballast_limit_is_stale(const kvi_lsm *l)
            now_ns(l) >= atomic_load(&r->ballast->probed_ns) + PROBE_PAUSE_NS;
 }
 
-/** Requires the lock. */
+/** Returns whether to test for a hidden disk quota now. Requires the lock. */
 static bool probe_is_due(const kvi_lsm *l, uint64_t used, uint64_t most)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
     uint64_t age_ns = now_ns(l) - atomic_load(&b->probed_ns);
     bool changed = used != b->probed_used || age_ns >= PROBE_PAUSE_NS;
 
-    /* A ballast of an earlier session may have been left at a limit. */
+    /* A store that does not grow needs no test, unless a call has failed or an earlier session has
+     * left ballast, perhaps at a quota. */
     if (!atomic_load(&b->grown) && !b->refused && !b->inherited)
         return false;
     if (b->refused)
         return true;
     if (atomic_load(&l->disk_space.quota) == 0)
         return !atomic_load(&b->probes_write) && used + most - most / 4 > b->proved && changed;
-    /* A probe that fails is slow on btrfs, so a known quota is tested only if puts depend on it. */
+    /* A failing trial allocation is slow on btrfs. So a known quota is tested often only while puts
+     * are refused. */
     if (!kvi_lsm_disk_space_is_low(l))
         return age_ns >= LIMIT_AGE_NS;
     return atomic_load(&b->probes_write) ? age_ns >= WRITING_PAUSE_NS : changed;
 }
 
-/** Probes for up to `most` bytes. Returns whether the disk has them. Requires the lock. */
+/** Tries to allocate `most` bytes, and records a quota if the disk gives fewer. Returns whether it
+ *  gave all. Requires the lock. */
 static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -371,13 +378,14 @@ static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
     return got == most;
 }
 
-/** Requires the lock. */
+/** Looks for a hidden disk quota, or checks whether a known one still holds, if that is due.
+ *  Requires the lock. */
 static void probe(kvi_lsm *l, uint64_t needed)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
     uint64_t used = kvi_lsm_disk_space_files(l), quota = atomic_load(&l->disk_space.quota);
     uint64_t left = quota - kvi_min_u64(used, quota);
-    /* The probe leaves half of the disk to other programs. */
+    /* The trial allocation leaves half of the free space to other programs. */
     uint64_t allowed = kvi_lsm_disk_space_reported(l) / 2;
     uint64_t least = kvi_min_u64(PROBE_BUDGETS * (uint64_t)l->budget->limit, PROBE_LEAST);
     uint64_t most = kvi_min_u64(kvi_max_u64(2 * needed, least), allowed);
@@ -387,7 +395,8 @@ static void probe(kvi_lsm *l, uint64_t needed)
     if (quota == 0) {
         (void)probe_for(l, used, most, b->refused);
     } else {
-        /* The quota has shrunk the sizes. It is gone only if those of an ample room would fit. */
+        /* The quota has shrunk the store's sizes, and so `needed`. It counts as gone only if the
+         * reserve of a large disk would fit. */
         uint64_t usual = kvi_min_u64(left + left / 2 + KVI_LSM_BALLAST_LEAST_BYTES, allowed);
         uint64_t ample = kvi_min_u64(kvi_max_u64(most, 2 * l->room.ample.reserve_bytes), allowed);
 

@@ -1,8 +1,8 @@
 /*
  * Ballast: files of zeros that hold a part of the reserve (disk_space.h). Deletes make a full disk
  * usable again, but they need a little space for the tables that free the rest. The free space that
- * a disk reports does not assure that: other programs may take it, a quota or a lack of inodes may
- * forbid its use, and an overwrite needs some if the block is shared with a copy.
+ * a disk reports does not guarantee that space: other programs may take it, a quota or a lack of
+ * inodes may forbid its use, and an overwrite needs some if the block is shared with a copy.
  *
  * 1. To the store, the ballast is free space. A call that finds no space deletes one file of the
  *    ballast after another, until it succeeds (ballast_dir.h). The ballast takes the space back as
@@ -13,13 +13,14 @@
  * 4. The files are never synced, because a file that a power loss takes frees its space. They have
  *    fixed names, and no listing of the store includes them. A session looks for them only when it
  *    needs them.
- * 5. In a tight room, the store's own limit counts like the size of the disk.
+ * 5. On a small disk, the store's own limit counts like the size of the disk.
  * 6. A quota is found before it is reached, by a *probe*: a short allocation of twice the space
  *    that the store may need before its next measurement. The result counts like the size of the
  *    disk. A store that is not growing makes no probe. If the file system allocates space only by
  *    writing it, the store keeps the ballast of a full disk instead, and probes after a refusal.
- * 7. The least ballast alone is too small for a flush and its edit of the manifest. An edit that is
- *    refused halfway would stop deletes (doubt.h), so tables get none of its bytes.
+ * 7. The smallest ballast (KVI_LSM_BALLAST_LEAST_BYTES) is too small for a flush and its edit of
+ *    the manifest. An edit that is refused halfway would stop deletes (doubt.h), so tables get none
+ *    of its bytes.
  *
  * A store in memory or read-only has no ballast, and the functions do nothing there. Any thread may
  * call them, under any lock of the engine unless they say otherwise.
@@ -32,48 +33,51 @@
 #include "system/os/fs.h"
 #include "system/os/lock.h"
 
-#define KVI_LSM_BALLAST_FILES       16u /* at most */
-/* The least ballast has the files that deletes need at once: three log segments, a flushed table,
- * and two of a compaction. Its bytes suffice for the deletes of a store with a few keys. */
+#define KVI_LSM_BALLAST_FILES       16u /* limit of the number of files */
+/* The smallest ballast has as many files as deletes need at once: three log segments, a flushed
+ * table, and two tables of a compaction. Its bytes suffice for the deletes of a store with a few
+ * keys. */
 #define KVI_LSM_BALLAST_LEAST_FILES 6u
 #define KVI_LSM_BALLAST_LEAST_BYTES (UINT64_C(24) << 10)
 
 /* Up to libkv 0.5.0, the ballast was one file, named like an unfinished log segment. */
-#define KVI_LSM_OLD_BALLAST_NO    1u          /* the number in its file name; no log has it */
-#define KVI_LSM_OLD_BALLAST_CHUNK (16u << 10) /* its size is a multiple of this */
+#define KVI_LSM_OLD_BALLAST_NO    1u /* the number in the old ballast's file name; no log has it */
+#define KVI_LSM_OLD_BALLAST_CHUNK (16u << 10) /* the old ballast's size is a multiple of this */
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_listing;
 
 typedef struct kvi_lsm_ballast_size {
-    uint64_t bytes; /* of all files together */
+    uint64_t bytes; /* total size of the files */
     uint32_t files;
 } kvi_lsm_ballast_size;
 
 typedef struct kvi_lsm_ballast {
-    kvi_os_dir *dir; /* the store's directory itself, whose calls take nothing from the ballast */
+    kvi_os_dir *dir;      /* the real directory, without the wrapper of ballast_dir.h */
     _Atomic bool started; /* the store is open, and not closing */
-    _Atomic bool written; /* it has written to a file since */
-    _Atomic bool grown;   /* it has created a file since, or is about to */
+    _Atomic bool written; /* the store has written to a file since it was opened */
+    _Atomic bool grown;   /* the store has created a file since it was opened, or is about to */
     _Atomic uint32_t probes;
-    _Atomic uint64_t probed_ns;            /* when the disk was last tested for space */
-    _Atomic uint64_t few_files_ns;         /* files count as scarce until then */
-    _Atomic bool probes_write;             /* the file system allocates space only by writing it */
-    kvi_os_mutex lock;                     /* protects the rest; held while the files change */
-    bool found;                            /* the files of earlier sessions were looked for */
-    bool inherited;                        /* there were some */
-    bool refused;                          /* a call has found no space since the last probe */
+    _Atomic uint64_t probed_ns; /* when the disk was last tested for space */
+    /* After the disk has refused a new file: files are scarce until this time. */
+    _Atomic uint64_t few_files_ns;
+    _Atomic bool probes_write; /* the file system allocates space only by writing it */
+    kvi_os_mutex lock;         /* protects the rest; held while the files change */
+    bool found;                /* the ballast files of earlier sessions were looked for */
+    bool inherited;            /* an earlier session has left ballast files */
+    bool refused;              /* a call has found no space since the last test for a quota */
     uint64_t bytes[KVI_LSM_BALLAST_FILES]; /* size of each file; 0: it does not exist */
     kvi_lsm_ballast_size wanted;
-    uint64_t most_held;    /* its largest size in this session */
-    uint64_t paused_ns;    /* no file is created before this time */
-    bool given;            /* a file was deleted since work last failed */
-    uint64_t replanned_ns; /* such work is not repeated again before this time */
-    uint64_t proved;       /* size to which the store's files could grow at the last probe */
-    uint64_t probed_used;  /* their size at that time */
+    uint64_t most_held; /* the largest size of the ballast in this session */
+    uint64_t paused_ns; /* no file is created before this time */
+    bool given;         /* a ballast file was deleted since background work last failed */
+    /* Before this time, failed work gets no retry just because it has used up ballast files. */
+    uint64_t replanned_ns;
+    uint64_t proved; /* size to which the store's files could grow at the last test for a quota */
+    uint64_t probed_used; /* size of the store's files at the last test for a quota */
 } kvi_lsm_ballast;
 
-/** Takes over the files of earlier sessions, unless that was done. */
+/** Takes over the ballast files of earlier sessions, unless that was done. */
 void kvi_lsm_ballast_find(kvi_lsm *l);
 
 /** Sets the size of the ballast, and creates or deletes files for it. */
@@ -83,25 +87,30 @@ void kvi_lsm_ballast_resize(kvi_lsm *l, kvi_lsm_ballast_size size);
  *  error detail. */
 void kvi_lsm_ballast_refill(kvi_lsm *l);
 
-/** Deletes one file. Returns false if there is none. Requires the ballast's lock. */
+/** Deletes the smallest ballast file, to free its space. Returns false if there is none. Requires
+ *  the ballast's lock. */
 bool kvi_lsm_ballast_give(kvi_lsm *l);
 
-/** Returns whether the ballast's bytes are only for the log and the manifest (7). Requires its
- *  lock. */
+/** Returns whether the ballast is so small that only the log and the manifest may use its bytes,
+ *  and tables may not. Requires the ballast's lock. */
 bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l);
 
-/** Deletes all files, for work that has failed at a call that cannot be repeated, such as a sync.
- *  Obeys (7). Returns whether it deleted any. None is created for a second, so that the work is
- *  repeated only once. */
+/** Deletes all ballast files, for work that has failed at a call that cannot be repeated, such as a
+ *  sync. Deletes none if the ballast is kept for the log and the manifest (7). Returns whether it
+ *  deleted any. The ballast is not refilled for a second, so that the work is repeated only
+ *  once. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
 
-/** Like kvi_lsm_ballast_release(), and also for the ballast of libkv 0.5.0. For opening. */
+/** Like kvi_lsm_ballast_release(), but if the single ballast file of libkv 0.5.0 exists, deletes
+ *  that instead. Called by the open. */
 bool kvi_lsm_ballast_release_old(kvi_lsm *l, const struct kvi_dir_listing *files);
 
-/** Makes a probe (6) if one is due. needed: the bytes that the store may need. */
+/** Tests for a hidden disk quota by a trial allocation, if such a test is due. `needed` is the
+ *  bytes that the store may need. */
 void kvi_lsm_ballast_probe(kvi_lsm *l, uint64_t needed);
 
-/** Returns whether the disk has a limit that it does not report, which may be gone by now. */
+/** Returns whether a limit that the disk does not report was found, and should be tested again
+ *  because it may be gone. */
 bool kvi_lsm_ballast_limit_is_stale(const kvi_lsm *l);
 
 /** Notes that the disk has refused a new file. Disk space is low until a measurement says

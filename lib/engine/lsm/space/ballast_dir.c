@@ -7,28 +7,29 @@
 
 typedef struct ballast_dir {
     kvi_os_dir base;
-    struct kvi_os_dir_ops ops; /* an optional call is NULL if the directory itself lacks it */
+    struct kvi_os_dir_ops ops; /* an optional call is NULL if the real directory lacks it */
     kvi_lsm *lsm;
     kvi_lsm_ballast ballast;
 } ballast_dir;
 
 typedef struct ballast_file {
     kvi_os_file base;
-    struct kvi_os_file_ops ops; /* as those of the directory */
+    struct kvi_os_file_ops ops; /* an optional call is NULL if the real file lacks it */
     kvi_lsm *lsm;
     kvi_os_file *file; /* owned */
-    bool is_journal;   /* it has its real name while it is open, or space for a log */
+    /* The file is a log or a manifest: it is open under its final name, or was preallocated. */
+    bool is_journal;
 } ballast_file;
 
 /* --- repeating a call --------------------------------------------------------------------- */
 
-/** The attempts at one call. Those after the first hold the lock of the ballast, so that it does
- *  not take the space back. */
+/** The attempts at one call. Those after the first hold the lock of the ballast, so that no other
+ *  thread refills the ballast with the freed space. */
 typedef struct attempts {
     kvi_lsm *lsm;
-    uint32_t probes; /* number of probes before the first attempt */
+    uint32_t probes; /* number of trial allocations before the first attempt */
     bool locked;
-    bool for_table; /* the call writes a file that is not known to be a journal */
+    bool for_table; /* the call writes a file that is not known to be a log or a manifest */
 } attempts;
 
 static attempts attempts_begin(kvi_lsm *l)
@@ -37,8 +38,9 @@ static attempts attempts_begin(kvi_lsm *l)
 
     if (KVI_UNLIKELY(!atomic_load(&b->written)) && atomic_load(&b->started) &&
         !atomic_exchange(&b->written, true) && l->room.followed)
-        kvi_lsm_task_request(&l->clean_task); /* its measurement creates the ballast */
-    /* No call fails at the store's own limit (ballast.h, 5). */
+        kvi_lsm_task_request(&l->clean_task); /* the task measures, and so creates the ballast */
+    /* No call fails at kv_options.disk, so the ballast is given up here when the files exceed that
+     * limit (ballast.h, 5). */
     if (KVI_UNLIKELY(atomic_load(&l->disk_space.held) > 0 && kvi_lsm_disk_space_exceeds_limit(l))) {
         kvi_os_mutex_lock(&b->lock);
         while (kvi_lsm_disk_space_exceeds_limit(l) && kvi_lsm_ballast_give(l))
@@ -48,8 +50,8 @@ static attempts attempts_begin(kvi_lsm *l)
     return (attempts){.lsm = l, .probes = atomic_load(&b->probes)};
 }
 
-/** Returns whether to make another attempt. no_space: the last one has failed for lack of space,
- *  and can be repeated. */
+/** Returns whether to make another attempt, and frees a ballast file for it. `no_space` says that
+ *  the last attempt has failed for lack of space, and can be repeated. */
 static bool again(attempts *a, bool no_space)
 {
     kvi_lsm_ballast *b = a->lsm->disk_space.ballast;
@@ -57,7 +59,7 @@ static bool again(attempts *a, bool no_space)
     if (no_space && !a->locked) {
         kvi_os_mutex_lock(&b->lock);
         a->locked = b->refused = true;
-        if (atomic_load(&b->probes) != a->probes) /* a probe may have had the space */
+        if (atomic_load(&b->probes) != a->probes) /* a trial allocation may have held the space */
             return true;
     }
     if (no_space && !(a->for_table && kvi_lsm_ballast_is_for_journals(a->lsm)) &&
@@ -101,7 +103,8 @@ static int file_append(kvi_os_file *base, uint64_t offset, const void *data, siz
         most = kvi_max_size(most, *done);
     } while (again(&a, err == KV_ENOSPC && *done < len));
     *done = most;
-    /* The log has its space, unless blocks are shared. Puts must leave the rest to deletes. */
+    /* The log is preallocated, so it lacks space only if its blocks are shared with a copy. Then
+     * refuse puts, to leave the rest of the ballast to deletes. */
     if (KVI_UNLIKELY(a.locked) && atomic_load(&a.lsm->disk_space.ballast->started)) {
         atomic_store(&a.lsm->disk_space.low, true);
         kvi_lsm_task_request(&a.lsm->clean_task);

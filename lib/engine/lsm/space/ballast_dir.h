@@ -9,8 +9,9 @@
 
 #include "engine/lsm/space/ballast.h"
 
-/** Replaces l->dir by such a directory, which owns the former one and the state of the ballast.
- *  Does nothing if the store has no ballast. KV_OK or KV_ENOMEM. */
+/** Wraps l->dir in a directory whose calls take space from the ballast. The wrapper owns the real
+ *  directory and the state of the ballast. Does nothing if the store has no ballast. Returns KV_OK
+ *  or KV_ENOMEM. */
 int kvi_lsm_ballast_dir_open(kvi_lsm *l) KVI_NODISCARD;
 
 #endif

@@ -15,23 +15,26 @@
 #define PAUSE_MIN_NS    (10 * KVI_MS_NS)
 #define MANIFEST_RECORD 256u /* bytes of a table's manifest entry, without its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
-/* Keys in those buffers, and in the bounds and indexes of the parts of a table that is split. */
+/* For a store in memory: the number of keys to reserve memory for. They are in the buffers of a
+ * flush and a compaction, and in the bounds and indexes of the parts of a split table. */
 #define WORK_KEYS       96u
-/* Keys that a table of one entry costs: in its block, index and bounds, and in the manifest. */
+/* A table of one entry stores its key this often: in its block, index, bounds and the manifest. */
 #define PART_KEYS       8u
-/* Bytes that a delete frees by assumption, if average entries are smaller or unknown. */
+/* A delete is assumed to free at least this many bytes, however small average entries are. */
 #define ENTRY_LEAST     64u
 
 #define BALLAST_USUAL  (UINT64_C(256) << 10)
-#define BALLAST_MOST   (UINT64_C(64) << 20)  /* some file systems allocate by writing */
-#define BALLAST_TABLES (UINT64_C(128) << 10) /* the log can hold the deletes of fewer bytes */
-#define BLIND_BYTES    (UINT64_C(1) << 20)   /* a smaller store is not worth a ballast of zeros */
+#define BALLAST_MOST   (UINT64_C(64) << 20) /* some file systems allocate by writing */
+/* On a small disk, smaller stores need no extra ballast, because the log holds their deletes. */
+#define BALLAST_TABLES (UINT64_C(128) << 10)
+/* If quotas can be tested only by writing, a smaller store keeps no precautionary ballast. */
+#define BLIND_BYTES    (UINT64_C(1) << 20)
 
 static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
 
 /* --- the reserve -------------------------------------------------------------------------- */
 
-/** Returns the bytes that are only in memory. */
+/** Returns the bytes of the entries in the memtables. */
 static uint64_t unflushed_bytes(kvi_lsm *l)
 {
     uint64_t bytes;
@@ -42,7 +45,7 @@ static uint64_t unflushed_bytes(kvi_lsm *l)
     return bytes;
 }
 
-/** The extremes of a version's tables, in bytes. */
+/** The sizes of a version's largest table and of its longest first or last key, in bytes. */
 typedef struct extremes {
     uint64_t table, key;
 } extremes;
@@ -72,11 +75,11 @@ static uint64_t bounds_bytes(const kvi_version *v)
     return bytes;
 }
 
-/** Returns the size of the largest compaction to keep space for. meanwhile: the rest of the
+/** Returns the size of the largest compaction to keep space for. `meanwhile` is the rest of the
  *  reserve. A usual compaction takes all of levels 0 and 1, or one table of a lower level with the
- *  tables under it. A table exceeds its target size by one entry at most. Within the limit of the
- *  reserve, such work is divided, down to a few tables (pick.h). A running compaction may be
- *  larger, if there was space for it. */
+ *  tables under it. A table exceeds its target size by one entry at most. If that exceeds the limit
+ *  of the reserve, the compaction is divided, down to a few tables (pick.h). A running compaction
+ *  may be larger, if there was space for it. */
 static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
@@ -92,13 +95,15 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_
 
 uint64_t kvi_lsm_disk_space_least_reserve(const kvi_lsm *l)
 {
-    if (l->ephemeral) /* the budget already counts memtables: a table of one, and the next two */
+    /* Space for the table of one memtable, and for the next two memtables. The budget already
+     * counts the present ones. */
+    if (l->ephemeral)
         return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
     return KVI_MANIFEST_AHEAD + (l->log ? l->shape.segment_bytes : 0);
 }
 
-/** Returns the bytes that other work writes until that compaction is done: the memtables, the next
- *  log segment, the manifest, and further deletes. */
+/** Returns the bytes that other work writes while the largest compaction runs: the memtables, the
+ *  next log segment, the manifest, and further deletes. */
 static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
 {
     uint64_t bytes = kvi_lsm_disk_space_least_reserve(l);
@@ -115,7 +120,8 @@ static uint64_t average_key(const kvi_version *v)
     return bounds_bytes(v) / kvi_max_u64(2 * (uint64_t)kvi_lsm_table_count(v), 1);
 }
 
-/** Returns the bytes that the keys in the descriptions of tables may add in a tight room (13). */
+/** Returns the extra reserve for long keys on a small disk: each table repeats its first and last
+ *  key, and so does the manifest (disk_space.h, 13). Returns 0 on other disks. */
 static uint64_t description_bytes(const kvi_lsm *l, const kvi_version *v)
 {
     uint64_t key = average_key(v), tables = kvi_lsm_table_count(v);
@@ -184,7 +190,7 @@ uint64_t kvi_lsm_disk_space_table_bytes(const kvi_lsm *l)
     left = kvi_min_u64(kvi_lsm_disk_space_on_disk(l),
                        l->disk_space.limit -
                            kvi_min_u64(kvi_lsm_disk_space_files(l), l->disk_space.limit));
-    /* The reserve grows by four times the largest table. */
+    /* Uses half of what would fit, because the reserve grows by four times the largest table. */
     return kvi_max_u64((left - kvi_min_u64(reserve, left)) / KVI_LSM_PICK_SPLIT_TABLES / 2,
                        l->shape.table_bytes);
 }
@@ -196,8 +202,8 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
     return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
 }
 
-/** Returns whether a full memtable gets the space of a tight room first (11). One that does not fit
- *  needs the compaction. */
+/** Returns whether compactions must wait because, on a small disk, a flush gets the space first
+ *  (disk_space.h, 11). They need not if the flush would not fit without a compaction. */
 static bool flush_goes_first(kvi_lsm *l)
 {
     bool waits;
@@ -214,12 +220,13 @@ bool kvi_lsm_disk_space_awaits_flush(kvi_lsm *l, const kvi_version *v)
 {
     const kvi_version *held = atomic_load(&l->disk_space.flush_version);
 
-    /* `low` may be outdated: nothing measures while no table is deleted. */
+    /* Does not use `low`, which may be outdated: nothing measures while no table is deleted. */
     return ((held && held != v) || flush_goes_first(l)) &&
            kvi_lsm_disk_space_left(l) < atomic_load(&l->disk_space.reserve);
 }
 
-/** Writes the byte at offset again, if the file has one. Then no copy shares its block. */
+/** Writes the byte at offset again, if the file has one. On a copy-on-write file system, that gives
+ *  the file a block of its own there. */
 static int unshare_block(kvi_os_file *file, uint64_t offset)
 {
     uint8_t byte;
@@ -254,7 +261,7 @@ static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint6
 {
     uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
     uint64_t usual = 2 * memory + KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
-    uint64_t most = atomic_load(&l->room.tight) /* long keys need more than usual (13) */
+    uint64_t most = atomic_load(&l->room.tight) /* long keys may need more */
                         ? BALLAST_MOST
                         : kvi_min_u64(kvi_max_u64(usual, BALLAST_USUAL), BALLAST_MOST);
 
@@ -262,7 +269,8 @@ static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint6
                        kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table));
 }
 
-/** Returns whether the store may be near a quota that no probe has looked for (ballast.h, 6). */
+/** Returns whether the store may be near a quota that it has not looked for, because the file
+ *  system could allocate the trial space only by writing it (ballast.h, 6). */
 static bool is_blind(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *r = &l->disk_space;
@@ -272,15 +280,16 @@ static bool is_blind(const kvi_lsm *l)
 }
 
 /** Returns the size of the ballast, whether the store is open or closed. A store that is nearly
- *  full keeps what deletes need. The small log of a tight room holds few deletes, so there a store
- *  with some tables always keeps a part of that. */
+ *  full keeps what deletes need. On a small disk, the log is small and holds few deletes. So there,
+ *  a store with some tables always keeps a part of that ballast. */
 static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
 {
     kvi_version *v = kvi_lsm_version_current(l);
     uint64_t tables = kvi_version_bytes(v), bytes = 0;
     uint64_t left = kvi_min_u64(kvi_lsm_disk_space_for_ballast(l), UINT64_MAX / 2) +
                     atomic_load(&l->disk_space.held);
-    /* With little space, tables cannot grow, and a table of deletes is split for those under it. */
+    /* More tables need more files: with little space, tables cannot grow, and a table of deletes is
+     * split into parts for the tables under it. */
     uint64_t files = kvi_min_u64(KVI_LSM_BALLAST_LEAST_FILES + kvi_lsm_table_count(v) / 2,
                                  KVI_LSM_BALLAST_FILES);
 
@@ -295,7 +304,7 @@ static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
     return (kvi_lsm_ballast_size){bytes, bytes > 0 ? (uint32_t)files : 0};
 }
 
-/** keeps_least: the store needs at least the least ballast. */
+/** Resizes the ballast for this reserve, and to at least its minimum if `keeps_least` is set. */
 static void resize_ballast(kvi_lsm *l, uint64_t reserve, bool keeps_least)
 {
     kvi_lsm_ballast_size size = ballast_size(l, reserve);
@@ -339,7 +348,8 @@ static void fit_sizes(kvi_lsm *l)
     kvi_lsm_sizes_fit(l, kvi_min_u64(room, l->disk_space.limit));
 }
 
-/** Finds the room, and fits the sizes to it. The active memtable fills without a measurement. */
+/** Finds out how much disk space the store can have, and adapts the sizes to it. The test for a
+ *  quota allows for one more memtable, because that fills without another measurement. */
 static void find_room(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -347,11 +357,12 @@ static void find_room(kvi_lsm *l)
     if (b && atomic_load(&b->written))
         kvi_lsm_ballast_probe(l, reserve_bytes(l) + l->shape.memtable_bytes);
     else if (b && l->room.followed && kvi_lsm_disk_space_reported(l) < kvi_lsm_sizes_ample_room(l))
-        kvi_lsm_ballast_find(l); /* the room includes the ballast */
+        kvi_lsm_ballast_find(l); /* the ballast counts as space of the store */
     fit_sizes(l);
 }
 
-/** Resizes the ballast, and finds the room again if that meets a quota. Returns the reserve. */
+/** Resizes the ballast. If the disk refuses that, looks for a quota, and adapts the sizes and the
+ *  ballast to it. Returns the reserve. */
 static uint64_t hold_reserve(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -377,11 +388,12 @@ void kvi_lsm_disk_space_fit(kvi_lsm *l)
         atomic_store(&b->grown, true);
     }
     find_room(l);
-    if (b && is_blind(l)) /* the ballast takes the place of the probe */
+    if (b && is_blind(l)) /* no test for a quota is possible, so hold the reserve as ballast */
         (void)hold_reserve(l);
 }
 
-/** Tells the application whether puts fail. In memory, that changes as values are replaced. */
+/** Logs when puts begin or cease to fail for lack of space. Not for a store in memory, where that
+ *  changes all the time as values are replaced. */
 static void report(kvi_lsm *l, bool full, uint64_t left, uint64_t reserve)
 {
     if (atomic_exchange(&l->disk_space.reported, full) != full && !l->ephemeral)
@@ -399,7 +411,7 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     reserve = hold_reserve(l);
     left = kvi_lsm_disk_space_left(l);
     low = left < reserve;
-    /* In a tight room, the disk counts as full only once a put is refused (disk_space.h, 10). */
+    /* On a small disk, the disk counts as full only once a put is refused (disk_space.h, 10). */
     full =
         low && (!atomic_load(&l->room.tight) || atomic_load(&r->refused) || l->traits.refuses_puts);
     note_left(l, left);
@@ -411,8 +423,8 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     was = atomic_exchange(&r->low, low);
     (void)kvi_lsm_disk_space_has_half_reserve(l);
     atomic_fetch_add(&r->measurements, 1);
-    /* Compaction may find deletes to process. It is not requested after every measurement: a
-     * compaction that fails deletes its tables, which leads here again. */
+    /* A compaction may free space by applying deletes. It is not requested after every measurement,
+     * because a compaction that fails deletes its tables, which leads here again. */
     if ((low && !was) || (kvi_lsm_disk_space_is_wanted(l) && has_stalled_writers(l)))
         kvi_lsm_task_request(&l->compact_task);
     if (full || !low)
@@ -425,7 +437,7 @@ void kvi_lsm_disk_space_start(kvi_lsm *l)
 {
     if (l->disk_space.ballast)
         atomic_store(&l->disk_space.ballast->started, true);
-    if (!l->log) /* its first write to a file is a whole memtable */
+    if (!l->log) /* without a log, the first write to a file is a whole memtable */
         kvi_lsm_disk_space_fit(l);
     kvi_lsm_disk_space_measure(l);
 }
@@ -507,8 +519,8 @@ bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
 
 /* --- failures and pauses ------------------------------------------------------------------ */
 
-/** Returns whether the disk has the reserve, and as much again for the tables that failed work has
- *  deleted. */
+/** Returns whether the disk has twice the reserve. The second half allows for the tables that the
+ *  failed work has just deleted. */
 static bool has_reserve_on_disk(const kvi_lsm *l)
 {
     return kvi_lsm_disk_space_within_quota(l) / 2 >= atomic_load(&l->disk_space.reserve);
@@ -552,7 +564,7 @@ bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)
 {
     if (kvi_lsm_disk_space_in_backoff(l))
         return true;
-    if (atomic_load(&l->obsolete_files)) /* a reader has let go of tables since the check */
+    if (atomic_load(&l->obsolete_files)) /* tables released since the check will free space */
         return false;
     /* A closed iterator or a freed batch makes space in an in-memory store, without a write. */
     if (l->ephemeral && kvi_lsm_disk_space_left(l) >= atomic_load(&l->disk_space.reserve))
@@ -571,7 +583,7 @@ bool kvi_lsm_disk_space_begin_refusing(kvi_lsm *l)
     return atomic_load(&l->room.tight) && !atomic_exchange(&l->disk_space.refused, true);
 }
 
-/* A small store can be emptied within the pause after a refusal. */
+/* Ends the pause after a refusal, because deletes can empty a small store within that pause. */
 void kvi_lsm_disk_space_note_delete(kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));

@@ -20,15 +20,15 @@ static const char *ways_to_grow(const kvi_lsm *l)
     return atomic_load(&l->disk_space.quota) > 0 ? "raise the quota" : "free disk space";
 }
 
-/** Returns the advice to delete keys, or "" if that would not leave `more` bytes beyond the
- *  reserve. */
+/** Returns the advice to delete keys, or "" if even an empty store would not have `more` bytes
+ *  beyond the reserve. */
 static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
 {
     const kvi_lsm_view *v = atomic_load(&l->view);
     uint64_t stored = kvi_version_bytes(v->version) + kvi_lsm_view_unflushed_bytes(v);
 
     if (kvi_lsm_disk_space_lacks_files(l))
-        left = kvi_lsm_disk_space_on_disk(l) / 2; /* half, so that the sum cannot overflow */
+        left = kvi_lsm_disk_space_on_disk(l) / 2; /* half, so that the sum below cannot overflow */
     if (stored == 0 || left + stored < kvi_lsm_disk_space_least_reserve(l) + more)
         return "";
     return kvi_lsm_has_snapshots(l, UINT64_MAX)
@@ -69,11 +69,13 @@ int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
     uint64_t left = atomic_load(&l->disk_space.left);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    if (left >= atomic_load(&l->disk_space.reserve)) /* a limit that the disk does not report */
+    /* The reserve seems to be there, so the work has met a limit that the disk does not report. */
+    if (left >= atomic_load(&l->disk_space.reserve))
         return kvi_error_set(KV_ENOSPC, "%s", failure);
     if (strncmp(failure, KVI_LSM_DISK_FULL, strlen(KVI_LSM_DISK_FULL)) == 0)
-        failure = KVI_LSM_DISK_FULL; /* without the bytes of that one step */
-    /* On a disk, deletes need the work that has failed. */
+        failure = KVI_LSM_DISK_FULL; /* drops the byte counts of the failed step */
+    /* Advises deleting keys only in memory. On a disk, deletes need the background work that has
+     * just failed. */
     return refuse(l, failure, left, l->ephemeral ? ways_to_shrink(l, left, 0) : "");
 }
 

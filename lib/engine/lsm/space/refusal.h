@@ -10,17 +10,19 @@
 
 #include "engine/lsm/lsm.h"
 
-/** For a write that finds less than the reserve, or whose background work has found no space. */
+/** Sets the error for a write that finds less space than the reserve, or whose background work has
+ *  found none. */
 int kvi_lsm_disk_space_refuse(kvi_lsm *l) KVI_NODISCARD;
 
-/** For a caller that has waited for background work, which has found no space and left this
- *  detail. */
+/** Sets the error for a caller that has waited for background work which found no space. `failure`
+ *  is the error detail of that work. */
 int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure) KVI_NODISCARD;
 
-/** For a delete that would take the space of compactions while a snapshot keeps its key. */
+/** Sets the error for a delete that would use the space reserved for compactions, while a snapshot
+ *  keeps its key. */
 int kvi_lsm_disk_space_refuse_pinned(kvi_lsm *l) KVI_NODISCARD;
 
-/** For a write of this many bytes that needs `more` bytes beyond the reserve. */
+/** Sets the error for a write of `bytes` that needs `more` bytes beyond the reserve. */
 int kvi_lsm_disk_space_refuse_large(kvi_lsm *l, uint64_t bytes, uint64_t more) KVI_NODISCARD;
 
 #endif
