@@ -15,8 +15,8 @@
  * 7. Each table of the copy is opened, which shows whether it is truncated or has missing ranges.
  *    Its data is read only if the store has met damage there. The copy of a damaged store is
  *    completed, because a failing disk may allow no later one, and the result is KV_ECORRUPT.
- * 8. No file is taken that is plain or has an earlier key (conversion.h). The caller has the old
- *    tables rewritten first. If one is left, nothing is created.
+ * 8. No file is taken that is unencrypted or has an earlier key (conversion.h). The caller must
+ *    have such tables rewritten first. If one is left, nothing is created.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -36,13 +36,13 @@ typedef struct kvi_lsm_copying {
     const char *path;
     kvi_os_dir *to;
     bool locked;
-    char found[KVI_OS_NAME_MAX + 1]; /* an entry of `to` that is in the way */
-    kvi_manifest_state state;        /* its version is referenced */
-    bool no_links;                   /* a link was refused, so others would be too */
+    char found[KVI_OS_NAME_MAX + 1]; /* name of an entry that makes the directory `to` not empty */
+    kvi_manifest_state state;        /* holds a reference to its version */
+    bool no_links; /* a hard link was refused, so the other tables are copied, too */
     kvi_buf chunk;
     kvi_buf logs;                 /* names of the copied logs, kvi_file_name each */
     uint32_t level, index;        /* position of the next table */
-    kvi_sst_verify_result damage; /* what the copy lacks (7) */
+    kvi_sst_verify_result damage; /* the damage found in the copied tables */
 } checkpoint;
 
 /* Returns whether a call that ended with err should be repeated: it lacked a file descriptor, and
@@ -73,7 +73,8 @@ static void note_name(void *user, const char *name)
         (void)snprintf(c->found, sizeof c->found, "%s", name);
 }
 
-/* Returns KV_EEXIST if the directory has more than a new volume has, and our own lock file. */
+/* Returns KV_EEXIST if the directory has any entry except those of a new volume and our own lock
+ * file. */
 static int check_empty(checkpoint *c)
 {
     int err;
@@ -118,7 +119,7 @@ static int open_dir(checkpoint *c)
         do
             err = kvi_os_dir_sync_name(c->to);
         while (again(c, err));
-    return err ? err : check_empty(c); /* another process may have used it meanwhile */
+    return err ? err : check_empty(c); /* again: another process may have used it before the lock */
 }
 
 /* --- tables ------------------------------------------------------------------------------- */
@@ -197,12 +198,13 @@ static int verify_table(const checkpoint *c, const kvi_version_file *f, kvi_os_f
     kvi_sst_verify_result found = {.problems = 0};
     int err = kvi_sst_table_verify(&c->l->sst, file, f->number, &recorded, &found);
 
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err || found.problems == 0 ? err : kvi_error_set(KV_ECORRUPT, "%s", found.first);
 }
 
-/* Checks a table in the new directory (7). Returns KV_ECORRUPT if it is damaged. Syncs it if
- * another program may have written the linked file, and this session has not synced it. */
+/* Checks a table in the new directory, and returns KV_ECORRUPT if it is damaged. Reads its data
+ * only if the store suspects damage. First syncs a table that another program may have written, and
+ * that this session has not synced. */
 static int check_table(const checkpoint *c, const kvi_version_file *f, const char *name)
 {
     const kvi_sst_env *sst = &c->l->sst;
@@ -230,7 +232,7 @@ static int check_table(const checkpoint *c, const kvi_version_file *f, const cha
     return err;
 }
 
-/* Adds a table to the copy. Damage is only recorded. */
+/* Adds a table to the copy. Damage is recorded, but does not stop the checkpoint. */
 static int take_table(checkpoint *c, const kvi_version_file *f)
 {
     kvi_file_name name;
@@ -252,7 +254,7 @@ static int take_table(checkpoint *c, const kvi_version_file *f)
     return kvi_sst_verify_result_add(&c->damage, err);
 }
 
-/* Takes the next table, and returns KVI_AGAIN. KV_OK: none is left. */
+/* Adds the next table to the copy, and returns KVI_AGAIN. Returns KV_OK if none is left. */
 static int take_next_table(checkpoint *c)
 {
     const kvi_version *v = c->state.version;
@@ -268,7 +270,8 @@ static int take_next_table(checkpoint *c)
 
 /* --- logs, for a store that is open read-only --------------------------------------------- */
 
-/* Sets c->logs. The store has opened, so its logs are intact enough to be recognized. */
+/* Sets c->logs to the names of the logs to copy. The store has opened, so its logs are intact
+ * enough to be recognized. */
 static int find_logs(checkpoint *c)
 {
     const kvi_lsm_prover prover = {c->l->mem, c->l->dir, c->l->store.id};
@@ -309,8 +312,8 @@ static int copy_log(checkpoint *c, const char *name)
     return err;
 }
 
-/* Reads a log of the copy as recovery would. *seq: the last write that the copy has so far.
- * *named: the log that has to come next, or 0. */
+/* Reads a log of the copy as recovery would. Advances *seq, the last write that the copy has so
+ * far, and *named, the number of the log that has to come next, or 0. */
 static int check_log(const checkpoint *c, const char *name, uint64_t *seq, uint64_t *named)
 {
     kvi_journal_reader reader;
@@ -332,7 +335,7 @@ static int check_log(const checkpoint *c, const char *name, uint64_t *seq, uint6
             *named = kvi_journal_reader_next_log(&reader);
         kvi_journal_reader_close(&reader);
     }
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
@@ -377,7 +380,8 @@ int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
     return err;
 }
 
-/* Sets the number of this copy. A standalone store gets none, so older releases can open it. */
+/* Gives the copy of a cluster node a random number that marks it as a copy. A standalone store gets
+ * none, so older releases can open it. */
 static int draw_copy(checkpoint *c)
 {
     c->state.store.copy = 0;
@@ -396,7 +400,7 @@ static void take_state(checkpoint *c)
     kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
-/* Writes the manifest and CURRENT. *begun: on failure, CURRENT may exist. */
+/* Writes the manifest and CURRENT. Sets *begun if it has failed so late that CURRENT may exist. */
 static int write_manifest(checkpoint *c, bool *begun)
 {
     kvi_manifest m;
@@ -405,7 +409,8 @@ static int write_manifest(checkpoint *c, bool *begun)
 
     kvi_os_mutex_lock(&c->l->manifest_lock);
     atomic_fetch_add(&c->l->renewal.holds, 1);
-    number = atomic_fetch_add(&c->l->next_file, 1); /* the later tables of the store are above it */
+    /* The store's later tables get higher numbers than the copy's manifest. */
+    number = atomic_fetch_add(&c->l->next_file, 1);
     kvi_os_mutex_unlock(&c->l->manifest_lock);
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
     c->state.has_log = c->l->read_only && c->l->has_log;
@@ -458,7 +463,8 @@ static void checkpoint_init(checkpoint *c, kvi_lsm *l, const char *path)
     kvi_buf_init(&c->logs, l->mem);
 }
 
-/* Fails if the copy would get an old file (8). No later version of this session has a new one. */
+/* Fails if the copy would get a file that is unencrypted or has an earlier key. One check is
+ * enough, because this session creates no such file. */
 static int check_converted(kvi_lsm *l)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -480,7 +486,8 @@ static int check_converted(kvi_lsm *l)
     return err;
 }
 
-/* Opens the directory or takes the next table, and returns KVI_AGAIN. KV_OK: no table is left. */
+/* Opens the directory or copies the next table, and returns KVI_AGAIN. Returns KV_OK if no table is
+ * left. */
 static int copy_next(checkpoint *c)
 {
     int err;

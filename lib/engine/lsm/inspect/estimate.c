@@ -5,17 +5,19 @@
  *    its newest tombstone does not count.
  * 2. Memtables are sampled. A table counts by the share of its blocks that the part covers. If
  *    those are few, their entries are counted instead.
- * 3. Each delete cancels one older put. Those of a memtable may have replaced their puts in it
- *    already, so they cancel only as many as older data has.
+ * 3. Each delete cancels one older put. A delete in a memtable may have replaced its put there
+ *    already. So these deletes cancel only as many puts as older data has.
  */
 #include "engine/lsm/engine.h"
 
-#define BLOCKS_COUNTED 16u /* a share is wrong by up to one block */
+/* If a range has fewer blocks, its entries are counted, because an estimate by blocks is wrong by
+ * up to one block. */
+#define BLOCKS_COUNTED 16u
 #define SETS           (KVI_LSM_FULL_MAX + 2)
 
 typedef struct part {
     kvi_slice from, to;
-    uint64_t hidden_seq; /* sequence of the newest range tombstone over it; 0: none */
+    uint64_t hidden_seq; /* sequence of the newest range tombstone over the part; 0: none */
     double puts, deletes, bytes;
 } part;
 
@@ -70,7 +72,8 @@ static int add_table(kvi_lsm *l, part *p, kvi_version_file *f)
     err = kvi_sst_table_blocks_before(t->table, p->from, &first, &all);
     if (!err)
         err = kvi_sst_table_blocks_before(t->table, p->to, &end, &all);
-    /* If the second call has found damage, it may have numbered the blocks differently. */
+    /* Counts the entries if there are few blocks. That includes end < first: the second call may
+     * have found damage, and numbered the blocks differently. */
     if (!err && end < first + BLOCKS_COUNTED)
         err = add_entries(p, f, t->table);
     else if (!err)
@@ -107,7 +110,8 @@ static int add_part(kvi_lsm *l, const kvi_lsm_view *v, part *p)
     return err;
 }
 
-/* Ends the part at the next bound of a range tombstone, and finds the newest one that covers it. */
+/* Ends the part at the next bound of a range tombstone, and sets hidden_seq to the newest tombstone
+ * that covers the part. */
 static void cut(part *p, kvi_range_tombstones *const sets[SETS])
 {
     for (unsigned i = 0; i < SETS; i++)

@@ -41,7 +41,7 @@ static int check_parts(kvi_lsm *l, const kvi_version_file *f)
         return err;
     err = kvi_sst_table_open(&l->sst, file, f->number, &t);
     if (err)
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     else
         kvi_sst_table_close(t);
     return err;
@@ -60,7 +60,7 @@ static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
             if (s->table == 0)
                 s->last_table = kvi_max_u64(s->last_table, f->number);
             if (f->size <= SMALL_BYTES)
-                (void)check_parts(l, f); /* an error is noticed when the pass gets there */
+                (void)check_parts(l, f); /* an error is noticed when the pass reaches the table */
         }
     kvi_version_unref(v);
     s->begun = true;
@@ -111,14 +111,16 @@ static int check_blocks(kvi_lsm *l, const kvi_version_file *f, kvi_lsm_scrubber 
         return err;
     if (s->reader)
         s->reader->t.file = file;
-    else if ((err = open_reader(l, f, file, s)) == KV_OK) /* check_parts() has read these, too */
+    else if ((err = open_reader(l, f, file, s)) == KV_OK)
+        /* Counts the bytes after the data blocks twice, because check_parts() has read them,
+         * too. */
         *read = 2 * (f->size - kvi_min_u64(f->size, s->reader->t.data_end));
     for (; !err && s->block < kvi_sst_table_salvage_blocks(s->reader) && *read < bytes;
          s->block++) {
         err = kvi_sst_table_salvage_read(s->reader, s->block);
         *read += kvi_sst_index_handle(&s->reader->t.index, s->block).len;
     }
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 

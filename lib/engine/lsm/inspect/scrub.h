@@ -3,8 +3,8 @@
  * little at a time and bypasses the cache, so that it disturbs no other work.
  *
  * 1. A pass covers the tables that exist at its start, so it ends however fast others are written.
- * 2. The index of a large table is longer than a step, so the scrubber keeps it between steps. It
- *    keeps no file open, and no table from being deleted.
+ * 2. The index of a large table takes more reading than one step allows, so the scrubber keeps it
+ *    between steps. It keeps no file open, and no table from being deleted.
  *
  * One thread at a time.
  */
@@ -13,10 +13,10 @@
 
 #include "engine/lsm/lsm.h"
 
-/** The position of a pass. Zeroed: at its start. Its three numbers may also be those of a scrubber
- *  of an earlier session; any values are safe. */
+/** The position of a pass. Zeroed, it is at the start. `table`, `last_table` and `block` may also
+ *  be restored from an earlier session; any values are safe. */
 typedef struct kvi_lsm_scrubber {
-    uint64_t table, last_table; /* file numbers */
+    uint64_t table, last_table; /* file numbers of the current and the last table of the pass */
     uint32_t block;
     bool begun;                           /* this session has taken a step of the pass */
     struct kvi_sst_table_salvage *reader; /* reads `table`; owned; may be NULL */

@@ -15,13 +15,14 @@
 #include "engine/sstable/table_verify.h"
 #include "system/base/check.h"
 
-/* Reads of a manifest that changes each time. The last one holds its lock, and so decides. */
+/* Limit of the attempts to read a manifest that keeps changing. The last attempt holds
+ * `manifest_lock`, so its result is final. */
 #define MANIFEST_READS_MAX 16u
 
 typedef struct kvi_lsm_verification {
     kvi_lsm *l;
-    kvi_version *version; /* referenced */
-    uint64_t flushed_seq; /* at or above all sequences in its tables */
+    kvi_version *version; /* holds a reference */
+    uint64_t flushed_seq; /* no sequence in the tables of `version` is higher */
     kvi_sst_verify_result found;
     uint64_t tables, damaged;
     uint32_t level, index; /* position of the next table */
@@ -48,20 +49,21 @@ static bool same_tables(const kvi_version *a, const kvi_version *b)
     return kvi_range_tombstones_eq(a->ranges, b->ranges);
 }
 
-/* Changes with every write to the manifest. */
+/* Identifies the state of the manifest: every write to the manifest changes it. */
 typedef struct position {
     uint64_t file_no, end;
     int broken;
 } position;
 
-/* Requires `manifest_lock`. */
+/* Returns the present state of the manifest. Requires `manifest_lock`. */
 static position position_of(const kvi_lsm *l)
 {
     return (position){l->manifest.journal.file_no, l->manifest.end, l->manifest.broken};
 }
 
 /* Checks CURRENT and the manifest as the next session will find them. Returns KVI_AGAIN if a write
- * may have made them look damaged. Requires `manifest_lock`; unlocks: releases it while reading. */
+ * may have made them look damaged. Requires `manifest_lock`. If `unlocks` is set, releases it while
+ * reading. */
 static int check_manifest(verify *v, bool unlocks)
 {
     kvi_lsm *l = v->l;
@@ -85,8 +87,8 @@ static int check_manifest(verify *v, bool unlocks)
                             KVI_FILE_NAME_CURRENT);
     if (err)
         return err == KV_ECORRUPT && changed ? KVI_AGAIN : err;
-    /* After a write, the manifest may have any state from that of the version on. A broken manifest
-     * may or may not have the last edit: see manifest/manifest.h. */
+    /* If the manifest was written meanwhile, it may have any state from that of v->version on. A
+     * broken manifest may or may not have the last edit (manifest/manifest.h, 4). */
     matches =
         after.broken || l->ephemeral ||
         (changed ? state.flushed_seq >= v->flushed_seq : same_tables(state.version, v->version));
@@ -156,7 +158,7 @@ static int check_file(verify *v, const kvi_version_file *f, kvi_sst_verify_resul
     if (err)
         return kvi_sst_verify_result_add(found, err);
     err = kvi_sst_table_verify(&v->l->sst, file, f->number, &recorded, found);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 
@@ -196,7 +198,8 @@ static int check_table(verify *v, uint32_t level, uint32_t i)
     return err;
 }
 
-/* Checks the manifest or the next table, and returns KVI_AGAIN. KV_OK: nothing is left. */
+/* Checks the manifest or the next table, and returns KVI_AGAIN. Returns KV_OK if nothing is
+ * left. */
 static int check_next(verify *v)
 {
     int err;
@@ -213,7 +216,8 @@ static int check_next(verify *v)
     return KV_OK;
 }
 
-/* Releases the version, and returns the result. err: that of the last step. */
+/* Releases the version, and returns the result of the verification. err is the result of the last
+ * step. */
 static int finish(const verify *v, int err, kv_verify_report *out)
 {
     kvi_version_unref(v->version);
