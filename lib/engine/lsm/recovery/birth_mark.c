@@ -7,13 +7,15 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* Makes the file and its name durable, because a saved mark must not outlive its file. An existing
- * file is opened for reading: an overlay file system copies a file that is opened for writing, and
- * the copy has another birth time. If the sync of the name fails, no later one may write it, so the
- * file is deleted: its mark has not been saved. */
+/* Makes the file PLACE and its name durable, because the birth time that the caller saves must not
+ * outlive the file. An existing file is opened only for reading: an overlay file system copies a
+ * file that is opened for writing, and the copy has another birth time. If the sync of the name
+ * fails, a later sync may not write it either. So the file is deleted, which is safe because its
+ * birth time was not saved yet. */
 static int make_durable(kvi_lsm *l, enum kvi_os_open how)
 {
-    uint64_t age = atomic_fetch_add(&l->next_file, 1); /* orders the file among the numbered ones */
+    /* The file has no number, but kvi_lsm_dir_sync() needs one. */
+    uint64_t age = atomic_fetch_add(&l->next_file, 1);
     kvi_os_dir *dir = l->dir;
     kvi_os_file *file;
     uint64_t size = 0;
@@ -30,7 +32,7 @@ static int make_durable(kvi_lsm *l, enum kvi_os_open how)
     if (err)
         return err;
     err = kvi_lsm_dir_sync(l, age);
-    if (err && size == 0) /* one with contents is another program's */
+    if (err && size == 0) /* a file with contents belongs to another program */
         kvi_os_dir_unlink_quietly(dir, KVI_FILE_NAME_BIRTH_MARK);
     return err;
 }
@@ -42,17 +44,18 @@ int kvi_lsm_birth_mark(kvi_lsm *l, uint64_t known, uint64_t *mark)
     int err;
 
     KVI_ASSERT(!l->read_only);
-    /* A copy that consists of hard links would have the mark of its original. */
+    /* A copy of the directory that consists of hard links would have the same birth time, so a
+     * linked file is replaced. */
     (void)kvi_lsm_unlink_if_shared(l, KVI_FILE_NAME_BIRTH_MARK, 0);
     err = dir->ops->birth ? dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found) : KV_OK;
     if (err == KV_ENOENT) {
         err = make_durable(l, KVI_OS_CREATE);
         if (!err)
             err = dir->ops->birth(dir, KVI_FILE_NAME_BIRTH_MARK, &found);
-    } else if (!err && found != 0 && found != known) { /* a crash may have come before its sync */
+    } else if (!err && found != 0 && found != known) { /* a crash may have prevented its sync */
         err = make_durable(l, KVI_OS_READ);
     }
-    if (err == KV_ENOSPC) { /* deletes must still work: the next session tries again */
+    if (err == KV_ENOSPC) { /* a full disk must not fail the open; the next session tries again */
         kvi_error_clear();
         found = 0;
         err = KV_OK;

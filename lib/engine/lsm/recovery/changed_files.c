@@ -5,7 +5,8 @@
 
 #include "engine/lsm/files/file_proof.h"
 
-/* The stamp is itself a change of the manifest, at most this long after the time that it has. */
+/* Writing the time stamp into the manifest changes that file, too. So its change time may be this
+ * much later than the stamp. */
 #define STAMP_NS (50 * KVI_MS_NS)
 
 static bool is_journal(const kvi_dir_entry *f)
@@ -21,8 +22,9 @@ static int stat_file(const kvi_lsm *l, const kvi_dir_entry *f, kvi_os_entry *out
     return l->dir->ops->stat(l->dir, name, out);
 }
 
-/** Examines the files that are not tables, and raises *newest_ns to the times of the logs. After a
- *  power loss, the time of the manifest may be older than its stamp. */
+/** Finds out whether other programs have changed or hard-linked CURRENT, the manifest or a log.
+ *  Raises *newest_ns to the change times of the logs. A manifest older than its stamp is unchanged,
+ *  because a power loss can cause that. */
 static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
                             const kvi_dir_listing *files, uint64_t *newest_ns)
 {
@@ -51,7 +53,8 @@ static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
     return KV_OK;
 }
 
-/** Sets *changed to whether another program may have written the file (2 and 3). */
+/** Sets *changed to whether another program may have written the file. Examines the file only if
+ *  the directory or a log has changed. */
 static int has_changed(const kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_entry *f,
                        bool *changed)
 {
@@ -77,7 +80,8 @@ static int check_table(const kvi_lsm *l, const kvi_manifest_state *state,
         err = has_changed(l, state, &(kvi_dir_entry){f->number, KVI_FILE_NAME_IS_TABLE}, &changed);
     if (!err && changed)
         err = kvi_lsm_file_check_complete(l->dir, f);
-    return err == KV_EIO || err == KV_EACCES ? KV_OK : err; /* a later read may succeed */
+    /* Not fatal: a later read may succeed. */
+    return err == KV_EIO || err == KV_EACCES ? KV_OK : err;
 }
 
 int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
@@ -129,16 +133,17 @@ int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
             continue;
         kvi_dir_entry_name(f, name);
         err = kvi_os_dir_sync_file(l->dir, name);
-        if (err == KV_EACCES) /* if the store needs the permission, its own calls report that */
+        if (err == KV_EACCES) /* if the store needs this file, its own calls report the error */
             err = KV_OK;
     }
-    /* The recovery of a manifest that was not finished syncs the directory (manifest.h, 7). */
+    /* If the manifest was not closed cleanly, its recovery syncs the directory anyway (manifest.h,
+     * 7). */
     if (!err && c->directory && (state->finished || c->copied))
         err = l->dir->ops->sync(l->dir);
     if (err || !c->moved)
         return err;
     err = kvi_os_dir_sync_name(l->dir);
-    return err == KV_EACCES ? KV_OK : err; /* a sandbox may hide the parent */
+    return err == KV_EACCES ? KV_OK : err; /* a sandbox may hide the parent directory */
 }
 
 bool kvi_lsm_unlink_if_shared(kvi_lsm *l, const char *name, uint64_t max_bytes)

@@ -4,18 +4,18 @@
  * 1. The manifest and the logs are written in place. If one has a hard link, as after `cp -al`,
  *    recovery writes the log to tables and begins a new manifest. Then it only unlinks the shared
  *    files, so the other directory stays as it is. Tables never change, and may stay shared.
- * 2. Tools such as cp and tar sync nothing. A file that has changed after the manifest's stamp
- *    (manifest/manifest.h, 10) may be such a copy, and is synced before the store relies on it. If
- *    the manifest itself or CURRENT has changed, the directory counts as *copied*, and so do all
- *    its files. A false alarm only costs time.
+ * 2. Tools such as cp and tar sync nothing. A file that has changed after the time that is stamped
+ *    in the manifest (manifest/manifest.h, 10) may be such a copy, and is synced before the store
+ *    relies on it. If the manifest itself or CURRENT has changed, the directory counts as *copied*,
+ *    and so do all its files. A false alarm only costs time.
  * 3. Tables are examined only if the directory or a log has changed, so that an untouched store
- *    needs no call for each table. One that alone was overwritten in place is noticed when it is
- *    read.
+ *    needs no call for each table. A single table that was overwritten in place is noticed when it
+ *    is read.
  * 4. A copy may still be running, and would overwrite new writes. So a store does not open for
- *    writing with a table that is missing or incomplete. Only a node that was not copied does,
- *    because it gets the data from replicas (damage.h).
+ *    writing with a table that is missing or incomplete. The exception is a cluster node that was
+ *    not copied, because it gets the data from replicas (damage.h).
  * 5. A copy may also deliver files that the store does not need, such as an empty log. So after a
- *    change of the directory, the store skips the numbers that they can have.
+ *    change of the directory, the store skips the file numbers that they can have.
  *
  * One thread, while the store is being opened.
  */
@@ -24,12 +24,13 @@
 
 #include "engine/lsm/engine.h"
 
-/** Sets l->changes for the store's own files, and checks the tables (4). Changes nothing on
- *  disk. */
+/** Sets l->changes from the store's own files. Fails if a table is missing or incomplete, because a
+ *  copy may still be running. Changes nothing on disk. */
 int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 
-/** Syncs the files that have changed, and their names (2). */
+/** Syncs the files that other programs may have written, and their names, because tools such as cp
+ *  sync nothing. */
 int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 

@@ -7,7 +7,7 @@
  * one of these files away, or the manifest was found damaged, they are written to new files.
  *
  * Each later open would replay the writes that are only in the log, and a read-only one could never
- * flush them. So they are flushed now if that costs about as much as one replay.
+ * flush them. So the close flushes them, unless they are few.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
@@ -17,7 +17,8 @@
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
-/* Bytes of a memtable. Fewer are not worth the syncs of a flush. */
+/* A close flushes a memtable with more bytes than this. Fewer are not worth the syncs of a
+ * flush. */
 #define REPLAY_MAX ((size_t)256 << 10)
 
 static void deinit_state(kvi_lsm *l)
@@ -42,7 +43,7 @@ static void free_segments(kvi_lsm *l, kvi_list *list, bool delete_files)
         kvi_file_name_log(name, s->journal.file_no);
         kvi_lsm_segment_free(l, s);
         if (delete_files)
-            kvi_os_dir_unlink_quietly(l->dir, name); /* if that fails, the next open deletes it */
+            kvi_os_dir_unlink_quietly(l->dir, name); /* a leftover is deleted by the next open */
     }
 }
 
@@ -99,8 +100,8 @@ static int flush_all(kvi_lsm *l)
 {
     int r;
 
-    kvi_lsm_compact_abandon(l); /* the flushes may need its memory and its disk space */
-    r = flush_full(l);          /* the view may have no space for another immutable memtable */
+    kvi_lsm_compact_abandon(l); /* the flushes may need the compaction's memory and disk space */
+    r = flush_full(l); /* first, to make space for the active memtable among the immutable ones */
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
@@ -135,7 +136,8 @@ static bool has_lost_log(kvi_lsm *l)
     return false;
 }
 
-/** Ends the session like one without a log, so that the manifest names none. */
+/** Flushes everything and ends the session like one without a log, so that the manifest names no
+ *  log. */
 static int give_up_log(kvi_lsm *l)
 {
     int r;
@@ -145,8 +147,8 @@ static int give_up_log(kvi_lsm *l)
     return r < 0 || kvi_list_empty(&l->segments) ? r : kvi_lsm_install_numbers(l);
 }
 
-/** Returns whether the next open would replay much of the log, and a flush can prevent that. A
- *  flush in a close cannot keep to a write rate. */
+/** Returns whether the next open would replay much of the log, and a flush can prevent that.
+ *  Returns false if the write rate is limited, because a flush in a close cannot keep to it. */
 static bool leaves_long_replay(kvi_lsm *l)
 {
     return l->room.followed && l->rate_limit.rate == 0 &&
@@ -154,8 +156,8 @@ static bool leaves_long_replay(kvi_lsm *l)
            !kvi_lsm_disk_space_is_low(l) && atomic_load(&l->level0_count) < l->shape.level0_stall;
 }
 
-/** Makes all writes durable: syncs the log. If there is none, or if it is in doubt, flushes all
- *  memtables. */
+/** Makes all writes durable by a sync of the log. Flushes all memtables instead if there is no log,
+ *  or if a full disk has left its contents unknown. */
 static int sync_writes(kvi_lsm *l)
 {
     if (l->log) {
@@ -181,7 +183,9 @@ static int settle(kvi_lsm *l)
     if (has_lost_log(l))
         kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
                    kvi_log_text("step", "keep other programs away from the store's *.log files"));
-    else if (!l->manifest.damaged) /* what has overwritten it may have overwritten a log, too */
+    else if (!l->manifest.damaged)
+        /* If the manifest was overwritten, a log may have been, too. So only an intact one allows
+         * relying on the log. */
         return sync_writes(l);
     r = l->manifest.damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
     if (r == KV_OK)
@@ -201,8 +205,8 @@ static void delete_leftovers(kvi_lsm *l)
     (void)kvi_lsm_segments_trim(l, 0);
 }
 
-/** Stamps the manifest after the last change of the directory, so that the next open finds the
- *  store untouched (changed_files.h). */
+/** Writes a time stamp into the manifest after the last change of the directory, so that the next
+ *  open sees that no other program has touched the store (changed_files.h). */
 static void stamp_manifest(kvi_lsm *l)
 {
     kvi_os_entry dir;

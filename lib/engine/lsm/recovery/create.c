@@ -74,8 +74,8 @@ int kvi_lsm_find_store_files(const kvi_mem *mem, kvi_os_dir *dir, bool *remains)
     return r;
 }
 
-/** Moves the first file number past files of other programs that could be taken for damaged logs
- *  (own_files.h). */
+/** Raises the first file number past other programs' files that are named like logs. Recovery could
+ *  otherwise take them for damaged logs (own_files.h). */
 static int avoid_other_logs(kvi_lsm *l, kvi_manifest_state *state)
 {
     kvi_dir_listing all;
@@ -119,7 +119,7 @@ int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o)
     state.store = l->store;
     state.time = kvi_store_time_note(&l->time);
     r = kvi_manifest_roll(&l->manifest, &state, manifest_no);
-    if (r == KV_OK) { /* it is opened next, like any other store */
+    if (r == KV_OK) { /* the caller then opens the new store like any other */
         kvi_manifest_finish(&l->manifest, &(kvi_manifest_closed){0});
         kvi_manifest_close(&l->manifest);
     }

@@ -12,7 +12,7 @@
 #include "system/base/error.h"
 
 #define HEAD_LEN  24u /* bytes needed to recognize a file */
-#define PEEKS_MAX 8u  /* limit of the files that are opened for that */
+#define PEEKS_MAX 8u  /* limit of the files that are opened to recognize an engine */
 
 /* --- by the first bytes of a file --------------------------------------------------------- */
 
@@ -25,7 +25,7 @@ static bool is_number(const uint8_t *p, uint32_t number)
 /** Returns the engine that begins its files with these bytes, or NULL. */
 static const char *engine_of_bytes(const uint8_t *p, size_t len)
 {
-    static const char sqlite[] = "SQLite format 3"; /* with its NUL */
+    static const char sqlite[] = "SQLite format 3"; /* the signature includes the NUL */
 
     if (len >= sizeof sqlite && memcmp(p, sqlite, sizeof sqlite) == 0)
         return "SQLite";
@@ -48,7 +48,7 @@ static const char *engine_of_file(kvi_os_dir *dir, const char *name)
         return NULL;
     if (file->ops->read(file, 0, head, sizeof head, &len) < 0)
         len = 0;
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return engine_of_bytes(head, len);
 }
 
@@ -113,7 +113,7 @@ static bool has_text_current(kvi_os_dir *dir)
         return false;
     if (file->ops->read(file, 0, head, sizeof head, &len) < 0)
         len = 0;
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return len == sizeof head && memcmp(head, begin, len) == 0;
 }
 
@@ -133,7 +133,7 @@ int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool m
         return KV_OK;
     if (has_text_current(dir))
         return refuse(path, s.engine ? s.engine : "LevelDB or RocksDB");
-    if (current != KV_ENOENT) /* CURRENT is a damaged one of libkv, whatever other files exist */
+    if (current != KV_ENOENT) /* CURRENT is a damaged file of libkv, whatever other files exist */
         return KV_OK;
     if (s.engine)
         return refuse(path, s.engine);

@@ -9,8 +9,8 @@
 
 /** Checks a directory without CURRENT (current: KV_ENOENT) or with a damaged one (KV_ECORRUPT).
  *  Returns KV_EFORMAT, with the engine's name in the detail, if another engine keeps its data
- *  there. may_create: a store is to be created there, so files that a store can coexist with do not
- *  matter. Returns KV_OK if the directory cannot be read. */
+ *  there. If `may_create` is set, a store is to be created there, so files that a store can coexist
+ *  with do not matter. Returns KV_OK if the directory cannot be read. */
 int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool may_create)
     KVI_NODISCARD;
 

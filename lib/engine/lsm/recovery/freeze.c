@@ -14,7 +14,7 @@ typedef struct freezer {
     uint8_t header[KVI_JOURNAL_HEADER_LEN]; /* header of the file being copied */
     size_t header_len;
     kvi_slice copy;           /* the last complete copy */
-    kvi_manifest_state state; /* of the last manifest; version NULL: none yet */
+    kvi_manifest_state state; /* of the last manifest copied; before that, its version is NULL */
     uint64_t manifest_hash;
     kvi_dir_entry sought; /* the file that was opened last */
     uint64_t begun_log;   /* the number in the header of the last log that was copied */
@@ -44,7 +44,8 @@ static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, ui
 /** Adds the file to the frozen directory, with its bytes up to the offset end. */
 static int finish_copy(freezer *z, kvi_os_file *file, uint64_t end, uint64_t size)
 {
-    /* All of a file fills huge pages, which cost less than most of it in small ones. */
+    /* If more than half of the file is needed, allocates all of it. That fills huge pages, which
+     * cost less than most of the file in small pages. */
     size_t len = (size_t)kvi_min_u64(end > size / 2 ? size : end, SIZE_MAX);
     size_t wanted = (size_t)kvi_min_u64(end, len);
     size_t at = kvi_min_size(z->header_len, wanted), got = 0;
@@ -70,13 +71,13 @@ static int copy_whole(freezer *z, const kvi_dir_entry *f)
     if (err)
         return err;
     err = finish_copy(z, file, size, size);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 
 /** Lowers *end to the end of the records and their end marker. Later bytes are unused, or the
- *  writer is changing them. Leaves *end if the log seems damaged, or if a writer has converted the
- *  store meanwhile: recovery judges that. */
+ *  writer is changing them. Leaves *end unchanged if the log seems damaged, or if a writer has
+ *  encrypted the store meanwhile, because recovery judges that. */
 static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64_t *end)
 {
     kvi_journal_reader reader;
@@ -98,8 +99,8 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
     return err == KV_ENOTFOUND || err == KV_ECORRUPT || err == KV_EFORMAT ? KV_OK : err;
 }
 
-/** Removes the link from the header that was copied, if the log that it names exists but has no
- *  copy (freeze.h, 7). */
+/** A log's header names the next log. Removes that link from the copied header if the next log
+ *  exists but was not copied, so that recovery does not miss it (freeze.h, 7). */
 static void cut_link(freezer *z)
 {
     uint8_t *link = z->header + KVI_JOURNAL_LINK_NOTE;
@@ -112,8 +113,8 @@ static void cut_link(freezer *z)
         memset(link, 0, KVI_JOURNAL_NOTE_LEN);
 }
 
-/** Completes the copy of a log, unless the file has got another header meanwhile. Then the log was
- *  either flushed, or it was begun after the listing. */
+/** Completes the copy of a log. Leaves the log out if its file has got another header meanwhile: it
+ *  was then either flushed, or begun after the listing. */
 static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
@@ -130,8 +131,8 @@ static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, u
     return finish_copy(z, file, end, size);
 }
 
-/** Copies a log. A file that is only named like one may be another program's, and of any size. It
- *  is left to recovery (own_files.h). */
+/** Copies a log. A file that only has the name of a log is not copied, because it may belong to
+ *  another program and have any size. Recovery judges it (own_files.h). */
 static int take_log(freezer *z, const kvi_dir_entry *f)
 {
     kvi_os_entry entry;
@@ -154,7 +155,7 @@ static int take_log(freezer *z, const kvi_dir_entry *f)
         err = copy_records(z, f, file, size);
     else
         err = kvi_lsm_frozen_dir_pass(z->dir, f);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 
@@ -217,7 +218,8 @@ static int take_manifest(freezer *z)
                              &z->state);
 }
 
-/** Holds exactly the tables of the state. The newest come first, because they vanish soonest. */
+/** Keeps exactly the tables of z->state open. Opens the newest first, because the writer deletes
+ *  those soonest. */
 static int hold_tables(freezer *z)
 {
     const kvi_version *v = z->state.version;
@@ -261,11 +263,12 @@ static int copy_header(freezer *z, const kvi_dir_entry *f)
     if (err)
         return err;
     err = finish_copy(z, file, z->header_len, size);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err;
 }
 
-/** Adds the listed files that may be newer than the state (freeze.h, 9). */
+/** Adds the listed files that the state does not name, but that may show it to be outdated
+ *  (freeze.h, 9). */
 static int take_newer_files(freezer *z, const kvi_dir_listing *before)
 {
     kvi_os_dir *live = z->dir->live;
@@ -286,7 +289,7 @@ static int take_newer_files(freezer *z, const kvi_dir_listing *before)
             err = live->ops->stat(live, name, &entry);
         if (!err && entry.type == KVI_OS_REGULAR)
             err = has_data ? kvi_lsm_frozen_dir_hold(z->dir, f, false) : copy_header(z, f);
-        if (!err && is_manifest) /* the writer may have switched to it meanwhile */
+        if (!err && is_manifest) /* the writer may have switched to this manifest meanwhile */
             err = kvi_current_read(live, id, &manifest_no);
         if (err == KV_ENOENT || err == KV_EACCES)
             err = KV_OK;
@@ -310,7 +313,8 @@ int kvi_lsm_freeze_spoiled(const kvi_lsm *l, kvi_lsm_race *race)
                          race->spoiled);
 }
 
-/** Repeats a step as long as it misses another file each time. */
+/** Repeats a step while it fails on a missing file, which the writer may have deleted. If the same
+ *  file is missing twice in a row, the store is damaged. */
 static int repeat(freezer *z, int (*step)(freezer *))
 {
     kvi_dir_entry missed = {0, KVI_FILE_NAME_OTHER};

@@ -1,19 +1,20 @@
 /*
- * Freezing (KV_FROZEN): takes the files of a store while a writer may change them. In this order
- * they look like the files after a crash, so the read-only recovery runs on them:
+ * Freezing (KV_FROZEN): takes a consistent snapshot of a store's files while a writer may change
+ * them. In this order they look like the files after a crash, so the read-only recovery runs on
+ * them:
  *
  *   manifest -> list -> copy the logs -> list -> manifest -> hold its tables
  *
  * 1. The first manifest only tells which logs are not worth copying.
- * 2. The logs are copied newest first. If a copy has a record, the older logs were complete before
- *    they were copied, so there is no false gap.
+ * 2. The logs are copied newest first. If the copy of a log has a record, the older logs were
+ *    complete before they were copied. So there is no false gap.
  * 3. The header of a journal is copied before its records, so the copy has all records below its
  *    watermark.
  * 4. The manifest that counts is copied after the logs. A writer reuses or deletes a log only if it
  *    is empty or below the minimum log number. So this manifest covers each log that has vanished.
  * 5. A writer deletes a table or a manifest only after it has ceased to name it. If one is missing,
  *    the manifest is copied again. If the same file is then missing again, the store is damaged.
- * 6. Recovery can still fail because of a race: the notes of a close may name writes that came
+ * 6. Recovery can still fail because of a race: what a close has recorded may name writes that came
  *    after the copies. So its KV_ECORRUPT counts only if both manifests and both lists are equal.
  * 7. A log may name a later one that was begun after the copies were made. Its copy loses that
  *    link, unless the later log is missing.
@@ -32,14 +33,15 @@
 
 #define KVI_LSM_FREEZE_ATTEMPTS_MAX 20u
 
-/** The race of one kv_open() with the writer. It begins zeroed. */
+/** How often a writer has interfered with one kv_open() with KV_FROZEN. It begins zeroed. */
 typedef struct kvi_lsm_race {
     unsigned spoiled; /* number of attempts that the writer has spoiled */
-    bool disturbed;   /* the last freezing has succeeded, but the writer has changed files (6) */
+    bool disturbed; /* the last attempt has succeeded, but the writer has changed files meanwhile */
 } kvi_lsm_race;
 
-/** Replaces the engine's directory by a frozen one (frozen_dir.h). The engine closes its directory
- *  also after a failure. KV_EBUSY: too many attempts were spoiled. */
+/** Replaces the engine's directory by a snapshot of the store's files (frozen_dir.h). The engine
+ *  closes its directory also after a failure. Returns KV_EBUSY if a writer has spoiled too many
+ *  attempts. */
 int kvi_lsm_freeze(kvi_lsm *l, kvi_lsm_race *race) KVI_NODISCARD;
 
 /** Counts an attempt that the writer has spoiled, and logs this thread's error detail. Returns

@@ -9,8 +9,8 @@
 #include "system/base/pages.h"
 
 typedef struct frozen_file {
-    kvi_os_file base;  /* ops NULL: the name is passed on */
-    kvi_os_file *held; /* NULL: the file is a copy */
+    kvi_os_file base;  /* if its ops are NULL, calls go to the live directory */
+    kvi_os_file *held; /* the open live file; NULL: the file is a copy in memory */
     uint8_t *bytes;    /* the contents of a copy */
     size_t len;        /* length of `bytes` */
     uint64_t size;     /* file size of a copy; it reads as zeros past len */
@@ -72,7 +72,8 @@ static void held_prefetch(kvi_os_file *file, uint64_t offset, size_t len)
         held->ops->prefetch(held, offset, len);
 }
 
-/* Other threads may be using the file by now, so kvi_lsm_frozen_dir_hold() has mapped it. */
+/* Does nothing: kvi_lsm_frozen_dir_hold() has mapped the file already, because other threads may be
+ * using it by now. */
 static void held_map(kvi_os_file *file)
 {
     (void)file;
@@ -102,7 +103,7 @@ static void file_free(const kvi_lsm_frozen_dir *d, frozen_file *f)
     if (!f)
         return;
     if (f->held)
-        (void)f->held->ops->close(f->held); /* it was only read */
+        (void)f->held->ops->close(f->held); /* read-only, so an error loses nothing */
     kvi_pages_free(d->mem, f->bytes, kvi_max_size(f->len, 1));
     kvi_mem_free(d->mem, f);
 }

@@ -20,22 +20,23 @@ typedef struct kvi_lsm_frozen_dir {
     kvi_os_dir base;
     const kvi_mem *mem;
     kvi_os_dir *live;                          /* owned */
-    kvi_map files[KVI_FILE_NAME_IS_TABLE + 1]; /* by kind, then by number */
+    kvi_map files[KVI_FILE_NAME_IS_TABLE + 1]; /* for each kind of file, a map by file number */
 } kvi_lsm_frozen_dir;
 
 /** Creates an empty directory. On success it owns live, and closing `base` frees both. */
 int kvi_lsm_frozen_dir_new(const kvi_mem *mem, kvi_os_dir *live, kvi_lsm_frozen_dir **out)
     KVI_NODISCARD;
 
-/** Adds or replaces a copy of this size. The caller writes its first len bytes to *bytes, which the
- *  directory owns. The rest reads as zeros. */
+/** Adds or replaces f as an in-memory file of `size` bytes. The caller writes its first len bytes
+ *  to *bytes, which the directory owns. The rest reads as zeros. */
 int kvi_lsm_frozen_dir_put(kvi_lsm_frozen_dir *d, const kvi_dir_entry *f, size_t len, uint64_t size,
                            uint8_t **bytes) KVI_NODISCARD;
 
-/** Opens a live file that never changes, unless it is held already. map: also tries to map it. */
+/** Adds f, a live file that never changes, by keeping it open, unless it is open already. If `map`
+ *  is set, also tries to map it. */
 int kvi_lsm_frozen_dir_hold(kvi_lsm_frozen_dir *d, const kvi_dir_entry *f, bool map) KVI_NODISCARD;
 
-/** Adds a name for which the live directory answers. */
+/** Adds the name f, for which calls are passed on to the live directory. */
 int kvi_lsm_frozen_dir_pass(kvi_lsm_frozen_dir *d, const kvi_dir_entry *f) KVI_NODISCARD;
 
 /** Removes the files of a kind that are not listed, or whose number is below least. */

@@ -23,7 +23,7 @@ bool kvi_lsm_key_change_is_begun(const kvi_lsm *l)
 
 int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
 {
-    kvi_os_entry table = {.size = 1}; /* if its size is unknown, it must still count */
+    kvi_os_entry table = {.size = 1}; /* a table of unknown size must still count as not deleted */
     int r = l->dir->ops->unlink(l->dir, name);
 
     if (f->kind != KVI_FILE_NAME_IS_TABLE || !kvi_crypt_is_old(l->store.crypt, f->number))
@@ -35,21 +35,22 @@ int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *na
     return r;
 }
 
-/** A file with a temporary name may be a journal, too. */
+/** Returns whether f may be a log or a manifest. A file with a temporary name may be one, too. */
 static bool may_be_journal(const kvi_dir_entry *f)
 {
     return f->kind == KVI_FILE_NAME_IS_LOG || f->kind == KVI_FILE_NAME_IS_MANIFEST ||
            f->kind == KVI_FILE_NAME_IS_NEW;
 }
 
-/** A read-only store deletes no orphan, so all old files count, whether or not they are in use. */
+/** Counts the bytes of the files that lack the newest secret, for a read-only store. It deletes no
+ *  orphan, so all such files count, whether or not they are in use. */
 static void count_old_files(kvi_lsm *l, const kvi_dir_listing *files)
 {
     bool all = kvi_crypt_needs_change(l->store.crypt);
     uint64_t bytes = 0;
 
     for (const kvi_dir_entry *f = files->files; f < files->files + files->count; f++) {
-        kvi_os_entry file = {.size = 1}; /* if its size is unknown, it must still count */
+        kvi_os_entry file = {.size = 1}; /* a file of unknown size must still count */
         kvi_file_name name;
 
         if ((f->kind != KVI_FILE_NAME_IS_TABLE && !may_be_journal(f)) ||
@@ -91,10 +92,11 @@ int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files)
     return r;
 }
 
-/* --- a full keyring (4) --------------------------------------------------------------------- */
+/* --- a full keyring -------------------------------------------------------------------------- */
 
-/** Returns a table of the old secret that has the fewest bytes. Returns 0 if a secret has no table,
- *  or if each has one that cannot be rewritten. */
+/** Finds the old secret whose tables have the fewest bytes, and returns the number of one of these
+ *  tables. Returns 0 if a secret has no table, or if each secret has a table that cannot be
+ *  rewritten. */
 static uint64_t table_of_smallest_secret(kvi_lsm *l)
 {
     uint64_t bytes[KVI_KEYRING_ENTRIES] = {0}, table[KVI_KEYRING_ENTRIES] = {0};
@@ -133,7 +135,9 @@ int kvi_lsm_key_change_free_secret(kvi_lsm *l)
 {
     int err = KV_OK;
 
-    kvi_lsm_request_hold(l); /* until the close, so that the application waits for no other work */
+    /* Holds back other compactions until the close, so that the application does not wait for
+     * them. */
+    kvi_lsm_request_hold(l);
     for (uint64_t table; !err && (table = table_of_smallest_secret(l)) != 0;) {
         kvi_lsm_request r = {.table = table};
         rewrite w = {.waiter.wake = wake};

@@ -1,6 +1,6 @@
 /*
- * Changes the key of a store, or converts a plain one, as a part of recovery. Existing tables are
- * converted later (conversion.h).
+ * Changes the key of a store, or encrypts an unencrypted one, as a part of recovery. Existing
+ * tables are converted later (conversion.h).
  *
  * The order on disk is: write the replayed log to tables with a new secret -> write a manifest with
  * that secret -> switch CURRENT, which has the keyring -> delete the old manifest and all old logs
@@ -29,15 +29,18 @@ int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v) KVI_NODISCARD;
 /** Returns whether this session has added a secret. */
 bool kvi_lsm_key_change_is_begun(const kvi_lsm *l);
 
-/** Unlinks an orphan; durably, if it is an old table. Returns the result of the unlink. */
+/** Unlinks a file that nothing refers to. If it is a table without the newest secret, also syncs
+ *  the directory. Returns the result of the unlink. */
 int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name) KVI_NODISCARD;
 
-/** Frees an entry of the full keyring, unless damage prevents that (4). l is open with the old key,
- *  and can only be closed afterwards. Returns the errors of a compaction. */
+/** Frees an entry of the full keyring, by rewriting the tables of one old secret, unless damage
+ *  prevents that. l is open with the old key, and can only be closed afterwards. Returns the errors
+ *  of a compaction. */
 int kvi_lsm_key_change_free_secret(kvi_lsm *l) KVI_NODISCARD;
 
-/** Makes sure that the old journals among files are gone, after the orphans were deleted (3).
- *  A read-only store adds them to the count of old bytes instead, and the old orphans too. */
+/** Completes a key change, after the orphans were deleted: checks that the logs and manifests with
+ *  the old key are gone, and syncs the directory. A read-only store instead counts all files with
+ *  an old key, including orphans, in kvi_lsm_conversion.left. */
 int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files) KVI_NODISCARD;
 
 #endif

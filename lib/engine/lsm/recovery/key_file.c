@@ -15,7 +15,9 @@
 
 #define RECEIPT_PREFIX "KEY-SYNCED-"
 #define RECEIPT_DIGITS 16u
-#define RECEIPTS_MAX   4096u /* copies over an earlier copy may have collected many */
+/* Limit of the receipts that are deleted. Repeated copies into one directory may have collected
+ * many. */
+#define RECEIPTS_MAX   4096u
 #define NEW_KEY_BYTES  ((size_t)32)
 
 typedef char any_name[KVI_OS_NAME_MAX + 1];
@@ -26,8 +28,8 @@ typedef struct key_bytes {
 } key_bytes;
 
 typedef struct key_file {
-    kvi_os_key_file os; /* its path is NULL if there is no such file */
-    uint64_t stamp;     /* 0: there is nothing to sync */
+    kvi_os_key_file os; /* os.path is NULL if the options name no such file */
+    uint64_t stamp;     /* identifies the file's state (os/fs.h); 0: there is nothing to sync */
     key_bytes key;
 } key_file;
 
@@ -35,10 +37,10 @@ struct kvi_lsm_key_files {
     const kvi_os_env *env;
     key_file current, old;
     bool has_receipt;
-    char paths[]; /* the copies that current and old point to */
+    char paths[]; /* copies of the paths, to which `current` and `old` point */
 };
 
-/* --- receipts (2) --------------------------------------------------------------------------- */
+/* --- receipts, which record that a key file was synced --------------------------------------- */
 
 static void receipt_name(const key_file *k, any_name out)
 {
@@ -70,7 +72,8 @@ int kvi_lsm_key_files_remove_receipts(kvi_os_dir *dir)
     return err;
 }
 
-/** A failure is ignored: the next session then syncs the key file again. */
+/** Records in the directory that k was synced. A failure is ignored: the next session then syncs
+ *  the key file again. */
 static void write_receipt(const key_file *k, kvi_os_dir *dir)
 {
     kvi_os_file *file;
@@ -79,12 +82,13 @@ static void write_receipt(const key_file *k, kvi_os_dir *dir)
     receipt_name(k, name);
     if (kvi_lsm_key_files_remove_receipts(dir) == KV_OK &&
         dir->ops->open(dir, name, KVI_OS_CREATE, &file) == KV_OK)
-        (void)file->ops->close(file); /* it is empty */
+        (void)file->ops->close(file); /* the file is empty, so an error loses nothing */
 }
 
 /* --- the store's directory ------------------------------------------------------------------ */
 
-/** Finds out whether the directory has neither a store nor files of one (3). */
+/** Sets *vacant to whether the directory has neither a store nor files of one. Only then may a key
+ *  file be created. */
 static int is_vacant(const kvi_lsm_options *o, kvi_os_dir *dir, bool *vacant)
 {
     bool remains = true;
@@ -101,7 +105,8 @@ static int is_vacant(const kvi_lsm_options *o, kvi_os_dir *dir, bool *vacant)
     return err;
 }
 
-/** Sets *vacant as is_vacant() does, and *has_receipt to whether k has one. k may be NULL. */
+/** Sets *vacant as is_vacant() does, and *has_receipt to whether the directory records that k was
+ *  synced. k may be NULL. */
 static int look_at_store(const kvi_lsm_options *o, const key_file *k, bool *vacant,
                          bool *has_receipt)
 {
@@ -120,11 +125,12 @@ static int look_at_store(const kvi_lsm_options *o, const key_file *k, bool *vaca
         receipt_name(k, name);
         *has_receipt = kvi_os_dir_lookup(dir, name) == KV_OK;
     }
-    (void)dir->ops->close(dir); /* nothing was written through it */
+    (void)dir->ops->close(dir); /* no write has used this handle */
     return err;
 }
 
-/** kvi_crypt_change() refuses the key too, but only after the directory was created. */
+/** Refuses a key of zeros for a new store. kvi_crypt_change() refuses it too, but only after the
+ *  directory was created. */
 static int refuse_zeros(const kvi_lsm_options *o)
 {
     bool vacant, has_receipt;
@@ -144,7 +150,8 @@ static int read_bytes(const kvi_os_env *env, const key_file *k, key_bytes *out, 
                                          stamp);
 }
 
-/** Returns KV_ENOENT if the file does not exist. */
+/** Reads a key file, and checks the length of the key. Returns KV_ENOENT if the file does not
+ *  exist. */
 static int read_key(const kvi_os_env *env, key_file *k)
 {
     int err = read_bytes(env, k, &k->key, &k->stamp);
@@ -159,7 +166,8 @@ static int read_key(const kvi_os_env *env, key_file *k)
                          KVI_CRYPT_STORE_KEY_MIN, KVI_CRYPT_STORE_KEY_MAX);
 }
 
-/** Writes a line of hexadecimal digits, which survives editors and clipboards. */
+/** Creates a key file with a random key. The key is a line of hexadecimal digits, which survives
+ *  editors and clipboards. */
 static int write_new_key(const kvi_os_env *env, const key_file *k)
 {
     static const char DIGITS[] = "0123456789abcdef";
@@ -186,8 +194,8 @@ static int write_new_key(const kvi_os_env *env, const key_file *k)
     return err;
 }
 
-/** Reads a key file that was not found, after creating it if that is allowed (3). Another process
- *  may have created the file and the store meanwhile. */
+/** Handles a key file that was not found: creates it if the store is new, and reads it again.
+ *  Another process may have created the file and the store meanwhile. */
 static int read_missing_key(const kvi_lsm_options *o, key_file *k)
 {
     bool vacant, has_receipt;
@@ -218,8 +226,9 @@ static int sync_key(const kvi_os_env *env, const key_file *k)
     return k->stamp != 0 ? env->fs->ops->key_files->sync(env->fs, &k->os) : KV_OK;
 }
 
-/** Syncs, and checks that the disk has the key that was read. After an earlier sync has failed, the
- *  key may have been only in the page cache. A file that is gone was a temporary copy. */
+/** Syncs a key file, and checks that the disk has the key that was read. After an earlier sync has
+ *  failed, the key may have been only in the page cache. If the file is gone, it was a temporary
+ *  copy, which is no error. */
 static int sync_and_compare(const kvi_os_env *env, const key_file *k)
 {
     key_bytes on_disk = {.len = 0};
@@ -277,7 +286,8 @@ static int prepare(kvi_lsm_key_files *f, kvi_lsm_options *o)
         f->current.stamp = 0;
     if (o->read_only)
         return KV_OK;
-    /* Until a change is durable, the store needs the old key, whose file may be a new copy. */
+    /* The old key file is synced too: the store needs it until the key change is durable, and it
+     * may be a new copy. */
     err = sync_and_compare(f->env, &f->old);
     return err ? err : sync_and_compare(f->env, &f->current);
 }

@@ -4,10 +4,10 @@
  *
  * 1. A writable session syncs its key files before it changes anything in the store's directory. So
  *    no power loss leaves a store, or an acknowledged write, without its key.
- * 2. The *receipt* is an empty file in the store's directory, whose name has the stamp (os/fs.h)
- *    and a hash of the path of a key file that was synced. A session that finds the receipt of its
- *    key file syncs nothing, unless it creates the store or may change its key. A lost receipt
- *    costs only another sync, so it is never synced itself.
+ * 2. The *receipt* is an empty file in the store's directory, which records that a key file was
+ *    synced. Its name is a hash of that file's path and stamp (os/fs.h). A session that finds the
+ *    receipt of its key file syncs nothing, unless it creates the store or may change its key. A
+ *    lost receipt costs only another sync, so it is never synced itself.
  * 3. A missing key file is created only if the directory has no store, and no files of one. It is
  *    never replaced or deleted, because another store may use it, too. Of two processes that create
  *    it at once, both use the file of the first.
@@ -31,17 +31,18 @@ typedef struct kvi_lsm_key_files kvi_lsm_key_files;
  *  Returns the errors that kv_open() documents. */
 int kvi_lsm_key_files_new(kvi_lsm_options *o, kvi_lsm_key_files **out) KVI_NODISCARD;
 
-/** Wipes the keys, and writes the receipt in the store that they have opened. f may be NULL. */
+/** Wipes the keys after they have opened the store l, and records in its directory that the key
+ *  file is synced. f may be NULL. */
 void kvi_lsm_key_files_opened(kvi_lsm_key_files *f, kvi_lsm *l);
 
-/** Syncs the key files, unless they are known to be on disk (4). A relative path refers to the
- *  present working directory. f may be NULL. */
+/** Syncs the key files, unless they are known to be on disk. A read-only session needs that before
+ *  a checkpoint. A relative path refers to the present working directory. f may be NULL. */
 int kvi_lsm_key_files_sync(const kvi_lsm_key_files *f) KVI_NODISCARD;
 
 /** Wipes the keys. f may be NULL. */
 void kvi_lsm_key_files_free(kvi_lsm_key_files *f);
 
-/** Deletes the receipts of a locked directory. */
+/** Deletes the files that record the sync of a key file (receipts) from a locked directory. */
 int kvi_lsm_key_files_remove_receipts(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

@@ -44,11 +44,11 @@ int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
     return err;
 }
 
-/** What a table or a log has. */
+/** What was found in a table or a log. */
 typedef struct contents {
-    uint64_t seq; /* of its last write; 0: none, or unknown */
+    uint64_t seq; /* sequence of the file's last write; 0: none, or unknown */
     bool has_missing_ranges;
-    bool synced_only; /* set by the caller: other records of a log do not count */
+    bool synced_only; /* input: only the records of a log that were synced count */
 } contents;
 
 static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents *out)
@@ -57,7 +57,7 @@ static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents 
     kvi_sst_table *t;
     int err = kvi_crypt_file_reader(l->store.crypt, l->mem, number, file);
 
-    env.damaged = NULL; /* the table may not be the store's to repair */
+    env.damaged = NULL; /* do not report damage: the table may not be part of the store */
     if (!err)
         err = kvi_sst_table_open_within(&env, *file, number, 0, &t);
     if (err)
@@ -69,7 +69,8 @@ static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents 
     return KV_OK;
 }
 
-/** Reads the records before offset *synced, and then sets that to what the log shows. */
+/** Sets out->seq from the log's records before the offset *synced. Then sets *synced to the offset
+ *  up to which the log is known to be synced. */
 static int read_records(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file,
                         uint64_t *synced, contents *out)
 {
@@ -82,14 +83,14 @@ static int read_records(kvi_lsm *l, const char *name, uint64_t number, kvi_os_fi
         return err;
     while ((err = kvi_journal_reader_next(&reader, &record)) == KV_OK)
         if (record.offset < *synced && record.payload.len >= sizeof out->seq)
-            out->seq = kvi_get_u64(record.payload.data); /* that of the record's first op */
+            out->seq = kvi_get_u64(record.payload.data); /* the sequence of the record's first op */
     *synced = kvi_max_u64(reader.synced, reader.proved);
     kvi_journal_reader_close(&reader);
     return err == KV_ENOTFOUND || err == KV_ECORRUPT ? KV_OK : err;
 }
 
-/* The end marker that shows which records were synced comes after them, so the log is read twice
- * if only they count. */
+/* Reads a log into *out. If only synced records count, reads it twice, because the end marker that
+ * shows which were synced comes after them. */
 static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
 {
     uint64_t synced = out->synced_only ? 0 : UINT64_MAX;
@@ -98,7 +99,7 @@ static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *
     return err || !out->synced_only ? err : read_records(l, name, number, file, &synced, out);
 }
 
-/** Leaves *out as it is if the file cannot be understood. */
+/** Reads a table or a log into *out. Leaves *out as it is if the file cannot be understood. */
 static int read_contents(kvi_lsm *l, const kvi_dir_entry *f, contents *out)
 {
     kvi_os_file *file;
@@ -112,14 +113,15 @@ static int read_contents(kvi_lsm *l, const kvi_dir_entry *f, contents *out)
     err = f->kind == KVI_FILE_NAME_IS_TABLE ? read_table(l, f->number, &file, out)
                                             : read_log(l, name, f->number, file, out);
     if (file)
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return err == KV_ECORRUPT || err == KV_EFORMAT || err == KV_ENOTFOUND ? KV_OK : err;
 }
 
 int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
                              const kvi_dir_listing *files, uint64_t last_seq)
 {
-    /* A log of the store itself may end with refused writes (doubt.h). A checkpoint has none. */
+    /* Only synced records count, because a log of the store itself may end with refused writes
+     * (doubt.h). A checkpoint has no such log, so there all records count. */
     const bool is_checkpoint = state->finished && state->closed.last_seq == 0;
     int err = KV_OK;
 
@@ -137,7 +139,8 @@ int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
     return err;
 }
 
-/* A table with missing ranges has the sequences of the one that it has replaced (damage.h, 1). */
+/* A table with missing ranges has the same sequence range as the damaged table that it has replaced
+ * (damage.h, 1), so that range identifies f. */
 bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f)
 {
     contents orphan = {.seq = 0}, placeholder = {.seq = 0};

@@ -1,7 +1,7 @@
 /*
  * Checks that the files which recovery would delete have nothing newer than the recovered state.
- * They have if an older CURRENT, manifest or log has come back, as when a backup is copied over the
- * directory of a store. These files are newer:
+ * They can have newer data if an older CURRENT, manifest or log has come back, as when a backup is
+ * copied over the directory of a store. These files are newer:
  *
  * 1. A manifest that was in force, and has a higher number than the one that CURRENT names.
  * 2. A table with a later write, whose number the manifest has not given out (manifest.h, 11).
@@ -23,16 +23,18 @@
 #define KVI_LSM_MIXED_REMEDY \
     KVI_LSM_RESTORE_REMEDY "; otherwise put the newest CURRENT, MANIFEST and logs back"
 
-/** Returns KV_ECORRUPT for a newer manifest (1 and 4), unless this is a salvage. */
+/** Returns KV_ECORRUPT if the directory has a used manifest that is newer than the one in CURRENT,
+ *  or belongs to another store. A salvage only records that. */
 int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
                                   const kvi_dir_listing *files) KVI_NODISCARD;
 
-/** Does the same for tables and logs (2 and 3). last_seq: the newest write that was recovered. */
+/** Returns KV_ECORRUPT if an unused table or log has a write above last_seq, the newest one that
+ *  was recovered. A salvage only records that. */
 int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
                              const kvi_dir_listing *files, uint64_t last_seq) KVI_NODISCARD;
 
-/** Returns whether f, to which v does not refer, is a table with keys that v has recorded as lost.
- *  Then it may be their only copy. */
+/** Returns whether f, to which v does not refer, is the table whose keys a quarantine has recorded
+ *  in v as lost. Then f may be their only copy. */
 bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f);
 
 #endif

@@ -6,12 +6,14 @@
 #include "system/base/error.h"
 #include "system/base/sort.h"
 
-#define STUB_MAX 3u /* bytes of a truncated log that are too few for its magic number */
+#define STUB_MAX 3u /* a log truncated to this many bytes or fewer lacks its magic number */
 
 typedef struct classifier {
     const kvi_lsm_known *known;
     kvi_buf named; /* kvi_dir_entry each, in order: files that CURRENT or the manifest names */
-    kvi_buf logs;  /* uint64_t each, ascending: files without proof, named like needed logs */
+    /* The numbers of files that are named like needed logs, but whose contents do not prove it.
+     * uint64_t each, ascending. */
+    kvi_buf logs;
     kvi_dir_listing *own;
 } classifier;
 
@@ -55,14 +57,14 @@ static bool may_be_needed_log(const kvi_lsm_known *known, const kvi_dir_entry *f
     return f->kind == KVI_FILE_NAME_IS_LOG && (!known->state || f->number >= known->state->min_log);
 }
 
-/** Returns whether the file can be passed over although reading it has failed with err. */
+/** Returns whether the file may be ignored although reading it has failed with err. */
 static bool can_pass_over(const kvi_lsm_known *known, const kvi_dir_entry *f, int err)
 {
     if (err != KV_EIO && err != KV_EACCES)
         return err == KV_ENOENT;
     if (f->kind == KVI_FILE_NAME_IS_TABLE)
         return known->whole;
-    if (err == KV_EACCES) /* examine_log() tries again if it matters */
+    if (err == KV_EACCES) /* examine_log() reads the file again if it may be a needed log */
         return true;
     return f->kind == KVI_FILE_NAME_IS_MANIFEST ? known->whole : !may_be_needed_log(known, f);
 }
@@ -105,9 +107,10 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
     return known->logged && number == (state->min_log ? state->min_log : state->next_file);
 }
 
-/** Adds a file without proof to the store's files, or notes that it is ambiguous, or neither. A log
- *  consists of whole pages, and keeps its size if it is overwritten. A link to such a file fails
- *  when it is opened: a writer that passed over it would lose writes that readers still see. */
+/** Examines a file that is named like a needed log, but has no valid header. Adds it to the store's
+ *  files, notes it as ambiguous, or ignores it as another program's. A log consists of whole pages,
+ *  and keeps its size if it is overwritten. A symbolic link to such a file makes the open fail: a
+ *  writer that ignored it would lose writes that readers still see. */
 static int examine_log(classifier *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;

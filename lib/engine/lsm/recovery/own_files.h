@@ -8,8 +8,9 @@
  *    temporary name of manifest/new_file.h.
  * 3. The manifest does not name every log. So a log that was emptied or completely overwritten has
  *    no proof. A file without proof is *ambiguous* if a needed log could have its number, and if it
- *    has the size of such a damaged log or the number of the oldest needed one. An ambiguous file
- *    is never changed. Recovery fails unless the other logs show that no write is missing.
+ *    either has the size of such a damaged log or has the number of the oldest needed log. An
+ *    ambiguous file is never changed. Recovery fails unless the other logs show that no write is
+ *    missing.
  *
  * One thread, while the store is being opened or removed.
  */
@@ -23,11 +24,12 @@
  *  between them are those of failed work, which has left no file. */
 #define KVI_LSM_LOG_DISTANCE_MAX 64u
 
-/** What is known about the store. Zeroed, except for the prover: nothing. */
+/** What is known about the store. If only `prover` is set, nothing is known. */
 typedef struct kvi_lsm_known {
     kvi_lsm_prover prover;
-    uint64_t manifest_no; /* named by CURRENT; 0: unknown */
-    /* NULL: unknown, and no file is ambiguous; may lack a version */
+    uint64_t manifest_no; /* number of the manifest that CURRENT names; 0: unknown */
+    /* The state of the manifest, which may lack a version. NULL: it is unknown, and no file is
+     * reported as ambiguous. */
     const kvi_manifest_state *state;
     bool whole;  /* the state names all tables that are needed */
     bool logged; /* the store is expected to have had a log */

@@ -24,8 +24,8 @@
 #include "engine/manifest/manifest.h"
 #include "system/base/sort.h"
 
-/** Continues a segment that was not finished. Writes a session mark first, which invalidates
- *  anything that a crash may have left after the end. A full segment stays full. */
+/** Continues a log segment that was not closed cleanly. Writes a session mark first, which
+ *  invalidates anything that a crash may have left after the end. A full segment stays full. */
 static int continue_segment(kvi_lsm_segment *s)
 {
     uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
@@ -37,8 +37,8 @@ static int continue_segment(kvi_lsm_segment *s)
     return kvi_journal_resume(&s->journal, &s->used);
 }
 
-/** Lets a segment name the next one that is kept. Any other log that it has named will be deleted,
- *  so that link must first be gone from the disk. */
+/** Makes the header of a segment name next_log as its successor. If it has named another log, syncs
+ *  the change, because that log will be deleted. */
 static int link_segment(kvi_lsm_segment *s, uint64_t next_log)
 {
     uint64_t before = s->journal.next_log;
@@ -64,7 +64,8 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
             r = link_segment(s, next ? next->journal.file_no : 0);
         if (r == KV_OK && s->journal.watermark < s->used)
             r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
-        else if (r == KV_OK && l->changes.journal && !l->changes.copied) /* it may be put back */
+        else if (r == KV_OK && l->changes.journal && !l->changes.copied)
+            /* Another program may have put the log back without a sync. */
             r = kvi_journal_sync(&s->journal);
         if (r < 0)
             return r;
@@ -73,8 +74,8 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-/* Syncs all of the file. It may be an unsynced copy, which a power loss would leave without its
- * header, like a destroyed log. */
+/* Overwrites the first record of a log, so that it is empty. Syncs the whole file: it may be an
+ * unsynced copy, which a power loss would leave without its header, like a destroyed log. */
 static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 {
     static const uint8_t no_record[KVI_JOURNAL_RECORD_HEADER];
@@ -89,13 +90,14 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
     r = file->ops->write(file, KVI_JOURNAL_HEADER_LEN, no_record, sizeof no_record);
     if (r == KV_OK)
         r = file->ops->sync(file);
-    (void)file->ops->close(file); /* the write was synced */
+    (void)file->ops->close(file); /* already synced, so an error loses nothing */
     return r;
 }
 
-/** Empties the logs after the last used one on disk, before new records get their sequences. They
- *  are those after a gap, and those that look empty, perhaps only in the page cache. To delete them
- *  is not enough: if that sync is missed, no later session can see that it must repeat it. */
+/** Empties the logs after the last used one on disk, before new records reuse their sequence
+ *  numbers. These are the logs after a gap, and those that look empty, perhaps only in the page
+ *  cache. Deleting them is not enough: if the directory sync is missed, no later session can see
+ *  that it must repeat it. */
 static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
 {
     int r = KV_OK;
@@ -185,11 +187,11 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
             kvi_lsm_tables_set_level(&l->tables, replay->version->level[level].files[i], level);
     atomic_store(&l->view, view);
     l->active = replay->memtable;
-    if (!l->read_only) { /* read-only, no task flushes them */
+    if (!l->read_only) { /* in a read-only store, no task flushes the full memtables */
         l->imm_count = replay->full_count;
         memcpy(l->imm_last_seq, replay->full_last_seq, sizeof l->imm_last_seq);
     }
-    l->disk_space.freeing = kvi_memtable_claimed(l->active) > 0; /* it may have deletes */
+    l->disk_space.freeing = kvi_memtable_claimed(l->active) > 0; /* the memtable may have deletes */
     l->next_seq = replay->last_seq + 1;
     l->renewal.counted = replay->settled - replay->last_seq;
     atomic_store(&l->published, replay->last_seq);
@@ -241,8 +243,9 @@ static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
     return f->number > 0 && !kvi_dir_entries_have(all, referred->len / sizeof *all, f);
 }
 
-/** Keeps a table that has come back after a quarantine or a salvage, in place of its kept file. If
- *  too little is left of that file to prove that it is the store's, both stay as they are. */
+/** Returns whether the unreferenced f is a lost table that was put back after a quarantine or a
+ *  salvage, and so must not be deleted. Renames it over its NAME.damaged file. If too little is
+ *  left of that file to prove that it is the store's, both stay as they are. */
 static bool keep_missed_table(kvi_lsm *l, const kvi_dir_listing *files, const kvi_dir_entry *f,
                               const char *name)
 {
@@ -282,7 +285,7 @@ static void delete_orphans(kvi_lsm *l, const kvi_dir_listing *files)
         if (keep_missed_table(l, files, &files->files[i], name))
             continue;
         gone = kvi_lsm_key_change_unlink(l, &files->files[i], name);
-        if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some already */
+        if (gone < 0 && gone != KV_ENOENT) /* recovery has deleted some of the files already */
             kvi_os_log(&l->env, KV_LOG_WARN, "orphan-not-deleted", kvi_log_text("file", name),
                        kvi_log_text("error", kvi_error_detail()));
     }
@@ -329,7 +332,8 @@ static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *
            replay->last_log == state->closed.newest_log && !replay->last_log_continued;
 }
 
-/** Checks that no write is missing if an ambiguous file (own_files.h) is a destroyed log. */
+/** Checks that no write is missing, in case a file that only looks like a log (own_files.h, 3) is a
+ *  destroyed one. */
 static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
                            const kvi_lsm_replay *replay)
 {
@@ -390,8 +394,9 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     return r;
 }
 
-/** Checks that the logs exist which the last close has named. The manifest of a release before
- *  0.6.0 names no others, and its newest log may have been deleted in favour of an earlier one. */
+/** Checks that the logs which the last close has recorded exist. A manifest from before release
+ *  0.6.0 records no other logs. And the newest log that it records may since have been deleted in
+ *  favour of an earlier one, so any needed log will do in its place. */
 static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_dir_entry log = {state->closed.newest_log, KVI_FILE_NAME_IS_LOG};
@@ -413,7 +418,8 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
 static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
-    /* A salvage may have found a keyring, but no file of its last secret. */
+    /* New files must get numbers of the newest secret. A salvage may have found a keyring, but no
+     * file with that secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
     int r = l->salvage.guessed ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
 

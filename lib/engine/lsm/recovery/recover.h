@@ -17,14 +17,14 @@ void kvi_lsm_set_identity(kvi_lsm *l, const kvi_manifest_store *store);
 int kvi_lsm_find_store_files(const kvi_mem *mem, kvi_os_dir *dir, bool *remains) KVI_NODISCARD;
 
 /** Creates a new store in the directory: identity, empty version, manifest. Returns KV_ECORRUPT if
- *  it has such files of a store but no CURRENT. */
+ *  it has tables, logs or a used manifest but no CURRENT. */
 int kvi_lsm_create(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
 /** Loads the manifest, replays the log, makes the recovered state durable, and deletes files that
  *  nothing refers to: unfinished tables, old manifests, flushed log segments. Sets the engine's
  *  view, sequences, segments and manifest. Detects every error before it changes anything. Applies
- *  o->layout and o->table_format. KVI_AGAIN: the disk was full, and the ballast (ballast.h) is
- *  released now; begin again with a new engine. */
+ *  o->layout and o->table_format. Returns KVI_AGAIN if the disk was full, and the ballast
+ *  (ballast.h) has been released: the caller begins again with a new engine. */
 int kvi_lsm_recover(kvi_lsm *l, const kvi_lsm_options *o) KVI_NODISCARD;
 
 /** Frees the engine, however far opening got. No task runs any more. */

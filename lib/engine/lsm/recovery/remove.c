@@ -23,7 +23,8 @@ static void free_table(kvi_version_file *f, void *mem)
     kvi_mem_free(*(const kvi_mem **)mem, f);
 }
 
-/* Lists the store's own files. The manifest, if it can be read, also names damaged ones. */
+/* Lists the store's own files. If the manifest can be read, the list includes the files that it
+ * names, however damaged they are. */
 static int list_own(kvi_lsm_known *known, kvi_dir_listing *out)
 {
     kvi_lsm_prover *p = &known->prover;
@@ -81,7 +82,7 @@ static int unlink_if_empty(kvi_os_dir *dir, const char *name)
 }
 
 typedef struct kept_journals {
-    kvi_dir_listing listing; /* the files, under their former names */
+    kvi_dir_listing listing; /* the damaged logs and manifests, under their former names */
     int err;
 } kept_journals;
 
@@ -109,13 +110,13 @@ static int unlink_kept_journal(const kvi_lsm_prover *p, const kvi_dir_entry *f)
     kvi_dir_entry_name(f, name);
     memcpy(name + strlen(name), KVI_LSM_KEPT_SUFFIX, sizeof KVI_LSM_KEPT_SUFFIX);
     err = kvi_lsm_file_prove_renamed(p, f, name, &own);
-    if (err == KV_ENOMEM || err == KV_EMFILE) /* any other error makes the file ambiguous */
+    if (err == KV_ENOMEM || err == KV_EMFILE) /* after any other error, the file is left alone */
         return err;
     return own ? unlink_if_there(p->dir, name) : KV_OK;
 }
 
 /* Deletes the damaged logs and manifests that a salvage has kept, which no listing of the store
- * includes. Their proof may need the identity in CURRENT, so they go before it. */
+ * includes. Recognizing them may need the store's id in CURRENT, so they are deleted before it. */
 static int unlink_kept_journals(kvi_os_dir *dir, const kvi_mem *mem)
 {
     kept_journals kept = {.err = KV_OK};
@@ -161,8 +162,9 @@ static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
     return err ? err : unlink_if_empty(dir, KVI_FILE_NAME_LOCK);
 }
 
-/* Looks before it locks, because that creates a file. Looks again afterwards, because another
- * process may have used the store meanwhile. */
+/* Removes the store from an open directory. Checks that there is one before it locks, because
+ * locking creates a file. Lists the files again afterwards, because another process may have used
+ * the store meanwhile. */
 static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
 {
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;
@@ -195,6 +197,6 @@ int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path)
     if (err)
         return kvi_lsm_foreign_explain(fs, path, err);
     err = remove_in(dir, mem, path);
-    (void)dir->ops->close(dir); /* nothing was written through it */
+    (void)dir->ops->close(dir); /* no write has used this handle */
     return err;
 }

@@ -28,7 +28,7 @@ static bool compaction_is_behind(const kvi_lsm_replay *r)
 }
 
 /** Returns the size of the first memtable. It is full-sized if compaction is behind, because small
- *  tables would make that worse: the log grows instead. */
+ *  tables would make that worse. The log then grows instead. */
 static size_t first_bytes(const kvi_lsm_replay *r)
 {
     const kvi_lsm_sizes *shape = &r->lsm->shape;
@@ -75,7 +75,7 @@ void kvi_lsm_replay_deinit(kvi_lsm_replay *r)
     kvi_version_unref(r->version);
 }
 
-/** Replaces the current memtable, which is kept as full, by a new one. */
+/** Makes the current memtable the newest full one, and creates a new one of this capacity. */
 static int set_aside(kvi_lsm_replay *r, size_t capacity)
 {
     kvi_lsm *l = r->lsm;
@@ -108,20 +108,24 @@ static int spill(kvi_lsm_replay *r)
     int result;
 
     kvi_version_edit_init(&edit, l->mem);
-    atomic_store(&l->published, r->last_seq); /* newest sequence for retention.h */
+    atomic_store(&l->published, r->last_seq); /* retention.h takes this for the newest sequence */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
-    /* A salvage that a crash interrupts is repeated, and a shared manifest must not change. */
+    /* Records the file numbers in the manifest before a table gets writes that may be unsynced. A
+     * salvage skips that, because it is repeated after a crash. So does a hard-linked manifest,
+     * which must not change. */
     if (result == KV_OK && r->last_seq > r->closed_seq && !l->salvage.begun && !l->changes.shared)
         result = kvi_manifest_reserve(&l->manifest,
                                       atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
     if (result == KV_OK)
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
-        /* Deleted if no manifest names it. But after a failed salvage, the next one uses it. */
+        /* The table is deleted if no manifest names it. But a salvage without a manifest keeps it,
+         * because after a failure the next salvage uses it. */
         atomic_store(&f->doomed, !l->salvage.mixed);
         result = kvi_version_edit_add(&edit, 0, f);
     }
-    /* A salvage concludes from the newest table that all older ones exist. */
+    /* Syncs each table's name before the next is written, because a salvage concludes from the
+     * newest table that all older ones exist. */
     if (result == KV_OK)
         result = l->dir->ops->sync(l->dir);
     if (result == KV_OK)
@@ -154,7 +158,7 @@ static int make_space_reading(kvi_lsm_replay *r, size_t need)
 
     if (r->last_seq == r->flushed) /* the first record is too large for the first memtable */
         return replace_empty(r, capacity);
-    if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* the last place is for the current one */
+    if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* one place is kept for the current memtable */
         return set_aside(r, capacity);
     return kvi_error_set(KV_ENOMEM, "the log needs too many memtables; raise kv_options.memory");
 }
@@ -250,7 +254,7 @@ static int insert_record(kvi_lsm_replay *r, const kvi_journal_record *record)
     return result;
 }
 
-/** Replays one record. *end: there is a gap before it. */
+/** Replays one record. If sequence numbers are missing before it, sets *end instead. */
 static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bool *end)
 {
     kvi_lsm_op_reader ops;
@@ -284,7 +288,8 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
 
             KVI_ASSERT(claimed); /* the new memtable was created with enough space */
         }
-        /* With a larger budget, only the allocator can have failed. */
+        /* If the budget is enough for r->need, KV_ENOMEM has come from the allocator, and stays an
+         * error. */
         r->exceeds_budget = result == KV_ENOMEM && r->need * NEED_FACTOR > r->lsm->budget->limit;
     }
     if (r->exceeds_budget)
@@ -296,7 +301,8 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     return result;
 }
 
-/** Returns the size of a log without the bytes that closes have added, which were not synced. */
+/** Returns the usable size of a log. It excludes the bytes that closes have appended
+ *  (kvi_journal_grow()), because they were not synced. */
 static uint64_t usable_size(const kvi_journal_reader *reader)
 {
     return reader->noted_size > 0 ? reader->noted_size
@@ -304,7 +310,7 @@ static uint64_t usable_size(const kvi_journal_reader *reader)
 }
 
 /** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns its
- *  file. records: the log has some. */
+ *  file. `records` says whether the log has any. */
 static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, bool records)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(r->lsm->mem, 1, sizeof *s);
@@ -321,7 +327,7 @@ static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, boo
     return KV_OK;
 }
 
-/** Opens a log. In a salvage, a damaged header costs no records. */
+/** Opens a reader for a log. A salvage reads the records even if the header is damaged. */
 static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, uint64_t number,
                        kvi_journal_reader *out)
 {
@@ -337,7 +343,8 @@ static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, u
                                                          l->store.id, number, l->store.crypt);
 }
 
-/** Fails, unless this is a salvage, if no record has followed a missing log. */
+/** Reports a log that a file has named but that is missing, unless records in a later log show that
+ *  nothing is lost. A salvage only records the loss. */
 static int check_missing(kvi_lsm_replay *r)
 {
     uint64_t missing = r->missing;
@@ -350,12 +357,14 @@ static int check_missing(kvi_lsm_replay *r)
         kvi_error_set(KV_ECORRUPT, "log %06llu.log is missing", (unsigned long long)missing));
 }
 
-/** Replays a record although the sequences before it are lost, if this is a salvage. */
+/** Handles a record before which sequence numbers are lost. A salvage records the loss and replays
+ *  the record. Any other open fails. */
 static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
                             bool *end)
 {
     kvi_lsm_changes *changes = &r->lsm->changes;
-    /* No damage to an earlier log explains the gap, if there is none or it was finished. */
+    /* If there is no earlier log, or it was closed cleanly, damage cannot explain the gap. Then the
+     * files are from different times. */
     bool is_mixed = record->offset == KVI_JOURNAL_HEADER_LEN && !r->last_log_continued;
     uint64_t first = kvi_get_u64(record->payload.data);
     char after[sizeof " after " + sizeof(kvi_file_name)] = "";
@@ -409,13 +418,14 @@ static int follows_synced(kvi_lsm_replay *r, uint64_t number, bool *synced)
         if (result < 0)
             break;
         result = kvi_journal_reader_follows_synced(&reader, synced);
-        (void)reader.file->ops->close(reader.file); /* it was only read */
+        (void)reader.file->ops->close(reader.file); /* read-only, so an error loses nothing */
         kvi_journal_reader_close(&reader);
     }
     return result;
 }
 
-/** Replays the next record of a log. records: it had some before. */
+/** Replays the next record of a log. `records` says whether the log had earlier ones. Sets *end if
+ *  a gap ends the replay. */
 static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool records, bool *end)
 {
     kvi_lsm *l = r->lsm;
@@ -431,7 +441,8 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     if (result == KV_OK && *end)
         result = check_missing(r);
     if (result == KV_OK && *end) {
-        /* Only an earlier log can have had a torn tail. */
+        /* A gap is harmless only before a log's first record, where a crash may have torn the
+         * unsynced tail of an earlier log. */
         bool is_loss = records || r->last_log == 0 || l->salvage.begun ||
                        r->files->ambiguous > r->last_with_records;
 
@@ -442,7 +453,7 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     return kvi_lsm_salvage_accept_loss(l, reader->name, result);
 }
 
-/** Replays one log. *end: later logs are not needed. */
+/** Replays one log. Sets *end if later logs are not needed. */
 static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
 {
     kvi_lsm *l = r->lsm;
@@ -463,7 +474,9 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     if (result == KV_ENOTFOUND)
         result = KV_OK;
     used = reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named;
-    if (number >= r->named) /* a log that a recovery has emptied may name one that it has deleted */
+    /* Ignores the link of a log below the named one: an earlier recovery may have emptied that log,
+     * and deleted the one that it names. */
+    if (number >= r->named)
         r->named = used ? kvi_journal_reader_next_log(&reader) : 0;
     if (!*end && used)
         r->last_used = number;
@@ -473,7 +486,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > usable_size(&reader);
     if (records && !*end)
         r->last_with_records = number;
-    /* The name of an empty log may not be on disk, unless the log was finished or named. */
+    /* An empty log is dropped, because its name may not be on disk, unless it was closed cleanly or
+     * another file names it. */
     kept = result == KV_OK && !*end && (records || reader.finished || named) && !l->read_only;
     if (kept)
         result = keep_segment(r, &reader, records);
@@ -553,7 +567,7 @@ int kvi_lsm_replay_flush(kvi_lsm_replay *r)
         result = spill(r);
     if (result < 0)
         return result;
-    r->flushed = r->last_seq; /* includes the sequences of lost records */
+    r->flushed = r->last_seq; /* also covers the sequences of records that a salvage has lost */
     free_segments(r);
     return KV_OK;
 }

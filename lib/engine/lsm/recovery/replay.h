@@ -15,9 +15,9 @@
  *    that of a larger write. So the log of a writable store fits into the same budget. It may keep
  *    more memtables than a writer, for the log of a larger budget. The last memtable is empty if
  *    the budget has space for it.
- * 5. The log is continued in the newest segment that has a record, was finished, or is named by
- *    another file (log_segment.c, 7), because the name of that one is on disk. A named segment that
- *    is missing is corruption, unless a later one continues the sequence without a gap.
+ * 5. The log is continued in the newest segment that has a record, was closed cleanly, or is named
+ *    by another file (log_segment.c, 7), because the name of that one is on disk. A named segment
+ *    that is missing is corruption, unless a later one continues the sequence without a gap.
  * 6. If a record does not fit into the budget, the rest of the log is only measured, so that the
  *    error can name a budget that is enough for all of it.
  */
@@ -35,25 +35,27 @@ typedef struct kvi_lsm_replay {
     const kvi_dir_listing *files; /* borrowed */
     uint64_t min_log;             /* logs with lower numbers are not needed */
     uint64_t last_seq;            /* newest sequence that was replayed or flushed */
-    uint64_t flushed;             /* everything up to here is in tables */
-    uint64_t settled;       /* everything up to here is in tables that the manifest on disk names */
-    kvi_memtable *memtable; /* takes the replayed records */
+    uint64_t flushed;             /* all writes up to this sequence are in tables */
+    uint64_t settled; /* all writes up to here are in tables that the manifest on disk names */
+    kvi_memtable *memtable;               /* takes the replayed records */
     kvi_memtable_batch batch;             /* entries that are not inserted yet */
     kvi_memtable *full[KVI_LSM_FULL_MAX]; /* full memtables, newest first */
     uint64_t full_last_seq[KVI_LSM_FULL_MAX];
     uint32_t full_count;
     kvi_version *version; /* includes the tables written by the replay */
-    kvi_list segments;    /* those to keep, oldest first (5) */
-    uint64_t named;       /* the log that the last file has named and that is not read yet, or 0 */
-    uint64_t missing;     /* the last named log that does not exist, or 0 */
-    /* Number of the newest log before any gap that has a record or a mark, is finished or is named;
-     * 0: none. All later logs are dropped. */
+    kvi_list segments;    /* the log segments that the store keeps using, oldest first */
+    uint64_t named;       /* number of the next log, as the last file read has named it; or 0 */
+    uint64_t missing;     /* the last log that a file has named, but that does not exist; or 0 */
+    /* Number of the newest used log before any gap; 0: none. A log is used if it has a record or a
+     * session mark, was closed cleanly, or is named by another file. All later logs are dropped. */
     uint64_t last_used;
     uint64_t last_log;          /* number of the newest log that was read; 0: none */
     uint64_t last_with_records; /* like last_log, among the logs with a record before any gap */
-    /* A session may have written to that newest log, or to a later one, since it was finished. */
+    /* A session may have written to `last_log`, or to a later log, since that was closed
+     * cleanly. */
     bool last_log_continued;
-    /* Bytes that must be in memory at once: of the largest record, or of all if read-only. */
+    /* Memtable bytes that must be in memory at once: those of the largest record or, in a read-only
+     * session, of all records. */
     uint64_t need;
     uint64_t closed_seq; /* the last close has synced the log up to this sequence */
     bool exceeds_budget; /* a record does not fit, so the rest of the log is only measured */

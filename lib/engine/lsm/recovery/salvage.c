@@ -82,7 +82,7 @@ static const char *show_key(const kvi_lsm *l, kvi_slice key, char out[KVI_SST_KE
     const uint8_t *p = kvi_slice_bytes(key);
     size_t len = 0;
 
-    if (l->store.crypt) /* shows only the length */
+    if (l->store.crypt) /* an encrypted store shows only the key's length */
         return kvi_sst_key_text(&l->sst, key, out);
     for (size_t i = 0; i < key.len && len + 5 < SHOWN_MAX; i++)
         len += (size_t)snprintf(out + len, SHOWN_MAX - len,
@@ -102,7 +102,7 @@ void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_vers
             kvi_file_name_table(name, f->number);
             if (left ? kvi_lsm_salvage_has_table(left, f->number) : !is_damaged(&l->salvage, name))
                 continue;
-            if (left) /* without memory the table gets no stand-in */
+            if (left) /* without memory, the table gets no placeholder file */
                 (void)!kvi_buf_append(&l->salvage.missing, &f->number, sizeof f->number);
             kvi_os_log(&l->env, KV_LOG_WARN, "salvage-table", kvi_log_text("file", name),
                        kvi_log_text("lost", left ? "all" : "some"),
@@ -152,7 +152,8 @@ bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name)
     return true;
 }
 
-/** The magic number proves that the file is the store's, so kv_remove() deletes it. */
+/** Writes the placeholder NAME.damaged for a missing table. It has only a footer's magic number,
+ *  which proves that the file is the store's, so kv_remove() deletes it. */
 static int write_stand_in(kvi_os_dir *dir, uint64_t table)
 {
     uint8_t footer[KVI_SST_FOOTER_LEN] = {0};
@@ -166,7 +167,7 @@ static int write_stand_in(kvi_os_dir *dir, uint64_t table)
     r = file->ops->write(file, 0, footer, sizeof footer);
     if (r == KV_OK)
         r = file->ops->sync(file);
-    (void)file->ops->close(file); /* the write was synced */
+    (void)file->ops->close(file); /* already synced, so an error loses nothing */
     kvi_file_name_kept(kept, table);
     if (r == KV_OK)
         r = kvi_new_file_name(dir, table, kept, NULL);
@@ -176,7 +177,7 @@ static int write_stand_in(kvi_os_dir *dir, uint64_t table)
 }
 
 /* The salvage is in force already, so a failure here does not fail the open. A table that could not
- * be opened has been kept itself, and needs no stand-in. */
+ * be opened already has its NAME.damaged file, and needs no placeholder. */
 void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l)
 {
     const kvi_buf *missing = &l->salvage.missing;

@@ -1,5 +1,5 @@
 /*
- * Restores the order of a mixed version; see salvage.h.
+ * Restores the order of a version that a salvage has built from all tables found; see salvage.h.
  *
  * Merges all tables by key and sequence, like a compaction. The new tables are the whole store, so
  * deletes and hidden entries are dropped.
@@ -59,7 +59,7 @@ static int open_input(kvi_lsm *l, const kvi_version *v, kvi_cursor **out)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory to merge the tables");
     r = open_sources(l, v, sources, &count);
     if (r == KV_OK)
-        r = kvi_lsm_merge_cursor(l->mem, sources, count, out); /* closes them on failure */
+        r = kvi_lsm_merge_cursor(l->mem, sources, count, out); /* a failure closes sources */
     else
         for (uint32_t i = 0; i < count; i++)
             sources[i]->ops->close(sources[i]);
@@ -74,7 +74,7 @@ static int close_output(rewrite *w)
 
     if (r < 0)
         return r;
-    atomic_store(&f->doomed, true); /* until the manifest names it */
+    atomic_store(&f->doomed, true); /* deleted unless the manifest names it */
     return kvi_version_edit_add(&w->edit, LEVEL, f);
 }
 
@@ -143,7 +143,7 @@ static int replace(rewrite *w, kvi_version **version)
     if (r < 0)
         return r;
     kvi_lsm_salvage_log_losses(w->l, *version, NULL);
-    kvi_lsm_disk_space_sub(w->l, kvi_version_bytes(*version)); /* these tables are orphans now */
+    kvi_lsm_disk_space_sub(w->l, kvi_version_bytes(*version)); /* the old tables are orphans now */
     kvi_version_unref(*version);
     *version = next;
     w->l->salvage.mixed = w->l->sst.ignore_filters = false;

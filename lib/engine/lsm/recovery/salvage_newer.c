@@ -2,8 +2,8 @@
  * Salvages files that are newer than an intact manifest (newer_files.h); see salvage.h.
  *
  * A write is *unknown* if it is neither flushed according to the manifest, nor in a log that the
- * manifest needs. The last recovered sequence does not tell that, because a salvage continues after
- * a gap. A table that a crash left of a flush or of a salvage has no unknown write.
+ * manifest needs. Comparing with the last recovered sequence is not enough, because a salvage
+ * continues after a gap. A table that a crash left of a flush or of a salvage has no unknown write.
  *
  * 1. If a newer table or log has an unknown write, the manifest is an older copy. Then all tables
  *    are merged, as without a manifest. A manifest with a higher number is not preferred: it may be
@@ -27,8 +27,10 @@ typedef struct run {
 
 typedef struct survey {
     kvi_lsm *l;
-    uint64_t flushed, min_log; /* of the manifest */
-    kvi_buf runs;              /* of all logs, by the number of the log; none is wholly flushed */
+    uint64_t flushed, min_log; /* flushed_seq and min_log of the manifest */
+    /* The sequence ranges of all logs, as `run`, in the order of the logs. Wholly flushed ones are
+     * left out. */
+    kvi_buf runs;
 } survey;
 
 static run *runs_begin(const survey *s)
@@ -49,7 +51,7 @@ static int note_record(survey *s, uint64_t log, const kvi_journal_record *record
     kvi_lsm_op_reader ops;
 
     if (kvi_lsm_op_reader_init(&ops, record->payload, record->count) < 0)
-        return KV_OK; /* the replay reports it */
+        return KV_OK; /* the replay reports the malformed record */
     found = (run){log, ops.seq, ops.seq + record->count - 1};
     if (found.last <= s->flushed)
         return KV_OK;
@@ -59,7 +61,7 @@ static int note_record(survey *s, uint64_t log, const kvi_journal_record *record
     return KV_OK;
 }
 
-/** Reads the records that the replay of a salvage finds. */
+/** Adds the sequence ranges of a log to s. Skips damage, as the replay of a salvage does. */
 static int read_records(survey *s, kvi_os_file *file, const char *name, uint64_t log)
 {
     const kvi_lsm *l = s->l;
@@ -96,11 +98,12 @@ static int read_log(survey *s, uint64_t log)
     if (r < 0)
         return r;
     r = read_records(s, file, name, log);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     return r == KV_ENOTFOUND || r == KV_ECORRUPT || r == KV_EFORMAT ? KV_OK : r;
 }
 
-/** s must be ended also after a failure. Logs from before a key change could be forged. */
+/** Reads the sequence ranges of the logs into s. Skips flushed logs from before a key change,
+ *  because they could be forged. The caller must call survey_end(), even after a failure. */
 static int survey_begin(survey *s, kvi_lsm *l, const kvi_dir_listing *files,
                         const kvi_manifest_state *state)
 {
@@ -120,7 +123,8 @@ static void survey_end(survey *s)
     kvi_buf_deinit(&s->runs);
 }
 
-/** Returns the first unknown sequence from seq on. */
+/** Returns the first sequence from seq on that the manifest does not account for: it is neither
+ *  flushed, nor in a needed log. */
 static uint64_t next_unknown(const survey *s, uint64_t seq)
 {
     const run *runs = runs_begin(s);
@@ -170,7 +174,7 @@ static int read_table(const survey *s, const kvi_dir_entry *f, bool *found)
     kvi_file_name name;
     int r;
 
-    env.damaged = NULL; /* the table is not the store's to repair */
+    env.damaged = NULL; /* do not report damage: the table is not part of the store */
     kvi_dir_entry_name(f, name);
     r = l->dir->ops->open(l->dir, name, KVI_OS_READ, &file);
     if (r < 0)
@@ -182,14 +186,15 @@ static int read_table(const survey *s, const kvi_dir_entry *f, bool *found)
         r = find_unknown_entry(s, t, found);
         kvi_sst_table_close(t);
     } else if (file) {
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
     }
     return r == KV_ECORRUPT || r == KV_EFORMAT ? KV_OK : r;
 }
 
 /* --- the decision ------------------------------------------------------------------------- */
 
-/** Sets *found to whether f is an unused table or log with an unknown write. */
+/** Sets *found to whether f is an unused table or log with a write that the manifest does not
+ *  account for. */
 static int has_unknown(const survey *s, const kvi_manifest_state *state, const kvi_dir_entry *f,
                        bool *found)
 {
@@ -205,8 +210,8 @@ static int describe(const kvi_dir_entry *f, kvi_file_name name)
     return kvi_error_set(KV_ECORRUPT, "%s has later writes than the manifest", name);
 }
 
-/** Sets *newer to a file that shows the manifest to be an older copy, if there is one (1). Lowers
- *  *min_log to the logs that do. */
+/** Sets *newer to a file with later writes, which shows that the manifest is an older copy, if
+ *  there is one. Lowers *min_log to the first log with such writes. */
 static int find_newer(const survey *s, const kvi_dir_listing *files,
                       const kvi_manifest_state *state, kvi_dir_entry *newer, uint64_t *min_log)
 {
@@ -226,7 +231,8 @@ static int find_newer(const survey *s, const kvi_dir_listing *files,
     return r;
 }
 
-/** Keeps the logs with records that the replay from this state skips (2). */
+/** Marks the logs to be kept whose records the replay from this state skips, because the tables
+ *  with these writes may be missing. */
 static int keep_skipped_logs(const survey *s, const kvi_manifest_state *state)
 {
     const run *runs = runs_begin(s);

@@ -14,9 +14,9 @@
  * 5. The keyring is that of the newest file that has one, because CURRENT may be an older copy. The
  *    key is checked against it before any other file is judged. A CURRENT with an older keyring
  *    counts as missing.
- * 6. Anyone can forge a plain table, and the holder of an old key one from before its change. So a
- *    table that no manifest names needs KV_ENCRYPT_EXISTING if it is plain, and that flag or
- *    old_store_key if it has an old secret.
+ * 6. Anyone can forge an unencrypted table, and the holder of an old key can forge a table from
+ *    before the key change. So a table that no manifest names needs KV_ENCRYPT_EXISTING if it is
+ *    unencrypted, and that flag or old_store_key if it has an old secret.
  * 7. The table format is the highest that the manifest or a table has. So a salvage never takes a
  *    store away from the releases that could read it.
  */
@@ -53,7 +53,7 @@ static int read_header(kvi_os_dir *dir, const kvi_dir_entry *f, uint8_t header[H
         return r == KV_ENOMEM || r == KV_EMFILE ? r : KV_ENOTFOUND;
     memset(header, 0, HEADER_LEN);
     r = file->ops->read(file, 0, header, HEADER_LEN, &len);
-    (void)file->ops->close(file); /* it was only read */
+    (void)file->ops->close(file); /* read-only, so an error loses nothing */
     if (r < 0 || len < KVI_JOURNAL_HEADER_USED ||
         kvi_get_u32(header + KVI_JOURNAL_AT_MAGIC) != KVI_JOURNAL_MAGIC ||
         kvi_get_u64(header + KVI_JOURNAL_AT_CHECKSUM) != kvi_journal_header_sum(header))
@@ -79,7 +79,8 @@ static int read_identity(kvi_lsm *l, const kvi_dir_listing *files)
                          "which cannot be read from CURRENT, a manifest or a log");
 }
 
-/** Sets *foreign to whether CURRENT, which has l->store.id, is that of another store (1). */
+/** Sets *foreign to whether CURRENT, which has l->store.id, is from another store: no log or
+ *  manifest has that id, and two agree on another. */
 static int check_current(const kvi_lsm *l, const kvi_dir_listing *files, bool *foreign)
 {
     uint8_t header[HEADER_LEN], previous[sizeof l->store.id];
@@ -103,11 +104,12 @@ static int check_current(const kvi_lsm *l, const kvi_dir_listing *files, bool *f
     return KV_OK;
 }
 
-/** Unlocks the newest intact keyring (5). newest: the manifest number in CURRENT, which is unlocked
- *  already, or 0. */
+/** Unlocks the newest intact keyring in the header of a log or manifest, because CURRENT may be an
+ *  older copy. `newest` is the manifest number in CURRENT, whose keyring is unlocked already, or
+ *  0. */
 static int find_keyring(kvi_lsm *l, const kvi_dir_listing *files, uint64_t newest)
 {
-    /* Unless a keyring is found, the store is plain. */
+    /* If no keyring is found, the store is unencrypted. */
     int result = newest ? KV_OK : KV_ENOTFOUND;
 
     for (size_t i = 0; i < files->count; i++) {
@@ -129,8 +131,8 @@ static int find_keyring(kvi_lsm *l, const kvi_dir_listing *files, uint64_t newes
     return result == KV_ENOTFOUND ? kvi_crypt_unlock(l->store.crypt, l->store.id, NULL) : result;
 }
 
-/** Sets l->store.id, and lists the files that are recognized without a manifest. *named: number of
- *  the manifest that CURRENT names, or 0 if CURRENT or that manifest is missing. */
+/** Sets l->store.id, and lists the files that are recognized without a manifest. Sets *named to the
+ *  number of the manifest that CURRENT names, or to 0 if CURRENT or that manifest is missing. */
 static int find_identity(kvi_lsm *l, kvi_dir_listing *files, uint64_t *named)
 {
     kvi_dir_entry manifest = {0, KVI_FILE_NAME_IS_MANIFEST};
@@ -157,8 +159,9 @@ static int find_identity(kvi_lsm *l, kvi_dir_listing *files, uint64_t *named)
 
 /* --- manifests ---------------------------------------------------------------------------- */
 
-/** Reads as much of one manifest as possible. Returns KV_ENOTFOUND if nothing can be read. Appends
- *  the tables that it removed to removed. */
+/** Reads as much of one manifest as possible, and sets *whole if that is all of it. Returns
+ *  KV_ENOTFOUND if nothing can be read. Appends the numbers of the tables that its edits have
+ *  removed to `removed`. */
 static int read_manifest(kvi_lsm *l, uint64_t number, kvi_manifest_state *out, kvi_buf *removed,
                          bool *whole)
 {
@@ -182,11 +185,12 @@ static int read_manifest(kvi_lsm *l, uint64_t number, kvi_manifest_state *out, k
 
 /**
  * Reads the manifest that CURRENT named or, if that fails, the newest one that can be read at least
- * in part. Returns KV_ENOTFOUND if there is none. *whole: it is as good as the one that CURRENT
- * named.
+ * in part. Returns KV_ENOTFOUND if there is none. Sets *whole if it is as good as the one that
+ * CURRENT named.
  *
- * A manifest that is newer than the one CURRENT names is from an unfinished salvage. It does not
- * know which tables were removed before, and these may have data that was deleted since.
+ * A manifest that is newer than the one CURRENT names is from an unfinished salvage, and is not
+ * trusted. It does not know which tables were removed before, and these may have data that was
+ * deleted since.
  */
 static int read_manifests(kvi_lsm *l, const kvi_dir_listing *files, uint64_t named,
                           kvi_manifest_state *out, kvi_buf *removed, bool *whole)
@@ -211,7 +215,7 @@ static int read_manifests(kvi_lsm *l, const kvi_dir_listing *files, uint64_t nam
 
 /* --- tables ------------------------------------------------------------------------------- */
 
-/** Derives the layout from the keys of a table, if it was lost. */
+/** If the store's layout was lost with the manifest, derives it from the keys of this table. */
 static int note_keys(kvi_lsm *l, kvi_sst_table *t)
 {
     kvi_cursor *c;
@@ -256,7 +260,8 @@ static kvi_version_file *find_known(const kvi_version *v, uint64_t number)
     return NULL;
 }
 
-/** Opens the table. If it is damaged but known, opens what can still be read of it. */
+/** Opens the table. If it is damaged, but a manifest describes it (`known`), opens what can still
+ *  be read of it. */
 static int open_file(kvi_lsm *l, const char *name, uint64_t number, const kvi_version_file *known,
                      kvi_os_file *file, kvi_sst_table **out)
 {
@@ -272,7 +277,8 @@ static int open_file(kvi_lsm *l, const char *name, uint64_t number, const kvi_ve
     return r;
 }
 
-/** Returns whether the store may take this table although no manifest names it (6). */
+/** Returns whether the store may take this table although no manifest names it. A table without the
+ *  newest secret could be forged, so the options must allow it explicitly. */
 static bool accepts_unnamed(const kvi_crypt *crypt, uint64_t number)
 {
     const kvi_crypt_keys keys = kvi_crypt_keys_of(crypt);
@@ -306,7 +312,7 @@ static int open_table(kvi_lsm *l, uint64_t number, const char *name, kvi_version
         r = open_file(l, name, number, known, file, &t);
     if (r != KV_OK) {
         if (file)
-            (void)file->ops->close(file); /* it was only read */
+            (void)file->ops->close(file); /* read-only, so an error loses nothing */
         return r;
     }
     l->store.columns = l->store.columns || kvi_sst_table_meta(t)->format == KVI_SST_FORMAT;
@@ -329,8 +335,9 @@ static bool is_removed(const kvi_buf *removed, uint64_t table)
     return false;
 }
 
-/** Adds all tables that can be opened, and were not removed, to files, with a reference each.
- *  known: what a manifest says about some of them, or NULL. */
+/** Appends the descriptions of all tables that can be opened, and that no manifest has removed, to
+ *  `files`, with a reference each. `known` is a manifest's version that may describe some of them,
+ *  or NULL. */
 static int open_tables(kvi_lsm *l, const kvi_dir_listing *listing, const kvi_buf *removed,
                        const kvi_version *known, kvi_buf *files)
 {
@@ -368,8 +375,8 @@ static uint32_t place(const kvi_version_file *last[KVI_LSM_LEVELS], kvi_version_
     return 0;
 }
 
-/** Creates a version of the tables, taking over their references, and of the known range
- *  tombstones. */
+/** Replaces s->version by a version of these tables, with the range tombstones of the old one.
+ *  Takes over the references to the tables. */
 static int arrange(kvi_lsm *l, kvi_version_file **files, uint32_t count, kvi_manifest_state *s)
 {
     const kvi_version_file *last[KVI_LSM_LEVELS] = {NULL};
@@ -435,7 +442,7 @@ static int guess(kvi_lsm *l, kvi_manifest_state *s)
     uint64_t seeds[2];
     int r = kvi_os_rand_numbers(l->env.rand, seeds, 2);
 
-    /* A key change has flushed the logs before it. */
+    /* Logs from before the last key change are not needed, because that change has flushed them. */
     *s = (kvi_manifest_state){.min_log = kvi_crypt_newest_from(l->store.crypt)};
     s->next_file = kvi_max_u64(s->min_log, 1) + 1;
     l->store.filter_seed = seeds[0];
@@ -446,7 +453,7 @@ static int guess(kvi_lsm *l, kvi_manifest_state *s)
     return r;
 }
 
-/** Lists the store's files again, now that more is known. */
+/** Lists the store's files again, now that its id and the state s help to recognize them. */
 static int list_again(kvi_lsm *l, kvi_dir_listing *files, uint64_t named,
                       const kvi_manifest_state *s)
 {
@@ -477,7 +484,7 @@ static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_
     if (r == KV_OK && !whole) {
         l->salvage.mixed = true;
         s.closed = (kvi_manifest_closed){0};
-        s.has_log = false; /* a later edit may have freed that log */
+        s.has_log = false; /* a lost edit may have freed the log min_log */
         r = kvi_lsm_salvage_accept_loss(
             l, NULL,
             kvi_error_set(

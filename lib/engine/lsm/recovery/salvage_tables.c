@@ -12,7 +12,7 @@
 #include "engine/manifest/manifest.h"
 #include "system/base/check.h"
 
-/** Only reading a block shows that it is damaged. */
+/** Reads all entries of the table, because only reading a block shows that it is damaged. */
 static int read_entries(kvi_sst_table *t)
 {
     kvi_cursor *c;
@@ -27,8 +27,9 @@ static int read_entries(kvi_sst_table *t)
     return r;
 }
 
-/** Returns KV_ECORRUPT if entries of the table are lost, or only the end of its file. No quarantine
- *  replaces an incomplete file of a standalone store, because a copy may still complete it. */
+/** Returns KV_ECORRUPT if entries of the table are lost, or if only the end of its file is. A
+ *  salvage must handle the latter too: in a standalone store no quarantine replaces an incomplete
+ *  file, because a copy may still complete it. */
 static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -42,7 +43,7 @@ static int check_table(const kvi_lsm *l, const kvi_version_file *f)
     if (r == KV_ECORRUPT)
         r = kvi_sst_table_open_damaged(&l->sst, file, f->number, &recorded, &t);
     if (r < 0) {
-        (void)file->ops->close(file); /* it was only read */
+        (void)file->ops->close(file); /* read-only, so an error loses nothing */
         return r;
     }
     if (kvi_sst_table_has_missing_ranges(t))
@@ -72,7 +73,7 @@ static int examine_table(kvi_lsm *l, const kvi_dir_listing *files, uint32_t leve
         r = kvi_lsm_salvage_accept_loss(l, name, r);
         l->salvage.incomplete = true;
     }
-    return r == KV_EIO || r == KV_EACCES ? KV_OK : r; /* a later read may succeed */
+    return r == KV_EIO || r == KV_EACCES ? KV_OK : r; /* not fatal: a later read may succeed */
 }
 
 int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version **version)
@@ -84,7 +85,7 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version
 
     KVI_ASSERT(l->salvage.wanted && !l->salvage.mixed);
     kvi_version_edit_init(&missing, l->mem);
-    l->sst.damaged = NULL; /* background work must not handle them meanwhile */
+    l->sst.damaged = NULL; /* background work must not quarantine the tables meanwhile */
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++)
             r = examine_table(l, files, level, v->level[level].files[i], &missing);
@@ -125,7 +126,7 @@ static int copy(kvi_lsm *l, uint32_t level, kvi_version_file *f, kvi_version_edi
     if (r == KV_OK && output.lsm) {
         r = kvi_lsm_output_finish(&output, &fresh);
         if (r == KV_OK) {
-            atomic_store(&fresh->doomed, true); /* until the manifest names it */
+            atomic_store(&fresh->doomed, true); /* deleted unless the manifest names it */
             r = kvi_version_edit_add(edit, level, fresh);
         }
     }
