@@ -11,8 +11,8 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* Limit of the present key's secrets that count as new when the store is opened. The tables of its
- * older secrets are then converted, so that renewals do not fill the keyring. */
+/* When the store is opened, only this many of the current key's newest secrets count as current.
+ * Tables that use older ones are rewritten, so that renewals do not fill the keyring. */
 #define RENEWED_MAX (KVI_KEYRING_ENTRIES / 2)
 
 typedef struct file_secret {
@@ -30,10 +30,10 @@ struct kvi_crypt {
     uint8_t store_id[16];
     uint8_t keyring[KVI_KEYRING_LEN];
     uint8_t derived[KVI_CRYPT_KEY_LEN + KVI_KEYRING_CHECK_LEN]; /* wrapping key and key check */
-    _Atomic(kvi_crypt *) renewed; /* the copy that has replaced these secrets; NULL: none */
+    _Atomic(kvi_crypt *) renewed; /* the copy in use since a renewal; NULL: none */
     kvi_crypt *copies;            /* the list of all copies, which are owned */
     uint64_t plain_below, key_from;
-    uint64_t changed_at; /* first file of the last key change; RENEWED_MAX can raise key_from */
+    uint64_t changed_at; /* first file since the last key change; key_from may be higher */
     uint32_t count;      /* of secrets; 0: the store is plain */
     file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
 };
@@ -244,9 +244,9 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
     return err;
 }
 
-/** Returns whether key opens the keyring once a byte order mark and trailing blanks are removed,
- *  and its line ends are changed to LF, or to CRLF if crlf is set. ended: the last line gets a line
- *  end, too. */
+/** Returns whether key opens the keyring after these changes: a byte order mark and trailing blanks
+ *  are removed, and line ends become CRLF if crlf is set, or else LF. If ended is set, the last
+ *  line gets a line end, too. */
 static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
                        keyring_work *w)
 {
@@ -289,8 +289,8 @@ static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w
                          key_option(&c->keys));
 }
 
-/** Takes the secrets of a decrypted list. Returns KV_ECORRUPT, without a detail, if it is not
- *  valid. */
+/** Loads the secrets from the decrypted list of a keyring. Returns KV_ECORRUPT, without a detail,
+ *  if it is not valid. */
 static int decode_list(kvi_crypt *c, keyring_work *w)
 {
     uint64_t plain_below = kvi_get_u64(w->list), previous = 0;
@@ -507,7 +507,7 @@ int kvi_crypt_renew(kvi_crypt *copy, uint64_t first_file)
         if (copy->secrets[i].kept)
             copy->secrets[count++] = copy->secrets[i];
     copy->count = count;
-    if (count + 1 >= KVI_KEYRING_ENTRIES) /* the last entry is for a key change */
+    if (count + 1 >= KVI_KEYRING_ENTRIES) /* keep one entry free for a key change */
         return kvi_error_set(KV_EBUSY, "cannot add a secret: the keyring is full; reopen the "
                                        "store, and call kv_compact()");
     err = add_secret(copy, first_file, copy->secrets[count - 1].seed_mask, &w);

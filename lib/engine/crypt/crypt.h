@@ -1,6 +1,6 @@
 /*
  * The secrets of an encrypted store (format: crypt_format.h). A store that was opened without a key
- * has no kvi_crypt, and the functions that say so take NULL for it.
+ * has no kvi_crypt. A function accepts NULL for it only if its comment says so.
  *
  * 1. The number of a file alone decides whether it is encrypted, and by which secret. So a plain
  *    file cannot be substituted for an encrypted one.
@@ -9,8 +9,9 @@
  * 3. A keyring is encrypted once, and then copied. A log is reused only under the same keyring, so
  *    it gets the bytes that it had, and a torn write of its header cannot damage them.
  * 4. The application's keys are borrowed until kvi_crypt_forget_keys(), and are never kept.
- * 5. A *renewal* adds a secret under the same key while the store is open (lsm/renewal.h). It makes
- *    no file old. It changes a copy of the secrets, which then replaces them at once.
+ * 5. A *renewal* adds a secret under the same key while the store is open (lsm/renewal.h). Unlike a
+ *    key change, it marks no file for rewriting. It changes a copy of the secrets, which then
+ *    replaces them atomically.
  *
  * One thread until the keys are forgotten. Afterwards any thread may use the secrets, and one at a
  * time may renew them.
@@ -42,7 +43,8 @@ bool kvi_crypt_is_zeros(kvi_slice key);
 /** Returns KV_EINVAL if a store must not get keys->key, because it has only zeros. */
 int kvi_crypt_check_new_key(const kvi_crypt_keys *keys) KVI_NODISCARD;
 
-/** Where a box is stored. It decrypts nowhere else. */
+/** The position of a ciphertext in the store. It is authenticated, so bytes that were moved
+ *  elsewhere do not decrypt. */
 typedef struct kvi_crypt_position {
     uint64_t file_no, offset;
     uint32_t kind, count;
@@ -57,25 +59,28 @@ void kvi_crypt_free(kvi_crypt *c);
 
 /* --- opening a store ------------------------------------------------------------------------ */
 
-/** Replaces the secrets by those of a keyring of KVI_KEYRING_LEN bytes; keyring NULL: the store is
- *  plain. Returns KV_EKEY, KV_ECORRUPT, KV_ENOTSUP or KV_EIO, and then changes nothing. Once the
- *  keys are forgotten, only the keyring in use is accepted. c may be NULL. */
+/** Replaces the secrets by those of a keyring of KVI_KEYRING_LEN bytes. If keyring is NULL, the
+ *  store is not encrypted. On failure returns KV_EKEY, KV_ECORRUPT, KV_ENOTSUP or KV_EIO, and
+ *  changes nothing. After kvi_crypt_forget_keys(), only the keyring in use is accepted. c may be
+ *  NULL. */
 int kvi_crypt_unlock(kvi_crypt *c, const uint8_t store_id[16], const uint8_t *keyring)
     KVI_NODISCARD;
 
-/** Returns the keys, which are empty once they are forgotten, or if c is NULL. */
+/** Returns the application's keys. They are empty after kvi_crypt_forget_keys(), or if c is
+ *  NULL. */
 kvi_crypt_keys kvi_crypt_keys_of(const kvi_crypt *c);
 
-/** Returns whether the store is plain, or has the old key. Returns false if c is NULL. */
+/** Returns whether the store still has to be changed to the new key: it is not encrypted yet, or
+ *  only the old key opens it. Returns false if c is NULL. */
 bool kvi_crypt_needs_change(const kvi_crypt *c);
 
 /** Notes that the next keyring must be able to read this table. */
 void kvi_crypt_keep(kvi_crypt *c, uint64_t file_no);
 
-/** Adds a secret for the files from first_file on, none of which exists, and makes a keyring for
- *  the new key. Secrets that were not kept are not in it, but still decrypt in this session.
- *  Returns KV_EINVAL for a key of zeros, KV_EBUSY if too many were kept, or KV_EIO. After a
- *  failure, c can only be freed. */
+/** Changes the key: adds a secret for the files from first_file on, none of which exists yet, and
+ *  makes a keyring for the new key. The keyring omits the secrets that kvi_crypt_keep() has not
+ *  marked, but they still decrypt in this session. Returns KV_EINVAL for a key of zeros, KV_EBUSY
+ *  if the marked secrets fill the keyring, or KV_EIO. After a failure, c can only be freed. */
 int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_file) KVI_NODISCARD;
 
 /** Replaces all secrets by the first one of a new store. Fails like kvi_crypt_change(). */
@@ -86,12 +91,14 @@ void kvi_crypt_forget_keys(kvi_crypt *c);
 
 /* --- renewing the secret (5) ---------------------------------------------------------------- */
 
-/** Makes a copy, which c owns. The caller passes all existing files to kvi_crypt_keep() of it. */
+/** Begins a renewal: copies the secrets to *out, which c owns. The caller then calls
+ *  kvi_crypt_keep() on the copy for each existing file. */
 int kvi_crypt_copy(kvi_crypt *c, kvi_crypt **out) KVI_NODISCARD;
-/** Drops the secrets that were not kept, adds one for the files from first_file on, and makes a
- *  keyring. Returns KV_EBUSY if too many were kept, or KV_EIO. */
+/** Drops the secrets that kvi_crypt_keep() has not marked, adds one for the files from first_file
+ *  on, and makes a keyring. Returns KV_EBUSY if the keyring is full, or KV_EIO. */
 int kvi_crypt_renew(kvi_crypt *copy, uint64_t first_file) KVI_NODISCARD;
-/** Makes c use the copy, whose keyring is durable. */
+/** Ends a renewal: c uses the secrets of the copy from now on. The copy's keyring must be
+ *  durable. */
 void kvi_crypt_use(kvi_crypt *c, kvi_crypt *copy);
 
 /** Returns the number of encryptions in this session. */
@@ -105,28 +112,31 @@ const uint8_t *kvi_crypt_keyring(const kvi_crypt *c);
 /** Returns the first file number since the last key change, or 0 if there is no secret. It is fixed
  *  while the store is open. c may be NULL. */
 uint64_t kvi_crypt_newest_from(const kvi_crypt *c);
-/** Returns the first file number of the last secret, which may be that of a renewal, or 0. */
+/** Returns the first file number of the newest secret, whether a key change or a renewal has added
+ *  it. Returns 0 if there is no secret. */
 uint64_t kvi_crypt_secret_from(const kvi_crypt *c);
 
 /** Returns whether the file is encrypted. c may be NULL. */
 bool kvi_crypt_covers(const kvi_crypt *c, uint64_t file_no);
 
-/** Returns whether the file is from before the last key change or the conversion. Such a file can
- *  be forged without the present key. c may be NULL. */
+/** Returns whether the file is from before the last key change, or before the store was encrypted.
+ *  Such a file can be forged without the present key. c may be NULL. */
 static inline bool kvi_crypt_is_old(const kvi_crypt *c, uint64_t file_no)
 {
     return file_no < kvi_crypt_newest_from(c);
 }
 
-/** Returns whether the file is plain or has an earlier key. Other files are old only because their
- *  secret is to leave a keyring with many renewals. c may be NULL. */
+/** Returns whether the file is unencrypted, or from before the last key change. kvi_crypt_is_old()
+ *  is true for more files: also for those that are rewritten only to free entries of a keyring with
+ *  many renewals. c may be NULL. */
 bool kvi_crypt_lacks_key(const kvi_crypt *c, uint64_t file_no);
 
-/** Returns the index of an encrypted file's secret. If that secret was dropped, the file gets
- *  another one, and so reads as damaged. */
+/** Returns the index of an encrypted file's secret. If that secret was dropped, returns the index
+ *  of another one, so the file reads as damaged. */
 uint32_t kvi_crypt_secret_of(const kvi_crypt *c, uint64_t file_no);
 
-/** Returns the seed mask of a table, which is 0 for a plain one. */
+/** Returns the number that is XORed into the seed of a table's checksums; 0 for an unencrypted
+ *  table. */
 uint64_t kvi_crypt_seed_mask(const kvi_crypt *c, uint64_t file_no);
 
 /** Encrypt or decrypt bytes of an encrypted file with its secret, as cipher.h describes. */

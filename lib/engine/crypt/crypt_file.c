@@ -23,11 +23,11 @@ typedef struct paged_file {
     const kvi_crypt *crypt;
     const kvi_mem *mem;
     uint64_t file_no;
-    uint64_t stored_size; /* of a reader: when it was opened; of a writer: without the buffer */
-    /* Only a writer has the rest. */
+    uint64_t stored_size; /* bytes in `stored`, without those that a writer has buffered */
+    /* Only a writer uses the fields below. */
     kvi_budget *budget;
     uint64_t written_back; /* the disk was asked to write the stored bytes before this offset */
-    size_t buffered;       /* bytes of plaintext in the buffer, each at its place in its page */
+    size_t buffered;       /* bytes of plaintext in the buffer, which is laid out as pages */
     uint8_t buffer[];
 } paged_file;
 
@@ -207,7 +207,8 @@ static int paged_write(kvi_os_file *file, uint64_t offset, const void *data, siz
     return err;
 }
 
-/** Writes back all stored pages instead of the range, whose end may still be in the buffer. */
+/** Starts the write-back of all pages that were written to the file. Ignores the given range,
+ *  because its end may still be in the buffer. */
 static void paged_write_back(kvi_os_file *file, uint64_t offset, size_t len)
 {
     paged_file *f = paged_of(file);

@@ -19,8 +19,8 @@
  *
  * At least one entry is used. The used ones come first, their numbers ascend from at least 1, and
  * the others are zeros. `plain below` is at most the first of these numbers. A table with a number
- * below `plain below` is from before a conversion, and is not encrypted. Any other file uses the
- * last entry whose number is not above its own. Nothing in a file says how it is read.
+ * below `plain below` was written before the store was encrypted, and is plaintext. Any other file
+ * uses the last entry whose number is not above its own. Nothing in a file says how it is read.
  *
  * An entry with the seed mask of its predecessor was added under the same key, to limit the
  * encryptions with one secret. Any other entry is that of a key change. The manifest always uses
@@ -41,7 +41,7 @@
  * format 1). The record's length and checksum are those of the box. In the position, offset and
  * count are those of the record, and kind is that of the journal. Link is 0, except in the second
  * and later records of a manifest: there it is the first 8 bytes of the previous record's tag, so
- * no edit can be left out. The records of a log have sequence numbers for that.
+ * no edit can be left out. In a log, the sequence numbers reveal a missing record.
  *
  * A long note begins with box(secret, position, contents). In the position, offset is that of the
  * note, kind is that of the journal, and the rest is 0. With a wrong tag, the note is not valid.
