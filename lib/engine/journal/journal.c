@@ -18,7 +18,7 @@ static void encode_note(const kvi_journal *j, uint32_t at, const kvi_journal_not
     kvi_put_u64(out + KVI_JOURNAL_NOTE_AT_CHECKSUM, kvi_journal_note_sum(j->slot_seed, at, out));
 }
 
-/** size: that of a log, or 0. */
+/** Writes the header block. size is the file size of a log, or 0 for a manifest. */
 static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
                  const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt,
                  uint64_t size, bool synced)
@@ -267,7 +267,8 @@ int kvi_journal_resume(kvi_journal *j, uint64_t *end)
     return KV_OK;
 }
 
-/** Writes the bytes [at, end) of the file again, and compares them with those that were read. */
+/** Writes the bytes [at, end) of the file again, and returns KV_EIO if they differ from those that
+ *  the journal's reader has seen. */
 static int rewrite(const kvi_journal *j, const kvi_mem *mem, uint64_t at, uint64_t end)
 {
     size_t capacity = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
@@ -320,7 +321,8 @@ void kvi_journal_grow(const kvi_journal *j)
         (void)!put(j, size, &zero, sizeof zero);
 }
 
-/* A file that was truncated grows again with the next write, but then lacks its header. */
+/* Checks the header, too: a truncated file grows again with the next write, but then lacks its
+ * header. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};

@@ -7,8 +7,8 @@
  *    at once. Watermarks have one writer at a time.
  * 2. A file number is never given to two journals of a kind. A reused file gets a higher number
  *    than it had. So no remains of an earlier journal can pass for a record of this one.
- * 3. Header and name are synced before the first record is written; in a new file, the header
- *    before the name. So a missing header, or a record after a header or under a name that is not
+ * 3. Header and name are synced before the first record is written. A new file's header is synced
+ *    before its name. So a missing header, or a record after a header or under a name that is not
  *    its own, is corruption, not an interrupted creation.
  * 4. A watermark or an end marker is written only after the sync that makes it true. So it holds
  *    whenever it reaches the disk, and in every later session.
@@ -17,8 +17,9 @@
  *    so they stay invalid as long as the torn record stays torn. But if the mark were lost, new
  *    bytes over parts of the torn record could complete it. So the mark is synced before anything
  *    is written after it, unless the journal was finished (kvi_journal_finish()): then no torn
- *    record exists. One exception remains: a later session wrote to a finished journal, and a crash
- *    lost its mark. What that session left becomes valid only if its random salt is drawn again.
+ *    record exists. One case remains: a later session wrote to a finished journal, and a crash lost
+ *    its mark. The records of that session could become valid only if another session drew the same
+ *    random salt.
  */
 #ifndef KVI_JOURNAL_JOURNAL_H
 #define KVI_JOURNAL_JOURNAL_H
@@ -38,17 +39,19 @@ typedef struct kvi_journal_cipher {
 typedef struct kvi_journal {
     kvi_os_file *file; /* owned */
     uint64_t file_no;
-    uint64_t slot_seed;  /* seed of the checksums of its watermarks and notes */
-    uint64_t seed;       /* seed of the checksums of its records */
-    uint64_t generation; /* of the next watermark */
-    uint64_t watermark;  /* newest watermark; 0: none */
-    bool finished;       /* both slots have the newest watermark */
-    uint64_t next_log;   /* of a log: what its link names; 0: nothing */
-    /* Not 0: the journal was read, and takes no records before kvi_journal_resume(). */
+    uint64_t slot_seed;  /* checksum seed of the watermarks and notes */
+    uint64_t seed;       /* checksum seed of the records */
+    uint64_t generation; /* generation that the next watermark gets */
+    uint64_t watermark;  /* synced offset in the newest watermark; 0: none */
+    bool finished;       /* closed cleanly: both slots have the newest watermark */
+    uint64_t next_log;   /* number of the next log, as this log's link names it; 0: none */
+    /* Salt of the session mark that is still to be written, or 0. While it is set, the journal
+     * takes no records: kvi_journal_resume() must come first. */
     uint64_t salt;
-    /* If it was read: where its valid records ended, and the reader's tail_sum. */
+    /* For an adopted journal: where its valid records ended, and the checksum of the bytes between
+     * the watermark and that offset. */
     uint64_t read_end, tail_sum;
-    uint64_t read_proved; /* if it was read: the reader's `proved` */
+    uint64_t read_proved; /* for an adopted journal: the synced offset by its end markers */
     kvi_journal_cipher cipher;
 } kvi_journal;
 
@@ -60,8 +63,8 @@ typedef struct kvi_journal_note {
 /** A position between two records of a log. */
 typedef struct kvi_journal_position {
     uint64_t file_no, at;
-    uint64_t seq;  /* newest sequence before it */
-    uint64_t seed; /* seed of the records from there on */
+    uint64_t seq;  /* newest sequence number before the position */
+    uint64_t seed; /* checksum seed of the records after the position */
 } kvi_journal_position;
 
 /** Writes the header block over a new or reused file, without syncing it. On success the journal
@@ -70,9 +73,9 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
                       const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
-/** Like kvi_journal_begin(), for a log, which also gets an end marker and the note of its size.
- *  That size is on disk before the file is named. syncs: syncs these bytes and no others, because
- *  in a reused file the records of earlier logs need never reach the disk. */
+/** Like kvi_journal_begin(), for a log. Also writes an end marker, and a note of the file's size.
+ *  The file must have that size on disk before it gets its name. If syncs is set, syncs only these
+ *  bytes, because in a reused file the records of earlier logs need never reach the disk. */
 int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
                           uint64_t file_no, const kvi_crypt *crypt, uint64_t size, bool syncs)
     KVI_NODISCARD;
@@ -101,8 +104,8 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
 void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced);
 
 /** Writes len bytes of sealed records, the first at offset, and the end marker that follows them in
- *  memory. synced, *done and the errors are those of append in os/fs.h. The marker counts as a part
- *  of the last byte. */
+ *  memory. For synced, *done and the errors, see append in os/fs.h. *done reaches len only if the
+ *  end marker was written, too. */
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done) KVI_NODISCARD;
 
@@ -123,12 +126,13 @@ int kvi_journal_watermark(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
  *  not sync. */
 int kvi_journal_finish(kvi_journal *j, uint64_t offset) KVI_NODISCARD;
 
-/** Appends a byte to the file, if the disk has space. A journal changes in place, and tools such as
- *  rsync would skip it if its size and the second of its last change are the same. */
+/** Appends a byte to the file, if the disk has space, so that backup tools notice a change. A
+ *  journal changes in place, and rsync skips a file with the same size and the same modification
+ *  time in seconds. */
 void kvi_journal_grow(const kvi_journal *j);
 
-/** Returns true if another program has deleted, replaced, truncated or linked the file, which
- *  should have this name and at least this size. Returns false if that cannot be found out. */
+/** Returns true if another program has deleted, replaced, truncated or hard-linked the file. The
+ *  file should have this name and at least this size. Returns false if the check itself fails. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size);
 
 /** Closes the file and zeroes the journal. Safe on a zeroed one. */
@@ -142,10 +146,11 @@ int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_no
 int kvi_journal_put_long_note(const kvi_journal *j, const uint8_t *contents) KVI_NODISCARD;
 
 /** Records in a finished log that everything before a position is in tables, so that the next
- *  session need not read it. Does not sync, and nothing depends on it. */
+ *  session can skip those records. Does not sync, because the note only saves time. */
 int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to) KVI_NODISCARD;
 
-/** Lets a log name the next one, whose name is on disk; 0: none. Does not sync. */
+/** Writes the number of the next log (0: none) into this log's header, so that the loss of that log
+ *  is noticed. The next log's name must be durable. Does not sync. */
 int kvi_journal_link(kvi_journal *j, uint64_t next_log) KVI_NODISCARD;
 
 /* --- reading ------------------------------------------------------------------------------ */
@@ -162,28 +167,28 @@ typedef struct kvi_journal_reader {
     kvi_os_file *file;              /* borrowed */
     char name[KVI_OS_NAME_MAX + 1]; /* for error details */
     uint64_t file_no, file_size;
-    uint64_t noted_size;      /* of a log, by its note; 0: unknown */
-    kvi_journal_note link;    /* zeros: there is none */
-    uint64_t slot_seed, seed; /* as in kvi_journal */
+    uint64_t noted_size;      /* file size that a log's header records; 0: unknown */
+    kvi_journal_note link;    /* the note that names the next log; zeros: none */
+    uint64_t slot_seed, seed; /* checksum seeds, as in kvi_journal */
     uint64_t at;              /* offset of the next record, or where the valid records end */
-    uint64_t synced;          /* newest valid watermark; 0: none */
+    uint64_t synced;          /* synced offset in the newest valid watermark; 0: none */
     uint64_t generation;      /* generation of the watermark `synced`; 0: none */
-    uint64_t proved;          /* highest offset of the end markers that were read */
+    uint64_t proved;          /* highest synced offset in the end markers that were read */
     uint64_t tail_sum;        /* checksum of the bytes from `synced` up to `at` */
-    bool finished;            /* both slots have the watermark `synced` */
+    bool finished;            /* closed cleanly: both slots have the watermark `synced` */
     bool begun;               /* the header belongs to this journal; otherwise it has no records */
     kvi_buf chunk;            /* private: bytes that were read ahead, from chunk_at on */
     uint64_t chunk_at;
-    kvi_journal_cipher cipher; /* without its crypt, payloads are returned as they are stored */
+    kvi_journal_cipher cipher; /* if its crypt is NULL, payloads are returned as stored */
 } kvi_journal_reader;
 
-/** Reads the header and the watermarks. A header of another journal means an empty one: the file
- *  was reused but not begun, or renamed but not synced, or the header was torn while it replaced
- *  the old one. Returns KV_ECORRUPT instead if a valid first record or watermark shows that this
- *  journal was begun, or that a later journal uses the file. Also returns KV_ECORRUPT if the header
- *  is missing or has another kind or store, or if a log is shorter than its note says, because a
- *  file has its header and its size before its name. Returns KV_EFORMAT for a newer format with a
- *  valid checksum. Copies name. crypt: as for kvi_journal_begin(). */
+/** Reads the header and the watermarks. If the header belongs to another journal, this journal
+ *  counts as empty: the file was reused but not begun, or renamed but not synced, or the header was
+ *  torn while it replaced the old one. Returns KV_ECORRUPT instead if a valid first record or
+ *  watermark shows that this journal was begun, or that a later journal uses the file. Also returns
+ *  KV_ECORRUPT if the header is missing or has another kind or store, or if a log is shorter than
+ *  its note says, because a file has its header and its size before its name. Returns KV_EFORMAT
+ *  for a newer format with a valid checksum. Copies name. crypt: as for kvi_journal_begin(). */
 int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
                             const char *name, enum kvi_journal_kind kind,
                             const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
@@ -197,7 +202,8 @@ int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, 
                                      const uint8_t store_id[16], uint64_t file_no,
                                      const kvi_crypt *crypt) KVI_NODISCARD;
 
-/** Reads the note at offset at. *there: it is valid and counts; otherwise *out is zeros. */
+/** Reads the note at offset at. Sets *there if it is valid and applies: the first two notes apply
+ *  only to a finished journal. Otherwise *out is zeros. */
 int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
     KVI_NODISCARD;
 
@@ -205,15 +211,15 @@ int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note
 int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool *there)
     KVI_NODISCARD;
 
-/** Skips the records up to seq, if the journal has a shortcut that allows it. Called before the
- *  first record is read. */
+/** Skips the records up to seq, if a note of kvi_journal_shortcut() says where they end. Called
+ *  before the first record is read. */
 int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NODISCARD;
 
 /** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
  *  invalid record that was synced, or for any that is not authentic. */
 int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out) KVI_NODISCARD;
 
-/** Returns the log that is named by a log which was read to its end, or 0. */
+/** Returns the number of the log that follows this one, or 0. r must have read to the end. */
 static inline uint64_t kvi_journal_reader_next_log(const kvi_journal_reader *r)
 {
     return r->link.numbers[1] == r->seed ? r->link.numbers[0] : 0;
@@ -222,10 +228,10 @@ static inline uint64_t kvi_journal_reader_next_log(const kvi_journal_reader *r)
 /** Sets *synced to whether a log shows that all earlier logs were synced. May read all of it. */
 int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced) KVI_NODISCARD;
 
-/** Moves to the next valid record or mark before the synced offset, after
- *  kvi_journal_reader_next() returned KV_ECORRUPT. Returns KV_ENOTFOUND if there is none: then
- *  the journal ends here, because records after that offset may be remains of an earlier session,
- *  if a mark was lost. */
+/** Moves to the next valid record or mark before the synced offset, after kvi_journal_reader_next()
+ *  returned KV_ECORRUPT. If there is none, returns KV_ENOTFOUND, and the journal ends here. Records
+ *  after the synced offset are not searched: if a mark was lost, they may be remains of an earlier
+ *  session. */
 int kvi_journal_reader_skip_damage(kvi_journal_reader *r) KVI_NODISCARD;
 void kvi_journal_reader_close(kvi_journal_reader *r);
 
@@ -236,7 +242,8 @@ void kvi_journal_reader_close(kvi_journal_reader *r);
 void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_reader *r,
                        uint64_t salt);
 
-/** Returns whether the journal was finished at end, where its valid records end. */
+/** Returns whether kvi_journal_finish() has closed the journal at end, the end of its valid
+ *  records. */
 bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end);
 
 /** Lets an adopted journal take records: writes the session mark at *end, where its valid records

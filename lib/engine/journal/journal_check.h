@@ -2,7 +2,7 @@
  * Binds the bytes of a journal to their position: the seed of a journal, and the checksums of its
  * slots, notes, records and marks. For the writer, the reader, and tests that forge journals. Pure.
  *
- * Part of the format: none of this ever changes.
+ * These functions are part of the format, so their results must never change.
  */
 #ifndef KVI_JOURNAL_JOURNAL_CHECK_H
 #define KVI_JOURNAL_JOURNAL_CHECK_H
@@ -61,13 +61,15 @@ static inline uint64_t kvi_journal_mark_sum(uint64_t seed, uint64_t at, const ui
 }
 
 /** Returns the end marker at offset at of the file. Other bytes pass for one with a chance of
- *  at / 2^67. The factor makes that hold also for a marker that is torn or has a flipped bit. */
+ *  at / 2^67. Because of the multiplication, that also holds for a marker that is torn or has a
+ *  flipped bit. */
 static inline uint64_t kvi_journal_end_encode(uint64_t seed, uint64_t at, uint64_t distance)
 {
     return distance * UINT64_C(0x9e3779b97f4a7c15) ^ kvi_mix64(~seed + at);
 }
 
-/** Returns the distance that was encoded. The factor is the inverse of the other, modulo 2^64. */
+/** Returns the distance that kvi_journal_end_encode() has encoded. The two factors are inverses
+ *  modulo 2^64. */
 static inline uint64_t kvi_journal_end_decode(uint64_t seed, uint64_t at, uint64_t marker)
 {
     return (marker ^ kvi_mix64(~seed + at)) * UINT64_C(0xf1de83e19937733d);

@@ -31,10 +31,10 @@
  * that one always survives.
  *
  * A watermark adds a page to a sync, so a log gets one only now and then. Instead, each write to a
- * log ends with an end marker, which the next write overwrites. Its offset was synced before that
- * write, and so were all earlier logs; an offset of 0 says nothing. An invalid record is corruption
- * if an end marker after it has a higher offset. Releases before 0.6.0 write no end markers, and
- * take one for a torn tail.
+ * log ends with an end marker, which the next write overwrites. The marker names an offset up to
+ * which the log was synced before that write. All earlier logs were synced by then, too. An offset
+ * of 0 says nothing. An invalid record is corruption if an end marker after it has a higher offset.
+ * Releases before 0.6.0 write no end markers, and take one for a torn tail.
  *
  * If both slots have the same offset, the journal was closed there and nothing was written after
  * it. Only then do the first two notes count. The first note of a log has an offset, a sequence and
@@ -45,11 +45,11 @@
  * sequence, that generation, and the number of the newest log, or 0. Release 0.1.0a writes no
  * notes.
  *
- * The third note, the *link*, names the log that comes next, so that its loss is noticed. That of a
- * log has the number of the next log or 0, and the seed of the records at the log's end. With
- * another seed it is out of date, because a session has continued the log. That of a manifest has
+ * The third note, the *link*, names the log that comes next, so that its loss is noticed. A log's
+ * link has the number of the next log or 0, and the seed of the records at the log's end. With
+ * another seed it is out of date, because a session has continued the log. A manifest's link has
  * two log numbers: if MIN_LOG is one of them, that log exists. Its third number counts as a value
- * of NEXT_FILE. The fourth note of a log has the size of its file, which may be longer. That of a
+ * of NEXT_FILE. The fourth note of a log has the minimum size of its file. The fourth note of a
  * manifest, the *stamp*, has the id of its file and the time of its last change before the stamp
  * (os/fs.h). Releases before 0.6.0 neither write nor read these notes.
  *

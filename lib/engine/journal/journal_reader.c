@@ -20,8 +20,9 @@ static int corrupt(const kvi_journal_reader *r, const char *why)
     return kvi_error_set(KV_ECORRUPT, "%s: %s", r->name, why);
 }
 
-/* Returns how much to read from offset at, if the caller needs no more: up to the end of the header
- * block, or of a finished journal, with enough to notice a mark after that. */
+/* Returns how many bytes to read ahead from offset at. Reading stops at the end of the header
+ * block. In a finished journal it stops just after the last record, with enough bytes to notice a
+ * session mark there. */
 static uint64_t ahead(const kvi_journal_reader *r, uint64_t at)
 {
     if (at < KVI_JOURNAL_HEADER_LEN)
@@ -106,7 +107,7 @@ static int record_at(kvi_journal_reader *r, uint64_t seed, uint64_t at, kvi_jour
 /* The newest watermark that is valid with a seed. */
 typedef struct newest {
     uint64_t synced, generation; /* 0: none */
-    bool finished;               /* both slots have it */
+    bool finished;               /* both slots have this offset: the journal was closed cleanly */
 } newest;
 
 static int newest_watermark(kvi_journal_reader *r, uint64_t seed, newest *out)
@@ -140,7 +141,8 @@ static int newest_watermark(kvi_journal_reader *r, uint64_t seed, newest *out)
     return KV_OK;
 }
 
-/* Returns KV_ECORRUPT with why if the journal of this seed was in use here; else KV_OK. */
+/* Returns KV_ECORRUPT with the detail `why` if the file has a watermark or a first record that is
+ * valid with this seed, which proves that the seed's journal has used the file. */
 static int deny(kvi_journal_reader *r, uint64_t seed, const char *why)
 {
     kvi_journal_record record;
@@ -158,8 +160,8 @@ static int deny(kvi_journal_reader *r, uint64_t seed, const char *why)
     return none ? KV_OK : corrupt(r, why);
 }
 
-/* Returns whether the header may be torn because it was being written over another one of the same
- * store: these bytes are the same in both. */
+/* Returns whether an invalid header may be a torn write over another header of the same store.
+ * Magic, kind and store id are equal in both headers, so they must be intact. */
 static bool may_be_torn(const uint8_t *header, enum kvi_journal_kind kind,
                         const uint8_t store_id[16])
 {
@@ -177,7 +179,7 @@ static int read_header(kvi_journal_reader *r, enum kvi_journal_kind kind,
     int err;
 
     *number = 0;
-    if (r->file_size < KVI_JOURNAL_HEADER_LEN) /* it was longer when it got its name */
+    if (r->file_size < KVI_JOURNAL_HEADER_LEN) /* a journal is named only with its header */
         return corrupt(r, "the file is truncated");
     err = fetch(r, 0, KVI_JOURNAL_HEADER_USED, &header);
     if (err)
@@ -250,7 +252,8 @@ int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool 
     return KV_OK;
 }
 
-/* Sets begun, and reads the watermarks and the link of the journal, and the size of a log. */
+/* Sets r->begun, and reads the watermarks, the note that names the next log, and the recorded size
+ * of a log. */
 static int begin_records(kvi_journal_reader *r)
 {
     kvi_journal_note file = {{0}};
@@ -284,8 +287,9 @@ static int begin_reading(kvi_journal_reader *r, enum kvi_journal_kind kind,
         err = begin_records(r);
         return !err && r->file_size < r->noted_size ? corrupt(r, "the file is truncated") : err;
     }
-    /* This journal was not begun, unless something proves otherwise. Remains of an earlier journal
-     * do not matter. A later journal that was in use would have its own name. */
+    /* The header is torn or belongs to another journal. So this journal counts as empty, unless a
+     * watermark or a record proves that it was in use. Remains of an earlier journal do not matter.
+     * A later journal that was in use would have its own file name. */
     err = deny(r, r->seed, "its header is damaged, but the file was in use");
     if (!err && number > file_no)
         err = deny(r, kvi_journal_seed(kind, store_id, number),
@@ -356,15 +360,16 @@ int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq)
     if (err || !there)
         return err;
     at = note.numbers[0];
+    /* Ignore a note that does not apply. A truncated file is reported when its records are read. */
     if (note.numbers[1] > seq || at > r->synced || at < KVI_JOURNAL_HEADER_LEN ||
-        at % KVI_JOURNAL_ALIGN != 0 || at > r->file_size) /* truncated: reading shows it */
+        at % KVI_JOURNAL_ALIGN != 0 || at > r->file_size)
         return KV_OK;
     r->at = at;
     r->seed = note.numbers[2];
     return KV_OK;
 }
 
-/* Moves past the mark at r->at. *passed: there is one. */
+/* Moves past the session mark at r->at, if there is one, and sets *passed to whether there was. */
 static int pass_mark(kvi_journal_reader *r, bool *passed)
 {
     uint64_t end = r->at + KVI_JOURNAL_MARK_LEN, salt;
@@ -389,7 +394,8 @@ static int pass_mark(kvi_journal_reader *r, bool *passed)
     return KV_OK;
 }
 
-/* Decrypts the record that was fetched last, within the chunk. The reader never goes back to it. */
+/* Decrypts the last fetched record in place, in r->chunk. That is safe because the reader never
+ * parses a record twice. */
 static int decrypt_record(kvi_journal_reader *r, kvi_journal_record *record)
 {
     const kvi_crypt_position at = {r->file_no, record->offset, r->cipher.kind, record->count,
@@ -409,7 +415,8 @@ static int decrypt_record(kvi_journal_reader *r, kvi_journal_record *record)
     return err;
 }
 
-/* Returns whether bytes are the end marker for offset at, and then raises r->proved. */
+/* Returns whether bytes are the end marker for offset at. If so, raises r->proved to the synced
+ * offset that the marker names. */
 static bool take_end(kvi_journal_reader *r, const uint8_t *bytes, uint64_t at)
 {
     uint64_t distance = kvi_journal_end_decode(r->slot_seed, at, kvi_get_u64(bytes));
@@ -420,8 +427,9 @@ static bool take_end(kvi_journal_reader *r, const uint8_t *bytes, uint64_t at)
     return true;
 }
 
-/* Reads the end markers of a log from r->at on. One at r->at itself is the last that was written.
- * Otherwise a write was torn there, or damaged, and the rest of the file is searched. */
+/* Reads the end markers of a log from r->at on. A marker at r->at itself is the last one that was
+ * written, so the search ends. If there is none, the write at r->at was torn or damaged, and the
+ * rest of the file is searched. */
 static int read_ends(kvi_journal_reader *r)
 {
     for (uint64_t at = r->at; at + KVI_JOURNAL_END_LEN <= r->file_size;) {
@@ -513,8 +521,8 @@ int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out)
     return KV_OK;
 }
 
-/* Returns whether a record may begin here. Without this check the search would read and hash as
- * many bytes as any number within a value says. */
+/* Returns whether a record may begin here. Without this check, the search after damage would take
+ * arbitrary bytes of a value for a length, and read and hash that many bytes. */
 static bool may_begin(kvi_journal_reader *r, uint64_t at, uint64_t end)
 {
     uint32_t payload_len, count;
@@ -549,7 +557,7 @@ int kvi_journal_reader_skip_damage(kvi_journal_reader *r)
         if (err || !why || passed)
             return err;
     }
-    /* The session that wrote an end marker went on at its offset. */
+    /* If an end marker names the synced offset, a record boundary is there, so continue at it. */
     r->at = end == r->proved && end > from ? end : from;
     return r->at > from ? KV_OK : KV_ENOTFOUND;
 }
