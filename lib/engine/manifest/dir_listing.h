@@ -18,8 +18,8 @@ typedef struct kvi_dir_listing {
     const kvi_dir_entry *files; /* sorted by kind, then by number */
     size_t count;
     uint64_t highest; /* highest number of all files */
-    /* Highest number of an ambiguous file (lsm/recovery/own_files.h), which is not listed; 0:
-     * none. */
+    /* Highest number of a file that may or may not be the store's (lsm/recovery/own_files.h); 0:
+     * none. Such files are not listed. */
     uint64_t ambiguous;
 } kvi_dir_listing;
 
@@ -36,7 +36,7 @@ void kvi_dir_listing_sort(kvi_dir_listing *l);
 /** Compares two files in the order of a listing, for kvi_sort(). */
 int kvi_dir_entry_cmp(const void *a, const void *b);
 
-/** Returns whether f is among the count files, which are in that order. */
+/** Returns whether f is among the count files, which are sorted by kind and number. */
 bool kvi_dir_entries_have(const kvi_dir_entry *files, size_t count, const kvi_dir_entry *f);
 
 /** Writes the name of the file to out. */

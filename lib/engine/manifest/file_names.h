@@ -20,7 +20,8 @@ enum kvi_file_name_kind {
     KVI_FILE_NAME_OTHER, /* not a file of the store: never touched */
     KVI_FILE_NAME_IS_LOCK,
     KVI_FILE_NAME_IS_CURRENT,
-    /* CURRENT.tmp and 000002.log.tmp, the temporary names of libkv 0.1.0; an old ballast. */
+    /* CURRENT.tmp and 000002.log.tmp, the temporary names of libkv 0.1.0. An old file of reserved
+     * disk space (the ballast) has such a name, too. */
     KVI_FILE_NAME_IS_TMP,
     KVI_FILE_NAME_IS_NEW, /* unfinished file under a temporary name: useless after a crash */
     KVI_FILE_NAME_IS_MANIFEST,

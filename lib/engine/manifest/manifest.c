@@ -47,14 +47,16 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
-/* Writes the link, for the first log before and after the next record (manifest.h, 9). */
+/* Writes the header's link note: the first log that must exist before the next record, the one that
+ * must exist after it, and the next file number. So the note holds with or without that record. */
 static int put_link(const kvi_journal *j, uint64_t before, uint64_t after, uint64_t next_file)
 {
     return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE,
                                 &(kvi_journal_note){{before, after, next_file}});
 }
 
-/* Writes the stamp, directly after another write to the file. */
+/* Records the file's id and change time in its header. Called directly after another write to the
+ * file, which has set that time. */
 static void stamp(kvi_manifest *m)
 {
     kvi_file_name name;
@@ -67,7 +69,7 @@ static void stamp(kvi_manifest *m)
         m->stamp = (kvi_manifest_stamp){file.id, file.changed_ns};
 }
 
-/* The first write only sets the time of the file. */
+/* Stamps twice: the first write updates the file's change time, and the second records it. */
 void kvi_manifest_put_stamp(kvi_manifest *m)
 {
     stamp(m);
@@ -251,7 +253,8 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         stamp(m);
     } else if (switching) {
         m->broken = err;
-        /* If this fails, the next open deletes the file. */
+        /* Remember the new manifest, so that the next roll deletes it. If this fails, the next open
+         * does. */
         (void)!kvi_buf_append(&m->unsure, &manifest_no, sizeof manifest_no);
     }
     kvi_buf_deinit(&record);
@@ -273,7 +276,7 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
 
 /* --- appending ---------------------------------------------------------------------------- */
 
-/* Writes the mark that precedes the first edit of a session. */
+/* Writes the session mark that precedes the first edit of a session. */
 static int put_mark(kvi_manifest *m)
 {
     int err = kvi_journal_resume(&m->journal, &m->end);
@@ -283,8 +286,8 @@ static int put_mark(kvi_manifest *m)
     return err;
 }
 
-/* Appends a record with the payload in record. Every failure from its write on breaks the
- * manifest. */
+/* Appends a record with the payload in record. If the write of the record or a later step fails,
+ * the manifest takes no more appends. */
 static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint64_t first_log)
 {
     int err = m->journal.salt ? put_mark(m) : KV_OK;
@@ -299,7 +302,7 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint6
     if (!err)
         err = kvi_journal_watermark(&m->journal, m->end + record->len);
     if (!err) {
-        stamp(m); /* in the page of the watermark */
+        stamp(m); /* shares the watermark's page, so it adds nothing to the sync */
         err = kvi_journal_sync(&m->journal);
     }
     if (!err) {
@@ -356,9 +359,10 @@ int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time)
 
 /* --- between sessions --------------------------------------------------------------------- */
 
-/* Makes sure that CURRENT on disk names this manifest. A mark or an edit proves that a session has
- * done so. Otherwise the rename may be visible although its sync has failed, and another sync would
- * not write it. A store must open on a full disk, so there a sync has to be enough. */
+/* Makes sure that CURRENT on disk names this manifest. A session mark or an edit proves that an
+ * earlier session has done so. Otherwise CURRENT is written again: its rename may be visible
+ * although the sync has failed, and another sync would not write it. If the disk is full, the
+ * directory is only synced, because the store must still open. */
 static int confirm_current(const kvi_manifest *m, const kvi_manifest_store *store)
 {
     int err;
@@ -402,16 +406,17 @@ void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
     kvi_journal_note note = {{closed->last_log, 0, m->end}};
     kvi_journal_note last = {{closed->last_seq, 0, closed->newest_log}};
 
-    /* A mark without an edit after it was not synced. */
+    /* Only a fully synced manifest can be finished. A session mark without a later edit is
+     * unsynced. */
     if (!m->journal.file || m->broken || m->journal.watermark != m->end)
         return;
     if (kvi_manifest_is_finished(m, closed))
         return;
     kvi_journal_grow(&m->journal);
     if (kvi_journal_finish(&m->journal, m->end) < 0)
-        return; /* the next open syncs it */
+        return; /* the next open then syncs the manifest */
     note.numbers[1] = last.numbers[1] = m->journal.generation - 1;
-    /* The next session works without these notes. */
+    /* Errors are ignored, because the next session also works without these notes. */
     if (closed->last_log > 0)
         (void)!kvi_journal_put_note(&m->journal, KVI_JOURNAL_NOTE, &note);
     if (closed->last_seq > 0)

@@ -2,10 +2,11 @@
  * The manifest: the durable record of versions. It is one journal of edits; the file CURRENT has
  * its name. One thread at a time uses it, the owner of the manifest lock.
  *
- * 1. An edit is in force once it and its watermark (5) are synced. Only then may files that it
+ * 1. An edit is in force once it and the watermark after it are synced. Only then may files that it
  *    removes be deleted.
- * 2. A roll writes the whole state to a new manifest, syncs it and its name, then switches CURRENT
- *    by a synced rename. CURRENT names a complete manifest at every moment.
+ * 2. A *roll* replaces the manifest. It writes the whole state to a new manifest, syncs it and its
+ *    name, then switches CURRENT by a synced rename. CURRENT names a complete manifest at every
+ *    moment.
  * 3. A failed write or sync of an append breaks the manifest, and so does a roll that fails at its
  *    rename or later. Every further append then fails with that error. So does every roll, unless
  *    the error is KV_ENOSPC: then a roll repairs the manifest, because it writes new files.
@@ -16,22 +17,25 @@
  *    edit. The watermark has a sync of its own. Otherwise a power loss could take it, and damage
  *    to the edit of a flush would drop writes whose log is already gone.
  * 6. Edits are written to space that the file already has: zeros, written ahead. So a full disk is
- *    noticed before an edit is begun, and breaks nothing, unless it copies on write.
+ *    noticed before an edit is begun, and breaks nothing, except on a copy-on-write file system.
  * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not
  *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
  *    written before the first edit. Otherwise its last edit, its watermark, the mark after it and
  *    its entry in the directory may only be in the system's memory, and are synced before the
  *    session relies on them. If it has only its first record, CURRENT is written again, because
  *    the sync of its rename may have failed.
- * 8. The manifest is rolled when the last table from before a key change or a conversion is gone.
- *    Otherwise one could cut off its later edits, and forge the tables that the earlier ones name.
+ * 8. The manifest is rolled when the last table from before a key change, or from before the store
+ *    was encrypted, is gone. Otherwise an attacker could cut off the later edits, and forge the
+ *    tables that the earlier ones name.
  * 9. The link in the header (journal/journal_format.h) says whether the minimum log number is that
  *    of a log. It is written before an edit that changes that, and keeps the earlier number, so it
  *    holds with or without the edit.
- * 10. Each write to the manifest is followed by its stamp. So a later session can tell whether the
- *    file is still the one that the store has written and synced, and which other files are newer.
- * 11. A table that no edit names has only writes that the logs or the other tables have, or its
- *    number is below the next file number. Otherwise the manifest is an older copy.
+ * 10. After each write to the manifest, a *stamp* in its header records the file's id and change
+ *     time. So a later session can tell whether the file is still the one that the store has
+ *     written and synced, and which other files are newer.
+ * 11. If no edit names a table, then either its number is below the next file number, or the logs
+ *     and the other tables have all its writes. Any other table proves that the manifest is an
+ *     older copy.
  */
 #ifndef KVI_MANIFEST_MANIFEST_H
 #define KVI_MANIFEST_MANIFEST_H
@@ -43,7 +47,8 @@
 #include "engine/manifest/time_note.h"
 #include "engine/manifest/version.h"
 
-/* Default size in bytes at which a manifest is rolled. */
+/* Default size in bytes at which a manifest is rolled: replaced by a new one with the whole
+ * state. */
 #define KVI_MANIFEST_ROLL  (UINT64_C(64) << 10)
 #define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10) /* approximate bytes of zeros written ahead */
 
@@ -53,9 +58,9 @@ typedef struct kvi_manifest_store {
     uint8_t layout;
     uint64_t filter_seed;  /* secret: seed of key hashes */
     uint64_t context_seed; /* secret: seed of the MACs of causal contexts */
-    /* 0, or the random number of a copy that a checkpoint made of a placed store's directory. */
+    /* A random number if a checkpoint or a salvage has made this cluster node's directory, or 0. */
     uint64_t copy;
-    bool columns;     /* it has table format 2; an upgrade sets this, and nothing clears it */
+    bool columns;     /* uses table format 2; an upgrade sets this, and nothing clears it */
     kvi_crypt *crypt; /* the engine owns it; NULL: the store was opened without a key */
 } kvi_manifest_store;
 
@@ -66,7 +71,8 @@ typedef struct kvi_manifest_closed {
     uint64_t last_seq;   /* last sequence of the store */
 } kvi_manifest_closed;
 
-/** The file of a manifest as its writer has seen it (10). All 0: nothing is known. */
+/** The id and the change time of a manifest's file, as its writer last saw them. They show whether
+ *  the file was replaced or changed since. All 0: nothing is known. */
 typedef struct kvi_manifest_stamp {
     uint64_t id, changed_ns; /* as in kvi_os_entry */
 } kvi_manifest_stamp;
@@ -74,13 +80,15 @@ typedef struct kvi_manifest_stamp {
 typedef struct kvi_manifest_state {
     kvi_manifest_store store;
     uint64_t flushed_seq, min_log, next_file;
-    bool has_log;               /* min_log is the number of a log that must exist (9) */
+    bool has_log;               /* min_log is the number of a log that must exist */
     kvi_version *version;       /* owned */
-    bool finished;              /* loaded: no edit was begun since the store was closed */
-    kvi_manifest_closed closed; /* loaded, if it is finished */
-    uint64_t manifest_no;       /* loaded: the number of the manifest */
-    bool has_link;              /* loaded: 11 holds; it does not in releases before 0.6.0 */
-    kvi_manifest_stamp stamp;   /* loaded */
+    bool finished;              /* after a load: no edit was begun since a clean close */
+    kvi_manifest_closed closed; /* after a load, if `finished`: the notes of that close */
+    uint64_t manifest_no;       /* after a load: the file number of the manifest */
+    /* After a load: the header has a next file number, so an unknown table can prove that the
+     * manifest is an older copy (invariant 11). Releases before 0.6.0 write none. */
+    bool has_link;
+    kvi_manifest_stamp stamp; /* after a load: the stamp in the header */
     kvi_time_note time;
 } kvi_manifest_state;
 
@@ -92,15 +100,17 @@ typedef struct kvi_manifest {
     uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
     uint64_t bytes;             /* size of the file */
     kvi_manifest_closed closed; /* the notes that the open has found */
-    kvi_manifest_stamp stamp;   /* the last one that was read or written */
-    uint64_t reserved;          /* the next file number in the link (11) */
-    uint64_t first_log;         /* the minimum log number if that log exists, or 0 (9) */
+    kvi_manifest_stamp stamp;   /* the file's id and change time, as last read or written */
+    uint64_t reserved;          /* the next file number that the header's link note has */
+    uint64_t first_log;         /* the minimum log number if that log exists, or 0 */
     uint64_t full_end;          /* end of the first record, which has the whole state */
-    int broken;                 /* KV_OK, or the error that broke it */
-    kvi_buf unsure;       /* numbers (uint64_t) of failed rolls that CURRENT may name on disk */
-    bool damaged;         /* it or CURRENT must be written again, so it needs a roll */
+    int broken;                 /* KV_OK, or the error that now fails every append */
+    /* Numbers (uint64_t) of the new manifests of failed rolls. CURRENT on disk may name one of
+     * them. */
+    kvi_buf unsure;
+    bool damaged;         /* the manifest or CURRENT must be rewritten, so a roll is due */
     bool dir_sync_failed; /* the last roll may have failed in a sync of the directory */
-    bool names_old_table; /* a record names a table from before the present key (8) */
+    bool names_old_table; /* a record names a table from before the last key change */
 } kvi_manifest;
 
 /** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
@@ -133,26 +143,28 @@ bool kvi_manifest_table_exists(const kvi_dir_listing *files, const kvi_version_f
 /** Initializes m without an open file. kvi_manifest_open() or the first roll opens one. */
 void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir);
 
-/** Does the same as kvi_manifest_load(), and keeps the file open in m, which has none. salt:
+/** Like kvi_manifest_load(), but keeps the file open in m. m must not have an open file yet. salt:
  *  the random number of this session. Changes nothing on disk. */
 int kvi_manifest_open(kvi_manifest *m, kvi_crypt *crypt, uint64_t salt,
                       kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_state *out)
     KVI_NODISCARD;
 
-/** Prepares an opened manifest for edits. Before that, nothing in it may be relied on after a crash
- *  (7). A roll has the same effect. */
+/** Prepares an opened manifest for edits. Makes its contents and CURRENT durable, because the last
+ *  session may not have synced them. Until this call or a roll, nothing in the manifest may be
+ *  relied on to survive a crash. */
 int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store) KVI_NODISCARD;
 
-/** Writes state to a new manifest with number manifest_no, and makes CURRENT name it (2). No
- *  manifest of the store had that number; KV_EEXIST: a file has its name. On success m is
- *  open for appends, and its previous file is closed but not deleted. If it fails before the
- *  rename, m is unchanged. */
+/** Writes state to a new manifest with number manifest_no, and makes CURRENT name it. The number
+ *  must be new to the store. Returns KV_EEXIST if a file has that name. On success m is open for
+ *  appends, and its previous file is closed but not deleted. If the call fails before the rename of
+ *  CURRENT, m is unchanged. */
 int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
     KVI_NODISCARD;
 
-/** Returns whether it is time to roll: the manifest has reached `bytes`, and more than half of it
- *  is edits, or is not needed to describe v, the current version. With low_space, a smaller size is
- *  enough. Also returns true once the last table from before a key change is gone (8). */
+/** Returns whether it is time to replace the manifest by a new one. That is so if it has reached
+ *  `bytes`, and more than half of it is edits or is not needed to describe v, the current version.
+ *  With low_space, a smaller size is enough. Also returns true once the last table from before a
+ *  key change is gone, so that no record names a table that the old key could forge. */
 bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
                              bool low_space);
 
@@ -160,21 +172,24 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
  *  KV_ETOOBIG or KV_ENOSPC, m is unchanged unless it is broken. */
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
 
-/** Raises the next file number with one sync, before a table with unsynced writes gets its name
- *  (11). An opened manifest need not be resumed. Fails like kvi_manifest_append(). */
+/** Raises the stored next file number, with one sync. Called before a table with unsynced writes
+ *  gets its name, so that after a crash the table does not make the manifest look like an older
+ *  copy. May be called before kvi_manifest_resume(). Fails like kvi_manifest_append(). */
 int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 
-/** Replaces the time note, with one sync. An opened manifest need not be resumed, and a finished
- *  one stays so. A failure does not break it, because no edit depends on this sync. */
+/** Replaces the time note, with one sync. May be called before kvi_manifest_resume(), and a cleanly
+ *  closed manifest still counts as such. After a failure the manifest stays usable, because no edit
+ *  depends on this sync. */
 int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time) KVI_NODISCARD;
 
-/** Records that nothing more will be written, for the next session (7). closed: as in
- *  kvi_manifest_state. */
+/** Records a clean close, so that the next session need not sync the manifest. closed: the notes
+ *  for that session. */
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed);
-/** Returns whether the manifest already records exactly that: the session has changed nothing. */
+/** Returns whether the manifest already records a clean close with exactly these notes, which means
+ *  that the session has changed nothing. */
 bool kvi_manifest_is_finished(const kvi_manifest *m, const kvi_manifest_closed *closed);
-/** Renews the stamp, and so declares all files in the directory as seen. A failure only costs the
- *  next session some syncs. */
+/** Records the manifest's change time again, so that the next session finds no existing file newer
+ *  than the manifest. A failure only costs the next session some syncs. */
 void kvi_manifest_put_stamp(kvi_manifest *m);
 void kvi_manifest_close(kvi_manifest *m);
 

@@ -15,7 +15,7 @@
 
 typedef struct loader {
     const kvi_mem *mem;
-    kvi_manifest *keep; /* keeps the file open after it was read; NULL: the file is closed */
+    kvi_manifest *keep; /* takes over the open file after the load; NULL: close it */
     uint64_t salt;
     bool salvage;     /* the state before the first damaged record is enough */
     bool cut;         /* there was a damaged record */
@@ -71,7 +71,7 @@ static int load_record(loader *l, const kvi_journal_record *record)
     return err;
 }
 
-/* Keeps a manifest open that was read to its end. */
+/* Hands the open file of a manifest that was read to its end over to l->keep. */
 static void keep(const loader *l, kvi_os_file *file, const kvi_journal_reader *reader,
                  uint64_t full_end)
 {
@@ -85,8 +85,8 @@ static void keep(const loader *l, kvi_os_file *file, const kvi_journal_reader *r
     for (uint32_t i = 0; reader->cipher.crypt && i < l->builder.count; i++)
         l->keep->names_old_table |=
             kvi_crypt_is_old(reader->cipher.crypt, l->builder.entries[i].number);
-    /* The file may be longer: a power failure may lose the zeros written ahead, but not the
-     * size. */
+    /* Space after the last record does not count as allocated, even if the file is longer: a power
+     * failure may lose the zeros that were written ahead, but keep the size. */
     l->keep->end = l->keep->prepared = reader->at;
 }
 

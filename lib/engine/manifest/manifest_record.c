@@ -90,7 +90,7 @@ static size_t add_max_len(const kvi_version_file *f)
  * a buffer that doubles would take three times as much while it grows. */
 static int reserve_fields(encoder *w, uint64_t bytes)
 {
-    return bytes > KVI_JOURNAL_PAYLOAD_MAX ? KV_OK /* begin_field() decides */
+    return bytes > KVI_JOURNAL_PAYLOAD_MAX ? KV_OK /* begin_field() checks the limit */
                                            : kvi_buf_reserve(w->out, (size_t)bytes + RECORD_REST);
 }
 

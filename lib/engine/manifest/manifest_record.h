@@ -13,7 +13,7 @@
 int kvi_manifest_encode_edit(const kvi_version_edit *e, kvi_buf *out, uint32_t *count)
     KVI_NODISCARD;
 
-/** Does the same for a whole state. */
+/** Like kvi_manifest_encode_edit(), but for the whole state: the first record of a manifest. */
 int kvi_manifest_encode_state(const kvi_manifest_state *s, kvi_buf *out, uint32_t *count)
     KVI_NODISCARD;
 

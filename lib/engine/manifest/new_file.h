@@ -25,11 +25,11 @@ uint64_t kvi_new_file_number(kvi_os_dir *dir, _Atomic uint64_t *next, kvi_file_n
 int kvi_new_file_create(kvi_os_dir *dir, uint64_t number, kvi_os_file **out) KVI_NODISCARD;
 
 /** Renames a file whose contents nothing needs yet. Does not sync the directory. KV_EEXIST: the
- *  name is taken. After a failure the caller has only `from` to delete. */
+ *  name is taken. After a failure, the caller needs to delete only `from`. */
 int kvi_new_file_rename(kvi_os_dir *dir, const char *from, const char *to) KVI_NODISCARD;
 
-/** Gives the file, which was synced, its real name, as kvi_new_file_rename() does. file: its
- *  handle, whose error details then have that name, or NULL if it is closed. */
+/** Gives the file, which was synced, its real name, as kvi_new_file_rename() does. file is its open
+ *  handle, or NULL. Later error details of that handle use the new name. */
 int kvi_new_file_name(kvi_os_dir *dir, uint64_t number, const char *name, kvi_os_file *file)
     KVI_NODISCARD;
 

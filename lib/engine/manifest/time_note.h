@@ -15,15 +15,15 @@
 #include "engine/journal/journal.h"
 
 #define KVI_TIME_NOTE_OFFSETS 5u
-/* No number of a note is further from 0, so that sums of a few cannot overflow. */
+/* Limit of the absolute value of each number in a note, so that sums of a few cannot overflow. */
 #define KVI_TIME_NOTE_LIMIT   (INT64_MAX / 8)
 
 typedef struct kvi_time_note {
-    int64_t time_ms;        /* the store's time without the skip */
-    int64_t last_expiry_ms; /* the latest expiry that was written */
-    int64_t guarded_ms;     /* the latest one that was written while the downtime was unknown */
+    int64_t time_ms;             /* the store's time, before skip_ms is added */
+    int64_t last_expiry_ms;      /* the latest expiry that was written */
+    int64_t guarded_ms;          /* latest expiry that was written while the downtime was unknown */
     int64_t skip_at_ms, skip_ms; /* from skip_at_ms on, the store's time is skip_ms later */
-    uint32_t count;              /* of the offsets; 0: there is no note */
+    uint32_t count;              /* number of offsets in use; 0: there is no note */
     /* time_ms minus the wall clock, for the last settings of that clock. The newest is first. */
     int64_t offsets_ms[KVI_TIME_NOTE_OFFSETS];
 } kvi_time_note;

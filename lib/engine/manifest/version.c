@@ -115,7 +115,7 @@ void kvi_version_files_sort(kvi_version_file **files, uint32_t count, uint32_t l
 
     while (i < count && kvi_version_file_order(level, files[i - 1], files[i]) < 0)
         i++;
-    if (i < count) /* they usually are in order already */
+    if (i < count) /* the files usually are in order already */
         kvi_sort(files, count, sizeof *files, level == 0 ? by_age : by_key);
 }
 

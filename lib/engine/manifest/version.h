@@ -33,7 +33,8 @@
 
 #define KVI_VERSION_FILE_POINTS 64u
 
-/* Without Huffman codes, this many reads of a block save about the time that its rewrite takes. */
+/* Rewriting a block without Huffman codes, so that it decodes faster, pays off after about this
+ * many reads of it. */
 #define KVI_VERSION_FILE_DECODINGS 10u
 
 /** The part of a table that range tombstones hide (lsm/background/range_estimate.h). */
@@ -58,31 +59,40 @@ struct kvi_version_file {
     /* The table has no entry that is hidden by a range tombstone up to this sequence. It is 0 after
      * a restart. Once the table is in a version, only the compaction task uses this field. */
     uint64_t cleared_seq;
-    kvi_version_hidden hidden; /* by tombstones after cleared_seq; only for the compaction task */
+    /* The part of the table that range tombstones newer than cleared_seq hide. Only the compaction
+     * task uses this field. */
+    kvi_version_hidden hidden;
     /* No delete in the table is older than delete_seq_min, and no other entry is newer than
      * value_seq_max. Fixed before the table is in a version. Not recorded in the manifest, so they
      * are seq_min and seq_max after a restart. */
     uint64_t delete_seq_min, value_seq_max;
-    /* For lsm/policy/policy.h: the entries that are known to replace no older ones, and the read
-     * cost of the session when the table was made. Fixed before the table is in a version. Not
-     * recorded in the manifest: 0 after a restart, except for the new keys of ingested tables. */
+    /* Inputs of the compaction policy (lsm/policy/policy.h). new_keys counts the entries that are
+     * known to replace no older ones. read_cost_before is the session's read cost when the table
+     * was made. Fixed before the table is in a version. Not recorded in the manifest: 0 after a
+     * restart, except for the new keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
     /* Approximate uncompressed size, for lsm/throttle.h. After a restart it equals `size`. */
     uint64_t plain_size;
     /* The next file number when a requested compaction last found no garbage in the table, or 0.
      * Only the compaction task uses this field. */
     uint64_t checked;
-    uint8_t splits; /* splits of its data since a merge or the open (policy/table_size.h, 7) */
-    bool has_compression;     /* known to use this session's compression; for the compaction task */
-    bool loose;               /* compressed less for readers; for the compaction task */
-    bool stale_at_once;       /* it was stale when it was written; for the compaction task */
-    _Atomic uint64_t decoded; /* by this session's readers: see kvi_sst_table_count_decoding() */
+    /* How often the table's data was split into smaller tables since its last merge, or since the
+     * store was opened (policy/table_size.h). */
+    uint8_t splits;
+    bool has_compression; /* known to use this session's compression; for the compaction task */
+    bool loose;           /* compressed less, so that it decodes faster; for the compaction task */
+    bool stale_at_once;   /* stale_ms had passed at its creation; for the compaction task */
+    /* Stored bytes of the slow-to-decode blocks that this session's readers have decompressed: see
+     * kvi_sst_table_count_decoding(). */
+    _Atomic uint64_t decoded;
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
     uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
     _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
     _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
-    _Atomic bool incomplete; /* some of it cannot be read: no compaction uses it (lsm/damage.h) */
-    _Atomic int64_t stale_ms; /* this and dead_ms: see sstable/expiry.h; 0: not known yet */
+    _Atomic bool incomplete; /* partly unreadable, so no compaction uses it (lsm/damage.h) */
+    /* stale_ms is when enough of the table has expired to justify a rewrite, and dead_ms when all
+     * of it has (sstable/expiry.h). 0: not known yet. */
+    _Atomic int64_t stale_ms;
     _Atomic int64_t dead_ms;
     kvi_version_file *next_obsolete; /* the engine's list of obsolete files */
     kvi_version_obsolete_fn *on_obsolete;
@@ -105,7 +115,8 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
 void kvi_version_file_ref(kvi_version_file *f);
 void kvi_version_file_unref(kvi_version_file *f);
 
-/** Returns the value of `decoded` at which readers have paid for a rewrite of the table. */
+/** Returns the value of `decoded` at which decompression has cost readers as much as a rewrite of
+ *  the table would. */
 static inline uint64_t kvi_version_file_decoded_limit(const kvi_version_file *f)
 {
     return KVI_VERSION_FILE_DECODINGS * f->size;
@@ -144,7 +155,7 @@ typedef struct kvi_version_edit {
     kvi_range_tombstone_edit ranges;
     const kvi_mem *mem;
     /* 0 in the fields below: unchanged. */
-    uint64_t flushed_seq; /* everything up to here is in tables */
+    uint64_t flushed_seq; /* all writes up to this sequence number are in tables */
     uint64_t min_log;     /* log segments with lower numbers are not needed */
     uint64_t next_file;   /* this file number and higher ones were never used */
     bool has_log;         /* min_log is the number of a log that exists */
@@ -162,8 +173,9 @@ int kvi_version_new(const kvi_mem *mem, kvi_version **out) KVI_NODISCARD;
 
 /** Creates the version that results from applying e to base, with one reference. base and e stay
  *  unchanged, but their files get references. Returns KV_ECORRUPT if e removes a file that does not
- *  exist, or adds one that violates invariant 1 or 4; KV_ENOSPC if there would be more than
- *  KVI_VERSION_FILES_MAX tables; and the errors of kvi_range_tombstones_change(). */
+ *  exist, or adds one that exists already or overlaps another in a level below level 0; KV_ENOSPC
+ *  if there would be more than KVI_VERSION_FILES_MAX tables; and the errors of
+ *  kvi_range_tombstones_change(). */
 int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version **out)
     KVI_NODISCARD;
 void kvi_version_ref(kvi_version *v);

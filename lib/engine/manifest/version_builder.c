@@ -30,8 +30,8 @@ void kvi_version_builder_deinit(kvi_version_builder *b)
     kvi_version_builder_init(b, b->mem);
 }
 
-/* Returns the slot of a number: the one that has it, or the free one where it would go. At least
- * half of the slots are free. */
+/* Returns the hash slot that has this file number, or the free slot where it would go. The probing
+ * ends, because at least half of the slots are free. */
 static uint32_t *slot_of(const kvi_version_builder *b, uint64_t number)
 {
     uint32_t mask = 2 * b->cap - 1, i = (uint32_t)kvi_mix64(number) & mask;

@@ -20,7 +20,7 @@ typedef struct kvi_version_builder {
     const kvi_mem *mem;
     struct kvi_version_builder_entry {
         uint64_t number;
-        kvi_version_file *file; /* NULL: it was removed */
+        kvi_version_file *file; /* NULL: an edit has removed the table */
         uint32_t level;
     } * entries; /* in the order in which their numbers first appeared */
     uint32_t count, cap;
