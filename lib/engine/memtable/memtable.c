@@ -166,7 +166,8 @@ void kvi_memtable_prefetch(const kvi_memtable *m, kvi_slice key, size_t value_le
         KVI_PREFETCH(m->block + at);
 }
 
-/* Turns the claim of entries into the bytes that they use. Returns where the first begins. */
+/* Allocates `bytes` of claimed space for entries, and releases the `slack` that they have claimed
+ * beyond that. Returns the offset of the space. */
 static size_t take_space(kvi_memtable *m, uint64_t bytes, uint64_t slack)
 {
     uint64_t change = bytes - (slack << USAGE_CLAIMED_SHIFT);

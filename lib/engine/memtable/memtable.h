@@ -27,17 +27,17 @@
 
 typedef struct kvi_memtable kvi_memtable;
 
-/** Creates a memtable with capacity bytes for entries. Charges them to the budget
- *  (KVI_BUDGET_MEMTABLE), with those of the index: a sixteenth or less, except in tiny ones. The
- *  caller gets one reference. KV_ENOMEM. */
+/** Creates a memtable with capacity bytes for entries. Charges them and the hash index to the
+ *  budget (KVI_BUDGET_MEMTABLE). The index adds a sixteenth or less, except in tiny memtables. The
+ *  caller gets one reference. Returns KV_OK or KV_ENOMEM. */
 int kvi_memtable_new(const kvi_mem *mem, kvi_budget *budget, size_t capacity, kvi_memtable **out)
     KVI_NODISCARD;
-/** For tests (base/shortcut.h). Called before the first insertion. */
+/** Lets tests switch off the fast paths (base/shortcut.h). Called before the first insertion. */
 void kvi_memtable_set_shortcuts(kvi_memtable *m, kvi_shortcuts *shortcuts);
 void kvi_memtable_ref(kvi_memtable *m);
 void kvi_memtable_unref(kvi_memtable *m); /* NULL is allowed */
 
-/** Counts the memory as lent from now on: the memtable was flushed, and only readers hold it.
+/** Tells the budget that the memtable was flushed, and that only readers still hold its memory.
  *  Called once. */
 void kvi_memtable_mark_flushed(kvi_memtable *m);
 
@@ -82,15 +82,15 @@ typedef struct kvi_memtable_batch {
 void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
                             const kvi_memtable_addition *entry);
 
-/** Adds the entries that are left. Called before m is read, or the batch is used for another
- *  one. */
+/** Adds the entries that the batch still holds to m. Must be called before m is read, and before
+ *  the batch is used for another memtable. */
 void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m);
 
 /** Return the bytes claimed, and the number of entries, so far. */
 size_t kvi_memtable_claimed(const kvi_memtable *m);
 uint64_t kvi_memtable_count(const kvi_memtable *m);
 
-/** Prefetches the memory that the next addition changes if it has this key. */
+/** Prefetches the hash bucket and the free space that an addition of this key would write next. */
 void kvi_memtable_prefetch(const kvi_memtable *m, kvi_slice key, size_t value_len);
 
 /** Returns the hash that kvi_memtable_get() needs, which is the same for all memtables. */
@@ -104,8 +104,8 @@ static inline uint64_t kvi_memtable_hash(kvi_slice key)
 bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       uint64_t *tag, kvi_slice *value);
 
-/** Returns the range tombstones that were written to the memtable; NULL: none. The caller is within
- *  an epoch, or the memtable takes no more writes. */
+/** Returns the range tombstones that were written to the memtable; NULL: none. Unless the memtable
+ *  takes no more writes, the caller must be within an epoch (base/epoch.h). */
 kvi_range_tombstones *kvi_memtable_ranges(const kvi_memtable *m);
 
 /** Replaces the set of range tombstones, taking over the reference to next. Returns the old set

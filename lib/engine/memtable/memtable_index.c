@@ -7,8 +7,8 @@
  * 1. A chain has at most one entry of each key: the first that was added, or either of two that
  *    were added at once. Its `newest` leads to the entry with the highest tag, and only ever moves
  *    to higher ones. Older entries follow that one in the list.
- * 2. Each key of a chain sets one of the marks. If its mark is not set, a key is absent, and no
- *    entry needs to be read.
+ * 2. The marks are a small Bloom filter: each key of a chain sets one bit. If its bit is not set, a
+ *    key is absent, and no entry needs to be read.
  * 3. A chain of CHAIN_MAX keys takes no more: its length becomes CHAIN_FULL. A get that does not
  *    find a key there searches the list. So no set of keys makes a get slower than the list, and
  *    the hash needs no secret seed.
@@ -52,7 +52,8 @@ static unsigned length_of(uint64_t word)
     return (unsigned)(word & CHAIN_FULL);
 }
 
-/* Returns the key's mark. It depends on hash bits that do not choose the bucket. */
+/* Returns the key's bit in the filter of its bucket. It depends on hash bits that do not choose the
+ * bucket. */
 static uint64_t mark_of(uint64_t hash)
 {
     return UINT64_C(1) << (CHAIN_LEN_BITS + (((hash >> 32) * MARKS) >> 32));
@@ -189,7 +190,8 @@ static inline bool found(const kvi_memtable_node *n, uint64_t *tag, kvi_slice *v
     return true;
 }
 
-/* Goes on in the list, from the key's newest entry. newest 0: the index does not know the key. */
+/* Continues a get in the skip list, from the key's newest entry. If newest is 0, the index does not
+ * have the key, and the search begins at the head. */
 KVI_NOINLINE static bool get_from_list(const kvi_memtable *m, kvi_slice key, uint32_t newest,
                                        uint64_t max_tag, uint64_t *tag, kvi_slice *value)
 {
@@ -220,8 +222,8 @@ KVI_NOINLINE static bool get_long(const kvi_memtable *m, kvi_slice key, uint64_t
     return get(m, key, hash, max_tag, tag, value);
 }
 
-/* Only long keys need a call of memcmp(). In a function of their own, they do not make each get
- * save registers. */
+/* Only long keys need a call of memcmp(). They go to get_long(), so that the gets of short keys
+ * need not save registers for that call. */
 bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       uint64_t *tag, kvi_slice *value)
 {

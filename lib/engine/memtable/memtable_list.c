@@ -14,8 +14,8 @@
 
 #define WORD sizeof(uint64_t)
 
-/* Entries that a search from an earlier entry's predecessors may pass. There are more if many were
- * added in between, and then a search from the head is shorter. */
+/* Limit of the entries that resume_splice() steps over. If more were added since the key's last
+ * write, a search from the head is shorter. */
 #define RESUME_PASSED_MAX 16u
 
 /* A position in the order of entries. */
@@ -60,7 +60,8 @@ static inline bool is_before(const kvi_memtable_node *n, const place *p)
     return is_before_in_full(n, p);
 }
 
-/* Returns a link of the entry, or of the head, whose links end at `end`. */
+/* Returns the next entry on a level. `end` points just past the links of an entry, or of the
+ * head. */
 static inline uint32_t follow(const kvi_memtable_link *end, unsigned level)
 {
     return atomic_load_explicit(end - 1 - level, memory_order_acquire);
@@ -74,8 +75,8 @@ static inline void prefetch(const uint8_t *block, uint32_t at)
     KVI_PREFETCH(block + at + sizeof(kvi_memtable_node) + 2 * WORD);
 }
 
-/* Descends from the highest level to the lowest. While an entry is compared, the next ones for both
- * outcomes are prefetched. */
+/* Descends from the highest level to the lowest. While an entry is compared, both possible next
+ * entries are prefetched: the one on this level, and the one on the level below. */
 void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
                                    kvi_memtable_splice *out)
 {
@@ -201,9 +202,9 @@ static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
 typedef struct search {
     place place;
     kvi_memtable_splice *splice;
-    const kvi_memtable_link *link; /* of `at`, on `level` */
+    const kvi_memtable_link *link; /* the link of entry `at` on `level` */
     size_t level;
-    uint32_t at, stop; /* as in kvi_memtable_list_find_splice() */
+    uint32_t at, stop; /* the last entry known to be before `place`, and one known not to be */
     uint32_t ahead;    /* the entry after `at`, which is being prefetched */
 } search;
 
@@ -231,7 +232,8 @@ static inline bool search_on(const uint8_t *block, search *s, const kvi_memtable
     return true;
 }
 
-/* Takes turns among the searches, so that they wait for memory at the same time. */
+/* Interleaves the searches for the splices of several entries, so that their cache misses
+ * overlap. */
 static void search_together(const kvi_memtable *m, kvi_memtable_insertion **entries, unsigned count)
 {
     search all[KVI_MEMTABLE_ADDITIONS_MAX], *end = all;

@@ -13,7 +13,7 @@
  * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
  * 4. The index leads to the entry of a key that was added first, and that entry leads to the newest
  *    one.
- * 5. An entry that was added to a key in the index keeps two of its predecessors in the list. The
+ * 5. An entry that overwrites a key in the index keeps two of its predecessors in the list. The
  *    search for the key's next entry begins there, because no entry is ever removed.
  */
 #ifndef KVI_MEMTABLE_MEMTABLE_NODE_H
@@ -24,15 +24,15 @@
 
 #define KVI_MEMTABLE_NODE_ALIGN 8u
 
-/** Half of the entries of a level are on the next one too. Measured against a quarter: as fast with
- *  60,000 entries and 25 % faster with a million, because the next candidates on the level below
- *  can be prefetched. */
+/** Number of levels of the skip list. Half of the entries of a level are on the next one too.
+ *  Compared with a quarter, that was measured as equally fast with 60,000 entries and 25 % faster
+ *  with a million, because the next candidates on the level below can be prefetched. */
 #define KVI_MEMTABLE_HEIGHT_MAX 20u
 
 typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
 
-/** The level of kvi_memtable_node.start_high. One entry in 16 is higher, and the search for its
- *  place begins at the head. */
+/** The level of kvi_memtable_node.start_high. One entry in 16 is higher than that, so its insertion
+ *  must search from the head. */
 #define KVI_MEMTABLE_START_LEVEL 3u
 
 typedef struct kvi_memtable_node {
@@ -41,7 +41,9 @@ typedef struct kvi_memtable_node {
             kvi_memtable_link newest; /* the entry of this key with the highest tag */
             kvi_memtable_link chain;  /* the next key in the bucket */
         };
-        struct { /* in a key's later entries: where a search starts; unset if start_low is self */
+        /* In a key's later entries: where the search for its next overwrite starts. Not set if
+         * start_low is the entry itself. */
+        struct {
             kvi_memtable_link start_low;  /* an earlier entry, or the head */
             kvi_memtable_link start_high; /* an earlier entry on KVI_MEMTABLE_START_LEVEL */
         };
@@ -60,7 +62,7 @@ struct kvi_memtable {
     kvi_budget *budget;
     kvi_shortcuts *shortcuts; /* NULL except in tests */
     size_t capacity;
-    size_t limit; /* of claims: the capacity, or less */
+    size_t limit; /* limit of the claimed bytes: the capacity, or less */
     size_t charged;
     _Atomic bool left;          /* flushed: the budget counts `charged` as lent to readers */
     kvi_memtable_bucket *index; /* owned; the same allocation contains `block` */
@@ -70,8 +72,8 @@ struct kvi_memtable {
     /* The first entry of each level, laid out like an entry's links. */
     kvi_memtable_link head[KVI_MEMTABLE_HEIGHT_MAX];
     /* Fields that writers change, on another cache line than those that readers use. One word holds
-     * claimed << 32 | used, so that an insertion takes its space and returns the surplus in one
-     * step. */
+     * claimed << 32 | used, so that an insertion takes its space and releases the rest of its claim
+     * in one atomic step. */
     alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
     _Atomic uint64_t count;
     /* For each level, an entry that was linked there recently; 0: the head. Only a hint. */
@@ -159,7 +161,8 @@ typedef struct kvi_memtable_insertion {
     unsigned height;
     uint32_t at;    /* its offset in the block */
     uint32_t first; /* the index's entry of the key; 0: none was found */
-    /* Set on the entry's levels. If `first` is set, also before[KVI_MEMTABLE_START_LEVEL]. */
+    /* The entry's neighbours, valid on the levels below `height`. If `first` is set,
+     * before[KVI_MEMTABLE_START_LEVEL] is valid, too. */
     kvi_memtable_splice splice;
 } kvi_memtable_insertion;
 
@@ -190,7 +193,7 @@ static inline kvi_memtable_bucket *kvi_memtable_index_bucket(const kvi_memtable 
     return &m->index[hash & m->index_mask];
 }
 
-/** Sets `first` of each entry. */
+/** Looks up the key of each entry in the hash index, and sets the entry's `first`. */
 void kvi_memtable_index_find(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count);
 
 /** Adds an entry, which is in the list already, to the index. */

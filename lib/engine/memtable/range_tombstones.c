@@ -144,8 +144,9 @@ static void make_edges(kvi_range_tombstones *s)
     s->edge_count = kept;
 }
 
-/* Stores one tombstone in the nodes that make up its range. at: for each node, where in seqs its
- * next tombstone goes. seqs NULL: only counts. */
+/* Stores one tombstone in the nodes that make up its range. at[node] is the index in seqs for the
+ * node's next tombstone, and is advanced. If seqs is NULL, nothing is stored, so `at` only
+ * counts. */
 static void put(const kvi_range_tombstones *s, const kvi_range_tombstone *t, uint32_t *at,
                 uint64_t *seqs)
 {
@@ -196,7 +197,8 @@ static int make_tree(kvi_range_tombstones *s)
 
 /* --- sets --------------------------------------------------------------------------------- */
 
-/* Creates a set of older and a run of the tombstones in list, with a reference to each. */
+/* Creates a set that consists of the runs of `older` and one new run of the tombstones in list.
+ * Takes a reference to `older` and to each tombstone. */
 static int ranges_new(const kvi_mem *mem, kvi_range_tombstone *const *list, uint32_t count,
                       kvi_range_tombstones *older, kvi_range_tombstones **out)
 {
@@ -286,8 +288,8 @@ static int change_list(const kvi_range_tombstones *base, uint32_t first,
     return KV_OK;
 }
 
-/* Applies e to base. kept: older runs of base, of which e removes nothing; they stay as they
- * are. */
+/* Applies e to base. The runs in `kept`, the older part of base, are shared instead of built again,
+ * so e must remove nothing from them. */
 static int change_above(const kvi_mem *mem, const kvi_range_tombstones *base,
                         kvi_range_tombstones *kept, const kvi_range_tombstone_edit *e,
                         kvi_range_tombstones **out)

@@ -26,7 +26,7 @@
 #include "system/base/buf.h"
 #include "system/base/epoch.h"
 
-/* Limit of a set, and of the edits of a manifest. */
+/* Limit of the tombstones in a set, and in the edits of a manifest. */
 #define KVI_RANGE_TOMBSTONES_MAX (UINT32_C(1) << 24)
 
 #define KVI_RANGE_RUN_RATIO 8u
@@ -121,14 +121,16 @@ typedef struct kvi_range_tombstones {
 int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *base,
                                 const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
-/** Does the same, but shares older runs with base. kvi_range_tombstones_change() makes one run. */
+/** Like kvi_range_tombstones_change(), which builds a single run, but shares the older runs with
+ *  base and builds only the newest ones. */
 int kvi_range_tombstones_stack(const kvi_mem *mem, kvi_range_tombstones *base,
                                const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
-/** NULL is allowed, here and below. */
+/** Take and release a reference to a set. Here and below, s may be NULL, the empty set. */
 void kvi_range_tombstones_ref(kvi_range_tombstones *s);
 void kvi_range_tombstones_unref(kvi_range_tombstones *s);
-/** Releases the caller's reference to a set that is already unlinked, after the grace period. */
+/** Releases the caller's reference to a set that is already unlinked, once no reader of the current
+ *  epoch can still use it. */
 void kvi_range_tombstones_retire(kvi_epoch *e, kvi_range_tombstones *s);
 
 static inline uint32_t kvi_range_tombstones_count(const kvi_range_tombstones *s)
@@ -159,14 +161,15 @@ bool kvi_range_tombstones_eq(const kvi_range_tombstones *a, const kvi_range_tomb
 
 /* --- lookups in one run, without the older ones --------------------------------------------- */
 
-/** Returns the fragment of key: the number of edges at or below it. hint: a fragment of s that may
- *  be the result. */
+/** Returns the index of the fragment that contains key, which is the number of range bounds at or
+ *  below key. hint is a fragment of s to try first. */
 uint32_t kvi_range_tombstones_fragment(const kvi_range_tombstones *s, kvi_slice key, uint32_t hint);
 
-/** Returns the newest tombstone of a fragment at or below seq; 0: none. */
+/** Returns the highest sequence up to seq of the tombstones that cover fragment `place`, or 0. */
 uint64_t kvi_range_tombstones_newest(const kvi_range_tombstones *s, uint32_t place, uint64_t seq);
 
-/** Returns the oldest tombstone of a fragment above seq; KVI_RANGE_TOMBSTONE_NONE: none. */
+/** Returns the lowest sequence above seq of the tombstones that cover fragment `place`, or
+ *  KVI_RANGE_TOMBSTONE_NONE. */
 uint64_t kvi_range_tombstones_next(const kvi_range_tombstones *s, uint32_t place, uint64_t seq);
 
 #endif
