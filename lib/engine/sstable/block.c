@@ -18,10 +18,12 @@
 enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_LEN = 4 };
 #define TRAILER_CHECKSUM 8u
 
-/* From this size on, blocks are evicted before a new one is allocated. */
+/* Before a block of at least this size is allocated, the cache evicts others to make space for
+ * it. */
 #define LARGE ((size_t)64 << 10)
 
-/* Columns are compressed only if that saves 1 / ZSTD_SAVES_PART: less is not worth a get's time. */
+/* zstd is applied to columns only if that saves 1 / ZSTD_SAVES_PART of their size. A smaller saving
+ * is not worth the time that a get needs to decompress them. */
 #define ZSTD_SAVES_PART 16u
 
 static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");

@@ -37,7 +37,7 @@ typedef struct kvi_sst_cache_node {
     kvi_sst_slot *slot;   /* the slot that points to this block, or NULL */
     uint64_t file_no, offset;
     kvi_list queue;
-    kvi_retired retired; /* for an evicted block, until no reader can be peeking at it */
+    kvi_retired retired; /* defers the free after an eviction until lock-free readers are done */
     bool in_main;
     bool budget_released; /* its bytes were released from the budget, although it still exists */
 } kvi_sst_cache_node;
@@ -82,9 +82,9 @@ int kvi_sst_block_corrupt(uint64_t file_no, uint64_t offset, enum kvi_sst_block_
                           const char *why);
 
 /** Reads, verifies and decompresses one block, and returns it with one reference for the caller.
- *  The budget counts its memory for `consumer`. If the caller knows the file's size, it has checked
- *  that `at` lies within the file. KV_ECORRUPT: the detail names the file and the offset. Any
- *  thread. */
+ *  The budget counts its memory for `consumer`. If the caller knows the file's size, it must have
+ *  checked that `at` lies within the file. KV_ECORRUPT: the detail names the file and the offset.
+ *  Any thread. */
 int kvi_sst_block_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                        kvi_sst_handle at, enum kvi_sst_block_kind kind,
                        enum kvi_budget_consumer consumer, kvi_sst_block **out) KVI_NODISCARD;
@@ -130,8 +130,8 @@ int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handl
                          const kvi_sst_stored *form, kvi_sst_block **out) KVI_NODISCARD;
 
 /** Appends a stored block to out: the payload, and the trailer. The caller will write it at file
- *  offset `offset`. Compresses the payload at `level` if that saves space, unless level is
- *  KV_COMPRESS_NONE. scratch is a buffer of the caller for the compressed payload. */
+ *  offset `offset`. Unless level is KV_COMPRESS_NONE, compresses the payload if that saves an
+ *  eighth. scratch is a buffer of the caller for the compressed payload. */
 int kvi_sst_block_encode(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                          enum kvi_sst_block_kind kind, int level, kvi_slice raw, kvi_buf *scratch,
                          kvi_buf *out) KVI_NODISCARD;

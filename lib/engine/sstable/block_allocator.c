@@ -23,8 +23,8 @@ struct kvi_sst_chunk {
     uint64_t used[]; /* one bit for each cell */
 };
 
-/* A run that was freed recently and is still marked as used. After the cache has declined a block,
- * the next allocation often has the same size. */
+/* A run of cells that was freed recently, and is kept marked as used for quick reuse. After the
+ * cache has declined a block, the next allocation often has the same size. */
 typedef struct spare {
     kvi_sst_chunk *chunk;
     uint32_t at, n;
@@ -45,8 +45,8 @@ struct kvi_sst_block_allocator {
 
 /* --- cells of a chunk --------------------------------------------------------------------- */
 
-/* Returns the first cell in [from, end) that is used, or free if is_used is false. Returns end if
- * there is none. */
+/* Returns the first cell in [from, end) whose used bit equals is_used. Returns end if there is
+ * none. */
 static uint32_t next_cell(const uint64_t *used, uint32_t from, uint32_t end, bool is_used)
 {
     while (from < end) {
@@ -234,7 +234,8 @@ static kvi_sst_chunk *new_chunk(const kvi_sst_block_allocator *a)
     return NULL;
 }
 
-/* Frees all spares. Together with adjacent free cells they may be large enough. */
+/* Frees all runs that were kept for reuse. Merged with adjacent free cells, they may fit an
+ * allocation that has just failed. */
 static void drop_spares(kvi_sst_block_allocator *a)
 {
     kvi_sst_chunk *idle = NULL;

@@ -17,9 +17,10 @@
 #include "system/base/buf.h"
 
 typedef struct kvi_sst_block_builder {
-    kvi_buf bytes;  /* the gap, then the entries */
+    kvi_buf bytes;  /* `gap` bytes for header and slots, then the entries */
     kvi_buf places; /* u32 for each entry: its offset after the gap */
-    /* 0, or large enough for the payload's header and more slots than there are entries */
+    /* Bytes reserved before the entries: 0, or enough for the payload's header and a slot for each
+     * entry. */
     size_t gap;
     uint32_t count;
 } kvi_sst_block_builder;
@@ -39,7 +40,8 @@ size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b);
  *  space for a trailer. */
 kvi_slice kvi_sst_block_builder_finish(kvi_sst_block_builder *b);
 
-/** Sets out to such a payload, with pad zeros between the slots and the first entry. */
+/** Copies the finished payload raw to out, and inserts `pad` zero bytes between the slots and the
+ *  first entry. */
 int kvi_sst_block_pad(kvi_slice raw, size_t pad, kvi_buf *out) KVI_NODISCARD;
 
 void kvi_sst_block_builder_reset(kvi_sst_block_builder *b);

@@ -9,16 +9,16 @@
 #define BUCKETS_MIN 64u
 #define BUCKETS_MAX (UINT32_C(1) << 26)
 
-/* No block is admitted while evicted blocks that are not freed yet take more than 1 / LEAVING_PART
- * of the budget, and would exceed it together with the memory in use. */
+/* Limit of the evicted blocks that are not freed yet, as 1 / LEAVING_PART of the budget. Above it,
+ * no block is admitted if they and the memory in use together exceed the budget. */
 #define LEAVING_PART 16u
 
-/* The cache leaves the peak memory use of other consumers free. That reserve shrinks by one byte
- * for each KEPT_FOR bytes of new blocks. */
+/* The cache leaves as much of the budget free as other consumers have used at their peak. That
+ * reserve shrinks by one byte for each KEPT_FOR bytes of new blocks. */
 #define KEPT_FOR 8u
 
-/* kvi_sst_cache_wants() takes the cache for full this many bytes early. It knows neither the
- * decompressed size of the block, nor how its allocation is rounded. */
+/* kvi_sst_cache_wants() treats the cache as full once fewer bytes than this are free, because it
+ * knows neither the decompressed size of the block, nor how its allocation is rounded. */
 #define NEARLY_FULL ((size_t)32 << 10)
 
 typedef struct shard {
@@ -36,7 +36,7 @@ struct kvi_sst_cache {
     kvi_budget *budget;
     kvi_epoch *epoch;
     _Atomic size_t kept;         /* bytes of the budget reserved for other consumers */
-    size_t memtables, margin;    /* kvi_sst_cache_leave() */
+    size_t memtables, margin;    /* bytes to leave free; see kvi_sst_cache_leave() */
     _Atomic uint32_t next_shard; /* the shard from which to evict next */
     _Atomic uint32_t loose;      /* cached blocks without a slot */
     _Atomic uint64_t peeked;     /* hits by peeking, without a lock */
@@ -123,8 +123,8 @@ static bool resize(kvi_sst_cache *c, shard *s, uint32_t bucket_count)
 
 /* --- eviction ----------------------------------------------------------------------------- */
 
-/* Runs when no peeking reader can still take a reference. If one has taken a reference meanwhile,
- * the block is charged again. */
+/* Drops the cache's reference to an evicted block, once no lock-free reader can still find it. If a
+ * reader has taken a reference since the eviction, the block is charged again. */
 static void unref_retired(kvi_retired *retired)
 {
     kvi_sst_block *b = KVI_CONTAINER_OF(retired, kvi_sst_block, node.retired);
@@ -442,7 +442,7 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
         return;
     kvi_os_mutex_lock(&s->lock);
     if (s->policy.count > s->mask && s->mask < BUCKETS_MAX - 1)
-        grown = resize(c, s, (s->mask + 1) * 2); /* if this fails, the chains are merely longer */
+        grown = resize(c, s, (s->mask + 1) * 2); /* a failure only makes the chains longer */
     link = find(s, hash, file_no, offset);
     if (!*link) {
         kvi_sst_block_ref(block);

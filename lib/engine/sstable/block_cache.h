@@ -3,9 +3,9 @@
  * thread.
  *
  * 1. A block is identified by (file number, offset). File numbers are never reused. An open table
- *    has a slot for each data block or, if it is open in pieces, for each piece. A slot points
- *    directly to the cached copy. Within an epoch, a
- *    reader may use that copy without a lock or a reference (kvi_sst_cache_peek()).
+ *    has a slot for each data block or, if its index and filter are read on demand, for each piece
+ *    of them. A slot points directly to the cached copy. Within an epoch, a reader may use that
+ *    copy without a lock or a reference (kvi_sst_cache_peek()).
  * 2. The cache holds one reference to each of its blocks, and a get adds one for the caller. A
  *    block that readers hold may leave the cache (kvi_sst_cache_drop_file()) and exists until they
  *    drop it.
@@ -31,15 +31,16 @@ int kvi_sst_cache_new(const kvi_mem *mem, kvi_budget *budget, kvi_epoch *epoch,
                       kvi_os_jitter *jitter, kvi_sst_cache **out) KVI_NODISCARD;
 
 /** Makes the cache leave more of the budget free: `memtables` bytes for memtables, even while they
- *  have less, and `margin` bytes beside all consumers. No other thread uses the cache. */
+ *  use less, and `margin` bytes on top of what all other consumers use. Called before other threads
+ *  use the cache. */
 void kvi_sst_cache_leave(kvi_sst_cache *c, size_t memtables, size_t margin);
 
 /** Frees the cache. Blocks that readers hold exist until the last reference is dropped. No thread
  *  may use the cache or the budget's reclaimer any more. NULL is allowed. */
 void kvi_sst_cache_free(kvi_sst_cache *c);
 
-/** Returns the block that slot points to, or NULL. The caller is within the epoch, and uses the
- *  block only there unless it takes a reference first. Does not count a hit; see
+/** Returns the block that slot points to, or NULL. The caller must be within the cache's epoch. To
+ *  use the block after leaving it, the caller takes a reference first. Does not count a hit; see
  *  kvi_sst_cache_count_peeks(). */
 static inline kvi_sst_block *kvi_sst_cache_peek(kvi_sst_slot *slot)
 {
@@ -50,8 +51,8 @@ static inline kvi_sst_block *kvi_sst_cache_peek(kvi_sst_slot *slot)
     return b;
 }
 
-/** Adds a number of peeks to the hit counter. Callers batch them, because all threads write to the
- *  same counter. */
+/** Adds hits of kvi_sst_cache_peek() to the hit counter. Callers batch them, because all threads
+ *  write to the same counter. */
 void kvi_sst_cache_count_peeks(kvi_sst_cache *c, uint64_t hits);
 
 /** Returns the block with a reference for the caller, or NULL. Counts a hit or a miss. On a hit,
@@ -65,7 +66,8 @@ kvi_sst_block *kvi_sst_cache_get(kvi_sst_cache *c, uint64_t file_no, uint64_t of
 kvi_sst_block *kvi_sst_cache_find(kvi_sst_cache *c, uint64_t file_no, uint64_t offset,
                                   kvi_sst_slot *slot);
 
-/** Returns whether the block is cached. This is no request for it. */
+/** Returns whether the block is cached. Does not count as an access, so it does not protect the
+ *  block from eviction. */
 bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
 
 /** Returns whether it is worth creating a block of about len bytes for kvi_sst_cache_put(). If not,
@@ -91,8 +93,8 @@ void kvi_sst_cache_drop(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
  *  unknown. */
 void kvi_sst_cache_drop_file(kvi_sst_cache *c, uint64_t file_no);
 
-/** Evicts at least `want` bytes, or as many as no reader holds. Returns the number of bytes.
- *  (kvi_budget_reclaim_fn) */
+/** Evicts at least `want` bytes, or as many as no reader holds. Returns the number of bytes. It is
+ *  the budget's kvi_budget_reclaim_fn. */
 size_t kvi_sst_cache_reclaim(void *cache, size_t want);
 
 void kvi_sst_cache_counts(const kvi_sst_cache *c, uint64_t *hits, uint64_t *misses);

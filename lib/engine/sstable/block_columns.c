@@ -11,14 +11,15 @@
 
 enum { SHARED, REST_LEN, VALUE_LEN, SEQUENCE, REST, KIND, VALUE, COLUMNS };
 
-/* The header has the count, the skip, and the lengths of the columns before KIND. */
+/* Offsets in the header. It has the number of entries, the length of the prefix that all keys
+ * share, and the lengths of the columns before KIND. */
 enum { AT_SKIP = 2, AT_LENGTHS = 4, HEAD_LEN = AT_LENGTHS + 2 * KIND };
 
 #define ENTRIES_MAX (KVI_SST_COLUMNS_MAX / (KVI_SST_SLOT_LEN + KVI_SST_ENTRY_MIN))
 #define STEP        ((size_t)KVI_SST_COLUMNS_SLACK)
 
-/* Returns whether the rest of a key is stored as its difference from the previous key. Counters and
- * times at the end of keys then become equal bytes. */
+/* Returns whether the part of a key after the shared prefix is stored as its difference from the
+ * previous key. Counters and times at the end of keys then become equal bytes. */
 static inline bool is_difference(size_t shared, size_t rest, size_t previous_len)
 {
     return rest <= KVI_SST_DIFFERENCE_MAX && shared + rest == previous_len;
@@ -131,7 +132,8 @@ static bool find_columns(kvi_slice columns, size_t count, const uint8_t *start[C
     return true;
 }
 
-/* Reads a varint of one or two bytes. With a third, the result exceeds the length of any block. */
+/* Reads a varint of one or two bytes. If the varint is longer, the result exceeds the length of any
+ * block, so the caller rejects it. */
 static inline size_t take_len(const uint8_t **p)
 {
     size_t n = *(*p)++;
@@ -139,7 +141,8 @@ static inline size_t take_len(const uint8_t **p)
     return KVI_LIKELY(n < 0x80) ? n : (n & 0x7f) | (size_t) * (*p)++ << 7;
 }
 
-/* Copies n bytes. With slack, it may copy up to STEP more, which is faster than a call. */
+/* Copies n bytes. If slack is set, it may copy up to STEP bytes more, because copies of a fixed
+ * size are faster than a call of memcpy(). */
 static inline void copy(uint8_t *to, const uint8_t *from, size_t n, bool slack)
 {
     uint8_t step[STEP];
@@ -153,8 +156,8 @@ static inline void copy(uint8_t *to, const uint8_t *from, size_t n, bool slack)
         memcpy(to + STEP, memcpy(step, from + STEP, STEP), STEP);
 }
 
-/* Writes the slots and the entries. Until the end, reads are checked only against the end of the
- * last column. */
+/* Rebuilds the slots and the entries of a payload from its columns. In the loop, reads are checked
+ * only against the end of the last column. The end of each column is checked afterwards. */
 static bool restore(const uint8_t *const start[COLUMNS + 1], size_t count, size_t skip,
                     uint8_t *raw, size_t raw_len)
 {

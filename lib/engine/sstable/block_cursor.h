@@ -42,7 +42,7 @@ static inline void kvi_sst_block_cursor_lend(kvi_sst_block_cursor *bc, uint32_t 
     bc->at = at;
 }
 
-/** Prefetches for later steps forward, as many bytes as a short entry has. */
+/** Prefetches two cache lines, about one short entry, that later steps forward will read. */
 static inline void kvi_sst_block_cursor_prefetch(const kvi_sst_block_cursor *bc)
 {
     const uint8_t *ahead = kvi_slice_bytes(bc->c.key) + KVI_SST_PREFETCH_BYTES;
@@ -72,7 +72,7 @@ KVI_NODISCARD static inline int kvi_sst_block_cursor_first(kvi_sst_block_cursor 
 
 KVI_NODISCARD static inline int kvi_sst_block_cursor_last(kvi_sst_block_cursor *bc)
 {
-    /* Wraps around if there are no entries: then not valid. */
+    /* Without entries, the index wraps around, and the cursor becomes invalid. */
     return kvi_sst_block_cursor_to(bc, bc->layout.count - 1);
 }
 
@@ -85,7 +85,7 @@ KVI_NODISCARD static inline int kvi_sst_block_cursor_next(kvi_sst_block_cursor *
 KVI_NODISCARD static inline int kvi_sst_block_cursor_prev(kvi_sst_block_cursor *bc)
 {
     KVI_ASSERT(bc->c.valid);
-    /* Wraps around at the first entry: then not valid. */
+    /* At the first entry, the index wraps around, and the cursor becomes invalid. */
     return kvi_sst_block_cursor_to(bc, bc->at - 1);
 }
 

@@ -12,7 +12,7 @@
 #include "system/base/bytes.h"
 #include "system/base/slice.h"
 
-#define KVI_SST_PAYLOAD_HEAD 8u /* bytes of count and skip */
+#define KVI_SST_PAYLOAD_HEAD 8u /* bytes of the entry count and the prefix length */
 #define KVI_SST_SLOT_LEN     8u
 #define KVI_SST_ENTRY_MIN    9u /* bytes of the shortest entry: a one-byte varint and the tag */
 

@@ -1,9 +1,10 @@
 /*
  * Searches within a block; see the header for the contract.
  *
- * A binary search over the slots, which are plain numbers, comes first. Then only entries with the
- * same head as the requested key are compared, usually one. So its cache lines are the only ones
- * read besides those of the slots.
+ * A binary search over the slots, which are plain numbers, comes first. Each slot has its key's
+ * *head*: the four bytes after the block's common prefix. Then only entries with the same head as
+ * the requested key are compared, usually one. So its cache lines are the only ones read besides
+ * those of the slots.
  */
 #include "engine/sstable/block_search.h"
 
@@ -48,8 +49,8 @@ static int compare_at(const kvi_sst_layout *l, uint32_t i, kvi_slice key, uint64
     return KV_OK;
 }
 
-/* Finds the first entry in [low, high) at or after (key, tag). If there is none, that is the entry
- * at high. */
+/* Finds the first entry in [low, high) at or after (key, tag). If there is none, the result is the
+ * entry at high. */
 static int first_entry(const kvi_sst_layout *l, uint32_t low, uint32_t high, kvi_slice key,
                        uint64_t tag, kvi_sst_position *out)
 {

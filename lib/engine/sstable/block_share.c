@@ -1,17 +1,18 @@
 /*
- * The entry at a share of a block; see the header for the contract.
+ * Finds the entry at a fraction of a block's stored bytes; see the header for the contract.
  */
 #include "engine/sstable/block_share.h"
 
 #include "engine/sstable/codec.h"
 
 #define ENTRY_STORED 6u  /* bytes that the slot and the tag of an entry take after compression */
-#define ENTRY_PLAIN  16u /* the same without compression */
+#define ENTRY_PLAIN  16u /* bytes of an entry's slot and tag without compression */
 #define LEVEL        1   /* the fastest level of zstd that has entropy coding */
-/* Only this many bytes of each key and value are compressed. The rest shrinks like the block. */
+/* Only this many bytes of each key and value are compressed. The rest is assumed to shrink at the
+ * ratio of the whole block. */
 #define PART_MAX     (UINT32_C(16) << 10)
 
-/** Weighs the first entries of a block. */
+/** The state for estimating the stored size of the first entries of a block. */
 typedef struct scales {
     const kvi_sst_env *ctx;
     kvi_sst_block_cursor *bc;
@@ -50,7 +51,8 @@ static int weigh(scales *s, uint32_t count, double *bytes)
     return err;
 }
 
-/** Bisects for the first of `count` entries that ends after the share. */
+/** Moves by binary search to the first of `count` entries that ends after the fraction `share` of
+ *  their stored bytes. */
 static int search(scales *s, uint32_t count, double share, double *end)
 {
     uint32_t before = 0, upto = count;

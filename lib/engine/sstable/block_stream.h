@@ -15,7 +15,7 @@
 #include "engine/sstable/table_format.h"
 
 #define KVI_SST_STREAM_MIN     ((size_t)32 << 10)
-#define KVI_SST_STREAM_DIVISOR 32u /* 1 / this of the budget is too large to copy */
+#define KVI_SST_STREAM_DIVISOR 32u /* a value of budget / this is too large to copy */
 
 /** Returns whether a second copy of len bytes would take too much of the budget. */
 static inline bool kvi_sst_is_huge(const kvi_sst_env *ctx, size_t len)

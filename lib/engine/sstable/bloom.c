@@ -12,8 +12,8 @@
 
 #define LINE_BITS 512u /* bits in a line of KVI_SST_FILTER_LINE bytes */
 #define TAIL_LEN  8u   /* line count u32, probes u8, zero[3] */
-/* With more keys than fit here (67 million), more keys share a line and there are more false
- * positives. */
+/* Limit of a filter's lines, enough for 67 million keys. Beyond that, more keys share a line and
+ * there are more false positives. */
 #define LINES_MAX ((KVI_SST_BLOCK_MAX - TAIL_LEN) / KVI_SST_FILTER_LINE)
 
 /* Returns the offset of the line of this hash. */
@@ -22,9 +22,9 @@ static size_t line_of(uint64_t hash, uint32_t line_count)
     return (size_t)kvi_sst_bloom_line(hash, line_count) * KVI_SST_FILTER_LINE;
 }
 
-/* Derives the first probe and the distance between probes from the lower half. A probe is the top 9
- * bits of a running 32-bit sum. So all bits of the hash contribute, which two 9-bit numbers with
- * their 2^17 patterns would not achieve. */
+/* Derives the first probe and the distance between probes from the lower half of the hash. A probe
+ * is the top 9 bits of a running 32-bit sum. So all bits of the hash contribute, which two 9-bit
+ * numbers with their 2^17 patterns would not achieve. */
 typedef struct probe {
     uint32_t at, distance;
 } probe;

@@ -16,7 +16,7 @@
 
 #define KVI_SST_BLOOM_BITS       10u /* bits per key */
 #define KVI_SST_BLOOM_PROBES     6u
-#define KVI_SST_BLOOM_PROBES_MAX 30u /* in an existing filter */
+#define KVI_SST_BLOOM_PROBES_MAX 30u /* most probes that a stored filter may have */
 
 /** Builds the payload of the filter block from the hashes of all keys. Replaces the content of
  *  out. */

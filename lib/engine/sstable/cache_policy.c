@@ -11,7 +11,8 @@
 /* The small queue's share of the bytes is one tenth. */
 #define SMALL_PART        10u
 #define SMALL_KEEP_FREQ   2u /* requests that move a block to the main queue */
-/* With fewer blocks in the shard, admit all: the ghosts are not yet meaningful. */
+/* A shard with fewer blocks than this admits every block, because its ghost table says too
+ * little. */
 #define OPEN_BLOCKS       8u
 
 uint64_t kvi_sst_policy_hash(uint64_t file_no, uint64_t offset)
@@ -52,7 +53,8 @@ size_t kvi_sst_policy_resize(kvi_sst_policy *p, const kvi_mem *mem, uint32_t blo
     return ghost_bytes(p);
 }
 
-/* Returns the set for a hash. The shard and the bucket are chosen by other bits. */
+/* Returns the set of the ghost table for a hash. The shard and the bucket are chosen by other
+ * bits. */
 static kvi_sst_ghost *ghost_set(kvi_sst_policy *p, uint64_t hash)
 {
     return &p->ghosts[(size_t)((uint32_t)(hash >> 24) & p->ghost_mask) * GHOST_WAYS];

@@ -11,10 +11,10 @@
  * 3. Evictions come from the small queue while it holds at least a tenth of the bytes, otherwise
  *    from the main queue.
  * 4. A block that a reader also holds is skipped, because evicting it would free no memory.
- * 5. An addition to the paper: no block is evicted for one without a ghost. Such a block is not
- *    admitted. Its hash is recorded as if it had left the small queue without another request, and
- *    it is admitted when it is read again. If a workload rarely reads the same block twice, that
- *    avoids nearly all of the work of admitting and evicting.
+ * 5. An addition to the paper: if the cache is full, a new block is admitted only if it has a
+ *    ghost. Any other block is declined. Its hash is recorded as if it had left the small queue
+ *    without another request, and it is admitted when it is read again. If a workload rarely reads
+ *    the same block twice, that avoids nearly all of the work of admitting and evicting.
  *
  * This module takes no locks, counts no references, and allocates only the ghost table. The cache
  * calls it with the shard's lock held.

@@ -18,8 +18,8 @@
  * whose tables take most of the time to decompress a small block. The format is the same. */
 #define LEVEL_FAST (-1)
 
-/* The zstd window of a stream is about 1 / LOOKBACK_DIVISOR of the budget. Its context takes up to
- * eight times as much at the usual levels. */
+/* When a huge value is compressed as a stream, the zstd window is about 1 / LOOKBACK_DIVISOR of the
+ * budget. Its context takes up to eight times as much at the usual levels. */
 #define LOOKBACK_DIVISOR 128u
 #define LOOKBACK_LOG_MIN 15
 #define LOOKBACK_LOG_MAX 23
@@ -108,7 +108,8 @@ void kvi_sst_codec_free(kvi_sst_codec *c)
     kvi_mem_free(&mem, c);
 }
 
-/* Omits everything from the frame that the block's trailer contains already. */
+/* Creates a compression context. Its frames omit size and checksum, which the block's trailer
+ * has. */
 static ZSTD_CCtx *new_packer(kvi_sst_codec *c)
 {
     ZSTD_CCtx *packer = ZSTD_createCCtx_advanced(custom_mem(c));
@@ -253,7 +254,8 @@ typedef struct frame_stream {
     bool smaller;
 } frame_stream;
 
-/** Compresses the parts to `out`. If that is NULL, it stops as soon as it has saved an eighth. */
+/** Compresses the parts to `out`. If out is NULL, this is a trial: it writes nothing, and stops as
+ *  soon as it has saved an eighth. */
 static int stream_frame(frame_stream *s, const kvi_sst_sink *out)
 {
     size_t first = s->parts[0].len, len = first + s->parts[1].len, made = 0;

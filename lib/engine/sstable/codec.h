@@ -45,8 +45,9 @@ typedef struct kvi_sst_sink {
     void *user;
 } kvi_sst_sink;
 
-/** Works like kvi_sst_compress() on two parts, neither of them empty, with a small part of the
- *  budget. Passes the frame to `out` only if it sets *smaller. Also returns the errors of `out`. */
+/** Like kvi_sst_compress(), for the concatenation of two parts, neither of them empty. Streams
+ *  them, so it needs only a small part of the budget. Passes the frame to `out` only if it sets
+ *  *smaller. Also returns the errors of `out`. */
 int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice parts[2],
                             kvi_sst_sink out, bool *smaller) KVI_NODISCARD;
 

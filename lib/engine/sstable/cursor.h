@@ -14,8 +14,9 @@
  *    precede next and prev. If the block has been damaged since and the cursor skips damage, wake
  *    moves to the next entry in the direction of the iteration, if there is one.
  * 6. rest is not a move: it never changes `valid`.
- * 7. After first, seek or next, the owner may move `block` forward itself, to an entry before that
- *    of `second`. Only `block` then describes the current entry, and prev may not follow.
+ * 7. After first, seek or next, the owner may move `block` forward itself, as long as it stays
+ *    before the current entry of `second`. Only `block` then describes the current entry, and prev
+ *    may not follow.
  */
 #ifndef KVI_SSTABLE_CURSOR_H
 #define KVI_SSTABLE_CURSOR_H
@@ -35,7 +36,9 @@ struct kvi_cursor_ops {
     int (*next)(kvi_cursor *c);
     int (*prev)(kvi_cursor *c);
     void (*close)(kvi_cursor *c);
-    void (*rest)(kvi_cursor *c); /* for a heavy cursor; NULL, with wake: never heavy */
+    /* Releases the large block of a heavy cursor until wake. Both are NULL if the cursor never
+     * holds one. */
+    void (*rest)(kvi_cursor *c);
     int (*wake)(kvi_cursor *c, bool forward);
     /* Returns a reference to the block that contains the current entry, which stays valid until the
      * reference is dropped. NULL: the cursor does not read tables. */
@@ -44,7 +47,7 @@ struct kvi_cursor_ops {
 
 enum kvi_cursor_weight {
     KVI_CURSOR_LIGHT,
-    /* It holds a block that takes a large part of the budget, and may be rested. */
+    /* The cursor holds a block that takes a large part of the budget. Its rest op releases that. */
     KVI_CURSOR_HEAVY,
     KVI_CURSOR_RESTING
 };
@@ -61,9 +64,9 @@ struct kvi_cursor {
     kvi_slice value;
     /* The cursor over the block of the current entry. NULL: the entry is not in a table. */
     struct kvi_sst_block_cursor *block;
-    const kvi_cursor *second; /* of a merge: the source after that of the current entry, or NULL */
-    /* The owner may set this before the first move: it needs no key from this one on, so reading
-     * ahead ends there. Borrowed until close. Empty: unknown. */
+    const kvi_cursor *second; /* in a merge: the source with the second entry in order, or NULL */
+    /* An upper bound of the keys that the owner needs, exclusive. Reading ahead ends there. The
+     * owner may set it before the first move. Borrowed until close. Empty: unknown. */
     kvi_slice until;
 };
 

@@ -10,7 +10,9 @@
 #include "system/base/histogram.h"
 
 #define STALE_PART 2u /* a table is stale once 1 / STALE_PART of its bytes has expired */
-#define SOON_PART  4u /* "soon" means within 1 / SOON_PART of the time until the table is dead */
+/* If a table becomes stale in the last 1 / SOON_PART of its life, it is not rewritten, because it
+ * can soon be dropped as a whole. */
+#define SOON_PART  4u
 
 /* --- counting ----------------------------------------------------------------------------- */
 

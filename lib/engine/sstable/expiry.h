@@ -3,8 +3,9 @@
  * no ordinary compaction reads them again. So each table records when it is worth compacting
  * because of its expired entries.
  *
- * 1. The builder determines both times and records them in the meta block. Tables written by older
- *    versions do not have this record; for them it is estimated from a sample of their data blocks.
+ * 1. The builder determines when the table becomes stale (3) and dead (2), and records both times
+ *    in the meta block. Tables written by older versions do not have this record; for them it is
+ *    estimated from a sample of their data blocks.
  * 2. A table is dead once every entry is a tombstone or has expired.
  * 3. A table is stale once half of its bytes have expired. Rewriting it without them then costs at
  *    most as many bytes as it frees. If it will be dead soon after that time, it becomes stale only
@@ -23,7 +24,8 @@ struct kvi_sst_built; /* table_builder.h */
 
 #define KVI_SST_EXPIRY_NEVER INT64_MAX
 
-/** Wall clock times in ms, greater than 0. Both 0: unknown. */
+/** When a table is worth a rewrite because of expired entries (stale), and when all its entries
+ *  have expired (dead). Wall clock times in ms, greater than 0. Both 0: unknown. */
 typedef struct kvi_sst_expiry {
     int64_t stale_ms;
     int64_t dead_ms; /* not less than stale_ms, unless stale_ms is KVI_SST_EXPIRY_NEVER */
@@ -40,13 +42,13 @@ typedef struct kvi_sst_expiry_count {
 } kvi_sst_expiry_count;
 
 void kvi_sst_expiry_begin(kvi_sst_expiry_count *c, int64_t now_ms);
-/** value is as stored, including its expiry time. */
+/** Counts an entry. value is as stored, including its expiry time. */
 void kvi_sst_expiry_add(kvi_sst_expiry_count *c, kvi_slice key, uint64_t tag, kvi_slice value);
-/** entries is the total number in the table. If some were not counted, they are assumed never to
- *  expire. */
+/** Returns the expiry times of the counted table, which has `entries` entries in all. If some were
+ *  not counted, they are assumed never to expire. */
 kvi_sst_expiry kvi_sst_expiry_end(const kvi_sst_expiry_count *c, uint64_t entries);
 
-/** Estimates the times from up to KVI_SST_EXPIRY_SAMPLE data blocks. recorded: see
+/** Estimates a table's expiry times from up to KVI_SST_EXPIRY_SAMPLE data blocks. recorded: see
  *  kvi_sst_table_salvage_open(). */
 #define KVI_SST_EXPIRY_SAMPLE 8u
 int kvi_sst_expiry_sample(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,

@@ -12,13 +12,15 @@
 #include "system/base/error.h"
 #include "system/os/prefetch.h"
 
-/* While most gets find their key in a table, they do not read its filter from the disk: the read
- * would save no other, and the piece would displace one of the index. A get that finds its key
- * raises the table's hits by 1, up to HITS_MAX, and any other lowers them by 2. */
+/* While most gets find their key in a table, they do not read its filter from the disk. That read
+ * would save no other, and would displace a piece of the index from the cache. A get that finds its
+ * key raises the table's hits by 1, up to HITS_MAX, and any other lowers them by 2. Above
+ * HITS_MOST, the filter is not read. */
 #define HITS_MAX  16u
 #define HITS_MOST 8u
 
-/* In a larger block, the table of the Huffman codes is a small part of the work. */
+/* Only blocks up to this size count as slow to decode. In a larger block, building the Huffman
+ * table is a small part of decompression. */
 #define SMALL_BLOCK 16384u
 
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
@@ -72,7 +74,8 @@ int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t 
     return KV_OK;
 }
 
-/* Finds the block at which a seek arrives, or an empty one after the last. */
+/* Sets *at to the block that may contain key, without waiting for the disk. If key is past the last
+ * block, *at is empty and lies at the end of the data. */
 static int locate_at_once(const kvi_sst_table *t, kvi_slice key, kvi_sst_handle *at)
 {
     kvi_sst_finder f;
@@ -157,8 +160,8 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
 }
 
-/* Reads a block without waiting for the disk, or returns KVI_AGAIN. The read that follows reports
- * any error. */
+/* Reads a block without waiting for the disk, or returns KVI_AGAIN. Any error also gives KVI_AGAIN,
+ * so that the blocking retry reports it. */
 static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_block **out)
 {
     uint8_t bytes[KVI_SST_AT_ONCE_MAX];
@@ -171,8 +174,8 @@ static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst
     return KVI_AGAIN;
 }
 
-/* Returns the stored bytes of a data block in the mapping, or none. Their checksum will need all of
- * them, so they are prefetched. */
+/* Returns the stored bytes of a data block in the mapping, or none. Prefetches all of them, because
+ * the checksum is verified next. */
 static kvi_slice mapped_block(const kvi_sst_table *t, kvi_sst_handle at)
 {
     const uint8_t *bytes = kvi_sst_table_mapped(t, at.offset, at.len);
@@ -200,8 +203,8 @@ static void count_decoding(const kvi_sst_table *t, kvi_sst_handle at, const kvi_
         t->ctx->decoded_often(t->ctx->user);
 }
 
-/* Reads a block that the cache lacks, and offers it to the cache. mapped: its stored bytes, or
- * none. */
+/* Reads a block that the cache lacks, and offers it to the cache. mapped has its stored bytes if
+ * the file is mapped, and is otherwise empty. */
 static int read_and_offer(const kvi_sst_table *t, const kvi_sst_place *p, kvi_slice mapped,
                           bool memory_only, kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
@@ -224,7 +227,8 @@ int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool mem
 {
     kvi_slice mapped = {NULL, 0};
     kvi_sst_block *b;
-    /* The cache may have a block that begins where a gap does, but the gap may span more. */
+    /* Check for a damaged range before the cache: a cached block may begin at the same offset, but
+     * cover only a part of the range. */
     int err = kvi_sst_table_check_gap(t, p->block);
 
     if (err)
@@ -261,7 +265,8 @@ static bool waits_for(const wanted *w, enum kvi_sst_wait part)
     return w->wait == KVI_SST_WAIT_ALWAYS || w->wait >= part;
 }
 
-/* Called before a get uses the file, or reports damage to the application's log. */
+/* Lets the caller of a get leave its epoch. Called before the get does anything that may block:
+ * using the file, or reporting damage to the application's log. */
 static void begin_io(kvi_sst_get_info *info)
 {
     if (!info->outside && info->before_io)
@@ -295,7 +300,8 @@ static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_ss
     return err;
 }
 
-/* Like kvi_sst_table_block(), for a get. raw: as in block_in_place(). */
+/* Like kvi_sst_table_block(), for a get. If the block is used in the file's mapping, *out stays
+ * NULL and *raw is its payload. */
 static int get_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
                      kvi_sst_get_info *info, kvi_sst_block **out, kvi_slice *raw)
 {
@@ -383,7 +389,8 @@ static enum kvi_sst_read filter_reading(const wanted *w, bool mostly_found)
     return reading(w->wait != KVI_SST_WAIT_ALWAYS);
 }
 
-/* Asks the filter of a table that is open in pieces, unless the get does better without it. */
+/* Asks the filter of a table that is open in pieces. If the piece is not cached and
+ * filter_reading() forbids a read, or if it is damaged, the get continues without the filter. */
 static int ask_piece(const kvi_sst_table *t, const wanted *w, bool mostly_found,
                      kvi_sst_get_info *info)
 {

@@ -24,8 +24,9 @@ typedef struct kvi_sst_table kvi_sst_table;
  *  an unknown table format. */
 int kvi_sst_table_open(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                        kvi_sst_table **out) KVI_NODISCARD;
-/** Like kvi_sst_table_open(), but opens the table in pieces if it has some, and if its index and
- *  filter would take more than whole_max bytes of memory. */
+/** Like kvi_sst_table_open(), with a limit on memory. If the index and the filter would take more
+ *  than whole_max bytes and are partitioned, the table is opened in pieces: they are read on
+ *  demand, through the cache. */
 int kvi_sst_table_open_within(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                               size_t whole_max, kvi_sst_table **out) KVI_NODISCARD;
 /** Prefetch what kvi_sst_table_open_within() will read. The first call asks for the end of the
@@ -36,7 +37,7 @@ size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, u
                                     size_t whole_max);
 /** Opens a table for which kvi_sst_table_open() has returned KV_ECORRUPT. The parts that can still
  *  be found are read like those of any table, and reads of the others return KV_ECORRUPT. recorded:
- *  the known number of entries, smallest and largest key. The table has no meta. */
+ *  the known number of entries, smallest and largest key. The table's meta block is not read. */
 int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                const kvi_sst_built *recorded, kvi_sst_table **out) KVI_NODISCARD;
 /** Tries to map the file of a table from kvi_sst_table_open_within(), before other threads use it.
@@ -44,8 +45,9 @@ int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64
  *  unless the reader must not wait. Such a read can raise SIGBUS (os/fs.h). */
 void kvi_sst_table_map(kvi_sst_table *t);
 /** From now on, adds to *bytes the stored length of each small data block with Huffman codes that a
- *  reader decompresses, unless it bypasses the cache. Called before other threads use the table.
- *  *bytes must outlive it. */
+ *  reader decompresses, unless it bypasses the cache. Calls decoded_often of the kvi_sst_env when
+ *  *bytes reaches limit. Called before other threads use the table. *bytes must outlive the
+ *  table. */
 void kvi_sst_table_count_decoding(kvi_sst_table *t, _Atomic uint64_t *bytes, uint64_t limit);
 /** NULL is allowed. */
 void kvi_sst_table_close(kvi_sst_table *t);
@@ -69,7 +71,8 @@ int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice u
 /** Returns the number of bytes that the table was charged for when it was opened. */
 size_t kvi_sst_table_memory(const kvi_sst_table *t);
 
-/** Returns whether the table is open whole, but could be opened in pieces. */
+/** Returns whether the table keeps its whole index and filter in memory, but could be reopened to
+ *  read them in pieces. */
 bool kvi_sst_table_can_shrink(const kvi_sst_table *t);
 
 /** Removes all blocks of the table from the cache, because its file is about to be deleted. */
@@ -78,15 +81,15 @@ void kvi_sst_table_drop_cached(const kvi_sst_table *t);
 /** The contents of the meta block. The slices belong to the table. */
 typedef struct kvi_sst_meta {
     uint64_t entries, deletes, seq_min, seq_max, raw_bytes;
-    uint32_t format; /* from the footer; 0: that is damaged */
+    uint32_t format; /* table format, from the footer; 0: the footer is damaged */
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
     bool loose;
-    kvi_slice index_pieces, filter_pieces; /* the directories; empty if the table has none */
+    kvi_slice index_pieces, filter_pieces; /* directories of the pieces; empty if there are none */
 } kvi_sst_meta;
 const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
-/** Reads the expiry and the mark of a loose table from a file, which is borrowed, without opening
- *  the table. The other fields of *out are 0. */
+/** Reads `expiry` and `loose` (compressed less, for faster reads) from the meta block of a file,
+ *  without opening the table. file is borrowed. The other fields of *out are 0. */
 int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                       kvi_sst_meta *out) KVI_NODISCARD;
 
@@ -94,18 +97,19 @@ int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_n
  *  (table_format.h), or that cannot be found now. */
 bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t);
 
-/** Sets *before to the number of data blocks before the one that may contain key, and *all to that
- *  of all. May read the disk. */
+/** Sets *before to the number of data blocks before the one that may contain key, and *all to the
+ *  table's number of data blocks. May read the disk. */
 int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *before,
                                 uint32_t *all) KVI_NODISCARD;
 
-/** The parts of a table for which a get waits if they are not in memory. It prefetches any other,
- *  and returns KVI_AGAIN. */
+/** Which parts of a table a get may wait for if they are not in memory. If it needs another part,
+ *  it prefetches that and returns KVI_AGAIN. */
 enum kvi_sst_wait {
     KVI_SST_WAIT_ALWAYS,
     KVI_SST_WAIT_NEVER,
     KVI_SST_WAIT_NO_FILE, /* does not even ask the page cache, and prefetches nothing */
-    /* The stages of a get that is repeated, on a thread that may block. */
+    /* A thread that may block can repeat a get in these stages. Each waits for more of the
+     * table. */
     KVI_SST_WAIT_LATER,  /* waits for nothing yet */
     KVI_SST_WAIT_FILTER, /* waits for the piece of the filter */
     KVI_SST_WAIT_INDEX,  /* waits for the piece of the index, and skips the filter */
@@ -119,7 +123,7 @@ typedef struct kvi_sst_get_info {
     /* Input; may be NULL. Called before the first use of the file. If it leaves the epoch, it keeps
      * the table open and sets `outside`. */
     void (*before_io)(struct kvi_sst_get_info *self);
-    bool outside; /* in: the caller is not within the epoch, so it borrows no block */
+    bool outside; /* input: the caller is outside the epoch, so it needs a block reference */
 } kvi_sst_get_info;
 
 typedef struct kvi_sst_found {
@@ -144,8 +148,8 @@ bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory
 
 #define KVI_SST_SCAN_AHEAD (64u << 10) /* the most bytes that a scan reads at once */
 
-/** Prefetches what a scan of a range reads first. Never waits. Returns false if it has only asked
- *  for the index so far. */
+/** Prefetches what a scan of a range reads first. Never waits. Returns false if the index is not in
+ *  memory, so that only the index was requested. */
 bool kvi_sst_table_prefetch(const kvi_sst_table *t, kvi_slice from, kvi_slice to, bool backward);
 
 /** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for
@@ -166,13 +170,14 @@ enum kvi_sst_scan {
 /** Creates a cursor over the table, which must stay open until the cursor is closed. */
 int kvi_sst_table_cursor(kvi_sst_table *t, enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
 
-/** Moves a cursor of kvi_sst_table_cursor() to the entry that lies at this share of the table's
- *  bytes, from 0 to below 1. Entries count by their compressed size. *end: the share at which that
- *  entry ends. Reads one data block. */
+/** Moves a cursor of kvi_sst_table_cursor() to the entry that lies at the fraction `share` of the
+ *  table's bytes, from 0 to below 1. Entries count by their compressed size. Sets *end to the
+ *  fraction at which that entry ends. Reads one data block. */
 int kvi_sst_table_cursor_seek_share(kvi_cursor *c, double share, double *end) KVI_NODISCARD;
 
-/** Returns the block of the current entry of a KVI_SST_BYPASS_CACHE cursor, given by its `block`,
- *  until the next move. It is empty unless it is stored as zstd frames that are still in memory. */
+/** Returns the payload and the zstd frames of the current block of a KVI_SST_BYPASS_CACHE cursor,
+ *  valid until the next move. block is the cursor's `block` field. The frames are empty if the
+ *  block is stored in another form, or if they are no longer in memory. */
 kvi_sst_packed kvi_sst_table_cursor_packed(struct kvi_sst_block_cursor *block);
 
 /** Switches a cursor to another table of the same store, which must stay open until the cursor is

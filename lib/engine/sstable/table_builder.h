@@ -39,15 +39,16 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
 /** Sets the current wall clock time, so that expiries close to it are recorded precisely
  *  (expiry.h). Call this before the first entry. */
 void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms);
-/** Makes this one of a series of short tables with similar data. Such a table is written back only
- *  by its sync. *incompressible tells each table that its predecessor could not be compressed; it
- *  is 0 at first, and outlives the builder. Call this before the first entry. */
+/** Marks the table as one of a series of short tables with similar data. Such a table starts no
+ *  write-back before its sync. *incompressible passes the number of consecutive incompressible
+ *  blocks from each table to the next. It is 0 at first, and outlives the builder. Call this before
+ *  the first entry. */
 void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
-/** Lets the data blocks of a table without compression end with a page of the file, if that takes
+/** In an uncompressed table, pads data blocks so that they end at a page boundary, if that takes
  *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
  *  eighth at most, and by half an entry for each page on average. */
 void kvi_sst_builder_align_blocks(kvi_sst_builder *b);
-/** Records in the table that it is compressed less for the sake of readers. */
+/** Records in the table that it is compressed less than configured, so that reads are faster. */
 void kvi_sst_builder_mark_loose(kvi_sst_builder *b);
 /** Stops the compression of data blocks, from the current one on, or resumes it. */
 void kvi_sst_builder_pause_compression(kvi_sst_builder *b, bool paused);
@@ -69,12 +70,13 @@ typedef struct kvi_sst_packed {
     kvi_slice raw, frames;
 } kvi_sst_packed;
 
-/** Offers the block from which the next entry comes, borrowed until that is added. If the entry
- *  makes the same block again, its frames are copied, unless the builder would compress better. */
+/** Offers the input block of the next entry, to save compressing it again. It is borrowed until
+ *  that entry is added. If the entry completes an identical block, the zstd frames are copied,
+ *  unless the builder would compress better. */
 void kvi_sst_builder_reuse_next(kvi_sst_builder *b, kvi_sst_packed block);
 
-/** Puts the next entry into a group, which is not 0. The block ends where the group ends, and so
- *  does an encrypted page. So damage to the group spares later entries and the filter. */
+/** Assigns the next entry to a group, which is not 0. A data block, and an encrypted page, end
+ *  where the group ends. So damage to the group cannot affect later entries or the filter. */
 void kvi_sst_builder_group_next(kvi_sst_builder *b, uint8_t group);
 
 /** Returns whether any block was added to the cache. If the table is discarded, these blocks should

@@ -10,8 +10,8 @@
 #include "system/base/check.h"
 
 /* A failed attempt to compress a block costs more than all other work for it. So after
- * FAILURES_TRIED failures in a row a block is stored untried, and each further failure doubles the
- * number of such blocks, up to 2^UNTRIED_BITS. */
+ * FAILURES_TRIED failures in a row a block is stored without an attempt, and each further failure
+ * doubles the number of such blocks, up to 2^UNTRIED_BITS. */
 #define FAILURES_TRIED 8u
 #define UNTRIED_BITS   6u
 
@@ -97,7 +97,8 @@ static int put_large(kvi_sst_builder *b, int level, kvi_slice raw, kvi_sst_handl
     return write_on(b, payload, len + KVI_SST_TRAILER_LEN);
 }
 
-/* Like kvi_sst_builder_put_block(), for the data block whose frames another table has supplied. */
+/* Like kvi_sst_builder_put_block(), but copies the zstd frames of an identical block of an input
+ * table. */
 static int put_reused(kvi_sst_builder *b, kvi_sst_handle *at)
 {
     kvi_slice frames = b->reusable.frames;
@@ -128,8 +129,8 @@ static void keep_block(kvi_sst_builder *b, kvi_slice raw)
     b->kept = true;
 }
 
-/* Decides how many data blocks are stored untried after the one at `closed`, whose payload would
- * have plain_len bytes without zstd. */
+/* Decides how many of the next data blocks skip compression, by whether zstd has shrunk the block
+ * at `closed`. Without zstd, its payload would have plain_len bytes. */
 static void note_compression(kvi_sst_builder *b, size_t plain_len)
 {
     if (b->untried > 0) {
@@ -143,7 +144,7 @@ static void note_compression(kvi_sst_builder *b, size_t plain_len)
         b->untried = 1u << kvi_min_u64(b->incompressible - FAILURES_TRIED, UNTRIED_BITS);
 }
 
-/* Writes the data block uncompressed, and padded so that it ends with a page. */
+/* Writes the data block uncompressed, and padded so that it ends at a page boundary. */
 static int put_padded(kvi_sst_builder *b, kvi_slice raw, kvi_sst_handle *at)
 {
     int err = kvi_sst_block_pad(raw, kvi_sst_builder_left_in_page(b), &b->scratch);
@@ -153,7 +154,8 @@ static int put_padded(kvi_sst_builder *b, kvi_slice raw, kvi_sst_handle *at)
                                            kvi_buf_slice(&b->scratch), at);
 }
 
-/* Returns whether to store the block in columns. Paused compression saves their CPU time, too. */
+/* Returns whether to store the block in columns. While compression is paused to save CPU time,
+ * columns are not used either. */
 static bool gets_columns(const kvi_sst_builder *b, kvi_slice raw)
 {
     return b->ctx->columns && b->options.compression != KV_COMPRESS_NONE &&

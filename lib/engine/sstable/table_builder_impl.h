@@ -15,7 +15,7 @@ struct kvi_sst_builder {
     const kvi_sst_env *ctx;
     kvi_sst_builder_options options;
     kvi_os_file *file;
-    kvi_budget_mem buffers; /* allocates all of the following */
+    kvi_budget_mem buffers; /* the allocator of all buffers below; charges the budget */
     kvi_sst_block_builder data, index;
     kvi_sst_cut cut;
     kvi_buf out;     /* finished blocks that are not written yet */
@@ -35,9 +35,9 @@ struct kvi_sst_builder {
     bool keep;                 /* add the current data block to the cache */
     bool kept;                 /* some block was added to the cache */
     bool aligns;               /* see kvi_sst_builder_align_blocks() */
-    uint8_t group, next_group; /* of the last entry and the next one; 0: none */
+    uint8_t group, next_group; /* groups of the last entry and the next one; 0: none */
     uint32_t incompressible;   /* data blocks in a row that zstd has not made smaller */
-    uint32_t untried;          /* data blocks that are still to be stored without an attempt */
+    uint32_t untried;          /* data blocks that still skip compression */
     uint32_t *series; /* passes `incompressible` on to the next table; NULL: there is none */
     bool ended;       /* finished or failed; only free may follow */
 };
@@ -61,7 +61,8 @@ int kvi_sst_builder_put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, 
                               kvi_slice raw, kvi_sst_handle *at) KVI_NODISCARD;
 /** Ends the data block. If it is `aligned`, it is padded so that it ends with its page. */
 int kvi_sst_builder_close_block(kvi_sst_builder *b, bool aligned) KVI_NODISCARD;
-/** Ends the data block with the value of its last entry, which was added without it. */
+/** Ends a data block whose last entry was added without its huge value. Writes that value from the
+ *  caller's memory, without a copy. */
 int kvi_sst_builder_close_with(kvi_sst_builder *b, kvi_slice value) KVI_NODISCARD;
 
 #endif

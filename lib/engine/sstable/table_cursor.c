@@ -20,11 +20,10 @@
 
 #define REST_PART 256u /* a cursor is heavy if it holds more than 1 / REST_PART of the budget */
 
-/* After ROW_MIN consecutive blocks that were not in the cache, the cursor reads ahead: 1.5 times
- * the bytes that it has passed, up to ROW_AHEAD at once. It begins to do so only while background
- * work and iterators use less than 1 / AHEAD_PART of the budget. A cursor that knows its end wastes
- * nothing and is soon closed, so it reads ahead from its first block on, up to 1 / BOUNDED_PART of
- * the budget. */
+/* After ROW_MIN consecutive cache misses, the cursor reads ahead 1.5 times the bytes that it has
+ * passed, up to ROW_AHEAD at once. It starts only while background work and iterators use less than
+ * 1 / AHEAD_PART of the budget. A cursor with an upper bound wastes nothing and is soon closed. So
+ * it reads ahead from its first block on, while they use less than 1 / BOUNDED_PART. */
 #define ROW_MIN      2u
 #define ROW_AHEAD    KVI_SST_SCAN_AHEAD
 #define AHEAD_PART   32u
@@ -34,7 +33,7 @@ typedef struct table_cursor {
     kvi_sst_block_cursor data;
     kvi_sst_finder find;
     enum kvi_sst_scan how;
-    kvi_sst_handle loaded; /* its length is 0 if there is none */
+    kvi_sst_handle loaded; /* location of the loaded block; its length is 0 if there is none */
     kvi_sst_block *block;  /* reference to the loaded block; unused with KVI_SST_BYPASS_CACHE */
     /* Number of consecutive blocks before this one that were not in the cache. */
     uint32_t row;
@@ -128,7 +127,7 @@ static void limit_read(table_cursor *tc, bool ahead)
         kvi_os_prefetch(tc->find.t->file, at.offset, at.offset + len);
 }
 
-/* Reads the current block, to which no slot points. */
+/* Reads the current block after a cache miss, together with the next ones if that is worthwhile. */
 static int read_on(table_cursor *tc, kvi_sst_block **out)
 {
     const kvi_sst_finder *f = &tc->find;
@@ -183,8 +182,8 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
 }
 
 /* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
- * chunk of the usual size does not count: it is sized for merges, and a cursor that rested would
- * read it again for each entry. Its buffer may have doubled once. */
+ * buffer of up to twice the usual size does not count. It is sized for merges, and a cursor that
+ * released it would read it again for each entry. */
 static bool is_heavy(const table_cursor *tc)
 {
     size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
@@ -207,7 +206,7 @@ static int load(table_cursor *tc)
     if (at.offset == tc->loaded.offset && at.len == tc->loaded.len)
         return KV_OK;
     unload(tc);
-    if (KVI_UNLIKELY(tc->bulk.t != tc->find.t)) /* the table's substitute has taken over */
+    if (KVI_UNLIKELY(tc->bulk.t != tc->find.t)) /* damage has switched it to a rebuilt index */
         kvi_sst_readahead_set_table(&tc->bulk, tc->find.t);
     if (tc->how == KVI_SST_BYPASS_CACHE) {
         tc->data.c.cached = is_cached(tc);
@@ -356,10 +355,10 @@ static int op_wake(kvi_cursor *c, bool forward)
     err = load(tc);
     if (!err)
         err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, kvi_buf_slice(&tc->key), tag));
-    /* With KVI_SST_SKIP_DAMAGED the block may have been damaged since. */
+    /* With KVI_SST_SKIP_DAMAGED, a block that was damaged while the cursor rested is skipped. */
     if (!err && tc->loaded.len == 0)
         return cross(tc, forward);
-    KVI_ASSERT(err || (c->valid && c->tag == tag)); /* the checksum was correct both times */
+    KVI_ASSERT(err || (c->valid && c->tag == tag)); /* the block is intact, so it is unchanged */
     return err;
 }
 

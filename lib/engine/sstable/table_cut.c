@@ -57,13 +57,13 @@ int kvi_sst_cut_filter(kvi_sst_cut *c, uint64_t offset, kvi_slice payload)
 typedef struct cutting {
     kvi_sst_cut *c;
     kvi_sst_layout index;
-    uint64_t offset; /* of the block in the file */
+    uint64_t offset; /* offset of the block in the file */
     int level;
     kvi_buf *out;
-    size_t start; /* of the block in out */
+    size_t start; /* offset of the block in out */
 } cutting;
 
-/* Returns the offset of entry i in the payload. The payload's end follows the last entry. */
+/* Returns the offset of entry i in the payload. For i = count, returns the payload's length. */
 static uint32_t entry_at(const kvi_sst_layout *index, uint32_t i)
 {
     return i < index->count ? (uint32_t)kvi_sst_layout_slot(index, i) : index->len;

@@ -13,7 +13,8 @@
 #include "engine/sstable/block.h"
 #include "engine/sstable/block_builder.h"
 
-/* A table with fewer data blocks gets no directories: they would be as large as its index. */
+/* The index and the filter of a table with fewer data blocks are not partitioned, because the
+ * directories of their pieces would be as large as the index. */
 #define KVI_SST_CUT_BLOCKS_MIN 4u
 
 typedef struct kvi_sst_cut {

@@ -28,10 +28,11 @@ typedef struct kvi_sst_env {
     bool columns;         /* new tables have format 2 */
     bool ignore_filters;  /* the filter seed was lost, so reads do not use the filters */
     bool map_files;       /* the engine maps the tables that it opens for reads */
-    bool always_in_place; /* for tests: no get adds a mapped block to the cache */
+    bool always_in_place; /* for tests: gets never copy a mapped block into the cache */
     uint32_t readahead;   /* bytes that a bulk reader reads at once; 0: KVI_SST_READAHEAD */
-    /* The kvi_thread_id() of the application's thread while it is in kv_step() and has workers, or
-     * 0. That thread does not prefetch, because a file server that hangs can block a prefetch. */
+    /* If the store has worker threads and the application is in kv_step(): the kvi_thread_id() of
+     * the application's thread. Otherwise 0. That thread does not prefetch, because a file server
+     * that hangs can block a prefetch. */
     _Atomic uintptr_t stepping_thread;
     /* Reports a table by its file number each time that it is found damaged, and each time that a
      * table with missing ranges is opened. Called on the thread that finds it, possibly within an

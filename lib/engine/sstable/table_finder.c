@@ -78,7 +78,7 @@ static int load_piece(kvi_sst_finder *f, uint32_t piece_no)
     return KV_OK;
 }
 
-/* Moves to a block that this piece describes. */
+/* Loads piece piece_no of the index, and moves to `block`, which that piece describes. */
 static int to_block_of(kvi_sst_finder *f, uint32_t piece_no, uint32_t block)
 {
     kvi_sst_handle at;
@@ -133,7 +133,9 @@ static int to_offset_in_pieces(kvi_sst_finder *f, uint64_t offset)
     return err;
 }
 
-/* Handles a move that has failed in a piece. KV_OK: f->t is now the substitute. */
+/* Handles an error in a piece of the index. If it means damage, switches f->t to an instance of the
+ * table with a rebuilt index, and returns KV_OK. A finder that must not wait gets KVI_AGAIN
+ * instead. */
 static int substitute(kvi_sst_finder *f, int err)
 {
     kvi_sst_finder_release(f);

@@ -5,8 +5,9 @@
  * 1. A move returns KV_OK, KVI_AGAIN (only if `how` says so), or an error that was
  *    reported. After KV_OK, `valid` says whether there is such a block. A step past either end
  *    leaves the place unchanged.
- * 2. If a piece is damaged, the move continues in the table's substitute (table_pieces.h), and
- *    changes `t`. The blocks of the substitute may have other numbers and lengths.
+ * 2. If a piece is damaged, the move continues in the table's substitute, a second instance with a
+ *    rebuilt index (table_pieces.h), and changes `t`. The blocks of the substitute may have other
+ *    numbers and lengths.
  */
 #ifndef KVI_SSTABLE_TABLE_FINDER_H
 #define KVI_SSTABLE_TABLE_FINDER_H
@@ -26,7 +27,8 @@ typedef struct kvi_sst_finder {
 
 void kvi_sst_finder_init(kvi_sst_finder *f, const kvi_sst_table *t, enum kvi_sst_read how);
 
-/** Releases the piece, and keeps the position. Must be the last call. May be called earlier too. */
+/** Drops the reference to the current piece of the index, and keeps the position. May be called at
+ *  any time, and must be called before the finder is discarded. */
 void kvi_sst_finder_release(kvi_sst_finder *f);
 
 /** Moves to the only block that may contain (key, tag). */
@@ -38,11 +40,11 @@ int kvi_sst_finder_to_end(kvi_sst_finder *f, bool first) KVI_NODISCARD;
 /** Moves to the next or the previous block. */
 int kvi_sst_finder_step(kvi_sst_finder *f, bool forward) KVI_NODISCARD;
 
-/** Returns the offset at which the block that may contain key ends. UINT64_MAX: only another piece
- *  could tell. */
+/** Returns the offset at which the block that may contain key ends. Returns UINT64_MAX if the
+ *  loaded piece of the index does not describe that block. */
 uint64_t kvi_sst_finder_end_of(const kvi_sst_finder *f, kvi_slice key);
 
-/** Like kvi_sst_table_report_block(), for the block at the place. */
+/** Like kvi_sst_table_report_block(), for the finder's current block. */
 int kvi_sst_finder_report(const kvi_sst_finder *f, int err);
 
 #endif

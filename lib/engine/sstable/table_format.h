@@ -89,7 +89,7 @@
 #define KVI_SST_BLOCK_MAX (UINT32_C(80) << 20)
 
 #define KVI_SST_COLUMNS_MAX    8192u /* bytes of columns, and of their payload */
-#define KVI_SST_DIFFERENCE_MAX 4u    /* bytes of a key's rest that is stored as a difference */
+#define KVI_SST_DIFFERENCE_MAX 4u    /* longest key suffix that is stored as a difference */
 
 enum kvi_sst_block_kind {
     KVI_SST_DATA = 1,
@@ -116,7 +116,7 @@ enum kvi_sst_meta_id {
     /* Directories of pieces. Both are present, or neither. */
     KVI_SST_META_INDEX_PIECES = 10,
     KVI_SST_META_FILTER_PIECES = 11,
-    KVI_SST_META_LOOSE = 12 /* no bytes; only in a loose table (lsm/COMPACTION.md) */
+    KVI_SST_META_LOOSE = 12 /* empty; marks a table compressed less (lsm/COMPACTION.md) */
 };
 
 /* Offsets in a value of the index's directory, and its length. */

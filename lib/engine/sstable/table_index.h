@@ -46,7 +46,7 @@ typedef struct kvi_sst_index {
  *  data_end. KV_ENOMEM. */
 int kvi_sst_index_init(kvi_sst_index *x, const kvi_sst_env *ctx, kvi_slice raw, uint64_t data_end)
     KVI_NODISCARD;
-/** No slot may point to a block any more. A zeroed index is allowed. */
+/** Frees the index. Its slots must have been detached from the cache. A zeroed index is allowed. */
 void kvi_sst_index_deinit(kvi_sst_index *x, const kvi_sst_env *ctx);
 
 /** Returns the index of the only data block that may contain (key, tag), or x->count if there is

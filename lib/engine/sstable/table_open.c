@@ -8,7 +8,8 @@
 #include "system/base/error.h"
 #include "system/os/prefetch.h"
 
-/* The end of a file that usually includes the meta block, and all of an index without pieces. */
+/* Bytes at the end of a table that are prefetched before it is opened. They usually include the
+ * meta block, and all of an index that is not partitioned. */
 #define TAIL_BYTES (16u << 10)
 
 static int make_index(kvi_sst_table *t)
@@ -18,7 +19,7 @@ static int make_index(kvi_sst_table *t)
     return err == KV_ECORRUPT ? kvi_sst_table_bad_index(t) : err;
 }
 
-/* Frees everything except the file and the substitute. */
+/* Frees the table, except its file and its substitute (table_pieces.h). */
 static void release(kvi_sst_table *t)
 {
     for (uint32_t i = 0; i < t->index.count; i++) {
@@ -56,7 +57,8 @@ static int read_parts(kvi_sst_table *t, size_t whole_max)
     return err;
 }
 
-/* left is what was recorded of a damaged table, or NULL for an intact one. */
+/* Opens a table. For a damaged one, `left` has its recorded properties, and the index is rebuilt.
+ * For an intact one, left is NULL. */
 static int open_table(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                       const kvi_sst_built *left, size_t whole_max, kvi_sst_table **out)
 {
@@ -108,7 +110,9 @@ size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, u
 
     if (kvi_sst_table_read_footer(&t, &f) != KV_OK)
         return 0;
-    whole = f.meta.offset - t.data_end; /* they take more in memory, so some are not read */
+    /* The stored size of filter and index. They take more in memory, so the open may still skip
+     * some that are prefetched here. */
+    whole = f.meta.offset - t.data_end;
     if (whole > whole_max)
         whole = 0;
     kvi_os_prefetch(file, f.meta.offset - whole, f.at);

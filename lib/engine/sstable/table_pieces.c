@@ -149,7 +149,8 @@ uint32_t kvi_sst_pieces_search(const kvi_sst_table *t, kvi_slice key, uint64_t t
     return p.at;
 }
 
-/* Pieces are numbered like their slots. Returns the offset of one in the file. */
+/* Returns the file offset of a piece. Those of the index are numbered first, then those of the
+ * filter. */
 static uint64_t offset_of(const kvi_sst_table *t, uint32_t piece)
 {
     const kvi_sst_pieces *x = t->pieces;

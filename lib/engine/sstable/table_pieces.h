@@ -14,14 +14,14 @@
 #include "engine/sstable/table_read.h"
 
 struct kvi_sst_pieces {
-    kvi_sst_layout directory; /* of the index; borrows the meta block */
+    kvi_sst_layout directory; /* lists the pieces of the index; borrows the meta block */
     uint32_t blocks;          /* number of data blocks */
     /* The filter. filter_count is 0 if the table has none. sums borrows the meta block. */
     uint64_t filter_at;
     uint32_t filter_count, lines, lines_each, probes;
     const uint8_t *sums;
     _Atomic uint8_t hits; /* rises when a get finds its key, and falls when it does not */
-    _Atomic(kvi_sst_table *) substitute; /* borrows the file */
+    _Atomic(kvi_sst_table *) substitute; /* opened if a piece is damaged; borrows the file */
     size_t whole_bytes;                  /* estimated memory of the whole index and filter */
     size_t bytes;                        /* size of this struct, charged as KVI_BUDGET_TABLE */
     kvi_sst_slot slots[];                /* one for each piece of the index, then of the filter */
@@ -29,14 +29,14 @@ struct kvi_sst_pieces {
 
 /** Sets t->pieces from the meta block, which has directories. KV_ECORRUPT: they are malformed. */
 int kvi_sst_pieces_open(kvi_sst_table *t, const kvi_sst_parts *parts) KVI_NODISCARD;
-/** Frees t->pieces, which may be NULL. It has no substitute any more. */
+/** Frees t->pieces, which may be NULL. The caller has released its substitute, if there was one. */
 void kvi_sst_pieces_close(kvi_sst_table *t);
 
 /** An entry of the index's directory. */
 typedef struct kvi_sst_piece {
     kvi_sst_entry last;  /* key and tag of the piece's last entry */
     uint32_t first, end; /* it describes the data blocks [first, end) */
-    uint64_t offset;     /* in the file */
+    uint64_t offset;     /* offset of the piece in the file */
     uint32_t packed_len; /* 0: it is not compressed */
     uint32_t raw_len;
     uint64_t checksum;
@@ -52,13 +52,13 @@ uint32_t kvi_sst_pieces_search(const kvi_sst_table *t, kvi_slice key, uint64_t t
 int kvi_sst_pieces_index(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read how,
                          kvi_sst_block **out) KVI_NODISCARD;
 
-/** Sets *may_have to whether the filter may contain the hash. Returns KV_OK, KVI_AGAIN, or an error
- *  if the piece cannot be read, and then does not report it. The table has a filter. */
+/** Sets *may_have to whether the filter may contain the hash. The table must have a filter. Returns
+ *  KV_OK, KVI_AGAIN, or an error if the piece cannot be read. Does not report damage. */
 int kvi_sst_pieces_ask_filter(const kvi_sst_table *t, uint64_t hash, enum kvi_sst_read how,
                               bool *may_have) KVI_NODISCARD;
 
-/** Reads all pieces from the disk, and compares them with the whole index and filter, which t has
- *  too. KV_ECORRUPT: they differ. */
+/** Reads all pieces from the disk, and compares them with the whole index and filter, which t must
+ *  have loaded. KV_ECORRUPT: they differ. */
 int kvi_sst_pieces_verify(const kvi_sst_table *t) KVI_NODISCARD;
 
 #endif

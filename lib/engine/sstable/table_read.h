@@ -23,16 +23,16 @@ enum kvi_sst_gap {
 #define KVI_SST_AT_ONCE_MAX 8192u
 
 /* Longest block or piece that is read from a mapping. If the page cache lacks them, each mapped
- * page is a request to the disk of its own, whereas a call reads them all at once. */
+ * page causes its own disk request, whereas a system call reads them all at once. */
 #define KVI_SST_MAPPED_MAX 16384u
 
 /* Limit of the data that one reader prefetches. Its transfer takes about as long as a seek. */
 #define KVI_SST_PREFETCH_MAX (UINT64_C(1) << 20)
 
-/** What a reader does if the cache lacks a piece. */
+/** What a reader does if a piece of the index or the filter is not in the cache. */
 enum kvi_sst_read {
-    KVI_SST_READ_CACHED,   /* reads it, and offers it to the cache */
-    KVI_SST_READ_UNCACHED, /* reads it */
+    KVI_SST_READ_CACHED,   /* reads the piece, and offers it to the cache */
+    KVI_SST_READ_UNCACHED, /* reads the piece, and does not cache it */
     KVI_SST_READ_AT_ONCE,  /* like CACHED, but returns KVI_AGAIN instead of waiting for the disk */
     KVI_SST_READ_NOTHING   /* returns KVI_AGAIN */
 };
@@ -55,12 +55,13 @@ struct kvi_sst_table {
     uint8_t *gaps;     /* kvi_sst_gap for each block, if the index was rebuilt; otherwise NULL */
     /* NULL: the table is open whole. Otherwise it has no index_block, index and filter. */
     kvi_sst_pieces *pieces;
-    const struct kvi_os_map_ops *mapping; /* NULL: only calls read the file */
+    const struct kvi_os_map_ops *mapping; /* NULL: the file is read only by system calls */
     _Atomic uint64_t *decoded;            /* see kvi_sst_table_count_decoding(); may be NULL */
     uint64_t decoded_limit;
 };
 
-/** Returns the address of these bytes in the table's mapping, or NULL if a call must read them. */
+/** Returns the address of these bytes in the table's mapping, or NULL if a system call must read
+ *  them. */
 static inline const uint8_t *kvi_sst_table_mapped(const kvi_sst_table *t, uint64_t offset,
                                                   uint64_t len)
 {
@@ -97,24 +98,26 @@ int kvi_sst_table_read_index(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
 int kvi_sst_table_read_filter(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
 void kvi_sst_table_release_parts(kvi_sst_table *t);
 
-/** Replaces all of these steps for a damaged table. Sets the index, data_end, and the filter if it
- *  is intact. If the footer or the index is damaged, searches the file for blocks and builds an
- *  index of them. Bytes without a block become gaps, and reading them returns KV_ECORRUPT.
- *  recorded: the known number of entries, smallest and largest key. */
+/** Opens a damaged table, in place of reading its footer, meta block, index and filter. Sets the
+ *  index, data_end, and the filter if it is intact. If the footer or the index is damaged, searches
+ *  the file for blocks and builds an index of them. Bytes without a block become gaps, and reading
+ *  them returns KV_ECORRUPT. recorded: the known number of entries, smallest and largest key. */
 int kvi_sst_table_rebuild_index(kvi_sst_table *t, const kvi_sst_built *recorded) KVI_NODISCARD;
 
-/** Reports a table that is open in pieces as damaged, and returns its substitute
- *  (table_pieces.h), which the table owns. */
+/** Reports a table that is open in pieces as damaged, and returns its substitute: a second instance
+ *  with a rebuilt index (table_pieces.h). The table owns the substitute. */
 int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out) KVI_NODISCARD;
 
-/** Returns whether this thread may ask the disk for bytes that it does not wait for. */
+/** Returns whether this thread may prefetch. The application's thread in kv_step() may not, because
+ *  a prefetch can block. */
 bool kvi_sst_table_may_hint(const kvi_sst_table *t);
 
 /** Reads bytes from the system's page cache. That costs less than to hand the read to another
- *  thread. Returns false if they are not there, and then asks the disk for them if it may. */
+ *  thread. Returns false if they are not there, and then prefetches them if this thread may. */
 bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len);
 
-/** Returns KV_ECORRUPT or KV_EIO if the block is a gap. */
+/** Returns KV_ECORRUPT or KV_EIO if the block is a gap: a range of a damaged table in which no
+ *  intact block was found. */
 int kvi_sst_table_check_gap(const kvi_sst_table *t, uint32_t block) KVI_NODISCARD;
 
 typedef struct kvi_sst_readahead kvi_sst_readahead;

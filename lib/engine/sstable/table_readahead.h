@@ -23,13 +23,13 @@ struct kvi_sst_readahead {
     size_t charged;
     bool background;
     /* File offsets of a backward scan: its start, its latest block, and the lowest prefetched byte.
-     * They are equal if the latest block was no step backwards. */
+     * All three are equal unless the last step went backwards. */
     uint64_t first_at, latest_at, prefetched_at;
 };
 
-/** most limits the number of bytes read at once, which also depends on the store's memory.
- *  UINT32_MAX is for background work. That has many large chunks, on any of the workers, so their
- *  pages are returned to the operating system at the end. */
+/** Initializes the reader. `most` limits the bytes read at once, which also depend on the store's
+ *  memory. Background work passes UINT32_MAX. It allocates many large buffers on different workers,
+ *  so deinit returns their pages to the operating system. */
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b);
 

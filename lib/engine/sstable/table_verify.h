@@ -21,7 +21,7 @@
 #include "engine/sstable/table_builder.h"
 #include "system/base/error.h"
 
-/** The results. The functions below add to them. */
+/** The totals of a verification. The functions below add to them. */
 typedef struct kvi_sst_verify_result {
     uint64_t blocks, bytes, entries; /* totals of what was read and is intact */
     uint64_t problems;
