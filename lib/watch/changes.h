@@ -5,7 +5,8 @@
  * 2. The set takes at most `limit` bytes, unless it has a single key. If a key cannot be added, the
  *    owner must make its readers list their range.
  * 3. A listing takes longer the more keys a reader knows. With a fixed limit, the changes during
- *    one listing would cause the next. So the limit grows with the known keys.
+ *    one listing could overflow the set, and so cause the next listing. So the limit grows with the
+ *    known keys.
  *
  * The owner synchronizes access. No function sets an error detail.
  */
@@ -14,8 +15,8 @@
 
 #include "watch/keys.h"
 
-#define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* the limit without known keys */
-#define KVI_WATCH_CHANGES_DIVISOR 4u                 /* plus 1 / this of the known keys' memory */
+#define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* base limit of a set's memory */
+#define KVI_WATCH_CHANGES_DIVISOR 4u /* the limit grows by 1 / this of the known keys' memory */
 
 typedef struct kvi_watch_change {
     kvi_watch_key key;
@@ -34,7 +35,8 @@ void kvi_watch_changes_init(kvi_watch_changes *c, kvi_watch_pool *pool, uint64_t
 /** Removes all keys. The set then holds no memory. */
 void kvi_watch_changes_clear(kvi_watch_changes *c);
 
-/** Raises the limit for a reader whose known keys take known_bytes (3). */
+/** Raises the set's limit for a reader whose known keys take known_bytes. Such a reader needs
+ *  longer for a listing, so more changes must fit meanwhile. */
 void kvi_watch_changes_allow_for(kvi_watch_changes *c, size_t known_bytes);
 
 /** Adds a key, or gives it a new number. Returns false if the set or its pool is full, or if there
@@ -52,7 +54,7 @@ static inline bool kvi_watch_changes_empty(const kvi_watch_changes *c)
     return c->keys.count == 0;
 }
 
-/** Returns the change of a node of `order`. */
+/** Returns the change that contains this link of the list `order`. */
 static inline kvi_watch_change *kvi_watch_change_of(kvi_list *link)
 {
     return KVI_CONTAINER_OF(link, kvi_watch_change, key.link);

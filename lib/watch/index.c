@@ -60,7 +60,7 @@ static kvi_watch_range *innermost(kvi_watch_index *x, size_t upto, const kvi_wat
     return at;
 }
 
-/** Among the ranges that the one at index i encloses, replaces the parent `old`. */
+/** Gives `parent` to each range that the range at index i encloses, and whose parent is `old`. */
 static void replace_parent(kvi_watch_index *x, size_t i, const kvi_watch_range *old,
                            kvi_watch_range *parent)
 {

@@ -38,7 +38,7 @@ typedef struct kvi_watch_index {
 /** Receives each range that a lookup finds. It must not add or remove a range. */
 typedef void kvi_watch_visit_fn(void *user, kvi_watch_range *range);
 
-/** Does not allocate. An index without ranges needs no deinit. */
+/** Initializes an empty index, without allocating. An index without ranges needs no deinit. */
 void kvi_watch_index_init(kvi_watch_index *x, const kvi_mem *mem);
 
 /** Adds a range. Returns KV_OK or KV_ENOMEM. */

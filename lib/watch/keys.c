@@ -81,7 +81,7 @@ static int rehash(kvi_watch_keys *t, uint32_t count)
     return KV_OK;
 }
 
-/** Returns the number of buckets for one more key. */
+/** Returns the number of buckets that the table needs once it has one more key. */
 static uint32_t buckets_needed(const kvi_watch_keys *t)
 {
     if (t->count < t->bucket_count || t->bucket_count == KEYS_BUCKETS_MAX)

@@ -18,7 +18,7 @@
 typedef struct kvi_watch_key {
     kvi_list link;
     /* private */
-    struct kvi_watch_key *next; /* in its bucket */
+    struct kvi_watch_key *next; /* next key in the same bucket */
     uint32_t hash, len;
 } kvi_watch_key;
 
@@ -33,7 +33,7 @@ typedef struct kvi_watch_keys {
     uint32_t head;         /* size of the owner's struct */
 } kvi_watch_keys;
 
-/** Does not allocate. A table without keys needs no deinit. */
+/** Initializes an empty table, without allocating. A table without keys needs no deinit. */
 void kvi_watch_keys_init(kvi_watch_keys *t, kvi_watch_pool *pool, uint64_t seed, size_t head);
 
 /** Returns NULL if the table does not have the key. */

@@ -2,8 +2,8 @@
  * A pool: the memory that the watches of a store share, with a limit.
  *
  * 1. `used` never exceeds the limit. Each block counts with the allocator's own overhead.
- * 2. The memory is charged to the budget and lent (base/budget.h, 4), because only the application
- *    can free it. So it never blocks a write.
+ * 2. The memory is charged to the budget as lent to the application (base/budget.h), because only
+ *    the application can free it. Lent memory never blocks a write.
  * 3. No function sets an error detail, because writers allocate here on behalf of watches.
  *
  * Any thread. The caller holds no lock of the cache.
@@ -23,14 +23,14 @@ typedef struct kvi_watch_pool {
     _Atomic size_t used;
 } kvi_watch_pool;
 
-/** Needs no deinit. */
+/** Initializes a pool of at most `limit` bytes. It needs no deinit. */
 void kvi_watch_pool_init(kvi_watch_pool *p, const kvi_mem *mem, kvi_budget *budget, size_t limit);
 
 /** Counts memory that the caller allocates itself. Returns false if it does not fit. */
 bool kvi_watch_pool_take(kvi_watch_pool *p, size_t bytes) KVI_NODISCARD;
 void kvi_watch_pool_give(kvi_watch_pool *p, size_t bytes);
 
-/** Returns the bytes with which a block counts. */
+/** Returns how much of the pool a block of this size uses, including the allocator's overhead. */
 static inline size_t kvi_watch_pool_cost(size_t bytes)
 {
     return bytes + KVI_WATCH_BLOCK_OVERHEAD;

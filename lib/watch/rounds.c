@@ -6,7 +6,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** A known key. Its version is 0 if a listing has found it, and it was not reported yet. */
+/** A key with the version that the watch has reported last. The version is 0 if a listing has found
+ *  the key, and it was not reported yet. */
 typedef struct known_key {
     kvi_watch_key key;
     uint64_t version;
@@ -19,7 +20,7 @@ typedef struct expiry_timer {
     known_key *of;
 } expiry_timer;
 
-/* The array of the heap has up to two slots for a timer. */
+/* The memory of one timer. It includes two slots of the heap's array, which grows by doubling. */
 #define TIMER_COST (kvi_watch_pool_cost(sizeof(expiry_timer)) + 2 * sizeof(kvi_heap_node *))
 
 /* --- known keys --------------------------------------------------------------------------- */
@@ -191,14 +192,15 @@ void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key)
     }
 }
 
-/* The changed keys stay, because the listing may be late, or may fail. */
+/* Requests a listing. Keeps the keys that are marked as changed, because the listing may be late,
+ * or may fail. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r)
 {
     r->list = r->prefix || r->forgets;
     r->key_changed = !r->list;
 }
 
-/** Moves the keys of a set to the changed ones. */
+/** Empties the set, and marks its keys as changed for the next round. */
 static void mark_again(kvi_watch_rounds *r, kvi_watch_changes *set)
 {
     KVI_LIST_EACH(l, &set->order)
@@ -311,7 +313,7 @@ size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t 
     return count;
 }
 
-/** Ends this round's work on a key. taken: its entry in that set, or NULL. */
+/** Ends this round's work on a key. taken is the key's entry in r->taken, or NULL. */
 static void finish_key(kvi_watch_rounds *r, kvi_watch_key *taken)
 {
     r->key_taken = false;
@@ -403,7 +405,8 @@ int kvi_watch_rounds_listed(kvi_watch_rounds *r, kvi_slice key, uint64_t version
     KVI_ASSERT(r->running && r->listing && version != 0);
     if (!k)
         return add_known(r, key, &k);
-    /* Only a read starts the timer again. */
+    /* A key whose expiry has come must be read even if its version is unchanged, because only a
+     * read restarts its timer. */
     awaits_read = k->timer && k->timer->node.key == KVI_WATCH_NEVER;
     move_to(k->version == version && !awaits_read ? &r->settled : &r->doubtful, k);
     return KV_OK;

@@ -1,7 +1,7 @@
 /*
- * The rounds of one watch: decides which keys to read, and which events the reads cause. A state
- * machine without I/O, for standalone stores and cluster nodes. Its *driver* reads, lists and
- * reports:
+ * The rounds of one watch. A *round* reads the keys that may have changed. This module decides
+ * which keys to read, and which events the reads cause. A state machine without I/O, for standalone
+ * stores and cluster nodes. Its *driver* reads, lists and reports:
  *
  *     if (kvi_watch_rounds_is_due(r, now_ms))
  *         kvi_watch_rounds_begin(r, now_ms);
@@ -54,29 +54,31 @@ enum kvi_watch_step {
 /** Its address must not change. `failing` may be read; the other fields are private. */
 typedef struct kvi_watch_rounds {
     kvi_slice key; /* borrowed */
-    size_t limit;  /* limit of kvi_watch_rounds_bytes() */
+    size_t limit;  /* limit of the known keys' memory, in bytes */
     kvi_watch_keys known;
-    /* Each known key is on one list. `unseen`: the listing has yet to find it. `doubtful`: it must
-     * be read. `skipped`: it is held. */
+    /* Each key whose last reported state is known is on one list. `settled`: it needs no read.
+     * `unseen`: the listing has not found it yet. `doubtful`: it must be read. `skipped`: its read
+     * has failed, and awaits a retry. */
     kvi_list settled, unseen, doubtful, skipped;
-    kvi_heap timers;                         /* expiry times of the known keys */
-    size_t timer_bytes;                      /* taken from the pool */
-    kvi_watch_changes changed, taken;        /* changed keys for the next round, and for this one */
-    kvi_watch_changes failed;                /* the held keys that are not known */
-    bool prefix, forgets;                    /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
-    bool key_changed, key_taken, key_failed; /* replace the three sets in a watch of one key */
-    bool list, listing, list_failed;         /* a listing is due, is running, or has failed */
+    kvi_heap timers;                  /* expiry times of the known keys */
+    size_t timer_bytes;               /* memory of the timers, taken from the pool */
+    kvi_watch_changes changed, taken; /* changed keys for the next round, and for this one */
+    kvi_watch_changes failed;         /* keys to retry that are not among the known ones */
+    bool prefix, forgets;             /* KV_WATCH_PREFIX, KV_WATCH_CHANGES */
+    /* A watch of one key uses these flags instead of the sets changed, taken and failed. */
+    bool key_changed, key_taken, key_failed;
+    bool list, listing, list_failed; /* a listing is due, is running, or has failed */
     bool overflowed; /* `changed` was full, and takes no key before the next round */
     bool running;
-    bool owes_current; /* KV_EVENT_CURRENT is due when a round ends with nothing held */
+    bool owes_current; /* KV_EVENT_CURRENT is due once a round leaves nothing to retry */
     bool failing;      /* a read has failed, and no round has been complete since */
 } kvi_watch_rounds;
 
-/** Does not allocate. flags: KV_WATCH_…. memory and key are borrowed until deinit. limit: of the
- *  known keys, in bytes. The first round is due. */
+/** Initializes a watch whose first round is due. Does not allocate. flags: KV_WATCH_…. memory and
+ *  key are borrowed until deinit. limit: the most bytes that the known keys may take. */
 void kvi_watch_rounds_init(kvi_watch_rounds *r, kvi_watch_memory *memory, kvi_slice key,
                            uint32_t flags, size_t limit);
-/** May be called more than once. */
+/** Frees the memory of the watch. May be called more than once. */
 void kvi_watch_rounds_deinit(kvi_watch_rounds *r);
 
 /** Returns the memory of the known keys. */
@@ -89,7 +91,8 @@ void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key);
 /** Notes that any key may have changed. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r);
 
-/** Gives the held keys and listing to the next round. No round may be running. */
+/** Makes the next round retry the reads and the listing that have failed. No round may be
+ *  running. */
 void kvi_watch_rounds_retry(kvi_watch_rounds *r);
 
 /** Returns the earliest expiry of a known key, or KVI_WATCH_NEVER. Leaves out keys that a round has
@@ -109,47 +112,48 @@ bool kvi_watch_rounds_begin(kvi_watch_rounds *r, int64_t now_ms);
 
 /** Returns whether this round has changed keys left to read. They come before its other work. */
 bool kvi_watch_rounds_has_changes(const kvi_watch_rounds *r);
-/** Adds the keys that were marked meanwhile to this round (2). It has no changed keys left, and no
- *  read in progress. */
+/** Adds the keys that were marked meanwhile to the running round, so that they need not wait for
+ *  its listing. The round must have no changed keys left, and no read in progress. */
 void kvi_watch_rounds_take_changes(kvi_watch_rounds *r);
 
-/** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. They
- *  differ, and may be noted in any order. Each is returned again, and its bytes stay valid, until
- *  it is noted or skipped, or the round fails. */
+/** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. The keys
+ *  are distinct, and may be noted in any order. Each is returned again, and its bytes stay valid,
+ *  until it is noted or skipped, or the round fails. */
 size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t max);
 
 /** Takes the result of a read that began in this round. expires_ms: when the version ends by
  *  itself; 0: never. Sets *event to KV_EVENT_VALUE, KV_EVENT_GONE or 0. The event counts as
- *  reported, and key may be invalid afterwards, so the driver prepares its result first. KV_ENOMEM,
- *  and KV_ETOOBIG, which ends the watch: the key is still to be read. */
+ *  reported, and key may be invalid afterwards, so the driver prepares its result first. After
+ *  KV_ENOMEM or KV_ETOOBIG, the key is still to be read. KV_ETOOBIG ends the watch. */
 int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, int64_t expires_ms,
                           uint8_t *event) KVI_NODISCARD;
 
-/** Holds a key whose read has failed. The round goes on. Returns whether the error must be
- *  reported: it is the first since the last KV_EVENT_CURRENT. */
+/** Sets a key aside for a retry, because its read has failed. The round goes on. Returns whether
+ *  the error must be reported: it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key);
 
 /** KVI_WATCH_LIST: takes a key that the listing has found with a value, in any order. If its
  *  version is not the known one, it is to be read. A driver whose pages have all that an event
- *  needs may call kvi_watch_rounds_note() instead. Fails like that. */
+ *  needs may call kvi_watch_rounds_note() instead. Both return the same errors. */
 int kvi_watch_rounds_listed(kvi_watch_rounds *r, kvi_slice key, uint64_t version) KVI_NODISCARD;
-/** Holds a listing, because a part of the range cannot be read. goes_on: the present one, if any,
- *  continues after that part. Returns as kvi_watch_rounds_skip() does. */
+/** Notes that the listing must be retried, because a part of the range cannot be read. If goes_on
+ *  is set, a running listing continues after that part. Returns whether the error must be reported:
+ *  it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_skip_listing(kvi_watch_rounds *r, bool goes_on);
 /** Ends the listing. The known keys that it has not found are to be read. */
 void kvi_watch_rounds_end_listing(kvi_watch_rounds *r);
 
-/** KVI_WATCH_MISSED: notes that the event is reported. */
+/** KVI_WATCH_MISSED: notes that the driver reports KV_EVENT_MISSED. */
 void kvi_watch_rounds_note_missed(kvi_watch_rounds *r);
 
 /** KVI_WATCH_END: ends the round. Returns whether KV_EVENT_CURRENT must be reported. */
 bool kvi_watch_rounds_end(kvi_watch_rounds *r);
 
-/** Ends the round early, if one is running, and leaves the rest of its work to the next one. That
- *  goes on with the listing, unless kvi_watch_rounds_begin() says otherwise. */
+/** Ends the round early, if one is running, and leaves the rest of its work to the next one. The
+ *  next round continues the listing, unless kvi_watch_rounds_begin() restarts it. */
 void kvi_watch_rounds_put_back(kvi_watch_rounds *r);
-/** Ends the round because of an error, and holds the rest of its work. Returns as
- *  kvi_watch_rounds_skip() does. */
+/** Ends the round because of an error, and sets the rest of its work aside for a retry. Returns
+ *  whether the error must be reported: it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_fail(kvi_watch_rounds *r);
 
 #endif
