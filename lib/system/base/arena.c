@@ -41,7 +41,7 @@ static size_t size_of(char *block)
     return bytes;
 }
 
-/* Makes a block of this size the last one. It fits. */
+/* Places a block of this size at `block`, as the last one of the region. It must fit. */
 static void *place(kvi_arena *a, char *block, size_t bytes)
 {
     UNPOISON(block - HEADER_LEN, HEADER_LEN + bytes);

@@ -70,8 +70,8 @@ void kvi_budget_make_space(kvi_budget *b, size_t bytes)
         (void)b->reclaim(b->reclaim_user, missing);
 }
 
-/* Returns the limit for a pressed writer. The reclaimer has just failed, so readers have pinned all
- * blocks that are left in the cache. */
+/* Returns the raised limit for a writer that has waited for memory in vain. The reclaimer has just
+ * failed, so readers have pinned all blocks that are left in the cache. */
 static size_t pressed_limit(const kvi_budget *b)
 {
     size_t lent = atomic_load_explicit(&b->lent, memory_order_relaxed);

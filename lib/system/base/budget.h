@@ -8,9 +8,9 @@
  *    succeeds. It accounts for memory that already exists, for example a pinned block.
  * 3. A consumer releases exactly the bytes that it has reserved or charged, under the same consumer
  *    id.
- * 4. Memory that is lent to callers does not block writes: after a writer has waited in vain, a
- *    memtable may exceed the limit by the lent bytes and the pinned blocks. Idle iterators release
- *    their blocks only at the next flush, which needs that memtable.
+ * 4. Memory that is lent to callers does not block writes: after a writer has waited for memory in
+ *    vain, a memtable may exceed the limit by the lent bytes and the pinned blocks. Idle iterators
+ *    release their blocks only at the next flush, which needs that memtable.
  * 5. The reclaimer is asked to keep `headroom` bytes free, for small allocations that are charged
  *    late or never. All other consumers may use these bytes.
  */
@@ -21,7 +21,8 @@
 
 #include "system/base/base.h"
 
-/* The budget is scarce if less than this part is left, because running work still grows. */
+/* The budget counts as scarce once less than 1 / this of it is left. The margin is for running
+ * work, which still grows. */
 #define KVI_BUDGET_MARGIN_DIVISOR 8u
 
 enum kvi_budget_consumer {
@@ -45,8 +46,9 @@ typedef struct kvi_budget {
     size_t headroom; /* bytes that the reclaimer keeps free; set before the budget is shared */
     _Atomic size_t used;
     _Atomic size_t lent;  /* part of used: held by results and idle iterators */
-    _Atomic bool pressed; /* a writer has waited in vain, so a memtable may exceed the limit */
-    /* Evicted and no longer part of used, but not yet freed: readers may use it. */
+    _Atomic bool pressed; /* a writer got no memory, so a memtable may exceed the limit */
+    /* Bytes of evicted blocks that `used` no longer counts, but that are not freed yet, because
+     * readers may still use them. */
     _Atomic size_t leaving;
     _Atomic size_t held[KVI_BUDGET_COUNT];
     kvi_budget_reclaim_fn *reclaim; /* set before the budget is shared, or NULL */
@@ -55,7 +57,7 @@ typedef struct kvi_budget {
 
 void kvi_budget_init(kvi_budget *b, size_t limit);
 
-/** Call this before any other thread uses the budget. */
+/** Sets the function that frees memory on demand. Called before other threads use the budget. */
 void kvi_budget_set_reclaim(kvi_budget *b, kvi_budget_reclaim_fn *fn, void *user);
 
 /** Returns KV_OK or KV_ENOMEM (with detail). Calls the reclaimer if space is missing. */

@@ -17,10 +17,10 @@ typedef struct kvi_budget_mem {
     kvi_mem mem; /* allocate through this */
     kvi_mem underlying;
     kvi_budget *budget;
-    bool lent; /* budget.h, 4 */
+    bool lent; /* its blocks count as lent, so they never block a write (budget.h) */
 } kvi_budget_mem;
 
-/** m must not move, and it and the budget outlive the blocks. */
+/** Initializes m, which must not move. m and the budget must outlive all blocks. */
 void kvi_budget_mem_init(kvi_budget_mem *m, const kvi_mem *underlying, kvi_budget *budget,
                          bool lent);
 

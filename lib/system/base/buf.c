@@ -45,7 +45,7 @@ KVI_NOINLINE static int enlarge(kvi_buf *b, size_t extra)
     return KV_OK;
 }
 
-/* Most buffers are allocated only once. */
+/* Makes the first allocation of a buffer. It is inline, because most buffers never grow again. */
 static inline int allocate(kvi_buf *b, size_t bytes)
 {
     size_t cap = kvi_max_size(bytes, BUF_CAP_MIN);

@@ -14,7 +14,7 @@ static inline uint64_t join_septets(uint64_t w)
     return (uint32_t)w | w >> 32 << 28;
 }
 
-/* The reverse, for the low 56 bits of v. */
+/* Spreads the low 56 bits of v over eight bytes, seven bits in each. */
 static uint64_t split_septets(uint64_t v)
 {
     v = (v & UINT64_C(0x000000000fffffff)) | (v & UINT64_C(0x00fffffff0000000)) << 4;
@@ -25,7 +25,7 @@ static uint64_t split_septets(uint64_t v)
 uint8_t *kvi_put_long_varint(uint8_t *p, uint64_t v)
 {
     kvi_put_u64(p, split_septets(v) | TOP_BITS);
-    p[8] = (uint8_t)(v >> 56); /* bit 63 is the top bit, which says that a tenth byte follows */
+    p[8] = (uint8_t)(v >> 56); /* bit 63 doubles as the flag that a tenth byte follows */
     if (v >> 63 == 0)
         return p + 9;
     p[9] = 1;

@@ -17,11 +17,12 @@
 #define KVI_NODISCARD     KVI_ATTRIBUTE(warn_unused_result)
 #define KVI_NOINLINE      KVI_ATTRIBUTE(noinline)
 #define KVI_COLD          KVI_ATTRIBUTE(cold, noinline)
-/* Of a function: the compiler inlines all calls in it that it can. In the amalgamation and with
-   link-time optimization that includes the calls into other files, so these must lead to little. */
+/* Makes the compiler inline all calls in a function that it can. In the amalgamation and with
+ * link-time optimization that includes calls into other files, so the callees must be small. */
 #define KVI_FLATTEN       KVI_ATTRIBUTE(flatten)
 #define KVI_ALWAYS_INLINE KVI_ATTRIBUTE(always_inline) inline
-/* Of a struct: the compiler assumes that an access through a pointer to it may touch any object. */
+/* Makes the compiler assume that an access through a pointer to the marked struct may touch any
+ * object. */
 #define KVI_MAY_ALIAS     KVI_ATTRIBUTE(may_alias)
 #define KVI_LIKELY(x)     __builtin_expect(!!(x), 1)
 #define KVI_UNLIKELY(x)   __builtin_expect(!!(x), 0)

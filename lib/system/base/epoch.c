@@ -34,7 +34,7 @@
 #include "system/base/hash.h"
 #include "system/base/thread_id.h"
 
-/* Number of steps after which a stamped object is due. */
+/* Number of phase changes after which a retired object can be released. */
 #define EPOCH_GRACE_STEPS 2
 
 /* Maximum rounds of one poll, each for objects that were retired during the round before. */
@@ -49,7 +49,7 @@ struct kvi_epoch {
     epoch_slot slots[KVI_EPOCH_SLOTS];
     /* Index of the counter that new readers use: phase & 1. */
     alignas(KVI_CACHE_LINE) _Atomic uint32_t parity;
-    _Atomic bool held_up; /* a poll has found readers inside, and no reader has seen this yet */
+    _Atomic bool held_up; /* a poll has found readers inside, and none has noticed this flag yet */
     /* Stack of newly retired objects. Any thread pushes; the poller takes all of it at once. */
     alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
@@ -179,8 +179,9 @@ static void release_all(kvi_epoch *e, kvi_retired *thing)
     }
 }
 
-/* Like drained(). If a reader is inside, that reader will see `held_up`: it checks the flag after
- * it has left, and this function checks the counters again after setting the flag. */
+/* Returns whether all counters of this parity are zero. If a reader is inside, that reader will see
+ * `held_up`: it checks the flag after it has left, and this function checks the counters again
+ * after setting the flag. */
 static bool drained_or_will_notify(kvi_epoch *e, uint32_t parity)
 {
     if (drained(e, parity))
@@ -189,7 +190,8 @@ static bool drained_or_will_notify(kvi_epoch *e, uint32_t parity)
     return drained(e, parity);
 }
 
-/* One round; the caller holds `polling`. Returns whether any object was released. */
+/* Runs one round of a poll: advances the phase if it can, and releases the objects that are due.
+ * The caller holds `polling`. Returns whether any object was released. */
 static bool poll_round(kvi_epoch *e, bool all)
 {
     kvi_retired *due;

@@ -50,12 +50,13 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
 /** Releases all retired objects. No reader may be inside. NULL is allowed. */
 void kvi_epoch_free(kvi_epoch *e);
 
-/** Sets the function that asks the owner for a kvi_epoch_poll() (5). It runs on any thread that
- *  leaves or polls, with the locks of that thread. Called before the epoch is shared. */
+/** Sets the function that asks the owner for a kvi_epoch_poll(), when objects are due that no other
+ *  thread will release. It runs on any thread that leaves or polls, with the locks of that thread.
+ *  Called before the epoch is shared. */
 void kvi_epoch_set_notify(kvi_epoch *e, void (*notify)(void *user), void *user);
 
 kvi_epoch_section kvi_epoch_enter(kvi_epoch *e);
-/** The caller may hold any lock except those of allocators. */
+/** Ends a read section. The caller may hold any lock except those of allocators. */
 void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section);
 
 /** Retires an object that is already unlinked, then releases the objects that are due. These may
@@ -67,8 +68,8 @@ void kvi_epoch_retire(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_reti
  *  The release function only frees memory and takes no locks except those of allocators. */
 void kvi_epoch_defer(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self));
 
-/** Releases the deferred objects that are due, and no others. The caller may hold any lock except
- *  those of allocators. */
+/** Releases the objects of kvi_epoch_defer() that are due, and no others. The caller may hold any
+ *  lock except those of allocators. */
 void kvi_epoch_poll_deferred(kvi_epoch *e);
 
 /** Releases the objects that are due. The caller holds no lock that any release function takes.

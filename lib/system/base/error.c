@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Empty in a new thread. */
+/* The detail of this thread's last error. It is empty in a new thread. */
 static thread_local char detail[KVI_ERROR_DETAIL_MAX];
 
 static const char *const names[] = {
@@ -44,7 +44,8 @@ static const char *const names[] = {
 
 void kvi_error_note(const char *fmt, ...)
 {
-    /* Copied first, because the arguments may point into the old detail. */
+    /* The text is formatted in a separate buffer, because the arguments may point into the old
+     * detail. */
     char text[KVI_ERROR_DETAIL_MAX];
     va_list args;
 

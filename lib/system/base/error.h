@@ -15,7 +15,7 @@
 
 #define KVI_ERROR_DETAIL_MAX 512
 
-/** Ends the detail of whatever a build for one store refuses. */
+/** The end of the error detail for calls that a build without the cluster refuses. */
 #define KVI_ERROR_NO_CLUSTER "this libkv was built without the cluster; use a build that has it"
 
 /** Positive results that are used only inside the library:

@@ -34,7 +34,7 @@ static inline kvi_field_reader kvi_field_reader_of(kvi_slice bytes)
 /** Returns the number of bytes that are not read yet. */
 static inline size_t kvi_field_left(const kvi_field_reader *r)
 {
-    return (size_t)((uintptr_t)r->end - (uintptr_t)r->p); /* both may be NULL */
+    return (size_t)((uintptr_t)r->end - (uintptr_t)r->p); /* integers, because both may be NULL */
 }
 
 /** Returns the bytes that are not read yet, and does not consume them. */
@@ -126,7 +126,7 @@ static inline uint64_t kvi_field_get_varint(kvi_field_reader *r, uint64_t max)
     if (KVI_LIKELY(p != r->end && p[0] < 0x80)) {
         read = (kvi_varint){p + 1, p[0]};
     } else if (KVI_LIKELY(p != r->end && p + 1 != r->end && p[1] - 1u < 0x7f)) {
-        read = (kvi_varint){p + 2, p[0] - 0x80u + ((uint64_t)p[1] << 7)}; /* most lengths */
+        read = (kvi_varint){p + 2, p[0] - 0x80u + ((uint64_t)p[1] << 7)}; /* the usual case */
     } else {
         read = kvi_get_long_varint(p, r->end);
         if (KVI_UNLIKELY(!read.end || read.end[-1] == 0))

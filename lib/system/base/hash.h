@@ -12,7 +12,7 @@
 
 uint64_t kvi_hash64(const void *data, size_t len, uint64_t seed);
 
-/** out[0] is the low half. */
+/** Computes the 128-bit XXH3 of data. out[0] is the low half. */
 void kvi_hash128(const void *data, size_t len, uint64_t seed, uint64_t out[2]);
 
 /** Must follow each call of a dispatching function of xxHash. As Debian builds them, they return

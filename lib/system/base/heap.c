@@ -82,7 +82,7 @@ static void sift_down(kvi_heap *h, size_t i, kvi_heap_node *node)
     put_at(h, i, node);
 }
 
-/* Fills the place of a node with the last one of the array. */
+/* Removes the node at index i of the array, and fills the gap with the array's last node. */
 KVI_NOINLINE static void leave_array(kvi_heap *h, const kvi_heap_node *node, size_t i)
 {
     kvi_heap_node *last;

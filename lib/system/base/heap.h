@@ -20,13 +20,13 @@ typedef struct kvi_heap_node {
     uint64_t key;
     uint64_t order; /* breaks ties between equal keys */
     size_t place;   /* 0: not in a heap; else 1 + its run, or 1 + KVI_HEAP_RUNS + its index */
-    struct kvi_heap_node *next, *prev; /* in its run */
+    struct kvi_heap_node *next, *prev; /* neighbours, if it is in a sorted run */
 } kvi_heap_node;
 
 #define KVI_HEAP_RUNS 3u
 
 typedef struct kvi_heap_run {
-    kvi_heap_node *first, *last; /* NULL: it is empty */
+    kvi_heap_node *first, *last; /* NULL: the run is empty */
 } kvi_heap_run;
 
 typedef struct kvi_heap {
@@ -38,11 +38,11 @@ typedef struct kvi_heap {
     uint64_t next_order;
 } kvi_heap;
 
-/** Does not allocate. */
+/** Initializes an empty heap, without allocating. */
 void kvi_heap_init(kvi_heap *h, const kvi_mem *mem);
 
-/** Does not change the nodes that are still in the heap: the caller discards or reinitializes
- *  them. */
+/** Frees the heap's array. Does not change the nodes that are still in the heap: the caller
+ *  discards or reinitializes them. */
 void kvi_heap_deinit(kvi_heap *h);
 
 /** Marks the node as not in a heap. A zeroed node is equivalent. */

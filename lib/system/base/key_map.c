@@ -45,7 +45,8 @@ const kvi_key_node *kvi_key_map_find(const kvi_key_map *m, kvi_slice key)
     return n && kvi_slice_eq(n->key, key) ? n : NULL;
 }
 
-/** Does the same as kvi_key_map_below(), for a change. */
+/** Returns the last node below key, or NULL. Also sets *out to the links that a change at key must
+ *  update. */
 static kvi_key_node *find_path(kvi_key_map *m, kvi_slice key, path *out)
 {
     kvi_key_node **next = m->heads, *below = NULL;
@@ -97,7 +98,8 @@ static int make_room(kvi_key_map *m, kvi_slice *place, size_t *cap, size_t len)
     return KV_OK;
 }
 
-/** A level has a quarter of the nodes of the level below it. */
+/** Returns a random height for a new node. Each level has a quarter of the nodes of the level below
+ *  it. */
 static unsigned draw_height(kvi_key_map *m)
 {
     uint64_t dice = kvi_rng_next(&m->rng);
@@ -120,7 +122,7 @@ static void link_node(kvi_key_map *m, const path *p, kvi_key_node *n, unsigned h
     m->count++;
 }
 
-/** Takes out n, to which p leads. Returns its height. */
+/** Unlinks node n, to which the links of p lead. Returns its height. */
 static unsigned unlink_node(kvi_key_map *m, const path *p, const kvi_key_node *n)
 {
     unsigned level = 0;
@@ -202,8 +204,8 @@ void kvi_key_map_remove(kvi_key_map *m, kvi_slice from, kvi_slice to)
 
 /* --- sets of spans ------------------------------------------------------------------------ */
 
-/** Extends first, the lowest span that overlaps or touches the new keys, over these keys and over
- *  the other such spans. */
+/** Extends the span `first` to cover [from, to), and merges into it the later spans that overlap or
+ *  touch that range. `first` is the lowest span that does. */
 static int extend(kvi_key_map *m, kvi_key_node *first, kvi_slice from, kvi_slice to)
 {
     const kvi_key_node *last = first;

@@ -21,7 +21,7 @@
 
 typedef struct kvi_key_node {
     kvi_slice key, value;
-    int64_t note; /* the caller's */
+    int64_t note; /* any number that the caller stores with the key */
     /* private */
     size_t key_cap, value_cap;
     struct kvi_key_node *next[];
@@ -63,8 +63,8 @@ static inline kvi_slice kvi_key_node_after(const kvi_key_node *n)
 /** Adds key, or replaces its value. Copies both. Fails like kvi_key_pool_take(). */
 int kvi_key_map_put(kvi_key_map *m, kvi_slice key, kvi_slice value, int64_t note) KVI_NODISCARD;
 
-/** Does the same for a key that may be in `other` instead, a map of the same pool. Then its node
- *  moves to m, and so takes no more memory. */
+/** Like kvi_key_map_put(), for a key that may be in `other`, another map of the same pool. If so,
+ *  its node moves to m, and so takes no more memory. */
 int kvi_key_map_put_moving(kvi_key_map *m, kvi_key_map *other, kvi_slice key, kvi_slice value,
                            int64_t note) KVI_NODISCARD;
 

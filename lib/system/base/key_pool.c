@@ -9,14 +9,14 @@
 #define BLOCK_MIN ((size_t)1 << 10)
 #define BLOCK_MAX ((size_t)32 << 10)
 #define SMALL_MAX ((size_t)8 << 10)   /* a larger request gets a block of its own */
-#define KEPT_MAX  ((size_t)512 << 10) /* of the small blocks of an emptied pool */
+#define KEPT_MAX  ((size_t)512 << 10) /* most bytes of small blocks that an emptied pool keeps */
 
-/* An emptied pool keeps nothing while its group has used more than this part of its limit. */
+/* An emptied pool keeps nothing while its group has used more than 1 / this of its limit. */
 #define KEPT_DIVISOR 8u
 
 typedef struct kvi_key_block {
     struct kvi_key_block *next;
-    size_t bytes; /* of `words` */
+    size_t bytes; /* size of `words` */
     uint64_t words[];
 } block;
 
@@ -44,7 +44,7 @@ static void uncharge(kvi_key_pool *p, size_t bytes)
         atomic_fetch_sub(&p->group->used, bytes);
 }
 
-/** Makes a block, and puts it before *list. most: the limit of the group. */
+/** Allocates a block, and puts it at the front of *list. most is the limit of the pool's group. */
 static int block_new(kvi_key_pool *p, size_t bytes, size_t most, block **list)
 {
     block *b;

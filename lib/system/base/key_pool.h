@@ -5,9 +5,9 @@
  *    up to a limit, so that its next use allocates nothing.
  * 2. Its blocks are charged to the budget as lent memory, because the host application decides how
  *    long they are held.
- * 3. It has a limit for the bytes of keys and values. A pool of a group also has one for all that
- *    is taken, and the group has one for the blocks of its pools. Emptied pools keep only a small
- *    part of that.
+ * 3. It has a limit for the bytes of keys and values. If it belongs to a group, all bytes that it
+ *    hands out are limited too, and so are the blocks of the group's pools together. Emptied pools
+ *    keep only a small part of the group's limit.
  *
  * One thread at a time for each pool.
  */
@@ -18,25 +18,25 @@
 #include "system/base/mem.h"
 
 typedef struct kvi_key_pool_group {
-    size_t each, limit;  /* bytes that one pool may take, and of all blocks */
-    _Atomic size_t used; /* by all blocks */
+    size_t each, limit;  /* limits in bytes: of one pool, and of all pools together */
+    _Atomic size_t used; /* bytes in the blocks of all pools */
 } kvi_key_pool_group;
 
 typedef struct kvi_key_pool {
     const kvi_mem *mem; /* borrowed, like the budget */
     kvi_budget *budget;
-    size_t limit, counted;     /* bytes of keys and values */
+    size_t limit, counted;     /* bytes of keys and values: limit, and present total */
     kvi_key_pool_group *group; /* borrowed; NULL: none. Set before the first use */
-    size_t taken;              /* bytes, with what the maps need besides */
+    size_t taken;              /* bytes handed out, including the nodes of the maps */
     /* private */
     struct kvi_key_block *small;   /* blocks that requests share, in the order of their use */
-    struct kvi_key_block *current; /* NULL: none of them is in use */
-    struct kvi_key_block *large;   /* each has one request */
-    size_t used;                   /* of `current` */
+    struct kvi_key_block *current; /* the small block in use; NULL: none */
+    struct kvi_key_block *large;   /* blocks that each serve one large request */
+    size_t used;                   /* bytes handed out from `current` */
     size_t small_bytes;
 } kvi_key_pool;
 
-/** Does not allocate. */
+/** Initializes an empty pool, without allocating. */
 void kvi_key_pool_init(kvi_key_pool *p, const kvi_mem *mem, kvi_budget *budget, size_t limit);
 void kvi_key_pool_deinit(kvi_key_pool *p);
 
@@ -44,7 +44,8 @@ void kvi_key_pool_deinit(kvi_key_pool *p);
  *  KV_ETOOBIG, KV_ENOMEM, or KV_EBUSY if the group is full. */
 int kvi_key_pool_take(kvi_key_pool *p, size_t bytes, size_t counted, uint8_t **out) KVI_NODISCARD;
 
-/** Does the same without any limit, for memory that is released soon. KV_ENOMEM. */
+/** Like kvi_key_pool_take(), but ignores all limits. For memory that is released soon.
+ *  KV_ENOMEM. */
 int kvi_key_pool_take_briefly(kvi_key_pool *p, size_t bytes, uint8_t **out) KVI_NODISCARD;
 
 /** Releases all that was taken. */

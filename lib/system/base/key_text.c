@@ -5,7 +5,7 @@
 
 #include <stdio.h>
 
-#define KEY_BYTES_SHOWN 24u /* \xNN takes four characters */
+#define KEY_BYTES_SHOWN 24u /* bytes of a key that are shown; each may take four characters */
 
 static const char *quote(kvi_slice bytes, size_t shown_max, char *out, size_t size)
 {

@@ -9,7 +9,7 @@
 #include "system/base/base.h"
 
 /* A link points to a head or to a node, which are members of different structs. So the type of the
- * surrounding struct must not tell the compiler that two links are distinct. Without the attribute,
+ * surrounding struct must not tell the compiler that two links are distinct. Without KVI_MAY_ALIAS,
  * gcc 12 concludes that unlinking a node cannot change `s->list.next`, and reads it only once. */
 typedef struct KVI_MAY_ALIAS kvi_list {
     struct kvi_list *next, *prev;

@@ -35,7 +35,7 @@ static inline kvi_log_field kvi_log_number(const char *name, uint64_t number)
     return (kvi_log_field){name, NULL, number, false};
 }
 
-/** For a node id or another number whose magnitude has no meaning. */
+/** Makes a hexadecimal field, for a node id or another number whose magnitude has no meaning. */
 static inline kvi_log_field kvi_log_id(const char *name, uint64_t id)
 {
     return (kvi_log_field){name, NULL, id, true};

@@ -19,7 +19,7 @@
 #include "system/base/mem.h"
 
 #define KVI_MAP_COUNT_MAX  (UINT32_C(1) << 30)
-#define KVI_MAP_TRIM_SLOTS 4096u /* that an empty map may keep; see kvi_map_trim() */
+#define KVI_MAP_TRIM_SLOTS 4096u /* most slots that kvi_map_trim() leaves to an empty map */
 
 typedef struct kvi_map_entry {
     uint64_t key;
@@ -32,13 +32,13 @@ typedef struct kvi_map {
     uint32_t *slots;        /* index of an entry + 1; 0: free */
     uint32_t count;
     uint32_t slot_count; /* 0 or a power of two */
-    uint32_t shift;      /* 64 minus its logarithm */
+    uint32_t shift;      /* 64 - log2(slot_count) */
 } kvi_map;
 
-/** Does not allocate. */
+/** Initializes an empty map, without allocating. */
 void kvi_map_init(kvi_map *m, const kvi_mem *mem);
 
-/** The caller frees the objects that the values point to. */
+/** Frees the map's memory. The caller frees the objects that the values point to. */
 void kvi_map_deinit(kvi_map *m);
 
 /** Returns the number of entries that a table of slot_count slots can serve. */

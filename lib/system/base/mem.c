@@ -58,7 +58,8 @@ static _Atomic size_t *meter_of(const kvi_mem *mem)
     return mem->recycler ? mem->recycler->taken : NULL;
 }
 
-/* Rounds up to a class, on any thread, so that the requested size tells the class of a block. */
+/* Rounds a size up to a size class of the recycler. Every thread rounds, so that the requested size
+ * tells the class of a block. */
 static size_t rounded(const kvi_mem *mem, size_t bytes)
 {
     if (!mem->recycler || bytes > KVI_RECYCLER_BLOCK_MAX)
@@ -148,8 +149,8 @@ static bool recycles_large(const kvi_mem *mem, size_t bytes)
            bytes <= mem->recycler->large_bytes_max;
 }
 
-/* Prefers the block that was freed last, which is the likeliest to be in the CPU's cache. It may be
- * half as large again as the request. */
+/* Allocates a large block, from the recycler if it has one. Prefers the block that was freed last,
+ * which is the likeliest to be in the CPU's cache. It may be half as large again as the request. */
 static void *alloc_large(const kvi_mem *mem, size_t bytes)
 {
     kvi_recycler *r = mem->recycler;
@@ -160,7 +161,7 @@ static void *alloc_large(const kvi_mem *mem, size_t bytes)
     return system_alloc(mem, bytes);
 }
 
-/* Frees a block of the C library that no class keeps. */
+/* Frees a block of the C library that fits none of the recycler's size classes. */
 static void free_unclassed(const kvi_mem *mem, void *block)
 {
     kvi_recycler *r = mem->recycler;
@@ -241,7 +242,8 @@ static bool is_recycled(const kvi_mem *mem, size_t bytes)
     return bytes - 1 < KVI_RECYCLER_BLOCK_MAX && recycles(mem);
 }
 
-/* Most blocks are in a fine class. The compiler finds that in fewer steps if it is tested apart. */
+/* Returns whether a size is in the recycler's small, finely spaced classes. Most sizes are, and a
+ * separate test for them compiles to fewer instructions. */
 static inline bool is_fine(size_t bytes)
 {
     return KVI_LIKELY(bytes - 1 < KVI_RECYCLER_FINE_MAX);

@@ -33,7 +33,8 @@ void kvi_mem_recycle(kvi_mem *mem, struct kvi_recycler *r, size_t bytes_max);
  *  time. */
 void kvi_mem_enter(const kvi_mem *mem);
 void kvi_mem_leave(const kvi_mem *mem);
-/** Frees the blocks that wait to be reused. No other thread has entered. */
+/** Frees the blocks that wait to be reused. No other thread may be between kvi_mem_enter() and
+ *  kvi_mem_leave(). */
 void kvi_mem_trim(const kvi_mem *mem);
 
 /** Allocates bytes > 0 of uninitialized memory, aligned for any type. Returns NULL if out of
@@ -48,14 +49,14 @@ void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size) KVI_NODISCAR
  *  old is NULL, allocates a new block. */
 void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes) KVI_NODISCARD;
 
-/** ptr is not NULL. */
+/** Does the work of kvi_mem_free(). ptr is not NULL. */
 void kvi_mem_free_block(const kvi_mem *mem, void *ptr);
 
-/** Is quicker if the caller knows the size with which it has last allocated or resized the block.
- *  ptr is not NULL. */
+/** Frees a block faster than kvi_mem_free(). bytes is the size with which it was last allocated or
+ *  resized. ptr is not NULL. */
 void kvi_mem_free_sized(const kvi_mem *mem, void *ptr, size_t bytes);
 
-/** NULL is allowed. */
+/** Frees a block. NULL is allowed. */
 static inline void kvi_mem_free(const kvi_mem *mem, void *ptr)
 {
     if (ptr)

@@ -6,8 +6,8 @@
  * 2. The budget follows the count when the owner calls kvi_meter_settle(), in steps of
  *    KVI_METER_STEP. So an allocation costs no access to the budget.
  * 3. No allocation fails because of the budget. The cache gives way instead, and the modules limit
- *    their queues themselves. The memory is lent (budget.h, 4), because its holders may be waiting
- *    for a write.
+ *    their queues themselves. The holders of the memory may be waiting for a write, so it counts as
+ *    lent (budget.h) and never blocks one.
  * 4. If the allocator below has a recycler, the meter has one too, and counts the blocks that wait
  *    there. Otherwise each block has a head with its size.
  * 5. That recycler also keeps large blocks, with twice the bytes of the small ones, for as long as
@@ -23,7 +23,8 @@
 #include "system/base/recycler.h"
 
 #define KVI_METER_STEP    ((size_t)16 << 10)
-#define KVI_METER_IDLE_NS KVI_SECOND_NS /* large blocks are kept this long after the last one */
+/* Large blocks are kept for reuse this long after the last one was freed. */
+#define KVI_METER_IDLE_NS KVI_SECOND_NS
 
 typedef struct kvi_meter {
     kvi_mem mem; /* allocates from the meter */
@@ -36,13 +37,14 @@ typedef struct kvi_meter {
     kvi_recycler recycler;
 } kvi_meter;
 
-/** below and budget are borrowed. m must not move. */
+/** Initializes a meter that allocates from `below`. below and budget are borrowed. m must not
+ *  move. */
 void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget);
-/** All blocks were freed. */
+/** Deinitializes the meter. All its blocks must have been freed. */
 void kvi_meter_deinit(kvi_meter *m);
 
-/** Frees the blocks that wait to be reused, if large ones among them are no longer worth their
- *  memory (5). No other thread has entered `mem`. */
+/** Frees the blocks that wait to be reused, if large ones among them are idle, or the budget is
+ *  scarce. No other thread may be between kvi_mem_enter() and kvi_mem_leave(). */
 void kvi_meter_trim(kvi_meter *m, uint64_t now_ns);
 
 /** Charges the memory that the blocks have now. charged_elsewhere: bytes of them that their owners

@@ -13,7 +13,7 @@
 
 #include "system/base/slice.h"
 
-#define KVI_NUMBER_LEN_MAX 20u /* that of INT64_MIN */
+#define KVI_NUMBER_LEN_MAX 20u /* the length of INT64_MIN as text */
 
 /** A number and its text. */
 typedef struct kvi_number {
@@ -22,7 +22,7 @@ typedef struct kvi_number {
     char text[KVI_NUMBER_LEN_MAX]; /* ends with the last byte, and has no NUL */
 } kvi_number;
 
-/** Returns false if text is not that of a number (1). */
+/** Parses a counter. Returns false unless text is an int64_t in canonical decimal form. */
 bool kvi_number_parse(kvi_slice text, int64_t *out) KVI_NODISCARD;
 
 void kvi_number_set(kvi_number *n, int64_t value);
@@ -39,10 +39,10 @@ static inline kvi_slice kvi_number_text(const kvi_number *n)
 const char *kvi_number_try_add(const kvi_slice *value, int64_t delta, kvi_number *sum)
     KVI_NODISCARD;
 
-/** The same, but returns KV_OK or KV_ERANGE, and sets the error detail. */
+/** Like kvi_number_try_add(), but returns KV_OK or KV_ERANGE, and sets the error detail. */
 int kvi_number_add(const kvi_slice *value, int64_t delta, kvi_number *sum) KVI_NODISCARD;
 
-/** Returns the delta that the value of a request carries (2). */
+/** Returns the delta that an addition carries in place of a value, as an int64_t in memory. */
 static inline int64_t kvi_number_delta(kvi_slice value)
 {
     int64_t delta;

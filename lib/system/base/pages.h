@@ -19,7 +19,7 @@
  *  same size. */
 void *kvi_pages_alloc(const kvi_mem *mem, size_t bytes, size_t cleared) KVI_NODISCARD;
 
-/** NULL is allowed. */
+/** Frees a block of kvi_pages_alloc(), given the same size. NULL is allowed. */
 void kvi_pages_free(const kvi_mem *mem, void *ptr, size_t bytes);
 
 /** Returns the whole pages of a block of kvi_mem_alloc() to the operating system, before the block

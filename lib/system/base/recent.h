@@ -20,7 +20,7 @@
 
 typedef struct kvi_recent {
     uint64_t period;  /* the number of the period of the last sample */
-    uint64_t best[2]; /* in that period, and in the one before it */
+    uint64_t best[2]; /* the best sample of `period`, and of the period before it */
 } kvi_recent;
 
 static inline void kvi_recent_note_greatest(kvi_recent *r, uint64_t sample, uint64_t now_ns)

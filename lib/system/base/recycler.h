@@ -23,7 +23,7 @@
 
 #include "system/base/base.h"
 
-/* Classes are FINE bytes apart up to FINE_MAX, and COARSE bytes from there to BLOCK_MAX. */
+/* Size classes are FINE bytes apart up to FINE_MAX, and COARSE bytes from there to BLOCK_MAX. */
 #define KVI_RECYCLER_FINE      32u
 #define KVI_RECYCLER_FINE_MAX  1024u
 #define KVI_RECYCLER_COARSE    256u
@@ -34,16 +34,16 @@
      (KVI_RECYCLER_BLOCK_MAX - KVI_RECYCLER_FINE_MAX) / KVI_RECYCLER_COARSE)
 
 #define KVI_RECYCLER_LARGE_MIN ((size_t)64 << 10)
-#define KVI_RECYCLER_LARGES    16u /* a large value, and the fragments that arrive in one step */
+#define KVI_RECYCLER_LARGES    16u /* large blocks kept: for a value and one step's fragments */
 
 typedef struct kvi_recycler_large {
     void *block;
     size_t bytes;
 } kvi_recycler_large;
 
-/** Zeroed, except for its limits: it is empty, and no thread has entered it. */
+/** A recycler that is zeroed, except for its limits, is empty, and no thread uses it. */
 typedef struct kvi_recycler {
-    _Atomic uintptr_t thread; /* that has entered it; 0: none. All threads read this */
+    _Atomic uintptr_t thread; /* the thread that may use it; 0: none. All threads read this */
     char apart[KVI_CACHE_LINE];
     size_t bytes, bytes_max;
     /* Counts the bytes that were taken from the C library and not returned (meter.h), or NULL. */

@@ -15,11 +15,12 @@
 
 #include "system/base/rng.h"
 
-/** The max_ns of pauses that only a timeout or a limit of tries ends. It keeps the sum of a pause
- *  and a time from overflowing. */
+/** The max_ns for a back-off without a cap, which only a timeout or a limit of tries ends. This
+ *  value keeps the sum of a pause and a time from overflowing. */
 #define KVI_BACKOFF_UNLIMITED_NS (UINT64_MAX / 4)
 
-/** 0 < first_ns <= max_ns <= KVI_BACKOFF_UNLIMITED_NS. */
+/** The first and the longest pause of a back-off.
+ *  0 < first_ns <= max_ns <= KVI_BACKOFF_UNLIMITED_NS. */
 typedef struct kvi_backoff {
     uint64_t first_ns, max_ns;
     bool by_half; /* a pause is only one and a half times the previous one */

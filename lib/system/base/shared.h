@@ -11,7 +11,8 @@
 
 #include "system/base/buf.h"
 
-/** Fewer bytes are copied. That takes a few microseconds, and ties no lifetimes together. */
+/** Buffers shorter than this are copied instead of shared. Such a copy takes a few microseconds,
+ *  and ties no lifetimes together. */
 #define KVI_SHARED_MIN ((size_t)128 << 10)
 
 typedef struct kvi_shared {
@@ -23,7 +24,7 @@ typedef struct kvi_shared {
  *  at their address. Returns NULL if memory is lacking; then b is unchanged. */
 kvi_shared *kvi_shared_take(kvi_buf *b) KVI_NODISCARD;
 
-/** Returns s. */
+/** Adds a reference, and returns s. */
 static inline kvi_shared *kvi_shared_ref(kvi_shared *s)
 {
     s->refs++;
@@ -33,7 +34,7 @@ static inline kvi_shared *kvi_shared_ref(kvi_shared *s)
 /** Does the work of kvi_shared_unref(). */
 void kvi_shared_drop(kvi_shared *s);
 
-/** NULL is allowed. */
+/** Drops a reference. The last one frees the bytes. NULL is allowed. */
 static inline void kvi_shared_unref(kvi_shared *s)
 {
     if (KVI_UNLIKELY(s))

@@ -31,8 +31,8 @@ typedef struct kvi_shortcuts {
     uint64_t applied[KVI_SHORTCUTS];
 } kvi_shortcuts;
 
-/** Returns true if a fast path that applies is to be taken. s: kvi_os_env.shortcuts or
- *  kvi_cluster.shortcuts. */
+/** Returns whether to take a fast path that applies. Only a test can switch one off. s:
+ *  kvi_os_env.shortcuts or kvi_cluster.shortcuts. */
 static inline bool kvi_shortcut(kvi_shortcuts *s, enum kvi_shortcut which)
 {
     if (KVI_LIKELY(!s))

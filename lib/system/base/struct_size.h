@@ -35,8 +35,8 @@ static inline bool kvi_struct_size_valid(uint32_t size, size_t known_size)
     return size >= KVI_STRUCT_SIZE_MIN && size <= known_size && size % KVI_STRUCT_SIZE_UNIT == 0;
 }
 
-/** Returns whether given is NULL or has the library's size. Hot paths ask this first, and leave the
- *  rest to a function of its own (KVI_COLD). */
+/** Returns whether given is NULL or has the library's size. Hot paths ask this first, and handle
+ *  structs of other sizes in a separate KVI_COLD function. */
 static inline bool kvi_struct_is_current(const void *given, size_t known_size)
 {
     return !given || *(const uint32_t *)given == known_size;

@@ -14,7 +14,7 @@
 
 #if KVI_LINUX
 #define RELEASE MADV_DONTNEED
-#else /* there, MADV_DONTNEED keeps the contents */
+#else /* on other systems, MADV_DONTNEED keeps the contents */
 #define RELEASE MADV_FREE
 #endif
 
@@ -51,8 +51,9 @@ static char *map_aligned(size_t len)
     return ptr + before;
 }
 
-/* Excludes the last huge page unless all of it was requested. Kernels without huge pages return an
- * error, which is ignored. Other systems have no such advice. */
+/* Asks Linux to back the block with huge pages, except a last one that the block fills only in
+ * part. Kernels without huge pages return an error, which is ignored. Other systems have no such
+ * advice. */
 static void use_huge_pages(void *ptr, size_t bytes, size_t len)
 {
 #if KVI_LINUX
