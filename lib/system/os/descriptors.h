@@ -16,7 +16,7 @@ typedef struct kvi_os_descriptor_pool {
     _Atomic uint32_t open, max;
     kvi_os_mutex lock; /* rank LEAF; protects the rest */
     kvi_os_cond visited;
-    kvi_list members; /* in the order in which they are asked to close a table */
+    kvi_list members; /* the stores, in the order in which they are asked to close a table */
     uint32_t member_count;
 } kvi_os_descriptor_pool;
 

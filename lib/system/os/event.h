@@ -14,7 +14,7 @@
 #include "system/os/executor.h"
 #include "system/os/lock.h"
 
-/** Private. */
+/** An event. All fields are private. */
 typedef struct kvi_os_event {
     _Atomic uint32_t state;
     int result; /* written before `state` becomes SET */

@@ -43,11 +43,11 @@ struct kvi_os_executor_ops {
     void (*stop)(kvi_os_executor *e);
     /* Optional (NULL: never). For a caller that waits a few microseconds for another thread: pauses
      * briefly and returns true. Returns false if the caller has spun for long enough, or if the
-     * other thread may need this processor; the caller should then sleep. turn counts the calls of
-     * this wait from 0. */
+     * other thread may need this processor; the caller should then sleep. iteration counts the
+     * calls of this wait from 0. */
     bool (*linger)(kvi_os_executor *e, uint32_t iteration);
-    /* Optional (NULL, with cancel: no timer ever begins). Submits a timer. Its link is initialized,
-     * it is not waiting, and it is never passed to submit(). */
+    /* Submits a timer. Its link must be initialized. It must not be waiting already, and is never
+     * passed to submit(). Optional: if this and cancel are NULL, no timer ever begins. */
     void (*submit_after)(kvi_os_executor *e, kvi_os_job *timer, uint64_t delay_ns);
     /* Removes a timer. Returns false if it is not waiting: its fn may then be about to begin. */
     bool (*cancel)(kvi_os_executor *e, kvi_os_job *timer);
@@ -57,17 +57,18 @@ struct kvi_os_executor {
     const struct kvi_os_executor_ops *ops;
     /* Maximum bytes that a job processes in one run; 0: as many as throughput requires. */
     uint32_t slice;
-    /* A job that has to wait sets due_ns and submits itself again; it never sleeps. */
+    /* If this is set, a job that has to wait sets due_ns and submits itself again; it never
+     * sleeps. */
     bool delays;
 };
 
-/** Calls linger() if the executor has it. *turn must be 0 before the first call. */
+/** Calls linger() if the executor has it. *iteration must be 0 before the first call. */
 static inline bool kvi_os_spin(kvi_os_executor *e, uint32_t *iteration)
 {
     return e->ops->linger && e->ops->linger(e, (*iteration)++);
 }
 
-#define KVI_OS_SLICE (16u << 10) /* slice of an executor that the host application steps */
+#define KVI_OS_SLICE (16u << 10) /* bytes per run of a job if the application steps it */
 
 #define KVI_OS_POOL_MAX 16
 

@@ -59,7 +59,7 @@ typedef struct kvi_os_entry {
     uint64_t links; /* number of the file's names, in all directories */
     uint64_t id;    /* differs among files that exist at the same time (st_ino) */
     /* When the contents or the names of the file last changed, by the clock of the file system.
-     * No program can set this time, so a copy has that of its making (st_ctim). */
+     * No program can set this time, so a copy has the time at which it was made (st_ctim). */
     uint64_t changed_ns;
 } kvi_os_entry;
 
@@ -69,9 +69,9 @@ typedef struct kvi_os_entry {
 typedef void kvi_os_list_fn(void *user, const char *name);
 
 /** Access to an open file through a shared mapping (mmap), which lasts until close. Reads and
- *  writes by calls see the same bytes. An access to mapped bytes cannot return an error: if the
- *  disk fails, or another program has truncated the file, the process gets SIGBUS. Any file may
- *  refuse to be mapped, so a caller must be able to use the calls instead. */
+ *  writes by system calls see the same bytes. An access to mapped bytes cannot return an error: if
+ *  the disk fails, or another program has truncated the file, the process gets SIGBUS. Any file may
+ *  refuse to be mapped, so a caller must be able to use read and write instead. */
 struct kvi_os_map_ops {
     /* Tries to map a file that was opened with KVI_OS_READ, at its current size. Called once,
      * before other threads use the file. */
@@ -79,10 +79,10 @@ struct kvi_os_map_ops {
     /* Returns the address of these bytes, and of no others, or NULL if they are not mapped. Using
      * them may wait for the disk. */
     const uint8_t *(*bytes)(kvi_os_file *f, uint64_t offset, size_t len);
-    /* Prepares a range of a writable file for store: maps the file, and gives the range its memory
-     * and disk space (MADV_POPULATE_WRITE). The file must not grow afterwards. Returns false if
-     * that fails, if the range exceeds the file, or if the file system needs new disk space for
-     * each overwrite. One thread at a time populates and stores. */
+    /* Prepares a range of a writable file for the `store` operation: maps the file, and gives the
+     * range its memory and disk space (MADV_POPULATE_WRITE). The file must not grow afterwards.
+     * Returns false if that fails, if the range exceeds the file, or if the file system needs new
+     * disk space for each overwrite. One thread at a time populates and stores. */
     bool (*populate)(kvi_os_file *f, uint64_t offset, size_t len);
     /* Copies data into a populated range. The effect is that of write, except that an interruption
      * may leave any subset of the bytes. KV_EIO: a simulated process has ended. */
@@ -145,8 +145,8 @@ struct kvi_os_dir_ops {
      * which is a different directory opened through the same file system object. The file is not
      * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
      * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
-     * KV_ECONFLICT: the same for this file alone, because it is a symbolic link, or because `to`
-     * is locked, and its new files give other rights to its owner, to a group or to others. */
+     * KV_ECONFLICT: this one file must be copied. Either it is a symbolic link, or `to` is locked
+     * and gives its new files other permissions. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked
@@ -184,9 +184,10 @@ struct kvi_os_dir_ops {
      * within the rename, it is checked immediately before. */
     int (*rename_new)(kvi_os_dir *d, const char *from, const char *to);
     /* Optional (NULL: free_space shows every limit). Sets *bytes to the size, up to `most`, that a
-     * new file can have, less a sixteenth at most. That obeys quotas. Allocates the space for a
-     * moment, in a new file `name`, which a crash may leave. KV_ENOTSUP: the file system allocates
-     * space only by writing it, which may_write forbids. KV_ENOSPC: no file can be created. */
+     * new file can have under all quotas. The result may be up to a sixteenth too low. Allocates
+     * the space for a moment, in a new file `name`, which a crash may leave. KV_ENOTSUP: the file
+     * system allocates space only by writing it, which may_write forbids. KV_ENOSPC: no file can be
+     * created. */
     int (*probe)(kvi_os_dir *d, const char *name, uint64_t most, bool may_write, uint64_t *bytes);
 };
 

@@ -86,7 +86,7 @@ static unsigned find_table(size_t *chunk)
     return table;
 }
 
-/* Returns NULL for a hole. */
+/* Returns the bytes of the chunk with this number, or NULL for a hole. */
 static const uint8_t *find_chunk(const kvi_os_mem_bytes *b, size_t chunk)
 {
     unsigned t = find_table(&chunk);

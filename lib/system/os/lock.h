@@ -21,7 +21,7 @@ enum kvi_os_rank {
     KVI_RANK_SYNC,         /* lsm: group commit */
     KVI_RANK_LOG_SYNC,     /* lsm: log syncs */
     KVI_RANK_WRITE,        /* lsm: write order */
-    KVI_RANK_BALLAST,      /* lsm: the files of the ballast */
+    KVI_RANK_BALLAST,      /* lsm: the files that reserve disk space */
     KVI_RANK_SNAPSHOT,     /* lsm: live snapshots */
     KVI_RANK_TABLES,       /* lsm: open tables */
     KVI_RANK_CACHE,        /* sstable: a shard of the block cache */

@@ -29,7 +29,7 @@ typedef struct step_exec {
     kvi_os_mutex lock;
     kvi_os_cond idle;
     kvi_list urgent, ordinary, timers;
-    _Atomic uint64_t due_ns; /* the least one in these lists; KVI_OS_STEP_NONE: they are empty */
+    _Atomic uint64_t due_ns; /* earliest due time of a job or timer, or KVI_OS_STEP_NONE */
     unsigned running;        /* jobs that have begun but not ended */
     bool stopping;
 } step_exec;
@@ -46,7 +46,7 @@ static uint64_t least_due(const kvi_list *queue, uint64_t least)
     return least;
 }
 
-/** The caller holds the lock. */
+/** Updates s->due_ns after a queue has changed. The caller holds the lock. */
 static void note_due(step_exec *s)
 {
     s->due_ns = least_due(&s->ordinary, least_due(&s->urgent, kvi_os_timers_next(&s->timers)));

@@ -24,7 +24,7 @@
 
 #define KVI_OS_THREAD_NAME_MAX 15 /* bytes; the limit on Linux */
 
-/** Private. */
+/** A thread. All fields are private. */
 typedef struct kvi_os_thread {
     char name[KVI_OS_THREAD_NAME_MAX + 1];
     kvi_native_thread native;
@@ -62,8 +62,8 @@ void kvi_os_thread_join(kvi_os_thread *t);
  *  when this one is ready until it is joined. */
 bool kvi_os_thread_is_self(const kvi_os_thread *t);
 
-/** The side of a memory barrier for threads that check a flag often. It costs nothing on a system
- *  where kvi_os_thread_barrier() acts on all threads. */
+/** The cheap side of an asymmetric memory barrier, for threads that check a flag often. It costs
+ *  nothing on a system where kvi_os_thread_barrier() acts on all threads. */
 static inline void kvi_os_thread_fence(void)
 {
 #ifdef KVI_NATIVE_LACKS_BARRIER
@@ -73,8 +73,8 @@ static inline void kvi_os_thread_fence(void)
 #endif
 }
 
-/** The other side: it and each kvi_os_thread_fence() act as full memory barriers. Returns false if
- *  the kernel refuses that. */
+/** The expensive side of an asymmetric memory barrier. This call and each kvi_os_thread_fence() act
+ *  as full memory barriers. Returns false if the kernel refuses that. */
 bool kvi_os_thread_barrier(void) KVI_NODISCARD;
 
 /** Returns whether this process may run on more than one processor. */

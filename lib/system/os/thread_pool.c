@@ -163,8 +163,8 @@ static void pause_processor(void)
 #endif
 }
 
-/** The thread that the caller waits for may have been preempted, so the last turns yield the
- *  processor. */
+/** Spins briefly. The thread that the caller waits for may have been preempted, so the last
+ *  iterations yield the processor. */
 static bool pool_linger(kvi_os_executor *e, uint32_t iteration)
 {
     const pool *p = (const pool *)(const void *)e;

@@ -16,7 +16,7 @@
 #elif defined(__APPLE__) /* these clocks differ only by the time that the machine has slept */
 #define MONO_CLOCK CLOCK_UPTIME_RAW
 #define BOOT_CLOCK CLOCK_MONOTONIC_RAW
-#else /* on FreeBSD, CLOCK_BOOTTIME is only an alias */
+#else /* on FreeBSD, CLOCK_BOOTTIME is only an alias of another clock */
 #define MONO_CLOCK CLOCK_MONOTONIC
 #define BOOT_CLOCK CLOCK_MONOTONIC
 #endif

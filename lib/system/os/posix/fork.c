@@ -34,7 +34,7 @@ static atomic_ulong listed[FDS_MAX / WORD_BITS]; /* one bit for each descriptor 
 static atomic_ulong polled[FDS_MAX / WORD_BITS]; /* the subset that the host application polls */
 static atomic_ulong locked[FDS_MAX / WORD_BITS]; /* the subset that holds a lock by flock() */
 static atomic_uint words;                        /* words of the table that have ever been used */
-/* Threads that open or close a descriptor; threads in fork() */
+/* The numbers of threads that are opening or closing a descriptor, and of threads in fork(). */
 static atomic_uint opening, forking;
 static thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
 
@@ -107,7 +107,7 @@ static void silence_polled(unsigned count)
         (void)close(silent);
 }
 
-/* Runs in the child, on its only thread. */
+/* Closes the library's descriptors in a forked child. Runs on the child's only thread. */
 static void close_listed(void)
 {
     int saved = errno, cancel = kvi_os_cancel_defer();

@@ -20,8 +20,8 @@ void kvi_os_fork_set_child_mask(const sigset_t *mask);
  *  not nest. */
 void kvi_os_fork_begin_fd_change(void);
 
-/** Ends the step. Enters fd into the table unless it is negative (a failed call). Returns fd and
- *  keeps errno. */
+/** Ends the step of kvi_os_fork_begin_fd_change(). Enters fd into the table unless it is negative
+ *  (a failed call). Returns fd and keeps errno. */
 int kvi_os_fork_end_fd_change(int fd);
 
 /** Closes a descriptor that is in the table and removes it. Returns the result of close(2). */
@@ -31,7 +31,7 @@ int kvi_os_fork_close(int fd);
  *  holds none. Any thread. */
 void kvi_os_fork_locked(int fd);
 
-/** Returns the lowest such descriptor above `after`, or -1. */
+/** Returns the lowest descriptor above `after` that kvi_os_fork_locked() has recorded, or -1. */
 int kvi_os_fork_next_locked(int after);
 
 #endif

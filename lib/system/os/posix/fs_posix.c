@@ -65,7 +65,7 @@ static int open_fd(int at, const char *path, int flags, mode_t mode)
 
 /* Opens name. Files opened for reading do not update their access time if the system allows that,
  * because checking whether an update is due makes each read a little slower. Only the owner of a
- * file may use this flag. */
+ * file may use O_NOATIME. */
 static int open_quietly(const posix_dir *d, const char *name, int flags)
 {
 #if KVI_LINUX
@@ -109,16 +109,17 @@ static int give_file(const posix_dir *d, const char *name, int fd)
                               d->path, name);
 }
 
-/* A link of another user may lead only to a file of that user. Otherwise the owner of a store could
- * make root copy any file into a backup. */
+/* Returns whether a symbolic link may be followed. A link of another user may lead only to a file
+ * of that user. Otherwise the owner of a store could make root copy any file into a backup. */
 static bool may_follow(const struct stat *link, const struct stat *file)
 {
     return S_ISLNK(link->st_mode) && S_ISREG(file->st_mode) &&
            (link->st_uid == 0 || link->st_uid == geteuid() || link->st_uid == file->st_uid);
 }
 
-/* Opens the target of a symbolic link for reading. Returns as open_name() does. The first check
- * keeps devices closed, and the second holds if the link has changed meanwhile. */
+/* Opens the target of a symbolic link for reading. Returns a descriptor or a negative KV_E code.
+ * The check before the open avoids opening a device. The check after it catches a link that has
+ * changed meanwhile. */
 static int open_target(const posix_dir *d, const char *name)
 {
     struct stat link, file;
@@ -147,7 +148,7 @@ static int open_name(posix_dir *d, const char *name, int flags)
     int fd, err;
 
     KVI_ASSERT(is_plain_name(name));
-    /* Only O_EXCL shows that the file is new. */
+    /* Try O_EXCL first, because only that shows whether the file is new and must get its owner. */
     fd = open_leased(d, name, flags & O_CREAT ? flags | O_EXCL : flags);
     if (fd >= 0 && flags & O_CREAT)
         return give_file(d, name, fd);
@@ -267,7 +268,7 @@ static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_
     struct stat file, lock;
 
     if (fstatat(d->fd, name, &file, AT_SYMLINK_NOFOLLOW) < 0)
-        return true;           /* the link reports the error */
+        return true;           /* linkat() will report the error */
     if (S_ISLNK(file.st_mode)) /* the new name would be a symbolic link, too */
         return false;
     if (to->lock_fd < 0 || fstat(to->lock_fd, &lock) < 0)
@@ -455,8 +456,8 @@ static int sync_parent(int fd, const char *path)
     return err;
 }
 
-/* The name of a mount point is not a part of its file system, and its parent may be on one that
- * cannot be synced. */
+/* Does nothing for a mount point. Its name is not a part of its file system, and its parent may be
+ * on one that cannot be synced. */
 static int posix_sync_name(kvi_os_dir *base)
 {
     posix_dir *d = (posix_dir *)(void *)base;

@@ -29,9 +29,9 @@
 #define NO_REPLACE 1u   /* RENAME_NOREPLACE, which not every C library defines */
 #define GET_SEALS  1034 /* F_GET_SEALS, which not every C library defines */
 
-/* On macOS, fsync() leaves the data in the disk's cache. It serves only file systems that lack
- * F_FULLFSYNC. After any other failure, its success would hide lost data. A network file system
- * reports a rejected write as EACCES or EPERM. */
+/* On macOS, fsync() leaves the data in the disk's cache. So fsync() is used only if the file system
+ * lacks F_FULLFSYNC. After any other failure of F_FULLFSYNC, a successful fsync() would hide lost
+ * data. A network file system reports a rejected write as EACCES or EPERM. */
 int kvi_os_call_sync(int fd)
 {
 #ifdef F_FULLFSYNC
@@ -44,7 +44,8 @@ int kvi_os_call_sync(int fd)
 }
 
 /* FUSE does not pass syncfs() on to its server, so a sync of fd follows. That sync is also the
- * substitute for syncfs(). sync() is none, because it waits for every mount of the machine. */
+ * substitute for syncfs(). sync() cannot be the substitute, because it waits for every mount of the
+ * machine. */
 int kvi_os_call_sync_file_system(int fd)
 {
 #if KVI_LINUX
@@ -98,8 +99,8 @@ void kvi_os_call_evict(int fd)
 
 #if KVI_LINUX
 
-/* NFS and FUSE may report a lost write with any errno. But only a refused call fails in the
- * same way without a file. */
+/* Falls back to fsync() if a sandbox refuses fdatasync(). NFS and FUSE may report a lost write with
+ * any errno, so an error counts as a refusal only if fdatasync(-1) fails with it, too. */
 int kvi_os_call_sync_data(int fd)
 {
     int errnum = fdatasync(fd) < 0 ? errno : 0;
@@ -150,7 +151,7 @@ static void write_in_place(int fd)
         ioctl(fd, GET_ATTRIBUTES, &flags) < 0)
         return;
     flags |= NO_COPY_ON_WRITE;
-    /* If this fails, deletes may fail on a full disk. */
+    /* If this fails, the file stays copy-on-write, so deleting keys may fail on a full disk. */
     (void)ioctl(fd, SET_ATTRIBUTES, &flags);
 }
 
@@ -172,8 +173,9 @@ int kvi_os_call_free_space(int fd, uint64_t *bytes)
     return 0;
 }
 
-/* Uses the file's creation time. On Linux no program can set it, so each copy of a file has its
- * own. The inode number is not used, because some file systems renumber files at each mount. */
+/* Identifies the file by its creation time. On Linux no program can set it, so each copy of a file
+ * has its own. The inode number is not used, because some file systems renumber files at each
+ * mount. */
 int kvi_os_call_birth(int dir_fd, const char *name, uint64_t *number)
 {
 #ifdef STATX_BTIME
@@ -239,7 +241,8 @@ int kvi_os_call_free_space(int fd, uint64_t *bytes)
 #define BORN st_birthtimespec
 #endif
 
-/* A program that copies a file can copy its creation time here, so the inode number counts, too. */
+/* On these systems, a program that copies a file can copy its creation time, so the inode number
+ * counts, too. */
 int kvi_os_call_birth(int dir_fd, const char *name, uint64_t *number)
 {
     struct stat st;

@@ -23,12 +23,13 @@ int kvi_os_call_sync_file_system(int fd);
  *  uncached 9p accept the flag but sync nothing, and overlayfs may be on top of either. */
 bool kvi_os_call_is_known_file_system(int fd);
 
-/** Extends an empty file to len bytes with disk space. May be refused (refusal.h). */
+/** Extends an empty file to len bytes with disk space. The system may not support this
+ *  (refusal.h). */
 int kvi_os_call_allocate(int fd, off_t len);
-/** Renames, but fails with EEXIST if `to` exists. May be refused. */
+/** Renames, but fails with EEXIST if `to` exists. The system may not support this. */
 int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to);
 
-/** Returns the time of the last change, which macOS has under another name. */
+/** Returns the file's ctime, whose field has another name on macOS. */
 uint64_t kvi_os_call_changed_ns(const struct stat *st);
 
 /** These do the work of the operations of os/fs.h with the same names. */

@@ -26,8 +26,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-/* Only the C library's own definition shows that it has the calls. <linux/fs.h> defines the flags,
- * too. */
+/* preadv2() and pwritev2() exist if the C library itself defines RWF_NOWAIT. The definition in
+ * <linux/fs.h> would prove nothing. */
 #if KVI_LINUX && defined(RWF_NOWAIT)
 #define HAS_RW_FLAGS
 #endif
@@ -54,7 +54,8 @@ typedef struct posix_file {
     char path[];                  /* for error details; has space for any name */
 } posix_file;
 
-/* macOS refuses a longer transfer. Linux shortens it by itself. */
+/* Limits the length of one read or write. macOS refuses a longer transfer. Linux shortens it by
+ * itself. */
 static size_t per_call(size_t len)
 {
     return KVI_LINUX ? len : kvi_min_size(len, INT_MAX);
@@ -235,7 +236,8 @@ static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data
     return n;
 }
 
-/* Returns whether the file may have the first bytes of data at offset. */
+/* Returns whether a failed write may have reached the file: the first bytes of data are at offset,
+ * or cannot be read. */
 static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t len)
 {
     uint8_t head[HEAD_LEN];

@@ -54,7 +54,8 @@ static void close_key(int fd)
 
 /* --- reading -------------------------------------------------------------------------------- */
 
-/* No program can set the time of the last status change, and each write or rename advances it. */
+/* Returns a number that changes with the file. It uses ctime, because no program can set that time,
+ * and each write or rename advances it. */
 static uint64_t stamp_of(const struct stat *st)
 {
     const uint64_t parts[] = {(uint64_t)st->st_dev, (uint64_t)st->st_ino, (uint64_t)st->st_size,
@@ -214,7 +215,8 @@ static void give_to_owner(int fd, const char *dir, const char *name)
     close_key(dir_fd);
 }
 
-/* p has the path of the directory, and that of the temporary file. */
+/* Creates the key file. p->first is the path of its directory, p->second that of the temporary
+ * file. */
 static int create_in(const kvi_mem *mem, const kvi_os_key_file *file, const two_paths *p,
                      const char *temporary, kvi_slice key)
 {

@@ -99,8 +99,8 @@ void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable)
     bytes = map_unforked(fd, (size_t)st.st_size, writable);
     if (bytes == MAP_FAILED)
         return;
-    /* Otherwise a miss in the page cache reads many pages, into large units that a store would
-     * make dirty as a whole. */
+    /* Without MADV_RANDOM, a miss in the page cache reads many pages, into large units that a store
+     * would make dirty as a whole. */
     (void)madvise(bytes, (size_t)st.st_size, MADV_RANDOM);
     m->bytes = bytes;
     m->len = (size_t)st.st_size;

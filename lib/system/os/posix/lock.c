@@ -120,7 +120,8 @@ static struct timespec timespec_of(uint64_t ns)
     return (struct timespec){(time_t)(ns / KVI_SECOND_NS), (long)(ns % KVI_SECOND_NS)};
 }
 
-/* On macOS, the end of a wait would be a wall time, which may jump. Its length is not. */
+/* On macOS, an absolute deadline would be a wall time, which may jump. So the wait there uses a
+ * relative timeout. */
 static int timed_wait(pthread_cond_t *c, pthread_mutex_t *m, uint64_t end_ns)
 {
 #ifdef __APPLE__

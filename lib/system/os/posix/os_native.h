@@ -28,7 +28,7 @@ typedef sem_t kvi_native_semaphore;
 void kvi_native_semaphore_init(kvi_native_semaphore *s);
 void kvi_native_semaphore_deinit(kvi_native_semaphore *s);
 void kvi_native_semaphore_post(kvi_native_semaphore *s);
-/** Is neither interrupted by signals nor a cancellation point. */
+/** Waits for the semaphore. Signals do not interrupt the wait, and it is no cancellation point. */
 void kvi_native_semaphore_wait(kvi_native_semaphore *s);
 #endif
 

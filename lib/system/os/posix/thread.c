@@ -62,15 +62,16 @@ static void leave_real_time(void)
 static void *run_thread(void *arg)
 {
     kvi_os_thread *t = arg;
-    /* Permanently: a callback could pass this thread's id to the host application. */
+    /* Disable cancellation for good, because a callback could pass this thread's id to the
+     * application. */
     int former = kvi_os_cancel_defer();
 
     (void)former;
     t->native.id = pthread_self();
     set_own_name(t->name);
     leave_real_time();
-    /* Before any use of thread-local storage, which may need the lock of the dynamic loader. The
-     * starting thread holds that lock in a library's constructor. */
+    /* Signal readiness before any use of thread-local storage, which may need the lock of the
+     * dynamic loader. The starting thread holds that lock in a library's constructor. */
     kvi_os_event_set(&t->ready, KV_OK);
     kvi_os_fork_set_child_mask(&t->native.starter_mask);
     t->fn(t->user);
@@ -132,7 +133,7 @@ bool kvi_os_thread_is_parallel(void)
     if (sched_getaffinity(0, sizeof set, &set) == 0)
         return CPU_COUNT(&set) > 1;
 #endif
-    kvi_os_descriptors_fill_standard(); /* the C library reads a file for this */
+    kvi_os_descriptors_fill_standard(); /* sysconf() opens a file */
     return sysconf(_SC_NPROCESSORS_ONLN) > 1;
 }
 

@@ -6,8 +6,8 @@
 
 #include "system/base/windows/win32.h"
 
-#define UNIT_NS         100u                  /* of file times and timers */
-#define FROM_1601_MS    (134774 * KVI_DAY_MS) /* file times begin then */
+#define UNIT_NS         100u                  /* the unit of file times and timers */
+#define FROM_1601_MS    (134774 * KVI_DAY_MS) /* from 1601, where file times begin, to 1970 */
 #define HIGH_RESOLUTION 0x2u /* CREATE_WAITABLE_TIMER_HIGH_RESOLUTION, which older headers lack */
 
 static uint64_t real_mono_ns(kvi_os_clock *c)
@@ -35,7 +35,8 @@ static int64_t real_wall_ms(kvi_os_clock *c)
 }
 
 /* Sleep() ends at a tick of the system, of which there are 64 in a second. That would throttle a
- * writer too much. Windows 10 has finer timers since version 1803. Both may end early. */
+ * writer too much. Windows 10 has finer timers since version 1803. Either kind of wait may end
+ * early. */
 static void real_sleep_ns(kvi_os_clock *c, uint64_t ns)
 {
     HANDLE timer = CreateWaitableTimerExW(NULL, NULL, HIGH_RESOLUTION, TIMER_ALL_ACCESS);

@@ -61,7 +61,8 @@ static int win_list(kvi_os_dir *base, kvi_os_list_fn *fn, void *user)
     return error ? kvi_os_win_error(error, "list %s", d->path) : KV_OK;
 }
 
-/* The handle of d cannot write, because a reader may lack that right. */
+/* Opens a second handle, because the sync needs write access. The handle of d has none, because a
+ * reader may lack that right. */
 static int win_dir_sync(kvi_os_dir *base)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
@@ -99,7 +100,7 @@ static int win_free_space(kvi_os_dir *base, uint64_t *bytes)
     return KV_OK;
 }
 
-/* remove: also removes the directory, if it is empty. */
+/* Frees d. If `remove` is set, also removes the directory if it is empty. */
 static void free_dir(kvi_os_win_dir *d, bool remove)
 {
     kvi_os_win_unlock(d);
@@ -249,7 +250,8 @@ void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem)
     *fs = (kvi_os_fs_posix){.base = {&ops}, .mem = mem};
 }
 
-/* RemoveDirectoryW() would remove a link or a mount point, whatever its target contains. */
+/* Checks the path first, because RemoveDirectoryW() would remove a link or a mount point, whatever
+ * its target contains. */
 void kvi_os_posix_remove_empty_dir(const char *path)
 {
     WCHAR *full = NULL;

@@ -14,7 +14,7 @@
 
 #define KVI_OS_WIN_SHARE_DATA (FILE_SHARE_READ | FILE_SHARE_WRITE)
 #define KVI_OS_WIN_SHARE_ALL  (KVI_OS_WIN_SHARE_DATA | FILE_SHARE_DELETE)
-/* Begins the name of a file that is deleted but still open (fs_names.c, 2). */
+/* The prefix of the name that a deleted file gets while it is still open. Listings omit it. */
 #define KVI_OS_WIN_DELETED    "~kv-deleted-"
 
 typedef struct kvi_os_win_dir {
@@ -61,7 +61,8 @@ DWORD kvi_os_win_full_path(const kvi_mem *mem, const char *path, WCHAR **out) KV
 /** Returns the full path of a name in d, which the caller frees, or NULL if out of memory. */
 WCHAR *kvi_os_win_path_of(const kvi_os_win_dir *d, const char *name) KVI_NODISCARD;
 
-/** Does the same for a name in the directory whose full path is the first len units of dir. */
+/** Like kvi_os_win_path_of(), for a name in the directory whose full path is the first len units of
+ *  dir. */
 WCHAR *kvi_os_win_path_in(const kvi_mem *mem, const WCHAR *dir, size_t len, const char *name)
     KVI_NODISCARD;
 
@@ -77,9 +78,9 @@ extern const struct kvi_os_key_file_ops kvi_os_win_key_file_ops;
 
 /* fs_names.c */
 
-/** Pauses and returns true if the call should be tried again. Windows also denies access to a file
- *  that is being deleted, that is mapped, or that is open and should be replaced. denied_pauses is
- *  the limit for that error. */
+/** Pauses and returns true if a call that has failed because another program holds the file should
+ *  be tried again. Windows also denies access to a file that is being deleted, that is mapped, or
+ *  that is open and should be replaced. denied_pauses is the limit for that error. */
 bool kvi_os_win_pause_if_held(kvi_os_clock *clock, DWORD error, unsigned denied_pauses,
                               unsigned *pauses);
 

@@ -88,7 +88,7 @@ static int win_key_read(kvi_os_fs *fs, const kvi_os_key_file *file, void *buf, s
 
 /* --- syncing -------------------------------------------------------------------------------- */
 
-/* Syncs a file or a directory, if it can be synced (1). */
+/* Syncs a file or a directory, unless this user may only read it. */
 static DWORD sync_path(const WCHAR *path)
 {
     static const DWORD SKIPPED[] = {
@@ -108,8 +108,8 @@ static DWORD sync_path(const WCHAR *path)
     return error;
 }
 
-/* A sync of a directory writes the directory structure of its volume (fs.c, 2), so that of the
- * file's own directory is enough. */
+/* On NTFS, a sync of one directory writes the directory structure of its whole volume. So only the
+ * file's own directory is synced, not its parents. */
 static int win_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
 {
     WCHAR *path = NULL;

@@ -22,8 +22,8 @@
 #include "system/base/hash.h"
 
 #define FIRST_PAUSE_NS KVI_MS_NS
-#define HELD_PAUSES    12u   /* 4 seconds in all */
-#define DENIED_PAUSES  7u    /* if an open is denied; an eighth of a second in all */
+#define HELD_PAUSES    12u   /* retries while a file is held; 4 seconds in all */
+#define DENIED_PAUSES  7u    /* retries if an open is denied; an eighth of a second in all */
 #define RIGHTS_MAX     1024u /* bytes of a security descriptor that are compared */
 
 /* FileDispositionInfoEx, FileRenameInfoEx and their flags, which older headers lack. */
@@ -120,7 +120,7 @@ int kvi_os_win_open_regular(const kvi_os_win_dir *d, const char *name, kvi_os_wi
         return kvi_error_set(KV_EIO, "cannot open %s/%s: it is not a regular file", d->path, name);
     }
     if (!error && info.dwFileAttributes & FILE_ATTRIBUTE_REPARSE_POINT) {
-        (void)CloseHandle(h); /* this handle bypasses the driver of the reparse point */
+        (void)CloseHandle(h); /* reopen: this handle bypasses the reparse point's driver */
         error = open_name(d, name, how, &h, &info);
     }
     if (error)
@@ -336,7 +336,7 @@ static bool has_rights_of_new(const WCHAR *path, const kvi_os_win_dir *to)
     if (!to->lock)
         return true;
     if (!GetFileSecurityW(path, DACL_SECURITY_INFORMATION, file, sizeof file, &len))
-        return GetLastError() == ERROR_FILE_NOT_FOUND; /* the link reports that */
+        return GetLastError() == ERROR_FILE_NOT_FOUND; /* the link call will report that */
     return GetKernelObjectSecurity(to->lock, DACL_SECURITY_INFORMATION, lock, sizeof lock, &len) &&
            memcmp(file, lock, sizeof file) == 0;
 }

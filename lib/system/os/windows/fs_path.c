@@ -84,7 +84,8 @@ static bool begins_with(const WCHAR *path, const WCHAR *prefix)
     return wcsncmp(path, prefix, wcslen(prefix)) == 0;
 }
 
-/* The buffer of the full path has space for PREFIX_MAX more characters. */
+/* Adds the prefix for long paths to a full path, in place. Its buffer must have space for
+ * PREFIX_MAX more characters. */
 static void add_prefix(WCHAR *path)
 {
     const WCHAR *prefix = DRIVE_PREFIX, *rest = path;

@@ -44,7 +44,7 @@ static int open_socket(SOCKET *out)
         (void)closesocket(s);
         return error;
     }
-    (void)receive_all(s); /* from others, before the connect */
+    (void)receive_all(s); /* drop what others have sent before the connect */
     *out = s;
     return 0;
 }
@@ -78,12 +78,13 @@ void kvi_os_pollable_close(int fd, int tx_fd)
 
 void kvi_os_pollable_fill(int tx_fd)
 {
-    const uint64_t one = 1; /* as on POSIX */
+    const uint64_t one = 1; /* the same 8 bytes as an eventfd takes on POSIX */
 
     (void)send((SOCKET)tx_fd, (const char *)&one, sizeof one, 0);
 }
 
-/* A datagram may arrive after its send has returned. If it stayed, the host's loop would spin. */
+/* A datagram may arrive after its send has returned. So this waits for it: if it stayed unread, the
+ * application's loop would spin. */
 void kvi_os_pollable_drain(int fd)
 {
     if (!receive_all((SOCKET)fd) && kvi_os_readable(fd, ARRIVAL_NS))

@@ -14,7 +14,7 @@
 
 typedef HRESULT describe_fn(HANDLE thread, const WCHAR *text);
 
-/* The first versions of Windows 10 lack the function, so it is looked up. */
+/* The first versions of Windows 10 lack SetThreadDescription(), so it is looked up. */
 static void set_name(HANDLE thread, const char *name)
 {
     FARPROC found = GetProcAddress(GetModuleHandleW(L"kernel32"), "SetThreadDescription");
@@ -72,7 +72,7 @@ bool kvi_os_thread_barrier(void)
     return true;
 }
 
-/* The mask is 0 if the process has threads in several groups of processors. */
+/* The affinity mask is 0 if the process has threads in several groups of processors. */
 bool kvi_os_thread_is_parallel(void)
 {
     DWORD_PTR own = 0, all;
