@@ -44,7 +44,8 @@ static bool fails(kvi_sim_alloc *a)
     return true;
 }
 
-/* The caller fills the first `kept` bytes. */
+/* Allocates a block and fills it with junk, except the first `kept` bytes, which the caller
+ * fills. */
 static void *take(kvi_sim_alloc *a, size_t bytes, size_t kept)
 {
     size_t now;

@@ -23,7 +23,7 @@ typedef struct kvi_sim_alloc {
     _Atomic size_t calls;
     _Atomic size_t failed;
     _Atomic size_t blocks, bytes; /* outstanding */
-    _Atomic size_t peak;          /* of bytes; exact with one thread. A test may reset it */
+    _Atomic size_t peak;          /* highest `bytes`; exact with one thread. A test may reset it */
     /* Failure settings. */
     size_t fail_at; /* number of the call that fails; KVI_SIM_ALLOC_NEVER: none */
     bool fail_from_then_on;

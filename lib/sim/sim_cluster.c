@@ -278,7 +278,7 @@ int kv_sim_move(kv_sim *sim, unsigned machine, const char *address)
     return KV_OK;
 }
 
-/** For functions that cannot return an error for an unknown machine. */
+/** Returns the machine, which must exist. For functions that cannot return an error. */
 static kvi_sim_machine *machine_of(kv_sim *sim, unsigned machine)
 {
     KVI_ASSERT(sim && machine < sim->count);
@@ -367,7 +367,8 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
     kvi_sim_machine_pause_disk(m, false);
     if (m->db) {
         m->stepping = true;
-        /* Fails, because the disk is gone; KV_EBUSY would mean open handles. */
+        /* The close is expected to fail, because the disk is off. Only KV_EBUSY, which means open
+         * handles, and KV_EDEADLK are mistakes of the application. */
         err = kv_close(m->db);
         m->stepping = false;
         if (err == KV_EBUSY || err == KV_EDEADLK)

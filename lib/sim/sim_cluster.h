@@ -34,7 +34,7 @@ typedef struct kvi_sim_machine {
     kv_sim *sim;
     unsigned index;
     kvi_sim_env env;
-    kvi_os_clock clock; /* of env.os: the simulation's time, skewed */
+    kvi_os_clock clock; /* the clock of env.os: the simulation's time, skewed */
     uint64_t clock_base_ns, world_base_ns;
     int64_t drift_ppm;
     int64_t wall_offset_ms;
@@ -43,7 +43,7 @@ typedef struct kvi_sim_machine {
     kvi_sim_disk_speed disk_speed;
     uint64_t disk_free_ns; /* the simulation's time at which all bytes so far are transferred */
     uint64_t inspections;  /* uses of the disk by a test that reads the store within a step */
-    bool latency_paid;     /* by a job that did not use the disk (4) */
+    bool latency_paid; /* the last job has waited for the disk's latency, but not used the disk */
     kv *db;
     bool paused, stepping, lived;
     bool disk_paused;       /* jobs wait */
@@ -77,20 +77,20 @@ void kvi_sim_machine_detect_close(kvi_sim_machine *m);
 /** Aborts if the host still holds a result of the machine's closed store. The memory of a result
  *  belongs to the simulated process. */
 void kvi_sim_machine_check_released(const kvi_sim_machine *m);
-/** Counts the uses of its disk that may block, except for `inspections`. */
+/** Counts the uses of the machine's disk that may block, except for `inspections`. */
 uint64_t kvi_sim_machine_disk_uses(const kvi_sim_machine *m);
 /** Schedules a step of the machine's store now. */
 void kvi_sim_machine_schedule_step(kvi_sim_machine *m);
 /** Schedules the next events of a machine after calls of the host. */
 void kvi_sim_machine_schedule_events(kvi_sim_machine *m);
 void kvi_sim_machine_pause(kvi_sim_machine *m, bool paused);
-/** Stops or resumes the jobs of its executor. */
+/** Stops or resumes the jobs of the machine's executor. */
 void kvi_sim_machine_pause_disk(kvi_sim_machine *m, bool paused);
-/** Sets the speed of its disk (4), which restarts keep. With a bandwidth, background work runs in
- *  slices, so that a flush or a compaction takes time. */
+/** Sets the bandwidth and the latency of the machine's disk, which restarts keep. With a bandwidth,
+ *  background work runs in slices, so that a flush or a compaction takes time. */
 void kvi_sim_machine_set_disk_speed(kvi_sim_machine *m, kvi_sim_disk_speed speed);
-/** Makes its monotonic clock run faster by ppm parts per million from now on, or slower if
- *  negative. */
+/** Makes the machine's monotonic clock run faster by ppm parts per million from now on, or slower
+ *  if negative. */
 void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm);
 /** Runs the simulation until an event has occurred for the machine, for at most wait_ns. */
 void kvi_sim_machine_wait(void *machine, uint64_t wait_ns);

@@ -90,7 +90,7 @@ struct kvi_sim_fs {
     uint64_t births;       /* seed of the next inode's birth number */
     bool no_birth_times;   /* every file has the birth number 0 */
     uint64_t now_ns;       /* time of the last change of a file or directory */
-    uint64_t cloned_bytes; /* the pages that clones hold */
+    uint64_t cloned_bytes; /* size of the pages that clones hold */
 };
 
 /** Returns the time of a change that is being made. Each change takes a nanosecond. */
@@ -169,13 +169,14 @@ int kvi_sim_map_store(kvi_os_file *f, uint64_t offset, const void *data, size_t 
  *  file or directory, for the error detail. */
 int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name) KVI_NODISCARD;
 
-/** Returns whether a change of a name is made, if kvi_sim_fs_call() has returned result for it. */
+/** Returns whether a create, rename, unlink or link takes effect, given the result of
+ *  kvi_sim_fs_call() for it. One that has failed may still do so. */
 bool kvi_sim_takes_effect(kvi_sim_fs *fs, int result);
 
 /** Counts a mutation and calls the hook. Call this before the mutation changes anything. */
 void kvi_sim_mutation(kvi_sim_fs *fs);
 
-/** Returns the bytes that are left of the capacity; UINT64_MAX: the disk has none. */
+/** Returns the bytes that are left of the capacity; UINT64_MAX: the disk has no limit. */
 uint64_t kvi_sim_free_bytes(const kvi_sim_fs *fs);
 
 /** Returns KV_ENOSPC if the disk has no inode for a new file with this name. */

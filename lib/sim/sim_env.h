@@ -36,8 +36,8 @@ typedef struct kvi_sim_env {
     kvi_sim_alloc alloc;
     kvi_mem mem; /* uses alloc; this is os.mem */
     kvi_sim_rand rand;
-    kvi_sim_rng seeds;                     /* seeds for later restarts */
-    uint32_t slice;                        /* of the executor; kept over restarts */
+    kvi_sim_rng seeds; /* seeds for later restarts */
+    uint32_t slice;    /* the executor's bytes per job run; kept over restarts */
     uint64_t log_counts[KV_LOG_DEBUG + 1]; /* number of logged lines by level */
     char log_last[KVI_SIM_LOG_MAX + 1];
 } kvi_sim_env;

@@ -135,8 +135,8 @@ void kvi_sim_fs_clone_files(kvi_sim_fs *fs)
     }
 }
 
-/* Takes a page of *left for each shared one from offset to end. Returns the offset of the first
- * that gets none, or end. */
+/* Subtracts a page from the free space *left for each page from offset to end that a clone shares.
+ * Returns the offset of the first page for which no space is left, or end. */
 static uint64_t unshare(const kvi_sim_inode *n, uint64_t offset, uint64_t end, uint64_t *left)
 {
     for (uint64_t i = offset / KVI_SIM_PAGE; i < n->count && i * KVI_SIM_PAGE < end; i++) {

@@ -38,7 +38,7 @@ static int file_read(kvi_os_file *f, uint64_t offset, void *buf, size_t len, siz
     return KV_OK;
 }
 
-/* A hint may have no effect. It exists so that the callers' code for it runs. */
+/* Reads nothing, as a hint may. It exists so that tests run the callers' prefetching code. */
 static void file_prefetch(kvi_os_file *f, uint64_t offset, size_t len)
 {
     (void)f, (void)offset;
@@ -70,7 +70,7 @@ static int write_part(kvi_sim_file_handle *h, uint64_t offset, const void *data,
     injected = kvi_sim_fs_call(h->fs, KVI_SIM_CALL_WRITE, h->name);
     if (h->fs->off)
         return injected;
-    if (injected) /* if the disk is full, never all of it, as on a real disk */
+    if (injected) /* as on a real disk, KV_ENOSPC never follows a complete write */
         part = draw_part(&h->fs->rng, len - (injected == KV_ENOSPC));
     part = kvi_min_size(part, kvi_sim_space_left(h->fs, h->node, offset, len));
     err = kvi_sim_inode_write(h->node, offset, data, part);

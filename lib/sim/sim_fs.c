@@ -75,7 +75,7 @@ int kvi_sim_dir_set_current(kvi_sim_dir *d, const char *name, kvi_sim_inode *nod
     int err;
 
     if (old)
-        kvi_sim_inode_ref(old); /* the set drops its reference */
+        kvi_sim_inode_ref(old); /* keeps it alive after the set drops its reference */
     err = kvi_sim_names_put(&d->current, name, node);
     if (err == KV_OK) {
         if (old && old != node)

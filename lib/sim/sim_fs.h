@@ -128,7 +128,7 @@ typedef struct kvi_sim_fs_faults {
     uint64_t fail_at;
     bool from_then_on;
     int fail_with;
-    bool stops; /* that call switches the machine off instead (kvi_sim_fs_power_off()) */
+    bool stops; /* instead of failing, call fail_at switches the machine off */
     /* A create, rename, unlink or link that fails with KV_EIO takes effect half of the time. */
     bool uncertain;
     /* Fails calls of a kind at random. [KVI_SIM_CALL_ANY] applies to all kinds. */
@@ -144,10 +144,10 @@ typedef struct kvi_sim_fs_faults {
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
      * also in place. The page that it replaces is free after the next sync. */
     bool copies_on_write;
-    uint32_t evict_ppm; /* of reads: the file first loses the cached pages that a sync failed on */
-    uint32_t rot_ppm;   /* of reads: a bit in the range flips on disk first, permanently */
-    uint32_t misdirect_ppm;   /* of reads: the data comes from another place on the disk */
-    uint32_t lost_rename_ppm; /* of renames: they succeed, but no sync makes them durable */
+    uint32_t evict_ppm;       /* chance that a read first evicts the pages of a failed sync */
+    uint32_t rot_ppm;         /* chance that a read first flips a bit of its range on disk */
+    uint32_t misdirect_ppm;   /* chance that a read returns data from another place */
+    uint32_t lost_rename_ppm; /* chance that a rename succeeds but never becomes durable */
     uint32_t files_max;       /* limit of open files; one more is KV_EMFILE; 0: no limit */
 } kvi_sim_fs_faults;
 
@@ -178,7 +178,8 @@ void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed);
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs);
 void kvi_sim_fs_reset_counts(kvi_sim_fs *fs);
 
-/** The I/O for which a device needs time. The disk itself has no clock (sim_cluster.h, 4). */
+/** The I/O for which a device needs time. The disk itself has no clock, so the machine turns this
+ *  into delays (sim_cluster.h). */
 typedef struct kvi_sim_fs_traffic {
     uint64_t bytes; /* read and written, also through mappings */
     bool waited;    /* a caller has waited for the device: it has read or synced */

@@ -35,15 +35,15 @@ typedef struct kvi_history_op {
     uint32_t next;       /* the key's next operation; 0: none. Numbers are indexes + 1 */
     int err;
     kvi_history_text *value;  /* written or returned; NULL: none */
-    kvi_history_text *given;  /* context of a write; NULL: none */
+    kvi_history_text *given;  /* context that a write was given; NULL: none */
     kvi_history_text *answer; /* context in the result; NULL: none */
     kvi_history_text *base;   /* of an addition with a known sum: the number before it */
-    kvi_history_text *found;  /* with `current`; NULL: no value */
+    kvi_history_text *found;  /* the value that a refused write has found; NULL: none */
     int64_t delta;
     uint8_t call, condition;
     bool wants_current; /* it has KV_RETURN_CURRENT */
     bool current;       /* it was refused, and has returned `found` */
-    bool unseen;        /* a get without a result */
+    bool unseen;        /* a get whose value was not recorded */
     bool siblings;      /* a get that returned several values */
 } kvi_history_op;
 
@@ -67,7 +67,7 @@ struct kv_history {
     uint32_t count, cap;
     kvi_map texts, keys;
     uint32_t text_count;
-    kvi_buf message; /* of the last check */
+    kvi_buf message; /* describes the violation that the last check has found */
 };
 
 /** Makes kv_history_check() require what kv_consistency(7) adds to linearizability in a strong
@@ -77,12 +77,12 @@ static inline void kvi_history_set_strong(kv_history *h)
     h->strong = true;
 }
 
-/** Describes operations on a key that cannot be ordered, one on each line. KV_ENOMEM. */
+/** Describes the operations on a key that cannot be linearized, one on each line. KV_ENOMEM. */
 int kvi_history_describe(kv_history *h, const kvi_history_key *key, const kvi_order_op *ops,
                          uint32_t count) KVI_NODISCARD;
 
-/** Appends bytes in quotes; unprintable ones are escaped. len: of the whole, of which `kept` bytes
- *  are given. KV_ENOMEM. */
+/** Appends bytes in quotes; unprintable ones are escaped. len is the full length, but only the
+ *  first `kept` bytes are given. KV_ENOMEM. */
 int kvi_history_quote(kvi_buf *out, const uint8_t *bytes, size_t kept, size_t len) KVI_NODISCARD;
 
 #endif

@@ -9,16 +9,16 @@
 #include "system/base/number.h"
 #include "system/base/struct_size.h"
 
-/** Of all searches together. A key may use half of what is left, so that one that is too difficult
- *  leaves something for the others. */
+/** Limit of the steps of all searches together. A key may use half of what is left, so that one
+ *  that is too difficult leaves something for the others. */
 #define STEPS_MAX UINT64_C(400000000)
 
 typedef struct judge {
     kv_history *h;
     kvi_order order;
-    kvi_order_op *ops, *plain; /* of the current key */
+    kvi_order_op *ops, *plain; /* the current key's operations, with and without conditions */
     uint32_t count, plain_count;
-    uint64_t steps; /* left */
+    uint64_t steps; /* steps that the searches may still take */
     const kvi_history_key *undecided;
     kv_history_report report;
 } judge;
@@ -72,14 +72,15 @@ static uint32_t value_of(const judge *j, const kvi_history_op *op)
 {
     if (op->unseen)
         return KVI_ORDER_PRESENT;
-    if (op->siblings) /* a register never has several values: one that is never written */
+    if (op->siblings) /* a register has no siblings, so use a value that no write has */
         return j->h->text_count + 1;
-    if (op->call == KV_REQUEST_ADD && !op->value && !op->current) /* another such one */
+    /* An unknown sum also gets a value of its own, which no get returns. */
+    if (op->call == KV_REQUEST_ADD && !op->value && !op->current)
         return j->h->text_count + 2;
     return id_of(op->current ? op->found : op->value);
 }
 
-/** Completes an operation by its numbers. */
+/** Sets the fields of out that describe a counter: its number, and what an addition adds. */
 static void set_numbers(const kvi_history_op *op, kvi_order_op *out)
 {
     const kvi_history_text *text = op->current ? op->found : op->value;
@@ -91,7 +92,7 @@ static void set_numbers(const kvi_history_op *op, kvi_order_op *out)
     out->base = id_of(op->base);
 }
 
-/** Adds operation `number` to those of the key if it means anything. */
+/** Adds operation `number` to those of the key, unless it has neither an effect nor an answer. */
 static void add(judge *j, uint32_t number)
 {
     const kvi_history_op *op = &j->h->ops[number - 1];
@@ -194,8 +195,9 @@ static int search(judge *j, const kvi_order_op *ops, uint32_t count)
     return err;
 }
 
-/** Copies the operations without conditions and contexts. Returns whether there were any, and no
- *  additions, which are never that simple. */
+/** Copies the key's operations to j->plain, with their conditions and contexts removed. Returns
+ *  whether that has removed anything. Returns false if there are additions, which always depend on
+ *  the old value. */
 static bool make_plain(judge *j)
 {
     bool any = false;
@@ -226,7 +228,7 @@ static int judge_key(judge *j, const kvi_history_key *key)
     for (uint32_t n = key->first; n; n = j->h->ops[n - 1].next)
         add(j, n);
     qsort(j->ops, j->count, sizeof *j->ops, compare_begins);
-    /* Without conditions, most violations are found fast. */
+    /* Search without conditions first, because that finds most violations fast. */
     if (make_plain(j) && search(j, j->plain, j->plain_count) == KV_ECONFLICT)
         return report_violation(j, key, j->plain, j->plain_count);
     err = search(j, j->ops, j->count);

@@ -9,7 +9,7 @@
 #include "system/base/error.h"
 
 #define SLOTS_MIN     8
-/** A larger buffer is freed when the recorded writes are dropped. */
+/** When the recorded writes are dropped, their buffer is freed if it is larger than this. */
 #define OP_BYTES_KEPT (64u << 10)
 
 static int no_memory(void)
@@ -225,7 +225,7 @@ int kvi_sim_inode_extend(kvi_sim_inode *n, uint64_t size)
         n->cur_size = size;
         n->size_dirty = true;
         if (n->slots[n->count - 1].cur == NULL)
-            /* So that the next sync makes the new size durable. */
+            /* Mark the last page dirty, so that the next sync makes the new size durable. */
             n->slots[n->count - 1].dirty = true;
     }
     return err;

@@ -83,7 +83,8 @@ static void lay_all(const kvi_sim_inode *from, kvi_sim_inode *to)
     to->disk_size = kvi_sim_inode_size_after_sync(from);
 }
 
-/* Fills the pages that got their place on the disk but not their data with what was there. */
+/* Fills some of the pages that were allocated on disk, but never written, with random bytes. These
+ * stand for the remains of other files. */
 static int lay_remains(const kvi_sim_inode *from, kvi_sim_inode *to, kvi_sim_rng rng)
 {
     uint8_t remains[KVI_SIM_PAGE];

@@ -1,5 +1,6 @@
 /*
- * Distance and bandwidth in a simulated network. Without a shape, a link has neither.
+ * Distance and bandwidth in a simulated network. A *shape* sets both for all links. Without one,
+ * links have no distance and no limit of bandwidth.
  *
  * 1. Each machine is at a site, at first one of its own. A message to another site takes far_ns
  *    longer.
@@ -25,7 +26,7 @@ typedef struct kvi_sim_link_shape {
     bool per_site;        /* one queue from site to site; sites must be below the machine count */
 } kvi_sim_link_shape;
 
-/** What distinguishes one direction between two machines from the others (6). */
+/** The latency and the connection set-up time of one direction between two machines. */
 typedef struct kvi_sim_link_times {
     uint64_t latency_ns; /* one way, in addition to far_ns */
     uint64_t setup_ns;   /* time for the name lookup and handshakes; 0: needs no connection */
@@ -44,7 +45,7 @@ typedef struct kvi_sim_links {
     const kvi_mem *mem;
     uint32_t count; /* number of machines */
     kvi_sim_link_shape shape;
-    uint32_t *sites;     /* by machine; NULL: there has been no shape */
+    uint32_t *sites;     /* the site of each machine; NULL until a shape is set */
     kvi_sim_link *links; /* [from * count + to] */
 } kvi_sim_links;
 
@@ -58,9 +59,9 @@ void kvi_sim_links_deinit(kvi_sim_links *l);
 
 /** Sets the shape of all links. Messages in flight keep their times. KV_ENOMEM. */
 int kvi_sim_links_shape(kvi_sim_links *l, const kvi_sim_link_shape *shape) KVI_NODISCARD;
-/** Moves a machine to a site. The links have a shape. */
+/** Moves a machine to a site. kvi_sim_links_shape() must have been called. */
 void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site);
-/** Sets the times of one direction. The links have a shape. */
+/** Sets the times of one direction. kvi_sim_links_shape() must have been called. */
 void kvi_sim_links_set_times(kvi_sim_links *l, uint32_t from, uint32_t to,
                              kvi_sim_link_times times);
 /** Returns the link if it needs a connection, or else NULL. from may be no machine. */

@@ -44,7 +44,7 @@ void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
 
 /* --- the speed of the disk ---------------------------------------------------------------- */
 
-#define DISK_SLICE_NS (20 * KVI_MS_NS) /* for the bytes of one slice of background work */
+#define DISK_SLICE_NS (20 * KVI_MS_NS) /* disk time for one slice of background work */
 
 /** Queues the bytes that were read or written since the last call. */
 static void charge_disk(kvi_sim_machine *m)
@@ -105,7 +105,7 @@ void kvi_sim_machine_check_released(const kvi_sim_machine *m)
                                  "each kv_result of the store before kv_sim_crash() or kv_close()");
 }
 
-/* An open store always has its directory open. */
+/* An open store always has its directory open, so a disk without open handles means a close. */
 void kvi_sim_machine_detect_close(kvi_sim_machine *m)
 {
     if (m->db && kvi_sim_fs_open_count(m->env.fs) == 0)
@@ -182,7 +182,8 @@ static void job(kvi_sim_event *event)
     kvi_sim_machine_schedule_events(m);
 }
 
-/* The machine's clock may be slow, or the timer may have been set to a later time since. */
+/* Runs a job if a timer is due, and otherwise waits again. The event comes early if the machine's
+ * clock is slow, or if the timer was postponed. */
 static void timer(kvi_sim_event *event)
 {
     kvi_sim_machine *m = KVI_CONTAINER_OF(event, kvi_sim_machine, timer);

@@ -17,8 +17,8 @@
 #include "system/base/error.h"
 
 #define REFUSAL_PPM 100000u
-#define PIECES      3u   /* of a store */
-#define UNASKED     0xdb /* the bytes of a mapping that were not asked for */
+#define PIECES      3u   /* pieces into which a store to a mapping is split */
+#define UNASKED     0xdb /* fills the bytes of a mapping that were not asked for */
 
 static kvi_sim_file_handle *handle_of(kvi_os_file *f)
 {

@@ -168,7 +168,7 @@ static void setup_ends(kvi_sim_event *event)
     if (link->life == 0) {
         if (link->ready_ns != UINT64_MAX)
             send_notice(to, p->from, KVI_SIM_REFUSAL, cut ? KVI_SIM_NET_CONNECT_NS : 0);
-        link->ready_ns = UINT64_MAX; /* until the notice arrives */
+        link->ready_ns = UINT64_MAX; /* unusable until the refusal reaches the sender */
         lose(p);
         return;
     }

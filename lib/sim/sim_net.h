@@ -54,7 +54,9 @@ typedef struct kvi_sim_flight {
     uint64_t arrival_ns;
 } kvi_sim_flight;
 
-/** Called when a flight begins, but not for a duplicate that the network makes. Must not send. */
+/** Called when a message leaves its sender, but not for a duplicate that the network makes. Must
+ * not
+ *  send. */
 typedef void kvi_sim_flight_fn(void *user, const kvi_sim_flight *flight);
 
 /** The connection of one machine to the network. */
@@ -86,9 +88,9 @@ struct kvi_sim_net {
     unsigned count;
     kvi_sim_endpoint *endpoints;
     bool *cuts;            /* [from * count + to]: this direction is cut */
-    uint64_t *connections; /* [client * count + to]: the serial number (7); 0: none */
+    uint64_t *connections; /* [client * count + to]: serial number of the connection; 0: none */
     uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
-    bool like_tcp;         /* senders report resets and refusals (9); set before the stores start */
+    bool like_tcp;         /* senders report resets and refusals; set before the stores start */
     kvi_sim_routes paths;
     kvi_sim_links links;
     kvi_list flying;

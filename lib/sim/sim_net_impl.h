@@ -7,7 +7,8 @@
 
 #include "sim/sim_net.h"
 
-/** The end of a connection travels like a message, to the machine that has opened it. */
+/** What a parcel carries. A reset or a refusal travels like a message, to the machine that has
+ *  opened the connection. */
 enum kvi_sim_content { KVI_SIM_MESSAGE, KVI_SIM_RESET, KVI_SIM_REFUSAL };
 
 /** A message in flight, or waiting at its receiver. */
@@ -17,13 +18,13 @@ typedef struct kvi_sim_parcel {
     kvi_sim_net *net;
     unsigned from; /* net->count: not from a machine */
     unsigned to;
-    uint8_t role;  /* of the sender */
+    uint8_t role;  /* KV_ROLE_… of the sender */
     uint64_t life; /* receiver's `life` at the time of sending */
     size_t len;
     uint64_t left_ns;                          /* when it has left the sender's queue */
-    char address[KVI_SIM_NET_ADDRESS_MAX + 1]; /* of the sender */
-    uint64_t serial;                           /* of the client's connection; 0: it uses none */
-    bool from_client;                          /* with a serial: the sender is the client */
+    char address[KVI_SIM_NET_ADDRESS_MAX + 1]; /* the sender's address */
+    uint64_t serial;  /* serial number of the client's connection; 0: none */
+    bool from_client; /* with a serial: the sender is the client */
     bool urgent;
     enum kvi_sim_content content;
     uint8_t bytes[];

@@ -36,7 +36,7 @@ void kvi_sim_endpoint_move(kvi_sim_endpoint *e, const char *address)
     (void)snprintf(e->address, sizeof e->address, "%s", address);
 }
 
-/** Most addresses differ in their first two characters, and then strcmp() is not called. */
+/** Compares two addresses. Most differ in their first two characters, which saves the strcmp(). */
 static bool is_same_address(const char *a, const char *b)
 {
     return a[0] == b[0] && (a[0] == '\0' || (a[1] == b[1] && strcmp(a, b) == 0));
@@ -60,7 +60,7 @@ static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *a
     return at;
 }
 
-/** Finds the receiver of a send, and the connection to use (7); *serial 0: none. */
+/** Finds the receiver of a send, and the serial number of the client's connection to use, or 0. */
 static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim_endpoint **out,
                          uint64_t *serial)
 {
@@ -93,7 +93,8 @@ static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim
     return KV_OK;
 }
 
-/** Reports that the endpoint cannot connect to an address (8). to NULL: it leads nowhere. */
+/** Reports that the endpoint cannot connect to an address, if it reports failed sends. `to` is NULL
+ *  if the address leads nowhere. */
 static void report_failure(const kvi_sim_endpoint *e, const char *address,
                            const kvi_sim_endpoint *to)
 {

@@ -16,14 +16,15 @@ struct kvi_order_event {
     uint32_t node;
 };
 
-/** Whether another operation could have been ordered instead. Urgent ones are tried first. */
+/** Why an operation was ordered next. FORCED: no other needs to be tried. URGENT: it is the first
+ *  that must end, or writes the value which that one reads. OPTIONAL: any other, tried last. */
 enum choice { FORCED, URGENT, OPTIONAL };
 
 /** An ordered operation and what it replaced. */
 struct kvi_order_frame {
     uint32_t op;
     uint32_t value, version;
-    uint32_t named; /* version of the context that it answered */
+    uint32_t named; /* the version that its answer's context named before */
     uint64_t fence;
     kvi_order_sum live;
     enum choice choice;
@@ -68,7 +69,7 @@ void kvi_order_deinit(kvi_order *o)
 
 enum part { PART_OP = 1, PART_VALUE, PART_CONTEXT, PART_LOW, PART_HIGH };
 
-/** Adds the random number of a part to a sum, or takes it away. */
+/** Adds the hash of one part of a configuration to a sum by XOR, so a second call removes it. */
 static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
 {
     uint64_t x = kvi_mix64(((uint64_t)part << 32 | number) + UINT64_C(0x9e3779b97f4a7c15));
@@ -189,20 +190,22 @@ static int compare_events(const void *left, const void *right)
 
     if (a->at != b->at)
         return a->at < b->at ? -1 : 1;
-    /* Operations that touch in time overlap: begins come first. */
+    /* At equal times, begins sort before ends, so the operations count as concurrent. */
     if (is_end(a->node) != is_end(b->node))
         return is_end(a->node) ? 1 : -1;
     return (a->node > b->node) - (a->node < b->node);
 }
 
-/** Rule 4. Returns whether no answer that is left depends on an uncertain write. */
+/** Returns whether op is an uncertain write on which no remaining answer depends. Such a write is
+ *  never ordered (rule 4). */
 static bool is_superfluous(const kvi_order *o, const kvi_order_op *op)
 {
     return op->optional && o->unconditional && o->values[op->value].gets == 0;
 }
 
-/** Builds the list. Without the superfluous writes, which would stay in it to the end of the
- *  search, its first part is as long as operations are concurrent. */
+/** Builds the list of begins and ends, sorted by time. It omits the uncertain writes that no answer
+ *  needs, which would stay in it to the end of the search. So the begins before the first end are
+ *  only those of concurrent operations. */
 static void link_all(kvi_order *o)
 {
     uint32_t events = 0, last = head(o);
@@ -247,11 +250,12 @@ static bool differs(const kvi_order *o, const kvi_order_op *op)
         return true;
     if (!op->given)
         return false;
-    /* Its client got the context from an answer, which comes first. */
+    /* The writer got the context from an answer, so that answer must be ordered first. */
     return c->absent ? !absent : c->version && c->version != o->version;
 }
 
-/** Returns whether the operation's context matters. */
+/** Returns whether the context in the operation's answer names a version, and some write uses
+ *  it. */
 static bool names_version(const kvi_order *o, const kvi_order_op *op)
 {
     return op->answer && op->value != KVI_ORDER_ABSENT && o->contexts[op->answer].users > 0;
@@ -288,7 +292,7 @@ static bool fits_write(const kvi_order *o, const kvi_order_op *op)
     const kvi_order_value *now = &o->values[o->value];
 
     if (op->value != o->value && now->gets > 0 && !may_be_written(o, o->value, o->numeric))
-        return false; /* rule 2 */
+        return false; /* gets still need the current value (rule 2) */
     if (op->adds && (!can_add(o, op) || (op->numeric && op->number != o->number + op->delta)))
         return false;
     if (is_superfluous(o, op) || (op->given_up && op->given_up < o->fence))
@@ -308,7 +312,8 @@ static bool fits(const kvi_order *o, const kvi_order_op *op)
     return op->adds ? matches(o, op) && !can_add(o, op) : differs(o, op);
 }
 
-/** Returns the first end that is left, or the head. All begins before it can come next. */
+/** Returns the list node of the earliest end of an unordered operation, or the head. The operations
+ *  that begin before it can be ordered next. */
 static uint32_t find_barrier(kvi_order *o)
 {
     uint32_t node = o->next[head(o)];
@@ -387,7 +392,9 @@ static bool can_come_now(const kvi_order *o, const kvi_order_op *op)
            !may_be_written(o, op->value, op->numeric);
 }
 
-/** Rule 1. Returns the first end that is left, or the head. */
+/** Orders all operations that change nothing and whose answers match the state (rule 1). Returns
+ * the
+ *  list node of the earliest end that is left, or the head. */
 static uint32_t linearize_reads(kvi_order *o)
 {
     uint32_t node = o->next[head(o)];
@@ -396,16 +403,17 @@ static uint32_t linearize_reads(kvi_order *o)
         o->steps++;
         if (can_come_now(o, &o->ops[node / 2]) && fits(o, &o->ops[node / 2])) {
             linearize(o, node / 2, FORCED);
-            node = o->prev[node]; /* which is still in the list */
+            node = o->prev[node]; /* go on from the previous node, which is still listed */
         }
     }
     return node;
 }
 
-/** Rule 3. Returns whether it has found a write. */
+/** Orders a write next if no get needs the current value, and all gets of the write's value can
+ *  follow at once (rule 3). Returns whether it has found one. */
 static bool linearize_block(kvi_order *o, uint32_t barrier)
 {
-    uint64_t until = KVI_ORDER_NO_END; /* a write that begins later fences one that is needed */
+    uint64_t until = KVI_ORDER_NO_END; /* a later write would rule out a needed uncertain one */
 
     if (!o->unconditional || o->values[o->value].gets > 0 || barrier == head(o))
         return false;
@@ -434,8 +442,8 @@ static bool is_plain_uncertain_addition(const kvi_order_op *op)
     return op->optional && kvi_order_lacks_sum(op) && !op->condition && !op->given;
 }
 
-/** Returns whether another uncertain addition can take the place of operation i, and is fenced no
- *  later. Operation i can then take its place, if that is needed. */
+/** Returns whether another uncertain addition can be tried instead of operation i: it has the same
+ *  effect, and was given up no later. Operation i then stays available in its place. */
 static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
 {
     const kvi_order_op *op = &o->ops[i];
@@ -460,7 +468,8 @@ static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
 static bool is_choice(kvi_order *o, uint32_t i, uint32_t barrier, enum choice choice)
 {
     const kvi_order_op *op = &o->ops[i], *first = &o->ops[barrier / 2];
-    /* It must end first, or the one that must needs its value. */
+    /* An operation is urgent if it is the first that must end, or if that one is a get of its
+     * value. */
     bool urgent = op == first || (first->kind == KVI_ORDER_GET && op->value == first->value);
 
     return urgent == (choice == URGENT) && fits(o, op) && !has_substitute(o, i, barrier);
@@ -487,7 +496,8 @@ static int branch(kvi_order *o, uint32_t node, enum choice choice)
     return KVI_AGAIN;
 }
 
-/** Reads the history, whose values and contexts may have been used by an earlier one. */
+/** Counts the uses of each value and context of the history. Resets their entries first, because an
+ *  earlier search may have used them. */
 static void prepare(kvi_order *o)
 {
     for (uint32_t i = 0; i < o->count; i++) {
@@ -536,7 +546,7 @@ static int search(kvi_order *o, uint64_t steps_max)
     while (o->left > 0) {
         int err;
 
-        if (last.choice == FORCED) { /* none: the configuration is new */
+        if (last.choice == FORCED) { /* not backtracking: the configuration is new */
             while (linearize_block(o, linearize_reads(o)) && o->steps < steps_max)
                 ;
             if (o->left == 0)

@@ -41,24 +41,24 @@
 #define KVI_ORDER_NO_END  UINT64_MAX
 
 enum kvi_order_kind {
-    KVI_ORDER_GET,    /* with a condition or context: a refused write that has returned the value */
-    KVI_ORDER_WRITE,  /* a put or addition; of KVI_ORDER_ABSENT: a delete */
+    KVI_ORDER_GET,    /* a get, or a refused write that has returned the current value */
+    KVI_ORDER_WRITE,  /* a put or an addition; with the value KVI_ORDER_ABSENT, a delete */
     KVI_ORDER_REFUSED /* a write whose condition or context did not match; with `adds`: KV_ERANGE */
 };
 
 typedef struct kvi_order_op {
     uint64_t begin, end;
     uint64_t given_up;     /* when an optional write returned; 0: no later write fences it */
-    int64_t number, delta; /* with `numeric`, that of the value; with `adds`, what is added */
-    uint32_t value;        /* returned or written; if a sum is not known, one that no get returns */
-    uint32_t base;         /* of an addition with a known sum: the value that it has added to */
-    uint32_t given;        /* context that the write was given; 0: none */
-    uint32_t answer;       /* context in the answer; 0: none */
-    uint32_t source;       /* for the caller */
-    uint8_t kind;          /* KVI_ORDER_GET … */
-    uint8_t condition;     /* KV_IF_… */
-    bool optional;         /* a write that may never take effect; its end is KVI_ORDER_NO_END */
-    bool numeric;          /* the value is known, and is a number */
+    int64_t number, delta; /* the value as a number, if `numeric`; what is added, if `adds` */
+    uint32_t value;  /* id of the value returned or written; an unknown sum has an id of its own */
+    uint32_t base;   /* of an addition with a known sum: the value that it has added to */
+    uint32_t given;  /* context that the write was given; 0: none */
+    uint32_t answer; /* context in the answer; 0: none */
+    uint32_t source; /* the caller's number for the operation */
+    uint8_t kind;    /* KVI_ORDER_GET … */
+    uint8_t condition; /* KV_IF_… */
+    bool optional;     /* a write that may never take effect; its end is KVI_ORDER_NO_END */
+    bool numeric;      /* the value is known, and is a number */
     bool adds;
 } kvi_order_op;
 
@@ -73,14 +73,14 @@ typedef struct kvi_order_sum {
 
 /** What the search knows of a value. */
 typedef struct kvi_order_value {
-    uint32_t gets, writes; /* not yet ordered */
+    uint32_t gets, writes; /* unordered gets and writes of this value */
     uint64_t last_get;     /* the latest begin of its gets */
 } kvi_order_value;
 
 /** What the search knows of a context. */
 typedef struct kvi_order_context {
     uint32_t users;   /* writes that were given it */
-    uint32_t version; /* that it names, by the place of its write in the order; 0: unknown yet */
+    uint32_t version; /* position in the order of the write that it names; 0: unknown yet */
     bool absent;      /* answered when the key had no value */
 } kvi_order_context;
 
@@ -96,7 +96,7 @@ typedef struct kvi_order {
     kvi_order_frame *frames; /* the ordered operations */
     kvi_order_sum *visited;  /* a hash table of visited configurations; all 0: free */
     size_t visited_count, visited_slots;
-    uint64_t steps; /* operations looked at, as the next one of the order */
+    uint64_t steps; /* candidates that were tried as the next operation */
 
     /* The history and the current configuration. */
     const kvi_order_op *ops;
@@ -123,9 +123,9 @@ void kvi_order_deinit(kvi_order *o);
 int kvi_order_search(kvi_order *o, const kvi_order_op *ops, uint32_t count, uint64_t steps_max)
     KVI_NODISCARD;
 
-/** Reduces ops, for which there is no order, to a small part for which there is none either,
- *  whatever the others did. The work is bounded, so the part may not be the smallest. KV_ENOMEM:
- *  ops are unchanged. (sim_order_shrink.c) */
+/** Reduces ops, which cannot be linearized, to a small subset that cannot be either, whatever the
+ *  other operations did. The work is bounded, so the part may not be the smallest. KV_ENOMEM: ops
+ *  are unchanged. (sim_order_shrink.c) */
 int kvi_order_shrink(kvi_order *o, kvi_order_op *ops, uint32_t *count) KVI_NODISCARD;
 
 #endif

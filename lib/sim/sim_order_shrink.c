@@ -15,21 +15,22 @@
 
 #include "sim/sim_order.h"
 
-#define STEPS_MAX UINT64_C(30000000) /* of all searches together */
-#define STEPS_OP  200u /* of one search, for each operation: a difficult part is not used */
+#define STEPS_MAX UINT64_C(30000000) /* limit of the steps of all searches together */
+#define STEPS_OP  200u /* steps of one search for each operation; a harder trial is given up */
 
 typedef struct shrinker {
     kvi_order *o;
     kvi_order_op *ops, *trial;
     uint32_t count, trial_count;
-    bool *out; /* left out of the trial */
+    bool *out; /* for each operation: it is left out of the trial */
     uint64_t steps;
-    /* Operations of the trial whose answers depend on more than a value or a context. */
+    /* Counts of the trial's operations whose answers depend on more than one value or context:
+     * those that were refused, and those that need only some value. */
     uint32_t refused, present;
-    uint32_t numeric; /* those that depend on a number, which an unknown sum may be */
+    uint32_t numeric; /* operations that need a number, which any unknown sum may supply */
 } shrinker;
 
-/** Replaces the operations by the trial if there is no order for that either. */
+/** Replaces the operations by the smaller trial set, if that cannot be linearized either. */
 static bool accept(shrinker *sh)
 {
     int err;
@@ -133,8 +134,9 @@ static bool is_needed(const shrinker *sh, uint32_t i)
                                            (op->value != KVI_ORDER_ABSENT && sh->present > 0));
 }
 
-/** Uses the tables of the search, which it fills again each time. The `version` of a context is the
- *  operation that answered it first. */
+/** Counts what the answers of the trial depend on. Borrows the tables of the search, which fills
+ *  them again each time. Here the `version` of a context is the operation that answered it
+ *  first. */
 static void count_all_needs(shrinker *sh)
 {
     static const kvi_order_context unused = {0, UINT32_MAX, false};
@@ -185,7 +187,8 @@ static bool leave_out(shrinker *sh, uint32_t from, uint32_t to)
     return sh->trial_count < sh->count && accept(sh);
 }
 
-/** Takes the successful writes among these operations as unconditional (3). */
+/** Takes the successful writes among these operations as unconditional. That can only remove
+ *  reasons for a failure. */
 static void lift_conditions(shrinker *sh, uint32_t from, uint32_t to)
 {
     bool changed = false;

@@ -29,7 +29,7 @@ typedef struct kvi_sim_routes {
     size_t lead_count, lead_cap;
 } kvi_sim_routes;
 
-/** KV_ENOMEM. */
+/** Initializes the routes of count machines, without limits. Returns KV_OK or KV_ENOMEM. */
 int kvi_sim_routes_init(kvi_sim_routes *p, const kvi_mem *mem, uint32_t count) KVI_NODISCARD;
 void kvi_sim_routes_deinit(kvi_sim_routes *p);
 

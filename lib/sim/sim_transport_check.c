@@ -148,7 +148,7 @@ static int allocate_buffers(kvi_tcheck *c)
 /* Runs one check and reports the result. */
 static bool judge(kvi_tcheck *c, const struct clause *clause)
 {
-    /* These two run before all endpoints are started. */
+    /* The clauses about the fields and about start must run before the endpoints are started. */
     bool early = clause->holds == kvi_tcheck_fields || clause->holds == kvi_tcheck_starting;
     int passed = 1;
 

@@ -51,8 +51,9 @@ typedef struct kvi_tcheck_inbox {
     unsigned refused;              /* number of refused messages */
     uint32_t first_refused;        /* id of the first refused message */
     char from[KVI_TCHECK_ADDRESS]; /* sender of the last message; empty: unknown */
-    char names[KVI_TCHECK_ENDPOINTS][KVI_TCHECK_ADDRESS]; /* the same by endpoint */
-    uint32_t newest[KVI_TCHECK_ENDPOINTS];                /* ids of those messages */
+    /* By endpoint: sender name of its newest message. */
+    char names[KVI_TCHECK_ENDPOINTS][KVI_TCHECK_ADDRESS];
+    uint32_t newest[KVI_TCHECK_ENDPOINTS]; /* by endpoint: id of its newest message */
     /** Messages that were damaged, came after stop, or came outside step. */
     unsigned damaged, late, outside;
     char fault[KVI_TCHECK_DETAIL];        /* describes the first damaged message */
@@ -124,7 +125,7 @@ unsigned kvi_tcheck_inbox_refused(kvi_tcheck_inbox *in, uint32_t *first);
 unsigned kvi_tcheck_inbox_count(kvi_tcheck_inbox *in, unsigned from);
 /** Copies the address of the last sender to out, which has KVI_TCHECK_ADDRESS bytes. */
 void kvi_tcheck_inbox_from(kvi_tcheck_inbox *in, char *out);
-/** The same for the newest message of one endpoint. */
+/** Like kvi_tcheck_inbox_from(), for the newest message of one endpoint. */
 void kvi_tcheck_inbox_name_of(kvi_tcheck_inbox *in, unsigned from, char *out);
 
 /* --- Helpers for clauses (sim_transport_check_util.c) ----------------------------------------- */
@@ -148,7 +149,7 @@ int kvi_tcheck_start_all(kvi_tcheck *c) KVI_NODISCARD;
 
 uint32_t kvi_tcheck_new_id(kvi_tcheck *c);
 
-/** Sends a message, and flushes unless the letter says otherwise. Returns the result of send. */
+/** Sends a message, and flushes unless letter->unflushed is set. Returns the result of send. */
 int kvi_tcheck_send(kvi_tcheck *c, const kvi_tcheck_message *letter);
 void kvi_tcheck_flush(kvi_tcheck *c, unsigned i);
 
@@ -165,7 +166,7 @@ void kvi_tcheck_step_all_times(kvi_tcheck *c, unsigned i, unsigned count);
 int kvi_tcheck_send_until_received(kvi_tcheck *c, unsigned to, const kvi_tcheck_message *letter)
     KVI_NODISCARD;
 
-/** The same for a new message of len bytes between two endpoints. */
+/** Like kvi_tcheck_send_until_received(), for a new message of len bytes between two endpoints. */
 int kvi_tcheck_transfer(kvi_tcheck *c, unsigned from, unsigned to, size_t len) KVI_NODISCARD;
 
 /** Returns 1 if no inbox received a damaged message; otherwise 0 with a detail. */

@@ -8,7 +8,7 @@
 #include "system/os/thread.h"
 
 #define TIMEOUT_MS 100u /* timeout of a step */
-#define STEPS_MAX  200u /* steps in that time; more means that it does not block */
+#define STEPS_MAX  200u /* more steps within TIMEOUT_MS mean that step does not block */
 #define TRIES      3u
 #define DELAY_NS   KVI_TCHECK_NS(30)
 

@@ -240,7 +240,8 @@ static bool both_heard(kvi_tcheck *c)
            kvi_tcheck_inbox_count(&c->end[1].inbox, 0) > 0;
 }
 
-/* Calls wake on those two for THREADS_MS, and then until both have heard or the patience ends. */
+/* Calls wake on the two endpoints that do not restart, for at least THREADS_MS. Continues until
+ * each has heard from the other, or the check's timeout has passed. */
 static void wake_both(kvi_tcheck *c)
 {
     uint64_t deadline = kvi_tcheck_now() + kvi_tcheck_patience_ns(c);

@@ -11,7 +11,7 @@
 #include "system/os/thread.h"
 
 #define FLOOD         8192u /* number of messages that the receiver does not read */
-#define FLOOD_LEN     1024u /* bytes in each */
+#define FLOOD_LEN     1024u /* bytes in each of the FLOOD messages */
 #define BATCH         8u    /* messages in one flush */
 #define BATCH_LEN     300u
 #define BATCH_TURNS   50u  /* steps before the batch is sent again */

@@ -7,7 +7,7 @@
 #include "system/os/pollable.h"
 
 #define QUIET_MAX 200u /* steps after which an endpoint must be idle */
-#define TRIES     3u   /* needed because a message may arrive between a poll and a step */
+#define TRIES     3u   /* attempts, because a message may arrive between a poll and a step */
 
 /* Messages that are sent before the receiver is stepped. They exceed a socket's buffer. */
 #define BURST      16u
@@ -93,7 +93,7 @@ int kvi_tcheck_pollfd(kvi_tcheck *c)
 /* --- Many messages ---------------------------------------------------------------------------- */
 
 typedef struct burst {
-    /* By sender; endpoint 0 sends to 1, the others to 0. */
+    /* The message ids, by sender. Endpoint 0 sends to 1, the others to 0. */
     uint32_t id[KVI_TCHECK_ENDPOINTS][BURST];
     size_t len;
     unsigned missing; /* number of missing messages at progress_at */
