@@ -88,7 +88,7 @@ static void free_bytes(kv_loop *loop, void *old)
     loop->memory.free(loop->memory.user, old);
 }
 
-/* These cannot fail on a plain mutex that is used correctly. */
+/* Locking and unlocking cannot fail on a plain mutex that is used correctly. */
 static void lock(kv_loop *loop)
 {
     kvi_transport_mutex_lock(&loop->lock);
@@ -105,7 +105,8 @@ static void queue_free(kv_loop *loop, struct queue *q)
         free_bytes(loop, m);
 }
 
-/* Restores invariant 3 after woken or ready has changed. Requires the lock. */
+/* Sets the endpoint's event exactly if it was woken or has a ready message. Called after either has
+ * changed. Requires the lock. */
 static void settle(struct endpoint *e)
 {
     kvi_loop_event_set(&e->due, e->woken || e->ready.head);

@@ -12,8 +12,8 @@
 /** One allocation: the sender's address with its NUL, then the message's bytes. */
 struct message {
     struct message *next;
-    size_t from_size; /* of the address, with its NUL */
-    size_t len;       /* of the message */
+    size_t from_size; /* size of the address, with its NUL */
+    size_t len;       /* length of the message */
     char data[];
 };
 

@@ -14,7 +14,7 @@
 #define NS_PER_S UINT64_C(1000000000)
 #define FOREVER  (NS_PER_S * 86400 * 365) /* a timeout above a year is none */
 
-/* Uses the monotonic clock, because the other one may be set. */
+/* Uses the monotonic clock, because the wall clock may jump. */
 bool kvi_loop_event_init(struct kvi_loop_event *b)
 {
     pthread_condattr_t attr;
@@ -104,7 +104,7 @@ void kvi_loop_event_wait(struct kvi_loop_event *b, kvi_transport_mutex *lock, ui
         err = wait_until(&b->was_rung, lock, end_ns);
 }
 
-/* Neither end blocks, and programs that the host executes do not inherit them. */
+/* Opens a pipe. Neither end blocks, and programs that the host executes do not inherit them. */
 static bool open_pipe(int ends[2])
 {
     (void)kvi_transport_fill_standard();

@@ -1,6 +1,7 @@
 /*
- * Keeps a transport's descriptors off the numbers 0 to 2, because transports include only kv.h.
- * lib/system/os/posix/standard_descriptors.h does that for the library, and has the contract.
+ * Keeps a transport's descriptors off the numbers 0 to 2. It repeats
+ * lib/system/os/posix/standard_descriptors.h, which has the contract, because transports include
+ * only kv.h.
  */
 #ifndef KVI_TRANSPORT_STANDARD_FDS_H
 #define KVI_TRANSPORT_STANDARD_FDS_H

@@ -19,7 +19,8 @@
 #include <sys/syscall.h>
 #endif
 
-/* libuv's descriptors cannot be moved, and libuv aborts when it closes a standard one. */
+/* Occupies the descriptors 0 to 2 first. libuv's descriptors cannot be moved later, and libuv
+ * aborts when it closes a standard one. */
 int kvi_tcp_system_loop_init(uv_loop_t *loop)
 {
     int err;
@@ -132,7 +133,7 @@ void kvi_tcp_thread_begin(const char *name)
 #endif
 }
 
-/* The handle is never closed. */
+/* Pins the library by a dlopen() handle that is never closed. */
 void kvi_tcp_keep_library(void)
 {
     void (*code)(void) = kvi_tcp_keep_library;

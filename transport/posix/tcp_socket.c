@@ -84,7 +84,7 @@ static int register_socket(int fd, bool has_flags)
     kv_close_on_fork(fd, 1);
     if (!has_flags && (fcntl(fd, F_SETFD, FD_CLOEXEC) < 0 || fcntl(fd, F_SETFL, O_NONBLOCK) < 0))
         return close_failed(fd);
-#ifdef __APPLE__ /* besides MSG_NOSIGNAL, which older versions lack */
+#ifdef __APPLE__ /* older versions of macOS lack MSG_NOSIGNAL */
     (void)fcntl(fd, F_SETNOSIGPIPE, 1);
 #endif
     return fd;
@@ -96,7 +96,8 @@ static int new_socket(int family, int type)
                            NEW_FLAGS != 0);
 }
 
-/* accept4() is optional. If it has failed for another reason than a refusal, so does accept(). */
+/* Falls back to accept() if accept4() fails, because a sandbox may refuse that. If the failure had
+ * another cause, accept() fails too. */
 int kvi_tcp_accept_socket(int fd, union kvi_tcp_sockaddr *from)
 {
     socklen_t len = sizeof *from;
@@ -117,7 +118,8 @@ int kvi_tcp_listen_socket(const union kvi_tcp_sockaddr *number)
 
     if (fd < 0)
         return fd;
-    /* bind() still refuses an address in use, but only Linux counts a wildcard listener as one. */
+    /* With SO_REUSEADDR, bind() still refuses an address in use. But only Linux counts an address
+     * as in use if another socket listens at the wildcard address. */
     (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &yes, sizeof yes);
     if (number->any.sa_family == AF_INET6)
         (void)setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &yes, sizeof yes);

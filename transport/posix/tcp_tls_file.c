@@ -32,7 +32,7 @@ static int file_error(const char *where, int error)
 
 #if defined(__GLIBC__) && defined(_GNU_SOURCE)
     return kvi_tls_fail(err, "%s: %s", where, strerror_r(error, reason, sizeof reason));
-#else /* the form of POSIX, which returns a number */
+#else /* the POSIX form of strerror_r(), which returns a number */
     if (strerror_r(error, reason, sizeof reason) != 0)
         return kvi_tls_fail(err, "%s: errno %d", where, error);
     return kvi_tls_fail(err, "%s: %s", where, reason);

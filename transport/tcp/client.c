@@ -1,5 +1,6 @@
 /*
- * Connections of clients that do not listen; see tcp.h, 1.
+ * Connections of clients that do not listen. Unlike all others (tcp.h), they carry messages in both
+ * directions.
  *
  * 1. Such a connection has a reader (kvi_tcp_inbound) and a writer (kvi_tcp_peer) at each end. The
  *    reader owns it and gets its events. A writer that fails only shuts the socket down, so the

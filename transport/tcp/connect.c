@@ -64,7 +64,7 @@ static const char *connect_to(struct kvi_tcp_peer *p, const union kvi_tcp_sockad
     fd = kvi_tcp_connect_socket(number, &pending);
     if (fd < 0)
         return uv_strerror(fd);
-    pending = pending || t->tls; /* an event begins the handshake (tcp.h, 6) */
+    pending = pending || t->tls; /* a handshake begins with an event, so that it is queued */
     if (kvi_tcp_connection_open(t, fd, true, kvi_tcp_peer_event, p, &p->conn))
         return "out of memory";
     p->state = KVI_TCP_CONNECTING;

@@ -168,7 +168,7 @@ static int receive(struct kvi_tcp_connection *conn, void *out, size_t capacity, 
     return n == 0 ? KV_ENOTFOUND : KV_EIO;
 }
 
-/* *sent is 0 if the kernel's send buffer is full. */
+/* Writes to the socket. *sent is 0 if the kernel's send buffer is full. */
 static int transmit(struct kvi_tcp_connection *conn, kvi_tcp_vector *vectors, unsigned count,
                     size_t *sent)
 {

@@ -3,9 +3,10 @@
  * renewed files, refused files, and certificates that expire; see tcp.h.
  *
  * 1. When a renewal is logged, no connection is left whose peer the new files do not accept.
- * 2. A store suspects a node that ends a connection to it. So in a rotation it is always the side
- *    that has opened a connection that replaces it: when it begins to use another key or authority,
- *    which is before the peer drops the old one, and when it drops the peer's former authority.
+ * 2. A store suspects a node that ends a connection to it. So in a rotation, a connection is always
+ *    replaced by the side that has opened it. That side reconnects when it begins to use another
+ *    key or authority, which is before the peer drops the old one. It also reconnects when it drops
+ *    the peer's former authority.
  * 3. A file system may hang, so a thread of its own checks and reads the files. It wakes the loop
  *    only if it has read a change. If that thread cannot be started, the store's thread checks.
  *
@@ -171,7 +172,8 @@ void kvi_tcp_credentials_take(kv_tcp *t)
     err = kvi_tls_renew(t->tls, t->own_address.host[0] ? t->own_address.host : NULL);
     t->checker.state = KVI_TCP_CHECK_IDLE;
     if (!err) {
-        kvi_tcp_peers_renew(t); /* first, because the end of a client's reader fails its writer */
+        /* Reconnect first: on a client's connection, ending the reader would fail the writer. */
+        kvi_tcp_peers_renew(t);
         kvi_tcp_inbound_end_revoked(t);
         report_renewal(t);
     } else if (err != KV_ENOTFOUND) {

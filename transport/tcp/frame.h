@@ -34,8 +34,8 @@ enum kvi_tcp_scan kvi_tcp_hello_scan(const uint8_t *bytes, size_t len, size_t *u
 void kvi_tcp_frame_head(uint8_t out[KVI_TCP_FRAME_HEAD], size_t message_len);
 
 /** Parses a frame. WHOLE: the message of *message_len bytes follows the frame's head. MORE:
- *  *message_len is the same if the head is complete, otherwise 0. WRONG: *message_len is the
- *  invalid length. */
+ *  *message_len is the message's length if the head is complete, otherwise 0. WRONG: *message_len
+ *  is the invalid length. */
 enum kvi_tcp_scan kvi_tcp_frame_scan(const uint8_t *bytes, size_t len, size_t *message_len);
 
 #endif

@@ -17,7 +17,7 @@
 
 #include <string.h>
 
-/* Free space in which the rest of a message is received. */
+/* Least free space in a chunk into which the rest of a message is received. */
 #define FREE_SPACE_MIN ((size_t)16 << 10)
 
 struct kvi_tcp_inbound {
@@ -29,7 +29,7 @@ struct kvi_tcp_inbound {
                                    `end`; NULL: none */
     bool proved, is_resumed;
     size_t received;   /* bytes received before it was authenticated */
-    uint64_t deadline; /* for the authentication; afterwards for the current message; 0: none */
+    uint64_t deadline; /* deadline of the authentication, later of the current message; 0: none */
     enum kvi_tcp_counter fault;
     char from[KVI_TCP_SOCKADDR_TEXT];      /* the numeric address that it comes from */
     char address[KVI_TCP_ADDRESS_MAX + 1]; /* the address that the peer claims; with TLS its

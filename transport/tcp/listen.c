@@ -12,8 +12,9 @@
 
 #include <string.h>
 
-/* Connections accepted per step. A handshake takes about four passes of the handshake queue (tcp.h,
- * 6). Fewer than limits.unproved may be accepted meanwhile, or it would be evicted. */
+/* Connections accepted per step. A handshake takes about four passes of the handshake queue
+ * (tcp.h). If limits.unproved connections were accepted meanwhile, the one in its handshake would
+ * be evicted. */
 #define ACCEPT_MAX 8
 
 /* --- accepting ---------------------------------------------------------------------------- */
@@ -35,7 +36,8 @@ static void take_in(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from)
 {
     char text[KVI_TCP_SOCKADDR_TEXT];
 
-    /* The nodes that this one has just sent to may all connect at once, to answer. */
+    /* Allow one more unauthenticated connection for each peer, because the nodes that this one has
+     * just sent to may all connect at once, to answer. */
     if (t->unproved_count >= t->limits.unproved + t->peer_count ||
         (t->inbound_count >= t->limits.inbound && t->unproved_count > 0))
         kvi_tcp_inbound_evict(t);

@@ -72,7 +72,8 @@ void kvi_tcp_due(kv_tcp *t, uint64_t at)
         t->due = at;
 }
 
-/* libuv may call this just before it waits. It would then wait without a limit. */
+/* Stops the loop. libuv may run this timer just before it waits, and without uv_stop() it would
+ * then wait without a limit. */
 static void on_alarm(uv_timer_t *alarm)
 {
     uv_stop(alarm->loop);

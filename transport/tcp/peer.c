@@ -16,7 +16,7 @@
 #define PARTS_MAX 64
 #define WHY_MAX   256
 #define SHORT_MAX ((size_t)16 << 10)
-#define OWN_NS    KVI_TCP_MS(1000) /* after which a connection to this node itself is closed */
+#define OWN_NS    KVI_TCP_MS(1000) /* age at which a connection to this node itself is closed */
 
 /* --- failures ----------------------------------------------------------------------------- */
 
@@ -84,7 +84,7 @@ void kvi_tcp_peer_fail(struct kvi_tcp_peer *p, enum kvi_tcp_counter what, const 
         report(p, what, why);
     back_off(p, was_ready && t->now >= p->ready_at + KVI_TCP_MS(t->limits.steady_ms));
     kvi_tcp_peer_close_conn(p);
-    if (!t->listens && kvi_tcp_peer_advertising(t, p->text)) /* a port forward leads there */
+    if (!t->listens && kvi_tcp_peer_advertising(t, p->text)) /* a port forward still reaches it */
         p->promised = false;
     if (p->promised && !p->is_silent) {
         p->is_silent = true;

@@ -151,7 +151,8 @@ int kvi_tcp_peer_create(kv_tcp *t, const char *text, uint32_t hash, struct kvi_t
 
 /* --- renewed credentials ------------------------------------------------------------------ */
 
-/* A new connection must begin with a hello and a whole frame. */
+/* Drops the first chunk if it is partly sent or has the old hello, because a new connection must
+ * begin with a hello and a whole frame. */
 static void drop_begun_chunk(struct kvi_tcp_peer *p)
 {
     const struct kvi_tcp_chunk *head = p->queue.head;
@@ -164,7 +165,8 @@ static void drop_begun_chunk(struct kvi_tcp_peer *p)
 }
 
 /* Connects to the same numeric address again, and keeps the queue. The store is told only if that
- * fails. Meanwhile a port forward still gets the messages for its node (tcp/client.c, 3). */
+ * fails. If the peer is a port forward, it keeps getting the messages for the address that its node
+ * advertises (tcp/client.c). */
 static void reconnect(struct kvi_tcp_peer *p)
 {
     char advertised[sizeof p->advertised];

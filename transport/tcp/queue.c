@@ -191,9 +191,9 @@ static struct kvi_tcp_chunk *chunk_for(struct kvi_tcp_queue *q, struct kvi_tcp_p
     if (!c)
         return NULL;
     c->class = (uint8_t) class;
+    /* If the last short chunk is partly sent, the next short frame goes after this urgent one. */
     if (class == KVI_TCP_URGENT && before == q->last_short)
-        q->last_short = NULL; /* that chunk is partly sent: the next short frame goes after this
-                                 urgent one */
+        q->last_short = NULL;
     insert_after(q, pool, before, c);
     return c;
 }
@@ -283,7 +283,7 @@ void kvi_tcp_queue_sent(struct kvi_tcp_queue *q, struct kvi_tcp_pool *pool, size
         return;
     q->head->from += bytes;
     q->bytes -= bytes;
-    if (q->head->class == KVI_TCP_LONG) /* nothing can overtake it any more */
+    if (q->head->class == KVI_TCP_LONG) /* it is partly sent, so nothing overtakes it */
         q->passed = 0;
 }
 

@@ -25,10 +25,10 @@
 #define KVI_TCP_CHUNK_BYTES ((size_t)64 << 10) /* a small chunk, including its header */
 #define KVI_TCP_CHUNK_LARGE ((size_t)KVI_TCP_FRAME_HEAD + KVI_TCP_MESSAGE_MAX) /* holds any frame */
 #define KVI_TCP_POOL_FREE   16u /* free chunks of each size that the pool keeps */
-#define KVI_TCP_POOL_IDLE   4u  /* small ones that it keeps while little is sent */
+#define KVI_TCP_POOL_IDLE   4u  /* free small chunks that the pool keeps while little is sent */
 #define KVI_TCP_PASSED_MAX  ((size_t)256 << 10)
 
-/** In the order in which they are sent. */
+/** The classes of frames, in the order in which they are sent. */
 enum kvi_tcp_class { KVI_TCP_URGENT, KVI_TCP_SHORT, KVI_TCP_LONG };
 
 struct kvi_tcp_chunk {

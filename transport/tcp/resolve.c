@@ -211,7 +211,7 @@ void kvi_tcp_resolver_close(kv_tcp *t)
     free_all(r->done);
     r->done = NULL;
     if (r->refs > 1)
-        kvi_tcp_keep_library(); /* invariant 4 */
+        kvi_tcp_keep_library(); /* a lookup may outlive a dlclose() */
     unref(r);
 }
 

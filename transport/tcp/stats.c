@@ -13,7 +13,7 @@
 
 #define LINE_MAX_LEN  1024
 #define VALUE_MAX_LEN 320
-#define QUIET_NS      KVI_TCP_MS(10000) /* between two lines of one kind */
+#define QUIET_NS      KVI_TCP_MS(10000) /* least time between two log lines of one kind */
 
 #define FIELD(name) offsetof(kv_tcp_statistics, name)
 

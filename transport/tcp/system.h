@@ -27,7 +27,7 @@ void kvi_tcp_set_options(int fd);
 int kvi_tcp_socket_error(int fd);
 /** Returns whether both ends of a connection have the same address and port. */
 bool kvi_tcp_socket_is_of_itself(int fd);
-/** Ends both directions. */
+/** Shuts down both directions of a connection. */
 void kvi_tcp_socket_shut_down(int fd);
 /** Returns whether a socket can be bound to the address, whose port is 0. */
 bool kvi_tcp_can_bind(const union kvi_tcp_sockaddr *number);
@@ -44,11 +44,11 @@ void kvi_tcp_system_loop_wake(uv_async_t *wakeup);
 /** Waits until the loop has an event, for 0 < timeout_ns < 1 ms. May return earlier. */
 void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns);
 
-/** Runs fn(arg) on a new thread, and sets *joinable for uv_thread_join(). If that is NULL, the
+/** Runs fn(arg) on a new thread, and sets *joinable for uv_thread_join(). If joinable is NULL, the
  *  thread is detached. Returns false if the system refuses to start it. */
 bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinable);
-/** The first call of such a thread. Ends a real-time policy that it has inherited, and names it for
- *  top(1) and debuggers. */
+/** The first call on a thread of kvi_tcp_thread_start(). Ends a real-time policy that it has
+ *  inherited, and names it for top(1) and debuggers. */
 void kvi_tcp_thread_begin(const char *name);
 /** Keeps the library in memory until the process ends, even if the host unloads it. */
 void kvi_tcp_keep_library(void);

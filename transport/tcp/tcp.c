@@ -71,7 +71,7 @@ static bool is_forked(const kv_tcp *t)
     return t->owner != uv_os_getpid();
 }
 
-/* Prepares for the next store. Only the counters continue from kv_tcp_new() on. */
+/* Resets the transport's state for the next store. Only the counters keep their values. */
 static void reset(kv_tcp *t, kv_inbox *inbox, const kv_host *host, const char *advertised)
 {
     t->owner = uv_os_getpid();
@@ -236,7 +236,7 @@ static void tcp_stop(void *self)
         return;
     kvi_tcp_credentials_stop(t);
     kvi_tcp_listen_stop(t);
-    kvi_tcp_peers_close(t); /* first, because the readers own the shared connections */
+    kvi_tcp_peers_close(t); /* before the readers, which own the connections of clients */
     kvi_tcp_inbound_close(t);
     kvi_tcp_resolver_close(t);
     kvi_tcp_loop_close(t);

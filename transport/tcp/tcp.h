@@ -13,7 +13,7 @@
  *   tcp/loop.c        libuv's event loop: waiting, wake-up, time
  *   tcp/credentials.c checks keys and certificates from time to time
  *   tcp/stats.c       counters and log lines
- *   tcp_tls*.c        TLS without a socket; the other files know only tls/tls.h
+ *   tls/              TLS without a socket; the other files know only tls/tls.h
  *   tcp/system.h      sockets and threads, which each system implements in its folder
  *
  * tcp/address.c, tcp/frame.c and tcp/queue.c are pure and have headers of their own.
@@ -62,8 +62,9 @@
 #define KVI_TCP_CIPHER         ((size_t)192 << 10) /* ciphertext read from a connection per step */
 #define KVI_TCP_QUEUE_MIN      ((size_t)64 << 10)
 #define KVI_TCP_QUEUE_DEFAULT  ((size_t)16 << 20)
-#define KVI_TCP_WRITE_AT       ((size_t)256 << 10) /* sent without waiting for flush */
-#define KVI_TCP_URGENT_RESERVE ((size_t)64 << 10)  /* urgent messages may exceed a limit by it */
+/* A queue of this size is sent without a flush. */
+#define KVI_TCP_WRITE_AT       ((size_t)256 << 10)
+#define KVI_TCP_URGENT_RESERVE ((size_t)64 << 10) /* extra queue space for urgent messages */
 
 /** Limits. Tests may lower them before start. */
 struct kvi_tcp_limits {
@@ -178,15 +179,15 @@ struct kv_tcp {
     uint64_t now;      /* time of this step */
     uint64_t due;      /* the earliest deadline */
 
-    /* tcp/connection.c: the queue of invariant 6 */
+    /* tcp/connection.c: connections that wait for CPU time for their TLS handshake */
     struct kvi_tcp_connection *handshakes, *last_handshake;
-    struct kvi_tcp_connection *accept_after; /* no accept until this one is served; or NULL */
+    struct kvi_tcp_connection *accept_after; /* accepting pauses until this is served; or NULL */
 
     /* tcp/listen.c, tcp/inbound.c */
     struct kvi_tcp_listener listeners[KVI_TCP_SOCKADDRS_MAX];
     unsigned listener_count;
     bool accepting;
-    uint64_t accept_at;                             /* end of the pause */
+    uint64_t accept_at;                             /* when accepting resumes after a pause */
     struct kvi_tcp_inbound *inbound, *last_inbound; /* in the order in which they were accepted */
     struct kvi_tcp_inbound *resumed;
     unsigned inbound_count, unproved_count;
@@ -222,7 +223,7 @@ int kvi_tcp_fail(int err, const char *fmt, ...) KVI_TCP_PRINTF(2, 3);
 
 /* --- tcp/credentials.c -------------------------------------------------------------------- */
 
-/** Returns KV_EACCES if this side has only a client's key: it could not accept that of nodes. */
+/** Returns KV_EACCES if this side has only a client's key, with which it could not accept nodes. */
 int kvi_tcp_credentials_check_listen(const kv_tcp *t);
 /** Tells the store this side's role, logs certificates that expire soon, and plans the first check.
  *  advertised NULL: no address. */
@@ -236,7 +237,7 @@ void kvi_tcp_credentials_take(kv_tcp *t);
 /* --- tcp/loop.c --------------------------------------------------------------------------- */
 
 int kvi_tcp_loop_open(kv_tcp *t);
-/** All other handles must be closed, or closing. */
+/** Closes the event loop. All other handles must be closed, or closing. */
 void kvi_tcp_loop_close(kv_tcp *t);
 void kvi_tcp_loop_touch(kv_tcp *t);
 /** Ends the current or the next wait. The loop then takes the results of the transport's threads.
@@ -286,7 +287,7 @@ void kvi_tcp_connection_close(struct kvi_tcp_connection *conn);
 /** Sets the events to wait for: any of UV_READABLE, UV_WRITABLE and UV_DISCONNECT, or 0. */
 int kvi_tcp_connection_watch(struct kvi_tcp_connection *conn, int events);
 
-/** Handles queued events of handshakes, as many as one step may (invariant 6). */
+/** Handles queued events of handshakes, for up to limits.handshake_step_us, but at least one. */
 void kvi_tcp_connections_serve_handshakes(kv_tcp *t);
 
 /** Waits for UV_READABLE, and also for UV_WRITABLE while TLS has data of its own to send. For a
@@ -322,7 +323,7 @@ void kvi_tcp_listen_check(kv_tcp *t);
 
 /** Takes ownership of an accepted socket. */
 void kvi_tcp_inbound_open(kv_tcp *t, int fd, const union kvi_tcp_sockaddr *from);
-/** Becomes the reader of a connection that this client has opened. KV_ENOMEM. */
+/** Adds a reader to a connection that this client has opened, to receive the answers. KV_ENOMEM. */
 int kvi_tcp_inbound_share(struct kvi_tcp_peer *writer);
 /** Ends the connections whose peers a renewal has revoked, and drops their undelivered messages. */
 void kvi_tcp_inbound_end_revoked(kv_tcp *t);
@@ -335,7 +336,7 @@ bool kvi_tcp_inbound_deliver_kept(kv_tcp *t);
 void kvi_tcp_inbound_check(kv_tcp *t);
 void kvi_tcp_inbound_close(kv_tcp *t);
 
-/* --- tcp_peer*.c, tcp/connect.c: outbound connections ---------------------------------------- */
+/* --- tcp/peer*.c, tcp/connect.c: outbound connections --------------------------------------- */
 
 enum kvi_tcp_peer_state {
     KVI_TCP_IDLE,      /* no connection */
@@ -361,7 +362,7 @@ struct kvi_tcp_peer {
     bool is_dirty, is_silent;
     bool promised; /* send has returned KV_OK since the last failed attempt */
 
-    uint64_t deadline; /* of the attempt to connect */
+    uint64_t deadline; /* when the attempt to connect times out */
     uint64_t moved_at; /* READY: when it became blocked, or last sent some bytes */
     uint64_t ready_at; /* READY: when the connection was established */
     uint64_t used_at;  /* when send was last called for it */
@@ -385,7 +386,7 @@ struct kvi_tcp_peer *kvi_tcp_peer_find(kv_tcp *t, const char *address, uint32_t 
 struct kvi_tcp_peer *kvi_tcp_peer_advertising(const kv_tcp *t, const char *address);
 /** Closes the connection, if there is one. The peer is IDLE then. */
 void kvi_tcp_peer_close_conn(struct kvi_tcp_peer *p);
-/** Returns the number of dropped messages. */
+/** Empties the peer's queue, and returns the number of dropped messages. */
 uint32_t kvi_tcp_peer_drop_queue(struct kvi_tcp_peer *p);
 /** Returns when the peer is forgotten, unless it is used before. */
 uint64_t kvi_tcp_peer_idle_at(const struct kvi_tcp_peer *p);
@@ -402,19 +403,22 @@ void kvi_tcp_peers_flush(kv_tcp *t);
 void kvi_tcp_peer_end_backoff(kv_tcp *t, const char *address);
 /** Implements kv_transport.reroute. */
 void kvi_tcp_peer_reroute(kv_tcp *t, const char *address, bool certain);
-/** READY: compares the connection with the result of a new lookup of the name. */
+/** Checks whether a new lookup of a connected peer's name still includes the connection's
+ *  address. */
 void kvi_tcp_peer_compare(struct kvi_tcp_peer *p, const union kvi_tcp_sockaddr *numbers,
                           unsigned count);
 /** Calls kv_unreachable() for the peers that cannot be reached. Returns true if there were any. */
 bool kvi_tcp_peers_report_unreachable(kv_tcp *t);
-/** Replaces the connections that this side has opened, if they are revoked or superseded. */
+/** Replaces the connections that this side has opened, if a renewal has dropped or replaced their
+ *  credentials. */
 void kvi_tcp_peers_renew(kv_tcp *t);
 void kvi_tcp_peers_check(kv_tcp *t);
 void kvi_tcp_peers_close(kv_tcp *t);
-/** The resolver must be closed. */
+/** Frees all peers. The resolver must be closed first. */
 void kvi_tcp_peers_free(kv_tcp *t);
 
-/** Becomes the writer of a connection that a client has opened. KV_EBUSY, KV_ENOMEM. */
+/** Adds a peer that sends the answers on a connection that a client has opened. KV_EBUSY,
+ *  KV_ENOMEM. */
 int kvi_tcp_peer_accept(kv_tcp *t, const char *name, struct kvi_tcp_connection *conn);
 /** Handles an event of the peer's connection. */
 void kvi_tcp_peer_event(void *owner, int status, int events);
@@ -447,7 +451,8 @@ void kvi_tcp_client_name(kv_tcp *t, const char *from, char out[KVI_TCP_ADDRESS_M
 bool kvi_tcp_client_is_name(const char *text);
 /** Makes a peer the writer of a connection that a reader owns. */
 void kvi_tcp_client_link(struct kvi_tcp_peer *writer, struct kvi_tcp_connection *conn);
-/** Ends both directions. On Linux, the reader still gets the bytes that have arrived. */
+/** Shuts down both directions of a client's connection. On Linux, the reader still gets the bytes
+ *  that have arrived. */
 void kvi_tcp_client_shut_down(struct kvi_tcp_connection *conn);
 /** Removes the writer, and shuts the connection down. */
 void kvi_tcp_client_unlink(struct kvi_tcp_connection *conn);
@@ -455,7 +460,7 @@ void kvi_tcp_client_unlink(struct kvi_tcp_connection *conn);
 /* --- tcp/resolve.c ------------------------------------------------------------------------ */
 
 int kvi_tcp_resolver_open(kv_tcp *t);
-/** Never waits: running lookups end by themselves. */
+/** Closes the resolver without waiting. Running lookups end by themselves. */
 void kvi_tcp_resolver_close(kv_tcp *t);
 /** Starts to look up the peer's name. A later step calls kvi_tcp_connect_resolved(). No lookup of
  *  this peer may be running. KV_ENOMEM. */

@@ -1,5 +1,5 @@
 /*
- * Decides when to report that a certificate of this side ends: its own, or that of an authority
+ * Decides when to report that a certificate of this side expires: its own, or that of an authority
  * above it.
  *
  * 1. Reports begin NOTICE_S before the end, but not before the last quarter of the certificate's
@@ -29,7 +29,8 @@ static int64_t least(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
-/* The time is one of a certificate that OpenSSL has verified, so it is valid. */
+/* Converts a time to seconds since 1970. It is valid, because OpenSSL has verified its
+ * certificate. */
 static int64_t seconds_of(const ASN1_TIME *time)
 {
     const struct tm epoch = {.tm_year = 70, .tm_mday = 1};
@@ -67,7 +68,7 @@ const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *t, int64_t now_s
         int64_t left_s = term->end.at_s - now_s;
         int64_t pause_s = left_s / 2 < PAUSE_MIN_S ? PAUSE_MIN_S : least(left_s / 2, PAUSE_MAX_S);
 
-        /* A pause that is too long began before the clock was set back. */
+        /* Wait for the next report, unless the pause is too long: then the clock was set back. */
         if (now_s < term->notice_s || (now_s < term->next_s && term->next_s - now_s <= PAUSE_MAX_S))
             continue;
         term->next_s = now_s + (left_s > 0 ? least(pause_s, left_s) : PAUSE_ENDED_S);

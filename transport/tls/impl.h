@@ -97,7 +97,7 @@ struct kvi_tls_session {
     char why[KVI_TLS_DETAIL_MAX]; /* detail of that error; empty: only OpenSSL's text is known */
     uint64_t records;             /* number of records written with the current key */
     char identity[KVI_TLS_IDENTITY_MAX + 1];
-    int role;                           /* of the peer */
+    int role;                           /* KV_ROLE_… of the peer */
     unsigned char psk[KVI_TLS_PSK_LEN]; /* by_key: the key of this session */
     uint64_t issuers;                   /* the context's `issuers` when the session began */
 };
@@ -144,12 +144,12 @@ void kvi_tls_expiry_note(struct kvi_tls *t, STACK_OF(X509) * chain);
  *  Errors as for kvi_tls_new(). The texts must be closed also after a failure. */
 int kvi_tls_texts_open(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_tls *tls,
                        const char *key_file, const kv_allocator *memory);
-/** Accepts texts that are zeroed or closed. */
+/** Wipes and frees the texts that were read from files. Accepts texts that are zeroed or closed. */
 void kvi_tls_texts_close(struct kvi_tls_text texts[KVI_TLS_PARTS], const kv_allocator *memory);
 
 /* --- tcp_tls_file.c, in the folder of each system --- */
 
-/** Changes whenever its file is written or replaced. Has no padding. */
+/** Describes a file, and changes whenever the file is written or replaced. Has no padding. */
 struct kvi_tls_stamp {
     int64_t error, inode, size, mtime_s, mtime_ns, ctime_s, ctime_ns;
 };
@@ -188,7 +188,7 @@ void kvi_tls_queue_deinit(struct kvi_tls_queue *q, const kv_allocator *memory);
 /** Creates the method by which OpenSSL reads a session's `in` and writes its `out`. NULL: no
  *  memory. */
 BIO_METHOD *kvi_tls_stream_new(void);
-/** The result belongs to the caller. NULL: no memory. */
+/** Creates the BIO of a session, which belongs to the caller. NULL: no memory. */
 BIO *kvi_tls_stream_open(struct kvi_tls_session *s);
 
 /* --- tls/identity.c --- */

@@ -45,7 +45,7 @@ static bool digest_of(const struct kvi_tls *t, const void *bytes, size_t len, un
     return EVP_Q_digest(t->lib, "SHA256", NULL, bytes, len, out, NULL) == 1;
 }
 
-/* key and out have DIGEST_LEN bytes. */
+/* Computes the HMAC of bytes. key and out have DIGEST_LEN bytes. */
 static bool hmac_of(const struct kvi_tls *t, const unsigned char *key, const void *bytes,
                     size_t len, unsigned char *out)
 {

@@ -146,7 +146,8 @@ static const char *decode_key_and_role(const struct units *u, size_t from, size_
     return decode_key(u, from, end, key);
 }
 
-/* Its holder could choose the stronger role. */
+/* Returns whether an earlier line gives the same key another role. That is an error, because the
+ * key's holder could choose the stronger role. */
 static bool has_two_roles(const struct kvi_tls_key_file *file, const struct kvi_tls_secret *key)
 {
     for (const struct kvi_tls_secret *other = file->keys; other < key; other++)
@@ -177,7 +178,7 @@ static const char *decode_line(const struct units *u, size_t from, size_t to,
     return why;
 }
 
-/* line 0: the reason is about the whole file. */
+/* Returns KV_EINVAL with a detail that names the line. Line 0 stands for the whole file. */
 static int refuse(const char *where, size_t line, const char *why)
 {
     char detail[512]; /* kv_fail() truncates to this length */

@@ -6,7 +6,7 @@
  * 2. A renewal is all or nothing. It is loaded into a context of its own, with all checks of
  *    kvi_tls_new(), before it replaces anything.
  * 3. A renewal must accept the key or certificate that this side uses now, because its peers
- *    probably use the like. So the files of another cluster, or a list that has lost its end,
+ *    probably use similar ones. So the files of another cluster, or a list that has lost its end,
  *    cannot cut the node off. It must keep the role, on which the store relies while it is open.
  * 4. Refused files are reported once, and read again every RETRY_CHECKS checks: a certificate may
  *    become valid, or a descriptor free, while no file changes.
@@ -27,7 +27,8 @@
 #define RETRY_CHECKS 10u
 #define PARTS        KVI_TLS_PARTS
 
-/* Holds the files of a check, whose thread may not be allowed to use the host's allocator. */
+/* Allocates the files that a check reads, because its thread may not be allowed to use the host's
+ * allocator. */
 static const kv_allocator libc = KV_ALLOCATOR_INIT;
 
 /* One allocation: the paths and texts follow the struct. */
@@ -35,8 +36,8 @@ struct kvi_tls_source {
     size_t size;
     const char *paths[PARTS];         /* NULL: that part is not in a file */
     kv_slice texts[PARTS];            /* of the parts that are in memory */
-    struct kvi_tls_stamp used[PARTS]; /* of the files in use */
-    struct kvi_tls_stamp seen[PARTS]; /* at the last check */
+    struct kvi_tls_stamp used[PARTS]; /* stamps of the files in use */
+    struct kvi_tls_stamp seen[PARTS]; /* stamps at the last check */
     uint64_t attempts;                /* checks that have found `seen` again */
     bool reported;                    /* a refusal of the files in `seen` was reported */
     struct kvi_tls_text read[PARTS];  /* texts that the last check has read for the renewal */
@@ -142,7 +143,8 @@ bool kvi_tls_check_files(struct kvi_tls *t)
 
 /* --- Renewal ---------------------------------------------------------------------------------- */
 
-/* Checks that next keeps the role, and accepts the key or certificate that is in use (3). */
+/* Checks that next keeps the role, and accepts the key or certificate that is in use, so that a
+ * renewal cannot cut the node off from its peers. */
 static int check_succession(const struct kvi_tls *t, const struct kvi_tls *next, const char *host)
 {
     STACK_OF(X509) *chain = NULL;

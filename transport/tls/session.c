@@ -23,7 +23,7 @@
 
 #define RECORD_MAX    ((size_t)16 << 10) /* plaintext per record; RFC 8446, 5.1 */
 #define RECORD_MORE   ((size_t)64) /* overhead of a record: header, type and tag have 22 bytes */
-/* A smaller record is written only if it has all the rest. */
+/* A record shorter than this is written only if it has all the remaining plaintext. */
 #define RECORD_LEAST  ((size_t)1 << 10)
 #define CONTROL_SPACE ((size_t)1 << 10)
 
@@ -72,7 +72,8 @@ int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session
     s->tls = tls;
     memcpy(s->psk, tls->keys[0].psk, sizeof s->psk);
     s->issuers = tls->issuers;
-    s->role = client ? KV_ROLE_NODE : tls->keys[0].role; /* tls/key.c, 3 */
+    /* The peer's role. Only a node may listen. A peer that connects has the role of its key. */
+    s->role = client ? KV_ROLE_NODE : tls->keys[0].role;
     s->ssl = SSL_new(tls->ssl);
     if (s->ssl)
         bio = kvi_tls_stream_open(s);

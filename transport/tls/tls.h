@@ -36,7 +36,7 @@
 
 #define KVI_TLS_PENDING_MAX  ((size_t)256 << 10)
 #define KVI_TLS_IDENTITY_MAX 255
-#define KVI_TLS_NAME_MAX     160 /* of a subject in a message */
+#define KVI_TLS_NAME_MAX     160 /* length of a subject in an error message */
 #define KVI_TLS_KEY_MIN      16  /* length of a cluster key in bytes */
 #define KVI_TLS_KEY_MAX      256
 
@@ -55,7 +55,7 @@ int kvi_tls_new(const kv_allocator *memory, const kv_tls *tls, kv_slice cluster_
                 struct kvi_tls **out);
 /** Like kvi_tls_new(), with the cluster keys of a file (tls/key_file.h). */
 int kvi_tls_new_with_key_file(const kv_allocator *memory, const char *path, struct kvi_tls **out);
-/** Its sessions must be freed first. NULL is allowed. */
+/** Frees a context. Its sessions must be freed first. NULL is allowed. */
 void kvi_tls_free(struct kvi_tls *tls);
 
 /** Checks the context's files, and may wait for the disk. The second call that finds a change reads
@@ -90,7 +90,7 @@ struct kvi_tls_end {
  *  NULL if there is no further one. Valid until the next renewal. One thread at a time. */
 const struct kvi_tls_end *kvi_tls_end_to_report(struct kvi_tls *tls, int64_t now_s);
 
-/** client: this side has opened the connection. KV_ENOMEM. */
+/** Creates the session of one connection. client: this side has opened it. KV_ENOMEM. */
 int kvi_tls_session_new(struct kvi_tls *tls, bool client, struct kvi_tls_session **out);
 void kvi_tls_session_free(struct kvi_tls_session *s);
 

@@ -22,7 +22,7 @@ typedef struct kvi_tcp_vector {
 ptrdiff_t kvi_tcp_socket_receive(int fd, void *out, size_t capacity);
 ptrdiff_t kvi_tcp_socket_send(int fd, kvi_tcp_vector *vectors, unsigned count);
 
-/* That of Winsock is not thread-safe. */
+/* Winsock's gai_strerror() is not thread-safe, so it is replaced. */
 #undef gai_strerror
 #define gai_strerror(error)                            \
     ((error) == EAI_NONAME  ? "the name is not known"  \

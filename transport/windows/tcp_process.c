@@ -43,7 +43,8 @@ void kvi_tcp_system_loop_wait(uv_loop_t *loop, uint64_t timeout_ns)
     (void)uv_timer_stop(&t->alarm);
 }
 
-/* With 64 bits there is one calling convention, in which a caller may ignore a pointer result. */
+/* The cast of fn is safe: 64-bit Windows has one calling convention, in which a caller may ignore a
+ * pointer result. */
 bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinable)
 {
     HANDLE thread =
@@ -57,7 +58,7 @@ bool kvi_tcp_thread_start(void *(*fn)(void *arg), void *arg, uv_thread_t *joinab
     return thread != NULL;
 }
 
-/* The first versions of Windows 10 lack the function, so it is looked up. */
+/* The first versions of Windows 10 lack SetThreadDescription(), so it is looked up. */
 void kvi_tcp_thread_begin(const char *name)
 {
     FARPROC found = GetProcAddress(GetModuleHandleW(L"kernel32"), "SetThreadDescription");

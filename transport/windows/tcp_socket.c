@@ -11,7 +11,7 @@
  * waits in the queue, where short messages can overtake long ones. */
 #define SEND_MAX    ((size_t)256 << 10)
 
-/* The same times as in posix/tcp_socket.c. */
+/* The keepalive times, as in posix/tcp_socket.c. */
 #define KEEPIDLE_S  8
 #define KEEPINTVL_S 2
 #define KEEPCNT     3

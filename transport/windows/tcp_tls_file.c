@@ -125,7 +125,7 @@ void kvi_tls_current_directory(char out[KVI_TCP_PATH_MAX + 1])
         out[0] = '\0';
 }
 
-/* Also "\a" and "C:a", because no directory can be put before them. */
+/* "\a" and "C:a" count as absolute too, because no directory can be put before them. */
 bool kvi_tls_path_is_absolute(const char *path)
 {
     return path[0] == '/' || path[0] == '\\' || (path[0] != '\0' && path[1] == ':');
