@@ -1,9 +1,9 @@
 /*
- * This node's votes on commits (commit_log.h, 1 and 3).
+ * This node's votes on commits (commit_log.h, "Order" and "The gate").
  *
- * A promise covers all later commits. Only the commit after the head can be accepted, so one vote
- * is all the state. One vote is stored at a time. Of the requests that arrive meanwhile, only the
- * last one is kept, because its sequencer has stopped waiting for the others.
+ * A promise covers all later commits. Only the commit after the last applied one can be accepted,
+ * so one vote is all the state. One vote is stored at a time. Of the requests that arrive
+ * meanwhile, only the last one is kept, because its sequencer has stopped waiting for the others.
  */
 #include "cluster/commits/impl.h"
 
@@ -81,12 +81,13 @@ void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_s
     const kvi_commit_summary *head = kvi_commits_head(log);
 
     raise_promise(log, (kvi_paxos_ballot){state->promised_counter, state->promised_node});
-    /* A later era must be higher, even if a crash has left only the copy to tell of this one. */
+    /* The promise must reach the sender's era, so that the next recovery gets a higher one. After a
+     * crash, the sender's copy may be the only record of that era. */
     raise_promise(log, (kvi_paxos_ballot){state->era, 0});
     if (state->restored || from == log->cluster->self)
         return;
-    /* Two commits have one number only if a disk has lost votes unnoticed. Neither history is
-     * longer, so the ids decide which one survives. */
+    /* Two different commits have the same number only if a disk has lost votes unnoticed. Neither
+     * history is longer, so the one with the higher commit id survives. */
     if (state->era == head->era && state->number == head->number && state->commit_id > head->id &&
         state->whole && !log->acceptor.vote.restored && !log->follower.insists) {
         kvi_effects_log(log->effects, KV_LOG_ERROR, "copy-diverged", kvi_log_id("from", from),
@@ -162,7 +163,8 @@ static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_w
     s = &c->summary;
     continues = s->previous == kvi_commits_head(log)->id;
     kvi_copy_add_proposed(log, c);
-    /* The first commit of an era does not show the era of the one before it. */
+    /* If the proposed commit begins an era, the era of the previous commit is unknown. Use that of
+     * this node's last commit. */
     kvi_copy_learn(log, from, s->era < m->counter ? s->era : kvi_commits_head(log)->era,
                    s->number - 1, s->previous);
     log->follower.source = from;
@@ -247,7 +249,7 @@ static void written(kvi_store_write *w)
     log->effects->ops->sync(log->effects, &a->sync);
 }
 
-/** Writes the vote, with the accepted commit unless the log has it. */
+/** Writes the vote record. The accepted commit is written too, unless the log already has it. */
 static void store(kvi_commit_log *log)
 {
     kvi_acceptor *a = &log->acceptor;
@@ -272,7 +274,8 @@ static void store(kvi_commit_log *log)
     log->effects->ops->write(log->effects, &a->write);
 }
 
-/** Takes up the waiting request. Returns true if it has to be stored. */
+/** Grants, refuses or postpones the waiting request. Returns true if it was granted, in which case
+ *  the vote must be stored. */
 static bool consider(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -285,7 +288,7 @@ static bool consider(kvi_commit_log *log)
         return false;
     }
     if (c && c->summary.previous != head->id)
-        return false; /* it waits for the copy */
+        return false; /* the request waits until the copy has the previous commit */
     if (c && c != a->voted) {
         if (a->voted)
             a->voted->stored = false; /* the new commit takes its place in the log */
@@ -302,7 +305,7 @@ static bool consider(kvi_commit_log *log)
     return true;
 }
 
-/* A vote waits for the write of the copy, which may still fail. */
+/* No vote is stored while a write to the copy runs, because that write may still fail. */
 void kvi_acceptor_tick(kvi_commit_log *log)
 {
     kvi_acceptor *a = &log->acceptor;

@@ -6,11 +6,11 @@
 #include "engine/lsm/condition.h"
 #include "system/base/number.h"
 
-#define RECENT_DIVISOR 64u /* the part of the memory budget for the recent writes */
+#define RECENT_DIVISOR 64u /* recent writes get 1/64 of the memory budget */
 #define RECENT_MAX     ((size_t)4 << 20)
-/* The offsets that a commit takes besides its entries, about the size of its record. */
+/* The log offsets that a commit occupies besides its entries: about the size of its summary. */
 #define SUMMARY_BYTES  256u
-#define SPARE_BYTES    1024u /* for the growth of a put, and for the usual summary */
+#define SPARE_BYTES    1024u /* slack for a put's version and the commit's summary */
 
 /* The outcomes of a request besides KV_OK, KVI_AGAIN and the errors. */
 enum { VALIDATE = 100, DELAYED, NEXT_COMMIT };
@@ -90,8 +90,8 @@ typedef struct evaluation {
     bool memory_only;
 } evaluation;
 
-/** Reads a key as the entries so far have left it. A value stays valid until the next read or
- *  entry, and is released by the caller. with_value: whether the data is needed, or the version. */
+/** Reads a key, including the writes of the commit so far. The caller releases the value, which
+ *  stays valid until the next read or entry. with_value is false if only the version is needed. */
 static int read_key(evaluation *e, kvi_slice key, bool with_value, kvi_lsm_value *out)
 {
     kvi_admission *a = e->a;
@@ -137,7 +137,8 @@ static int check_key(evaluation *e, const kvi_commit_op *op)
                                    found);
     if ((found ? v.seq : 0) == (uint64_t)op->number)
         return KV_OK;
-    /* A context of a missing key usually means "take this lock", which is tried again later. */
+    /* A put that expects a missing key usually takes a lock, and is retried much later. So its
+     * origin gets no priority on the key. */
     if (op->number != 0)
         kvi_priority_lost(&e->a->priority, e->from->from, op->key, e->from->hold_ns);
     return kvi_condition_context_error();
@@ -156,7 +157,8 @@ static int check_value(evaluation *e, const kvi_commit_op *op)
     return is_equal ? KV_OK : kvi_error_set(KV_ECONFLICT, "a record was written since it was read");
 }
 
-/** Refuses the write of a client that may have moved to another member (channel/channel.h, 5). */
+/** Refuses a client's write after its deadline, or if the client has put a fence key on moving to
+ *  another member (channel/channel.h). */
 static int check_fence(evaluation *e, const kvi_commit_op *op)
 {
     kvi_lsm_value v;
@@ -265,7 +267,7 @@ static int append_writes(evaluation *e)
     return err;
 }
 
-/** Takes note of the writes from an offset in the commit's bytes on. */
+/** Records the recent writes and the expiries of the operations from offset `at` of the commit. */
 static void note_writes(kvi_admission *a, size_t at)
 {
     kvi_field_reader r = kvi_field_reader_of(kvi_slice_of(a->bytes.data + at, a->bytes.len - at));
@@ -294,8 +296,9 @@ static int set_slot(kvi_admission *a, uint64_t node, uint64_t value)
     return KV_OK;
 }
 
-/** Completes the entry that begins at `at`. A request that is sent back gets a slot value that no
- *  request follows yet. So the later requests of its origin wait for it. */
+/** Completes the entry that begins at `at`. If the request is sent back for validation, its
+ *  origin's slot gets a value that no request follows. So the later requests of that origin
+ *  wait. */
 static int end_entry(evaluation *e, size_t at, int outcome)
 {
     kvi_admission *a = e->a;
@@ -318,7 +321,8 @@ static int end_entry(evaluation *e, size_t at, int outcome)
                           outcome == VALIDATE ? kvi_mix64(a->summary.id + at) : e->request.id);
 }
 
-/** Makes the entry of a request. Returns KV_OK, KV_ENOMEM, or why it has none yet. */
+/** Appends the entry of a request. Returns KV_OK or KV_ENOMEM. DELAYED, NEXT_COMMIT and KVI_AGAIN
+ *  mean that the request must be tried again. */
 static int admit(evaluation *e)
 {
     kvi_admission *a = e->a;
@@ -350,8 +354,8 @@ static int admit(evaluation *e)
     return outcome;
 }
 
-/** Admits the requests of a submission that follow the slot of its origin. The others were admitted
- *  before, or their predecessor has not arrived. */
+/** Admits each request of a submission whose predecessor is in its origin's slot. Any other request
+ *  was admitted before, or its predecessor has not arrived. */
 static int admit_submission(kvi_admission *a, kvi_submission *s, bool memory_only)
 {
     evaluation e = {.a = a, .from = s, .memory_only = memory_only};
@@ -377,7 +381,7 @@ int kvi_admission_run(kvi_admission *a, bool memory_only)
 {
     uint32_t before;
 
-    do { /* an entry may end a claim, or precede a submission that has overtaken it */
+    do { /* repeat, because a new entry may unblock a request that was skipped */
         before = a->entries;
         KVI_LIST_EACH(l, &a->submissions) {
             int err = admit_submission(a, KVI_CONTAINER_OF(l, kvi_submission, link), memory_only);

@@ -1,8 +1,10 @@
 /*
- * Makes the next commit from the requests that wait at a sequencer (commit_log.h, 4 to 6).
+ * Makes the next commit from the requests that wait at a sequencer (commit_log.h, from "Requests"
+ * to "Transactions").
  *
- * It reads the copy, which has the previous commit. If a read needs the disk, a job continues the
- * work. So kvi_admission_run() uses only this struct and the engine, and may run on any thread.
+ * Conditions are evaluated on this node's copy, which has the previous commit. If a read needs the
+ * disk, a storage job continues the work. So kvi_admission_run() uses only this struct and the
+ * engine, and may run on any thread.
  */
 #ifndef KVI_COMMITS_ADMISSION_H
 #define KVI_COMMITS_ADMISSION_H
@@ -12,18 +14,20 @@
 #include "cluster/commits/recent.h"
 #include "engine/lsm/lsm.h"
 
-/** A commit takes no request that would make it larger than this, except as its first. */
+/** A request that would make a commit larger than this waits for the next commit, unless it is the
+ *  first. */
 #define KVI_COMMIT_USUAL_BYTES ((size_t)384 << 10)
 
 /** The requests of one SUBMIT message. */
 typedef struct kvi_submission {
     kvi_list link;
     uint64_t from, id, arrived_ns;
-    bool replaced;    /* only the owner thread uses this */
-    uint64_t after;   /* the value of the slot that the first of `rest` follows */
-    uint64_t hold_ns; /* the time of a claim of this origin */
+    bool replaced; /* the origin has resent these requests; owner thread only */
+    /* The first request in `rest` is admitted only while its origin's slot has this value. */
+    uint64_t after;
+    uint64_t hold_ns; /* how long this origin has priority on a key after a conflict */
     kvi_slice rest;   /* the requests that are not admitted yet, in `bytes` */
-    size_t size;      /* of this struct with its bytes */
+    size_t size;      /* the size of this struct, including `bytes` */
     uint8_t bytes[];
 } kvi_submission;
 
@@ -32,35 +36,38 @@ typedef struct kvi_admission {
     kvi_recent_writes recent;
     uint64_t recent_id; /* `recent` ends with the commit that has this id */
     kvi_priority priority;
-    /* The caller sets these before a run. */
+    /* The caller sets the next three fields before kvi_admission_run(). */
     kvi_list submissions;
     uint64_t now_ns;
     const char *full; /* the error detail for puts; NULL: there is disk space */
-    /* The commit. */
+    /* The commit that is being built. */
     kvi_commit_summary summary;
     kvi_buf bytes, slots, value;
     kvi_expiries expiries;
     uint32_t entries;
-    bool more;         /* requests were left for the next commit */
-    uint64_t retry_ns; /* when a request that waits for a claim is due; UINT64_MAX: none waits */
+    bool more; /* requests were left for the next commit */
+    /* When a request that was delayed for another origin's priority is due; UINT64_MAX: none. */
+    uint64_t retry_ns;
 } kvi_admission;
 
 void kvi_admission_init(kvi_admission *a, const kvi_mem *mem, kvi_budget *budget, kvi_lsm *lsm);
 void kvi_admission_deinit(kvi_admission *a);
 
-/** Begins the commit `next`, whose slots and expiries are still those of the previous one.
- *  KV_ENOMEM. */
+/** Begins to build a commit with the summary `next`, whose slots and expiries are still those of
+ *  the previous commit. Returns KV_OK or KV_ENOMEM. */
 int kvi_admission_begin(kvi_admission *a, const kvi_commit_summary *next) KVI_NODISCARD;
 /** Removes a slot, by its offset in a->slots. */
 void kvi_admission_drop_slot(kvi_admission *a, size_t at);
 
-/** Admits the requests whose turn it is. KVI_AGAIN: memory_only is set, and a read needs the disk;
- *  call it again without. KV_ENOMEM: the commit must be abandoned. */
+/** Adds the waiting requests to the commit, each origin's in order. Returns KVI_AGAIN if
+ *  memory_only is set and a read needs the disk; then call again without it. After KV_ENOMEM, the
+ *  commit must be abandoned. */
 int kvi_admission_run(kvi_admission *a, bool memory_only) KVI_NODISCARD;
 
 /** Completes the commit. KV_ENOMEM. */
 int kvi_admission_finish(kvi_admission *a, kvi_budget *budget, kvi_commit **out) KVI_NODISCARD;
-/** Gives up the commit. If it has entries, the recent writes are forgotten. */
+/** Abandons the commit. If it has entries, the record of recent writes is discarded, because it
+ *  includes theirs. */
 void kvi_admission_abandon(kvi_admission *a);
 
 #endif

@@ -1,9 +1,9 @@
 /*
- * Finds the commit that a read has to wait for (commit_log.h, 7).
+ * Finds the commit that a read has to wait for (commit_log.h, "Reads").
  *
  * A majority has accepted each acknowledged commit. So the highest number that any majority has
- * applied or accepted is at least that of the last one. A barrier serves only the reads that began
- * before it. The others share the next barrier.
+ * applied or accepted is at least that of the last acknowledged commit. A barrier serves only the
+ * reads that began before it. Later reads share the next barrier.
  */
 #include "cluster/commits/impl.h"
 

@@ -1,8 +1,9 @@
 /*
- * The queue of this node's calls: how they begin, and how they end (commit_log.h, 4, 5 and 7).
+ * Begins and ends the calls in this node's queue (commit_log.h, "Requests", "Exactly once" and
+ * "Reads").
  *
  * Calls end in the order of the queue, unless they are given up. A callback may begin and cancel
- * calls, so no loop here keeps a pointer into the queue across one.
+ * calls, so no loop here keeps a pointer into the queue across a callback.
  */
 #include <stdio.h>
 
@@ -32,8 +33,8 @@ void kvi_commit_view_unref(kvi_commit_view *view)
     kvi_mem_free(view->mem, view);
 }
 
-/** Gives a call a reference to *shared. If that is NULL, makes it for an offset of the log, with
- *  the state at seq. KV_ENOMEM. */
+/** Gives a call a reference to the view *shared. If *shared is NULL, first creates the view, as a
+ *  snapshot at seq that stands for `offset` in the log. Returns KV_OK or KV_ENOMEM. */
 static int give_view(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared,
                      uint64_t offset, uint64_t seq)
 {
@@ -168,7 +169,8 @@ static bool is_up_to(const kvi_origin *o, uint64_t id, uint64_t last)
     return id - o->first_id <= last - o->first_id;
 }
 
-/* The reads before a sent request go too, because the copy may then have that request. */
+/* Reads that are queued before a sent write fail too, because the transferred copy may already
+ * contain that later write. */
 void kvi_calls_skipped(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
@@ -205,7 +207,8 @@ static void take_results(kvi_commit_call *call, kvi_slice written)
         call->sum = sum.value;
 }
 
-/** Ends the calls up to the request of an own entry, before which the copy had the state at seq. */
+/** Ends the request of this node that entry e answers, and the calls before it. Those reads get the
+ *  state just before the entry: `offset` in the log, and seq in the engine. */
 static void end_up_to(kvi_commit_log *log, const kvi_commit_entry *e, uint64_t offset, uint64_t seq)
 {
     kvi_origin *o = &log->origin;
@@ -243,7 +246,8 @@ static void note_progress(kvi_commit_log *log)
     kvi_origin *o = &log->origin;
     uint64_t now_ns = log->cluster->now_ns;
 
-    /* The wait for an earlier sequencer does not count, or each takeover would delay the next. */
+    /* Leave the wait for an earlier sequencer out of the average latency. Otherwise each takeover
+     * would delay the next one. */
     if (o->waits_ns && !o->unanswered)
         o->latency_ns += (now_ns - o->stalled_ns) / 8 - o->latency_ns / 8;
     o->unanswered = false;
@@ -253,7 +257,8 @@ static void note_progress(kvi_commit_log *log)
     log->sequencer.wanted = false;
 }
 
-/** Sends the requests again if the first one does not follow this node's slot. */
+/** Has all requests sent again if the first one no longer follows the value of this node's slot,
+ *  because the sequencer would never admit it. */
 static void check_chain(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
@@ -279,7 +284,8 @@ void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_
     while (!kvi_list_empty(&o->calls) && kvi_commit_entry_next(&r, &e)) {
         kvi_field_reader ops = kvi_field_reader_of(e.body);
 
-        /* During a transfer, no call is before a request that was sent. */
+        /* An entry with an id up to sent_id belongs to this node. No read gets a view of a partial
+         * copy here, because a transfer first ends all calls up to the last request sent. */
         if (is_up_to(o, e.id, o->sent_id)) {
             note_progress(log);
             o->uncertain_id = e.id < o->uncertain_id ? o->uncertain_id : 0;

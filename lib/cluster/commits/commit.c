@@ -110,7 +110,8 @@ static void merge_closest(kvi_expiries *x)
         if (first_of(x->bytes, i + 1) - last_of(x->bytes, i) <
             first_of(x->bytes, best + 1) - last_of(x->bytes, best))
             best = i;
-    /* The last time of one interval and the first time of the next are adjacent, and both go. */
+    /* Merge the two intervals by removing the end of the first and the start of the second, which
+     * are adjacent in the array. */
     last = x->bytes + best * KVI_COMMIT_SPAN_LEN + 8;
     x->count--;
     memmove(last, last + KVI_COMMIT_SPAN_LEN, (x->count - best) * KVI_COMMIT_SPAN_LEN - 8);

@@ -17,7 +17,7 @@ typedef struct kvi_commit {
     uint32_t op_count;
     uint32_t refs;
     bool decided;
-    bool stored; /* this node's log has it at its offset */
+    bool stored; /* this node's log on disk has this commit */
     kvi_buf bytes;
     kvi_budget *budget;
 } kvi_commit;
@@ -41,8 +41,9 @@ static inline kvi_slice kvi_commit_without_entries(const kvi_commit *c)
     return kvi_slice_of(c->bytes.data + c->entries.len, c->bytes.len - c->entries.len);
 }
 
-/** Returns the position of an offset of the log. An era that follows a restore repeats the offsets
- *  of lost commits, but not their positions. So no context of a lost value matches a later one. */
+/** Converts an offset of the log to a position, which also depends on the era. After a restore, the
+ *  offsets of lost commits are used again, but their positions are not. So the context of a lost
+ *  value never matches a later value. */
 static inline uint64_t kvi_commit_position(uint64_t era, uint64_t offset)
 {
     return (era ? kvi_mix64(era) >> 1 : 0) + offset;
@@ -64,8 +65,9 @@ void kvi_expiries_init(kvi_expiries *x, kvi_slice previous, int64_t time_ms);
 /** Makes the intervals cover a time. If they are too many, the two closest ones are merged. */
 void kvi_expiries_add(kvi_expiries *x, int64_t expires_ms);
 
-/** Returns the time from which a reader needs a newer commit, or INT64_MAX. That is the next
- *  expiry. If it is known only by an interval that has begun, it is slack_ms after this commit. */
+/** Returns the time from which a read needs a newer commit, because a value may have expired;
+ *  INT64_MAX if none will. If the commit's time is inside an interval of expiries, the exact time
+ *  is unknown, and the result is slack_ms after the commit. */
 int64_t kvi_commit_outdated_ms(const kvi_commit_summary *s, int64_t slack_ms);
 
 #endif

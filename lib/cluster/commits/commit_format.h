@@ -20,7 +20,7 @@
  *
  * The keyspace KVI_KEYSPACE_COMMITS has these records:
  *
- *   'c', start u64 big-endian  a commit. That at the end of the last applied one is only accepted.
+ *   'c', start u64 big-endian  a commit. The one after the last applied is only accepted.
  *   's'  the state of the copy: version u8; the offset below which the log is deleted, u64; the key
  *        at which a transfer continues as a string, empty if the copy is whole; the last applied
  *        commit without its entries, as a string
@@ -42,7 +42,7 @@
 #define KVI_COMMIT_SPAN_LEN   16u /* the first and the last time of an interval */
 #define KVI_COMMIT_SPANS_MAX  16u
 #define KVI_ENTRY_HEAD_LEN    13u
-/* The sequencer could not tell whether the reads of the request still hold. */
+/* The result of a request whose reads the sequencer could not validate. Its origin must do so. */
 #define KVI_ENTRY_VALIDATE    255u
 
 enum kvi_op_kind {
@@ -54,12 +54,12 @@ enum kvi_op_kind {
     KVI_OP_IF_ABSENT,
     KVI_OP_IF_PRESENT,
     KVI_OP_IF_VERSION,   /* number: the version of the key; 0: it has no value */
-    KVI_OP_IF_KEYSPACE,  /* the key, which exists as long as a keyspace does, has a value */
-    KVI_OP_IF_UNCHANGED, /* since the base, nothing has changed from the key to below the value */
-    KVI_OP_IF_BEFORE,    /* the commit's time is below the number, at which a read value expires */
-    KVI_OP_NEEDED,       /* the request is accepted on a full disk, too */
-    KVI_OP_IF_VALUE,     /* the key has this value */
-    KVI_OP_IF_UNFENCED   /* the key has no value, and the commit's time is below the number */
+    KVI_OP_IF_KEYSPACE,  /* `key` is the record of a keyspace, and must exist */
+    KVI_OP_IF_UNCHANGED, /* no key in [key, value) has changed since the request's base */
+    KVI_OP_IF_BEFORE,  /* the commit's time is below `number`, when a value that was read expires */
+    KVI_OP_NEEDED,     /* the request is accepted on a full disk, too */
+    KVI_OP_IF_VALUE,   /* the key has this value */
+    KVI_OP_IF_UNFENCED /* the key has no value, and the commit's time is below the number */
 };
 
 typedef struct kvi_commit_op {
@@ -82,17 +82,18 @@ typedef struct kvi_commit_entry {
 
 /** All that a node needs of its last commit, once it has applied the entries. */
 typedef struct kvi_commit_summary {
-    uint64_t number;       /* from 1; 0: the state of a new cluster */
-    uint64_t id, previous; /* random, and the id of the commit before */
+    uint64_t number;       /* counts commits from 1; 0: the state of a new cluster */
+    uint64_t id, previous; /* the random ids of this commit and of the previous one */
     uint64_t era;          /* the ballot counter of the last recovery; 0: there was none */
-    uint64_t start, end;   /* its offsets in the log; `end` is the `start` of the next one */
+    uint64_t start, end;   /* the commit's log offsets; `end` is the `start` of the next commit */
     uint64_t keep;         /* every member has durably applied the log up to this offset */
-    uint64_t epoch;        /* of the ring under which it was first proposed */
-    /* The time by which values expire. It never goes back, and is ahead of the wall clock by the
-     * offset. */
+    uint64_t epoch;        /* the ring epoch in which this commit was first proposed */
+    /* time_ms decides which values have expired, and never goes back. It is the wall clock plus
+     * offset_ms. */
     int64_t time_ms, offset_ms;
-    bool synced;        /* the voters have write-ahead logs */
-    kvi_slice slots;    /* for each member that has written, what its next request must follow */
+    bool synced; /* the voters have write-ahead logs */
+    /* For each member that has written, the id that its next request must follow. */
+    kvi_slice slots;
     kvi_slice expiries; /* ascending intervals that cover each expiry after time_ms */
 } kvi_commit_summary;
 
@@ -103,16 +104,17 @@ typedef struct kvi_state_record {
 
 typedef struct kvi_vote_record {
     bool restored;
-    /* Of the session that wrote it: the node id, a hash of the cluster's UUID, kvi_lsm_copy(). */
+    /* The node id, a hash of the cluster's UUID, and kvi_lsm_copy() when the record was written. A
+     * difference shows that the directory was restored or has a new identity. */
     uint64_t node, cluster, copy;
     kvi_paxos_ballot promised, accepted;
-    uint64_t number, id; /* of the accepted commit */
+    uint64_t number, id; /* the number and id of the accepted commit */
 } kvi_vote_record;
 
 /* The functions that append return KV_OK or KV_ENOMEM. Those that read the next item return false
  * at the end of the bytes, and for a malformed item, which also sets r->why. */
 
-/** Appends an operation. version: 0, or what is appended to the value. */
+/** Appends an operation. If `version` is not 0, it is appended to the value. */
 int kvi_commit_op_append(kvi_buf *out, const kvi_commit_op *op, uint64_t version) KVI_NODISCARD;
 bool kvi_commit_op_next(kvi_field_reader *r, kvi_commit_op *op) KVI_NODISCARD;
 int kvi_commit_request_append(kvi_buf *out, const kvi_commit_request *q) KVI_NODISCARD;
@@ -123,8 +125,8 @@ int kvi_commit_string_append(kvi_buf *out, kvi_slice string) KVI_NODISCARD;
 /** Completes a commit whose entries are in out. */
 int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s) KVI_NODISCARD;
 
-/* The outputs of the next functions borrow from the bytes. They return KV_ECORRUPT or KV_EFORMAT
- * for bytes that they cannot take. */
+/* The decoding functions return KV_ECORRUPT or KV_EFORMAT for invalid bytes. Their outputs borrow
+ * from the input. */
 
 /** Decodes a commit, and checks its summary but not its entries. */
 int kvi_commit_decode(kvi_slice bytes, kvi_commit_summary *s, kvi_slice *entries) KVI_NODISCARD;
@@ -136,10 +138,10 @@ int kvi_commit_check_entries(kvi_slice entries, uint32_t *count) KVI_NODISCARD;
 int kvi_commit_check_page(kvi_slice page, uint32_t *count) KVI_NODISCARD;
 /** Checks that the sequencer can evaluate these requests. */
 int kvi_commit_check_requests(kvi_slice requests) KVI_NODISCARD;
-/** Does the same for the operations of one request, and counts them. */
+/** Checks that the sequencer can evaluate the operations of one request, and counts them. */
 int kvi_commit_check_ops(kvi_slice ops, uint32_t *count) KVI_NODISCARD;
 
-/** These two replace the contents of out. */
+/** Encode a record, and replace the contents of `out` with it. */
 int kvi_state_record_encode(const kvi_state_record *record, kvi_buf *out) KVI_NODISCARD;
 int kvi_vote_record_encode(const kvi_vote_record *record, kvi_buf *out) KVI_NODISCARD;
 

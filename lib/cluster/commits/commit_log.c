@@ -82,8 +82,9 @@ void kvi_commit_log_close(kvi_commit_log *log)
     kvi_mem_free(log->mem, log);
 }
 
-/** Notices what makes the votes of this directory untrustworthy: a restore, or another identity.
- *  A cluster gets a new UUID when it continues without its majority. */
+/** Marks this node as restored if its stored votes cannot be trusted: the directory was restored,
+ *  or the node id or the cluster's UUID has changed. A cluster gets a new UUID when it continues
+ *  without its majority. */
 static void check_identity(kvi_commit_log *log)
 {
     const kvi_cluster *c = log->cluster;
@@ -116,7 +117,7 @@ static void follow_ring(kvi_commit_log *log)
     check_identity(log);
     if (!kvi_members_update(log))
         return;
-    /* Votes count only in their epoch. */
+    /* The ring epoch has changed. Votes count only in their own epoch, so restart all rounds. */
     kvi_sequencer_step_down(log);
     log->barrier.id = 0;
     drop_asked(log);
@@ -151,7 +152,8 @@ void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_m
     }
 }
 
-/** Only writing a commit frees its memory. So if a write lacks memory, all else has to give way. */
+/** Frees all commits and requests that can be fetched or sent again, after a write has lacked
+ *  memory. That write has priority, because only writing a commit frees its memory. */
 static void shed(kvi_commit_log *log)
 {
     log->lacks_memory = false;
@@ -163,12 +165,14 @@ static void shed(kvi_commit_log *log)
     drop_asked(log);
 }
 
-/* The origin comes before the copy, so that it finds no write running while commits flow. */
+/* The origin's tick runs before the copy's. Otherwise, under a steady flow of commits, it would
+ * always find a write of the copy in progress. */
 void kvi_commit_log_tick(kvi_commit_log *log)
 {
     uint64_t now_ns = log->cluster->now_ns;
 
-    /* While this process was paused, it could not see the sequencer's progress. */
+    /* A late tick means that this process was paused. Do not count that time against the
+     * sequencer. */
     if (log->planned_ns > 0 && now_ns > log->planned_ns)
         log->origin.stalled_ns =
             kvi_min_u64(log->origin.stalled_ns + (now_ns - log->planned_ns), now_ns);

@@ -12,9 +12,9 @@
  *  4. Requests. The sequencer evaluates conditions, additions and reads, and the outcome is an
  *     entry, even a refusal. No answer is sent: the *origin* finds the entry when it applies it.
  *  5. Exactly once, in order. Each commit has a *slot* for each member, with the id of its last
- *     request. A request names the value that it follows, and is admitted only while the slot has
- *     that. So it can be resent freely, and one that its origin has given up cannot take effect
- *     after a later one (admission.c).
+ *     request. A request names its predecessor, and is admitted only while the slot has that id. So
+ *     it can be resent freely, and one that its origin has given up cannot take effect after a
+ *     later one (admission.c).
  *  6. Transactions. A request names the ranges that it has read, and their position in the log. The
  *     sequencer checks them against its recent writes (recent.h). If that proves nothing, its
  *     entry sends the request back, and the origin validates it on its own copy. An origin that has
@@ -23,7 +23,7 @@
  *     before the next write of that queue is applied, which was sent after the read began. Without
  *     such a write it needs a *barrier*: it waits until the copy has the last commit that a quorum
  *     has applied or accepted (origin.c, barrier.c).
- *  8. No election. Origins send to the holder of the highest ballot. If that is unreachable or
+ *  8. No election. Origins send to the holder of the highest ballot. If that node is unreachable or
  *     makes no progress, they take over themselves. Two sequencers are slow, but safe.
  *  9. Time. Values expire by the time of the last commit, so all copies agree. A read that follows
  *     an expiry commits an empty request first, and so does an idle cluster.
@@ -64,7 +64,7 @@ static inline size_t kvi_commit_bytes_max(size_t value_max)
 /** One state of the copy. It is reference-counted, and any thread may release it. */
 typedef struct kvi_commit_view {
     kvi_lsm_snapshot snapshot;
-    uint64_t position; /* it has the writes before this position of the log */
+    uint64_t position; /* the view has all writes before this position of the log */
     /* private */
     _Atomic uint32_t refs;
     kvi_lsm *lsm;
@@ -77,8 +77,8 @@ static inline kvi_commit_view *kvi_commit_view_ref(kvi_commit_view *view)
     return view;
 }
 
-/** Returns a view with one reference and no position, whose snapshot the caller takes at once.
- *  NULL: KV_ENOMEM, whose detail is set. */
+/** Returns a view with one reference and no position. The caller must take its snapshot at once.
+ *  Returns NULL, and sets the error detail, if memory is lacking. */
 kvi_commit_view *kvi_commit_view_new(kvi_commit_log *log);
 /** Drops a reference. view may be NULL. */
 void kvi_commit_view_unref(kvi_commit_view *view);
@@ -93,18 +93,19 @@ enum kvi_commit_call_kind {
  *  fields. It stays in place, like the bytes of `ops`, until `done` has begun. */
 typedef struct kvi_commit_call {
     enum kvi_commit_call_kind kind;
-    uint64_t timeout_ns; /* counts from the beginning, or from the end of an earlier write */
-    kvi_slice ops;       /* commit_format.h */
+    /* Counts from the start of the call, or from the end of an earlier write. */
+    uint64_t timeout_ns;
+    kvi_slice ops; /* commit_format.h */
     uint32_t op_count;
     bool changes;    /* some of the operations write, so the outcome can be uncertain */
-    bool wants_view; /* a write that is refused gets the view in which that happened */
+    bool wants_view; /* if the write is refused, return the view in which it was evaluated */
     uint64_t base;   /* kvi_commit_view.position of the reads in `ops` */
-    /* Compares those reads with the latest state of the copy: KV_OK, KV_ECONFLICT, or the error of
-     * a read. Runs in a job. */
+    /* Checks the reads in `ops` against the latest state of the copy. Returns KV_OK, KV_ECONFLICT,
+     * or the error of a read. Runs in a storage job. */
     int (*validate)(struct kvi_commit_call *call);
-    /* Any thread may set this, and then calls kvi_commit_log_cancel_due() on the owner thread. The
-     * call then ends with KV_ECANCELED. If it was sent, it ends with its outcome, or as soon as
-     * that is late. */
+    /* Any thread may set this, and then has kvi_commit_log_cancel_due() called on the owner thread.
+     * A call that was not sent yet ends with KV_ECANCELED. One that was sent still waits for its
+     * outcome, but only until that is overdue. */
     atomic_bool canceled;
     void (*done)(struct kvi_commit_call *call);
 
@@ -112,8 +113,8 @@ typedef struct kvi_commit_call {
     int err;
     char detail[KVI_ERROR_DETAIL_MAX];
     kvi_commit_view *view; /* NULL, or a reference for the caller */
-    uint64_t version;      /* of the first write if that is a put; otherwise 0 */
-    int64_t sum;           /* its value, if that is a number */
+    uint64_t version;      /* the version that the first write got, if it is a put; otherwise 0 */
+    int64_t sum;           /* the value of the first put, if it is a number */
     bool synced;           /* a majority has the commit on disk */
 
     /* private */
@@ -121,9 +122,9 @@ typedef struct kvi_commit_call {
     uint64_t id, after;
     uint64_t begun_ns;
     int64_t begun_ms;
-    uint64_t target; /* a read: 1 + the number of the commit that its barrier has found; 0: none */
+    uint64_t target; /* for a read, 1 + the number of the commit to wait for; 0: not known yet */
     uint8_t validations;
-    bool chained;  /* it is among the requests that the present sequencer was sent */
+    bool chained;  /* it was sent to the current sequencer */
     bool sent;     /* a sequencer may still admit it */
     bool returned; /* the sequencer has sent it back for validation */
 } kvi_commit_call;
@@ -145,7 +146,7 @@ void kvi_commit_log_stop(kvi_commit_log *log);
 /** Frees a log that was stopped, once the storage is idle. log may be NULL. */
 void kvi_commit_log_close(kvi_commit_log *log);
 
-/** Does the work that is possible now. Receiving and beginning only prepare it. */
+/** Does all work that is possible now. Messages and new calls only queue work for this function. */
 void kvi_commit_log_tick(kvi_commit_log *log);
 /** Returns when the tick is due, monotonic ns. */
 uint64_t kvi_commit_log_deadline(const kvi_commit_log *log);
@@ -160,11 +161,12 @@ int kvi_commit_log_check(const kvi_commit_log *log) KVI_NODISCARD;
 /** Returns the time that a commit would have now, and its offset from the cluster's clock. */
 int64_t kvi_commit_log_time_ms(const kvi_commit_log *log, int64_t *offset_ms);
 
-/** Returns a number that is even while the copy is whole, and changes when that begins or ends. Any
- *  thread. */
+/** Returns a counter that is odd during a transfer, and even while the copy is whole. Any thread
+ *  may call this. */
 uint64_t kvi_commit_log_generation(const kvi_commit_log *log);
 
-/** Returns whether this member lets a plan begin or advance (11). Requires a ring. */
+/** Returns whether this member's copy is recent enough for a ring change to begin or advance (see
+ *  "Ring changes" above). Requires a ring. */
 bool kvi_commit_log_allows_plan(const kvi_commit_log *log);
 
 /** Fetches the keys that this node cannot read in a range, both inclusive, and writes the log's own
@@ -174,7 +176,7 @@ int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
 
 typedef struct kvi_commit_log_stats {
     uint64_t applied;   /* the number of the last commit that the copy has */
-    uint64_t behind;    /* decided commits that it is known to lack */
+    uint64_t behind;    /* decided commits that the copy is known to lack */
     bool serves;        /* the copy is whole, and not that of a restored member */
     uint64_t sequencer; /* the node that holds the highest known ballot; 0: none */
     uint64_t copied_bytes, timeouts;

@@ -1,5 +1,6 @@
 /*
- * This node's copy: applies decided commits and the pages of a transfer (commit_log.h, 2 and 10).
+ * This node's copy: applies decided commits and the pages of a transfer (commit_log.h, "Copies" and
+ * "Catching up").
  *
  * One write runs at a time. It is atomic, and includes the state record. So after a crash the copy
  * is at some earlier commit, or at some earlier page of its transfer.
@@ -7,19 +8,22 @@
 #include "cluster/commits/impl.h"
 
 #define AHEAD_MAX           64u
-#define AHEAD_DIVISOR       16u /* the part of the memory budget for proposed commits */
+#define AHEAD_DIVISOR       16u /* proposed commits get 1/16 of the memory budget */
 #define LOG_COMMITS         4u  /* the log keeps this many of the largest commits */
-#define LOG_COMMITS_RUNNING 32u /* the same while all members are reachable */
-#define ENTRIES_KEPT        ((size_t)16 << 10) /* larger entries of the head are freed */
+#define LOG_COMMITS_RUNNING 32u /* the log keeps this many while all members are reachable */
+/* The last commit's entries are freed if they are larger. */
+#define ENTRIES_KEPT        ((size_t)16 << 10)
 #define PUTS_KEPT           ((size_t)64 << 10)
 #define RETRY_NS            (100 * KVI_MS_NS)
-/* More than the commits that a salvage can have lost, so that no later put repeats a version. */
+/* The log offsets skipped after a salvage. This exceeds what it can have lost, so no later put
+ * repeats a version. */
 #define SALVAGE_GAP         (UINT64_C(1) << 40)
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-/** Gives a copy that may lack keys a head of its own. No log continues that, and in a recovery any
- *  other copy is further. So the copy survives only if it is the last one. */
+/** Gives a salvaged copy, which may lack keys, a last commit that no other member has. No log
+ *  continues from that commit, and a recovery prefers any other copy. So this copy survives only if
+ *  it is the last one. */
 static int leave_history(kvi_commit_log *log)
 {
     kvi_commit_copy *y = &log->copy;
@@ -128,7 +132,8 @@ void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c)
 
     if (!kvi_list_empty(&c->link) || !kvi_commits_is_whole(log))
         return;
-    /* The last two stay, because a proposal is what tells that the one before it is decided. */
+    /* Keep the last two proposals regardless of their size, because a proposal often brings the
+     * news that the previous one is decided. */
     while (y->ahead_count >= AHEAD_MAX ||
            (y->ahead_count > 1 && y->ahead_bytes > log->budget->limit / AHEAD_DIVISOR))
         drop_proposed(y, KVI_LIST_FIRST(&y->ahead, kvi_commit, link));
@@ -322,13 +327,15 @@ static void submit_write(kvi_commit_log *log, bool needed)
                                  .needed = needed,
                                  .for_client = true,
                                  .done = written};
-    /* Before the write, so that whoever sees its values also sees its time. */
+    /* Advance the engine's time before the write, so that a reader of the new values also sees
+     * their commit's time. */
     give_time(log, &y->next->summary);
     log->effects->ops->write(log->effects, &y->write);
 }
 
-/** Returns how much of the log is kept for members that lack it: as much as is cheaper than a
- *  transfer. A member that runs gets more, because a transfer would end its calls. */
+/** Returns the bytes of log to keep for members that lag: as many as are cheaper to send than the
+ *  whole copy. The limit is higher while all members are reachable, because a transfer would fail
+ *  the calls of a running member. */
 static uint64_t log_limit(kvi_commit_log *log)
 {
     uint64_t commits = LOG_COMMITS_RUNNING;
@@ -340,8 +347,8 @@ static uint64_t log_limit(kvi_commit_log *log)
                        kvi_lsm_size(log->lsm) / 4);
 }
 
-/** Returns the offset below which the log is deleted with a commit. It is deleted in steps, because
- *  each step leaves a range tombstone. */
+/** Returns the offset below which the log is deleted when commit s is applied. The log is deleted
+ *  in large steps, because each step leaves a range tombstone. */
 static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
 {
     uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64;

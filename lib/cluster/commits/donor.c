@@ -1,5 +1,5 @@
 /*
- * Answers a member that catches up or is being copied (commit_log.h, 10).
+ * Answers a member that catches up or is being copied (commit_log.h, "Catching up").
  *
  * A donor keeps no state between requests. A job reads the state record, the commits and the page
  * from one snapshot, so that the page shows the keys exactly after the last of those commits.
@@ -13,7 +13,7 @@ typedef struct donation {
     kvi_storage_job job;
     kvi_commit_log *log;
     uint64_t to;
-    kvi_wire_fetch asked; /* its keys are in `keys` */
+    kvi_wire_fetch asked; /* the request; its keys point into `keys` */
     kvi_wire_fetched answer;
     kvi_lsm_snapshot snapshot;
     kvi_buf record, value, commits, page, next;
@@ -27,7 +27,8 @@ static int get(donation *d, kvi_slice key, kvi_buf *out)
     return kvi_lsm_get_copy(d->log->lsm, &g, out, NULL);
 }
 
-/** Reads the commits after the asker's. KVI_AGAIN: they are too many for one answer. */
+/** Reads the commits after the requester's last one. Returns KVI_AGAIN if they do not all fit into
+ *  one answer. */
 static int read_commits(donation *d, const kvi_commit_summary *head, size_t limit)
 {
     uint64_t id = d->asked.commit_id, end = d->asked.end;
@@ -154,7 +155,8 @@ void kvi_donor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fetch 
     if (m->to.len > 0 && !is_in_copy(m))
         return;
     *a = (kvi_wire_fetched){.id = m->id, .state = kvi_members_own_state(log)};
-    /* The previous answer may count as queued, although it has arrived. */
+    /* Tolerate a backlog of one large value: the previous answer may still count as queued after it
+     * has arrived. */
     if (!has_nothing && log->follower.donations < DONATIONS_MAX && !log->copy.dirty &&
         !kvi_members_has_backlog(log, from, log->cluster->value_max))
         d = kvi_mem_zalloc(log->mem, 1, sizeof *d + m->from.len + m->to.len);

@@ -1,6 +1,6 @@
 /*
  * Fetches what this node's copy lacks: commits, the pages of a transfer, and the keys that the disk
- * has damaged (commit_log.h, 10 and 12).
+ * has damaged (commit_log.h, "Catching up" and "Recovery").
  *
  * One FETCH is awaited at a time, and the next one is sent when its answer is written. That bounds
  * the memory. A page is written right after the commit at which its donor has read it.
@@ -9,9 +9,10 @@
 #include "cluster/port/background.h"
 
 #define BYTES_MIN     ((size_t)4 << 10)
-#define GRACE_NS      (5 * KVI_MS_NS) /* a decided commit is usually on its way */
+/* Wait before fetching a commit, which is usually in transit. */
+#define GRACE_NS      (5 * KVI_MS_NS)
 #define POLL_NS       KVI_SECOND_NS
-#define DONORS_TRIED  2u /* so many logs must lack the commits before the copy is given up */
+#define DONORS_TRIED  2u /* donors that must lack the commits before a transfer begins */
 #define MEND_FAILURES 20u
 
 static const kvi_backoff timeout_backoff = {200 * KVI_MS_NS, 4 * KVI_SECOND_NS, false};
@@ -180,7 +181,8 @@ static bool is_time_to_ask(kvi_commit_log *log)
     kvi_commit_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
-    f->insists &= kvi_members_is_reachable(log, f->source); /* whoever needs that sets it again */
+    /* Stop insisting on an unreachable source; its next proposal renews that. */
+    f->insists &= kvi_members_is_reachable(log, f->source);
     if (!kvi_commits_is_whole(log) || wants_mend_page(f))
         return kvi_commits_reached(log, c->transfer.rate ? c->transfer.paid_ns : 0);
     if (f->insists)
@@ -244,7 +246,8 @@ static void end_mend(kvi_commit_log *log, int err)
     done(f->mend.user, err);
 }
 
-/** Removes the keys from the page that this node can read. It may have later values for them. */
+/** Keeps only those keys in the fetched page that this node cannot read. For the readable ones, it
+ *  may have newer values than the page. */
 static void keep_damaged(kvi_storage_job *job)
 {
     kvi_commit_log *log = KVI_CONTAINER_OF(job, kvi_commit_log, follower.mend.job);
@@ -313,8 +316,8 @@ static void write_page(kvi_commit_log *log)
     uint64_t number = kvi_commits_head(log)->number;
 
     f->has_page = false;
-    /* A lost key stays unreadable under a later range delete, so a page from before that would
-     * bring it back. Such a page is fetched again. */
+    /* A damaged key stays unreadable even after a range delete. So a page that is older than the
+     * last range delete could revive deleted keys, and is fetched again instead. */
     if (f->page_mends && wants_mend_page(f) && number >= f->page_number &&
         log->copy.ranged <= f->page_number) {
         log->copy.writing = KVI_COPY_MEND; /* no commit may come between the check and the write */

@@ -1,6 +1,6 @@
 /*
- * The state of the commit log, and what its files offer each other. The numbers in parentheses are
- * the rules of commit_log.h.
+ * The state of the commit log, and what its files offer each other. commit_log.h describes the
+ * protocol.
  *
  * Messages and completions only change this state, and ask for a tick. The ticks act on it, so no
  * file calls back into one that has called it.
@@ -14,15 +14,15 @@
 #include "cluster/strong/electorate.h"
 #include "system/base/retry.h"
 
-/** What a member has said of itself, and its part in the sequencer's round. */
+/** The state that a member has reported, and its answers in the sequencer's current round. */
 typedef struct kvi_commit_member {
     uint64_t node;
     uint64_t synced_end, heard_ns;
     bool full, unlogged, partial;
-    bool untold;   /* it was still receiving the last commit when that was decided */
-    bool granted;  /* it has granted the request of this round */
-    bool trusted;  /* and was not restored then */
-    bool promised; /* it has promised the sequencer's ballot, when it was restored */
+    bool untold;   /* the last decision is withheld until the member has received its commit */
+    bool granted;  /* the member has granted this round's request */
+    bool trusted;  /* the member has granted this round's request, and was not restored */
+    bool promised; /* the member has promised the sequencer's ballot while it was restored */
 } kvi_commit_member;
 
 enum kvi_copy_write {
@@ -42,7 +42,7 @@ typedef struct kvi_commit_copy {
     uint64_t applied_ns;
     uint64_t ranged; /* the number of the last commit of this session that has deleted a range */
     uint64_t known_era, known; /* the furthest commit that is known to be decided */
-    uint64_t known_at;         /* a member that has it */
+    uint64_t known_at;         /* a member that has the commit `known` */
     kvi_list fetched;          /* decided commits, in their order */
     kvi_list ahead;            /* proposed commits, in the order of their arrival */
     size_t ahead_bytes;
@@ -55,7 +55,8 @@ typedef struct kvi_commit_copy {
     kvi_commit *next;
     uint64_t next_trimmed;
     uint8_t keys[3][KVI_COMMIT_RECORD_LEN];
-    kvi_lsm_snapshot before; /* keeps the states within the commit, for views */
+    /* A snapshot from before the write, so that views can show states within the commit. */
+    kvi_lsm_snapshot before;
     bool has_before;
     int page_err; /* the last error in writing a page */
     uint64_t retry_ns;
@@ -69,14 +70,15 @@ typedef struct kvi_acceptor_request {
 } kvi_acceptor_request;
 
 typedef struct kvi_acceptor {
-    /* Its promise is the highest ballot that this node has heard of, and may be above the stored
-     * one, because raising a promise is always safe. */
+    /* vote.promised is the highest ballot that this node has heard of. It may be above the stored
+     * promise, because raising a promise is always safe. */
     kvi_vote_record vote;
     kvi_commit *voted;
-    uint64_t promised_ns;     /* when the promise last rose */
-    uint64_t voted_ns;        /* when the last commit was accepted */
-    uint64_t synced_number;   /* of the last accepted commit that is on disk */
-    uint64_t synced_end, end; /* the end of the head at the last sync, and at the running one */
+    uint64_t promised_ns;   /* when the promise last rose */
+    uint64_t voted_ns;      /* when the last commit was accepted */
+    uint64_t synced_number; /* the number of the last accepted commit that is on disk */
+    /* The end of the applied log at the last sync, and at the running one. */
+    uint64_t synced_end, end;
     kvi_acceptor_request asked, storing;
     bool dirty, busy;
     uint64_t retry_ns;
@@ -90,7 +92,7 @@ typedef struct kvi_acceptor {
 enum kvi_sequencer_state {
     KVI_SEQUENCER_IDLE,
     KVI_SEQUENCER_PREPARING,
-    KVI_SEQUENCER_PREPARED, /* it has the promises, and catches up with the furthest copy */
+    KVI_SEQUENCER_PREPARED, /* has the promises; catches up with the furthest copy */
     KVI_SEQUENCER_LEADING,
     KVI_SEQUENCER_PROPOSING
 };
@@ -100,16 +102,17 @@ typedef struct kvi_sequencer {
     kvi_paxos_ballot ballot;
     bool wanted;     /* an origin needs this node to take over */
     bool begins_era; /* the ballot is that of a recovery, and becomes the era of its commits */
-    bool recovers;   /* all members have promised it, because there is no trusted quorum */
+    bool recovers; /* the ballot needed the promises of all members, for lack of a trusted quorum */
     bool leaderless; /* the last attempt has found that a recovery is needed */
     uint64_t round, round_ns;
     uint64_t announce_ns; /* when to check next whether the round's commit is in transit */
     kvi_retry resend;
     unsigned failures;
-    uint64_t pause_ns;     /* how long a new ballot of another node is left alone */
-    uint64_t paused_at_ns; /* when this node heard of the ballot for which that was drawn */
-    /* The furthest copy that the promises of trusted members have shown, and the furthest whole one
-     * of any member. Each has the highest vote for the commit that follows it. */
+    uint64_t pause_ns;     /* how long to wait before preempting another node's new ballot */
+    uint64_t paused_at_ns; /* when this node heard of the ballot for which pause_ns was drawn */
+    /* The most advanced copies that the promises have reported: `trusted` among members that are
+     * not restored, and `any` among all whole copies. Each comes with the highest vote for the
+     * commit that follows it. */
     struct kvi_furthest {
         uint64_t node;
         kvi_wire_copy_state state;
@@ -117,16 +120,17 @@ typedef struct kvi_sequencer {
         kvi_paxos_ballot ballot;
     } trusted, any;
     kvi_commit *proposal;
-    kvi_wire_head notice; /* of the last decision */
-    /* Making commits. */
+    kvi_wire_head notice; /* the message that announces the last decision */
+    /* The state for building the next commit (maker.c). */
     kvi_admission admission;
     kvi_list arrived; /* submissions that the admission does not have yet */
     size_t queued_bytes;
-    bool has_work;        /* a request may be admitted now, although none has arrived */
-    bool forced;          /* the commit is needed even without entries */
-    bool building, built; /* a job is making it; it only has to be finished */
+    bool has_work; /* a request may be admitted now, although none has arrived */
+    bool forced;   /* the commit is needed even without entries */
+    /* Building: a storage job is at work; built: the commit only has to be finished. */
+    bool building, built;
     int build_err;
-    uint64_t built_for; /* the counter of the ballot */
+    uint64_t built_for; /* the counter of the ballot for which the commit is built */
     uint64_t made_id, made_ns, refreshed_ns;
     kvi_storage_job job;
     char full[96];
@@ -141,21 +145,21 @@ typedef struct kvi_barrier {
 
 typedef struct kvi_origin {
     kvi_list calls;
-    kvi_list *unsent; /* the first call that sending has not passed yet, or &calls */
+    kvi_list *unsent; /* the first call not yet considered for sending, or &calls */
     uint64_t first_id, next_id, sent_id;
     /* The last write that was given up, and may still take effect; 0: there is none. */
     uint64_t uncertain_id;
     uint32_t viewers;     /* calls that may need a view */
-    uint32_t unbarred;    /* reads without a target */
+    uint32_t unbarred;    /* reads that do not know yet which commit to wait for */
     uint32_t chained;     /* requests that the present sequencer was sent */
-    size_t chained_bytes; /* their size */
-    uint64_t tail;        /* the id of the last of them */
+    size_t chained_bytes; /* the bytes of the chained requests */
+    uint64_t tail;        /* the id of the last chained request */
     kvi_paxos_ballot sent_to;
     uint64_t progress_ns; /* when an own request was last applied */
-    uint64_t waits_ns;    /* since when the chained requests have waited; 0: they do not */
-    uint64_t stalled_ns;  /* since when the sequencer is to blame for that */
-    uint64_t latency_ns;  /* the usual wait */
-    uint64_t submit_id;   /* of the last message */
+    uint64_t waits_ns;    /* since when the sent requests have waited; 0: none waits */
+    uint64_t stalled_ns;  /* since when the sequencer counts as making no progress */
+    uint64_t latency_ns;  /* the moving average of a request's wait for its commit */
+    uint64_t submit_id;   /* the id of the last SUBMIT message */
     unsigned takeovers;
     bool cancels_wait; /* a canceled call waits for its outcome */
     uint64_t busy_ns;  /* when the sequencer last said that it transmits a large commit */
@@ -173,13 +177,13 @@ typedef struct kvi_origin {
 } kvi_origin;
 
 typedef struct kvi_commit_follower {
-    uint64_t id, donor;   /* of the FETCH that is awaited; id 0: none is */
-    uint64_t due_ns;      /* its timeout, or the earliest time of the next one */
-    uint64_t asked_after; /* the id of the head when it was sent */
+    uint64_t id, donor;   /* the awaited FETCH, and the member that was asked; id 0: none */
+    uint64_t due_ns;      /* the timeout of the awaited FETCH, or the earliest time of the next */
+    uint64_t asked_after; /* the id of the last applied commit when the FETCH was sent */
     uint64_t poll_ns, behind_ns;
     unsigned failures, misses;
-    uint64_t source;   /* a member whose copy counts although it may be restored */
-    bool insists;      /* a copy that is not in the history of the source is given up */
+    uint64_t source;   /* the member to follow even if it is restored, such as the last proposer */
+    bool insists;      /* replace the copy by a transfer unless `source` can continue its history */
     bool continues;    /* the last answer has brought something, so ask the same donor again */
     bool lags;         /* the last answer could not hold all commits that this node lacked */
     kvi_commit *reset; /* a transfer has to begin at this commit */
@@ -190,7 +194,7 @@ typedef struct kvi_commit_follower {
     struct {
         void (*done)(void *user, int err); /* NULL: no repair runs */
         void *user;
-        kvi_buf from, to; /* what is left; `from` is empty at the end */
+        kvi_buf from, to; /* the keys still to repair; `from` is empty at the end */
         kvi_storage_job job;
         int err;
     } mend;
@@ -205,12 +209,13 @@ struct kvi_commit_log {
     const kvi_mem *mem;
     kvi_lsm *lsm;
     bool read_only, stopped;
-    bool lacks_memory;  /* a write has failed for that reason since the last tick */
+    bool lacks_memory;  /* a write has failed with KV_ENOMEM since the last tick */
     bool node_restored; /* kvi_cluster.restored at the last tick */
     uint64_t due_ns, last_id;
     uint64_t planned_ns; /* due_ns as the last tick has left it */
     void (*receive)(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
-    /* Of the ring's epoch, unless there is no ring, or no memory. */
+    /* The voters of the current ring epoch. They are stale if there is no ring, or if memory was
+     * lacking for the update. */
     kvi_electorate voters;
     uint64_t epoch_ns;
     kvi_commit_member *members; /* without those that are lost or missed */
@@ -303,19 +308,19 @@ bool kvi_members_ready(const kvi_commit_log *log);
 kvi_commit_member *kvi_members_find(const kvi_commit_log *log, uint64_t node);
 /** Returns the bit of a voter, or 0. */
 uint32_t kvi_members_bit(const kvi_commit_log *log, uint64_t node);
-/** Returns whether these are majorities of all voters, including the lost ones. */
+/** Returns whether the voters in this bit mask are a majority. Lost voters count towards the total.
+ *  During a ring change, both the old and the new voters need a majority. */
 bool kvi_members_are_majority(const kvi_commit_log *log, uint32_t voters);
 /** Returns whether the voters that are not lost are a majority. */
 bool kvi_members_have_majority(const kvi_commit_log *log);
 bool kvi_members_is_reachable(const kvi_commit_log *log, uint64_t node);
-/** Returns whether so much is queued for a member, besides some bytes, that it gets no more now.
- *  The queue of
- *  a broken link must leave the memory that this node's own writes need. */
+/** Returns whether the send queue to a member, less `besides` bytes, is too long for more messages.
+ *  The queue of a broken link must not take the memory that this node's own writes need. */
 bool kvi_members_has_backlog(const kvi_commit_log *log, uint64_t node, size_t besides);
 bool kvi_members_quorum_is_reachable(const kvi_commit_log *log);
 /** Returns the longest round trip to a reachable voter. */
 uint64_t kvi_members_round_trip_ns(const kvi_commit_log *log);
-/** Returns this node's account of itself. */
+/** Returns the state of this node's copy and promise, as messages report it. */
 kvi_wire_copy_state kvi_members_own_state(const kvi_commit_log *log);
 
 /* copy.c */
@@ -334,7 +339,8 @@ kvi_commit *kvi_copy_next(kvi_commit_log *log);
 void kvi_copy_shed(kvi_commit_log *log);
 /** Applies the next commit, if there is one. */
 void kvi_copy_tick(kvi_commit_log *log);
-/** These two begin a write, and require that none runs. The page stays in place until it ends. */
+/** Begin a write that deletes the copy, or that stores a page of a transfer. No other write may be
+ *  running. The page must stay valid until the write ends. */
 void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last);
 void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor);
 
@@ -344,7 +350,7 @@ int kvi_acceptor_open(kvi_commit_log *log, bool *salvaged) KVI_NODISCARD;
 /** Loads the accepted commit, once the copy is open. */
 int kvi_acceptor_load_commit(kvi_commit_log *log) KVI_NODISCARD;
 void kvi_acceptor_close(kvi_commit_log *log);
-/** Takes note of what a member has said of itself. */
+/** Updates the promise and the last known commit from the state that a member has reported. */
 void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_state *state);
 void kvi_acceptor_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_head *m);
 /** Sends the state of this node, without granting anything. */
@@ -386,13 +392,14 @@ void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err);
 void kvi_calls_unchain(kvi_commit_log *log);
 /** Ends a read with the view in *shared, or else with a new one of the head. */
 void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared);
-/** Ends the calls that a commit has decided, right after it was written with sequences from
- *  first_seq on. */
+/** Ends the calls that commit c has decided. Call it right after writing c, whose first write got
+ *  the sequence number first_seq. */
 void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_seq);
 /** Ends the calls whose outcome this node will not learn, because it skips commits. */
 void kvi_calls_skipped(kvi_commit_log *log);
 void kvi_barrier_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_head_answer *m);
-/** Returns true if reads need an own commit, because a barrier does not get its quorum. */
+/** Runs the read barrier. Returns true if it gets no quorum, so that the waiting reads need an
+ *  empty commit instead. */
 bool kvi_barrier_tick(kvi_commit_log *log);
 void kvi_origin_tick(kvi_commit_log *log);
 

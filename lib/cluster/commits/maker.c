@@ -1,13 +1,13 @@
 /*
  * Queues the requests at a sequencer, and has admission.c make commits of them. It chooses what a
  * commit says besides its entries: its time, how much of the log is kept, and whether puts have
- * space (commit_log.h, 9 and 13).
+ * space (commit_log.h, "Time" and "Full disks").
  */
 #include <stdio.h>
 
 #include "cluster/commits/impl.h"
 
-#define QUEUE_DIVISOR 8u            /* the part of the memory budget for requests that wait */
+#define QUEUE_DIVISOR 8u            /* waiting requests get 1/8 of the memory budget */
 #define AGE_NS        KVI_SECOND_NS /* a request that cannot be admitted is dropped after this */
 #define JUMP_MS       1000          /* a larger step of the wall clock does not count as time */
 #define FULL_FRESH_NS (200 * KVI_MS_NS)
@@ -33,7 +33,8 @@ void kvi_maker_clear(kvi_commit_log *log)
         drop(log, KVI_CONTAINER_OF(l, kvi_submission, link));
 }
 
-/** Drops what an origin has sent before a message, so that its resends do not fill the queue. */
+/** Drops an origin's submissions from before message `id`, so that resends do not fill the
+ *  queue. */
 static void drop_replaced(kvi_commit_log *log, kvi_list *list, uint64_t from, uint64_t id)
 {
     bool in_use = log->sequencer.building && list != &log->sequencer.arrived;
@@ -59,7 +60,8 @@ void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit 
         drop_replaced(log, &s->arrived, from, m->id);
         drop_replaced(log, &s->admission.submissions, from, m->id);
     }
-    s->has_work = true; /* even a refusal, because making a commit drops old requests */
+    /* Set even if the queue is full, because building a commit drops old requests. */
+    s->has_work = true;
     if (m->requests.len == 0 || s->queued_bytes > log->budget->limit / QUEUE_DIVISOR ||
         (from != c->self && kvi_commit_check_requests(m->requests) != KV_OK))
         return;
@@ -169,7 +171,8 @@ static void begin(kvi_commit_log *log)
     kvi_list_move(&a->submissions, &s->arrived);
     a->now_ns = now_ns;
     a->full = full ? s->full : NULL;
-    /* A commit of the old era can still displace the first one of a recovery, so that is empty. */
+    /* The first commit of a recovery is empty, because a commit of the old era can still displace
+     * it. */
     if (s->recovers) {
         a->more = true;
         return;

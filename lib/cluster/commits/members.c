@@ -1,10 +1,11 @@
 /*
- * The members and the voters of the commit log, as the ring document has them (commit_log.h, 1).
+ * The members and the voters of the commit log, as the ring document has them (commit_log.h,
+ * "Order").
  */
 #include "cluster/commits/impl.h"
 
 #define BACKLOG_MAX     ((size_t)2 << 20)
-#define BACKLOG_DIVISOR 16u /* the part of the memory budget, if that is less */
+#define BACKLOG_DIVISOR 16u /* a backlog is also limited to 1/16 of the memory budget */
 
 bool kvi_members_update(kvi_commit_log *log)
 {
@@ -25,7 +26,7 @@ bool kvi_members_update(kvi_commit_log *log)
     for (uint32_t i = 0; i < count; i++) {
         const kvi_commit_member *old = kvi_members_find(log, all[i].node_id);
 
-        /* A missed member votes as long as the plan that replaces it has not ended. */
+        /* A member that was replaced while it was away still votes until that ring change ends. */
         if (!all[i].lost && (!all[i].missed || kvi_members_bit(log, all[i].node_id)))
             members[kept++] = old ? *old : (kvi_commit_member){.node = all[i].node_id};
     }

@@ -1,19 +1,21 @@
 /*
- * Moves the queue of calls on: serves reads, sends requests, validates those that came back, and
- * gives up on timeouts (commit_log.h, 5 to 9). calls.c ends the calls that a commit decides.
+ * Advances this node's queue of calls: serves reads, sends requests, validates those that the
+ * sequencer has sent back, and times calls out (commit_log.h, from "Exactly once" to "Time").
+ * calls.c ends the calls that a commit decides.
  */
 #include <stdio.h>
 
 #include "cluster/commits/impl.h"
 #include "engine/lsm/condition.h"
 
-#define WINDOW_BYTES     ((size_t)1 << 20) /* of the requests that await their outcome */
+#define WINDOW_BYTES     ((size_t)1 << 20) /* limit for the requests that await their outcome */
 #define REQUESTS_KEPT    ((size_t)64 << 10)
-#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* of a put within an entry */
+#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* bytes that a put gains in an entry */
 #define SUMMARY_ROOM     ((size_t)128 << 10)
 #define VALIDATIONS_MAX  16u
-#define EXPIRY_SLACK_MS  10   /* how late a read may see an expiry whose exact time is not known */
-#define IDLE_SLACK_MS    1000 /* the same without a read, and the head start of the sequencer */
+#define EXPIRY_SLACK_MS  10 /* how late a read may see an expiry whose exact time is not known */
+/* The slack for expiries if no read waits; also the sequencer's head start. */
+#define IDLE_SLACK_MS    1000
 #define READ_PATIENCE_NS (30 * KVI_MS_NS)
 #define BYTE_NS          50u /* a generous time to store a byte of a commit */
 #define POLL_NS          (20 * KVI_MS_NS)
@@ -50,7 +52,7 @@ static int unavailable(const kvi_commit_log *log)
     return kvi_error_set(KV_EUNAVAILABLE, "%s%s", why, kvi_cluster_disk_advice(c));
 }
 
-/** Gives up the calls whose time is over. If `fail` is not NULL, all end with its error. */
+/** Fails the calls that have timed out. If `fail` is not NULL, fails all calls with its error. */
 static void time_out(kvi_commit_log *log, int (*fail)(const kvi_commit_log *log))
 {
     kvi_origin *o = &log->origin;
@@ -113,7 +115,8 @@ void kvi_commit_log_stop(kvi_commit_log *log)
 
 /* --- reads ------------------------------------------------------------------------------------ */
 
-/** Ends the reads at the front of the queue. Returns true if the first one needs a new commit. */
+/** Serves the reads at the front of the queue. Returns true if the first remaining read needs a new
+ *  commit. */
 static bool serve_reads(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -138,14 +141,16 @@ static bool serve_reads(kvi_commit_log *log)
             if (call->target == 0 || log->copy.writing || !serves(log))
                 break;
             if (head->number + 1 < call->target || head->era < log->copy.known_era) {
-                /* The commit may never be decided, unless another one takes its place. */
+                /* The awaited commit may be only accepted, and its sequencer gone. After a while,
+                 * force a decision with a new commit. */
                 o->blocked_ns = kvi_max_u64(o->blocked_ns ? o->blocked_ns : log->cluster->now_ns,
                                             log->copy.applied_ns);
                 needs_commit = kvi_commits_reached(log, o->blocked_ns + READ_PATIENCE_NS +
                                                             2 * kvi_members_round_trip_ns(log));
                 break;
             }
-            /* A later request settles an uncertain write, so that the read shows its outcome. */
+            /* A new commit is needed if a value may have expired, or if a write is uncertain. Once
+             * a later request has committed, the outcome of that write can no longer change. */
             needs_commit =
                 o->uncertain_id != 0 ||
                 call->begun_ms + head->offset_ms >= kvi_commit_outdated_ms(head, EXPIRY_SLACK_MS);
@@ -177,8 +182,9 @@ static void pulse(kvi_commit_log *log)
     kvi_commit_log_begin(log, &o->pulse);
 }
 
-/** Returns whether a cluster without requests needs a commit: for a new epoch, to decide a vote, or
- *  so that values expire. The other members give the sequencer time to see to that. */
+/** Returns whether an idle cluster needs a commit: to record a new ring epoch, to decide an
+ *  accepted commit, or so that values expire. Members other than the sequencer wait longer, so that
+ *  the sequencer usually acts first. */
 static bool needs_idle_commit(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -201,7 +207,8 @@ static bool needs_idle_commit(kvi_commit_log *log)
         uint64_t at_ns =
             c->now_ns + (left_ms > 0 ? kvi_min_u64((uint64_t)left_ms, 60000) * KVI_MS_NS : 0);
 
-        /* A node whose clock is ahead of the sequencer's must not commit without a pause. */
+        /* Pause between such commits. If this node's clock is ahead of the sequencer's, the expiry
+         * is still due after each of them. */
         due_ns = kvi_min_u64(due_ns, kvi_max_u64(at_ns, log->copy.applied_ns +
                                                             (is_first ? POLL_NS : KVI_SECOND_NS)));
     }
@@ -255,8 +262,8 @@ static void begin_validation(kvi_commit_log *log, kvi_commit_call *call)
 
 /* --- sending ---------------------------------------------------------------------------------- */
 
-/** Checks that every member can receive the commit of a request. KVI_AGAIN: a limit is not known
- *  yet. */
+/** Checks that every member can receive a commit with this request. Returns KVI_AGAIN if the size
+ *  limit of some member is not known yet. */
 static int check_size(const kvi_commit_log *log, const kvi_commit_call *call)
 {
     const kvi_cluster *c = log->cluster;
@@ -277,7 +284,8 @@ static int check_size(const kvi_commit_log *log, const kvi_commit_call *call)
     return KV_OK;
 }
 
-/** Appends a request to the message. Returns false if it has to wait, or has ended. */
+/** Appends a request to the next SUBMIT message. Returns false if the call has to wait, or has
+ *  failed. */
 static bool chain(kvi_commit_log *log, kvi_commit_call *call)
 {
     const kvi_commit_request request = {call->id, call->base, call->ops};
@@ -333,7 +341,8 @@ static void send_requests(kvi_commit_log *log)
         kvi_buf_deinit(&o->requests);
 }
 
-/** Sends the requests again, and later takes over, if none is applied. */
+/** Resends the requests if none is applied for a while. If that does not help, has this node take
+ *  over as the sequencer. */
 static void watch_sequencer(kvi_commit_log *log)
 {
     const kvi_cluster *c = log->cluster;
@@ -346,7 +355,7 @@ static void watch_sequencer(kvi_commit_log *log)
         o->waits_ns = o->stalled_ns = c->now_ns;
         o->resend = (kvi_retry){.due_ns = c->now_ns + resend_backoff.first_ns + usual_ns};
     }
-    /* The sequencer is not to blame for this node's backlog, disk or link. */
+    /* Delays that this node's own backlog, disk or link cause do not count towards a takeover. */
     if (log->follower.lags)
         o->stalled_ns = kvi_max_u64(o->stalled_ns, log->copy.applied_ns);
     if (c->disk_wait_ns >= resend_backoff.first_ns ||
@@ -367,7 +376,7 @@ static void watch_sequencer(kvi_commit_log *log)
     if (kvi_commits_reached(log, o->resend.due_ns)) {
         kvi_retry_tried(&o->resend, resend_backoff, c->now_ns);
         o->resend.due_ns += usual_ns;
-        log->follower.poll_ns = 0; /* the news of a commit may have been lost instead */
+        log->follower.poll_ns = 0; /* also fetch, in case only the notice of a decision was lost */
         if (is_own || !kvi_members_has_backlog(log, o->sent_to.node, 0))
             kvi_calls_unchain(log);
         kvi_commits_due(log, o->resend.due_ns);
@@ -389,7 +398,8 @@ static void submit(kvi_commit_log *log)
            KVI_CONTAINER_OF(o->unsent, kvi_commit_call, link)->kind != KVI_COMMIT_WRITE)
         o->unsent = o->unsent->next;
     if (o->unsent == &o->calls && o->chained == 0) {
-        /* Calls with short timeouts must together lead to a takeover. */
+        /* If a call has timed out unanswered, keep measuring the wait. Otherwise calls with short
+         * timeouts would never cause a takeover. */
         o->waits_ns = o->unanswered ? o->waits_ns : 0;
         log->sequencer.wanted = false;
     } else if (!kvi_members_quorum_is_reachable(log)) {

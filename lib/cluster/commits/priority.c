@@ -44,7 +44,7 @@ void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t h
     claim *c = entry_for(p, node);
     bool again = c->node == node && kvi_slice_eq(kvi_buf_slice(&c->key), key);
 
-    /* A claim that delays no one gives way to a newer conflict of its origin. */
+    /* Keep the node's current claim, unless it is on another key and has delayed no request yet. */
     if (c->node == node && !c->ended && (again || c->until_ns != 0))
         return;
     end(p, c);
@@ -70,7 +70,7 @@ static bool covers(const kvi_commit_op *op, kvi_slice key)
     return kvi_slice_cmp(op->key, key) <= 0 && kvi_slice_cmp(key, op->value) < 0;
 }
 
-/** Returns whether an operation of a kind from `first` to `last` has the key of a claim. */
+/** Returns whether an operation with a kind from `first` to `last` covers the claimed key. */
 static bool meets(kvi_slice ops, uint8_t first, uint8_t last, const claim *c)
 {
     kvi_field_reader r = kvi_field_reader_of(ops);

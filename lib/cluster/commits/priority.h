@@ -1,7 +1,7 @@
 /*
  * Fairness on a hot key. The sequencer's own node reads and commits sooner than any other, and
- * would win every conflict. So an origin that has lost one gets a *claim* on the key. Writes of
- * other origins to that key wait until the claim ends, and the oldest claim goes first.
+ * would win every conflict. So an origin that has lost a conflict gets a *claim* on the key. Writes
+ * of other origins to that key wait until the claim ends, and the oldest claim goes first.
  *
  * 1. A claim ends when its origin commits a request that depends on the key, or after a short time,
  *    because the application need not try again.
@@ -16,7 +16,7 @@
 #include "cluster/commits/commit_format.h"
 
 #define KVI_CLAIMS_MAX   8u
-#define KVI_CLAIM_NS     (10 * KVI_MS_NS) /* the first time of a claim, besides round trips */
+#define KVI_CLAIM_NS     (10 * KVI_MS_NS) /* how long a first claim lasts, besides round trips */
 #define KVI_CLAIM_MAX_NS (320 * KVI_MS_NS)
 
 typedef struct kvi_priority {
@@ -24,25 +24,27 @@ typedef struct kvi_priority {
         uint64_t node; /* 0: the entry is free */
         kvi_buf key;
         uint64_t rank;     /* the claims on a key are served in this order */
-        uint64_t hold_ns;  /* how long it lasts, once it is the first on its key */
+        uint64_t hold_ns;  /* the claim's duration, from when it is the oldest on its key */
         uint64_t until_ns; /* when it ends; 0: it has delayed no request yet */
         bool ended;
     } claims[KVI_CLAIMS_MAX];
     uint64_t ranks;
-    unsigned count; /* of the claims that have not ended */
+    unsigned count; /* the number of claims that have not ended */
 } kvi_priority;
 
 void kvi_priority_init(kvi_priority *p, const kvi_mem *mem);
 void kvi_priority_deinit(kvi_priority *p);
 
-/** Notes that a node has lost a conflict on a key. hold_ns: the time of a first claim. */
+/** Gives a node a claim on the key on which it has lost a conflict. hold_ns is the duration of a
+ *  first claim. */
 void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t hold_ns);
-/** Shortens the claims that were made while round trips were longer. hold_ns: the time that a first
- *  claim gets now. */
+/** Shortens the claims that were made while round trips were longer. hold_ns is the duration that a
+ *  first claim gets now. */
 void kvi_priority_shorten(kvi_priority *p, uint64_t hold_ns);
-/** Notes that a request of a node, with these operations, was admitted. */
+/** Ends a node's claim if its admitted request, with these operations, depends on the claimed
+ *  key. */
 void kvi_priority_won(kvi_priority *p, uint64_t node, kvi_slice ops);
-/** Returns until when a request of a node has to wait for the claim of another; 0: it need not. */
+/** Returns until when a node's request must wait for another node's claim, or 0 if it need not. */
 uint64_t kvi_priority_delay(kvi_priority *p, uint64_t node, kvi_slice ops, uint64_t now_ns);
 
 #endif

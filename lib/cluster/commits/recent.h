@@ -1,8 +1,8 @@
 /*
  * The recent writes of a sequencer: the last write of each key, and the deleted ranges, from some
- * offset of the log on. They decide whether the reads of a transaction still hold, and overlay the
- * copy with the commit that is being made. When they are full, they are cleared between two
- * commits. That only makes some origins validate on their own copies.
+ * offset of the log on. The sequencer uses them to validate the reads of transactions, and to read
+ * the writes of the commit that it is building. When the set is full, it is cleared between two
+ * commits. The only cost is that some origins must then validate on their own copies.
  *
  * Used by one thread at a time: the one that makes the commit.
  */
@@ -16,17 +16,18 @@
 
 typedef struct kvi_recent_writes {
     kvi_key_pool pool;
-    kvi_key_map keys; /* note: the offset of the write. value: its expiry, or empty for a delete */
+    /* Per key: the log offset as the note, and a put's expiry as the value (empty for a delete). */
+    kvi_key_map keys;
     struct kvi_recent_range {
         kvi_slice from, to;
         uint64_t offset;
     } ranges[KVI_RECENT_RANGES_MAX];
     unsigned range_count;
-    uint64_t since; /* it has all writes from this offset on, unless it is full */
-    bool full;      /* it lacks a write, so no further request can be judged */
+    uint64_t since; /* all writes from this log offset on are recorded, unless `full` is set */
+    bool full;      /* a write did not fit, so no further request can be validated */
 } kvi_recent_writes;
 
-/** bytes: the limit for its memory. Does not allocate. */
+/** Initializes an empty set that may use `bytes` of memory. Does not allocate. */
 void kvi_recent_init(kvi_recent_writes *r, const kvi_mem *mem, kvi_budget *budget, size_t bytes);
 void kvi_recent_deinit(kvi_recent_writes *r);
 void kvi_recent_clear(kvi_recent_writes *r, uint64_t since);
@@ -42,8 +43,9 @@ enum kvi_recent_found {
     KVI_RECENT_DELETED
 };
 
-/** Searches the keys from <= key < to for writes from an offset on, which is not below `since`.
- *  Unless they are unchanged, *key is one that was written, valid until the next call. */
+/** Searches the keys in [from, to) for writes at or after a log offset, which must not be below
+ *  r->since. Unless the result is KVI_RECENT_UNCHANGED, *key is a written key, valid until the next
+ *  call. */
 enum kvi_recent_found kvi_recent_find_change(const kvi_recent_writes *r, kvi_slice from,
                                              kvi_slice to, uint64_t offset, int64_t now_ms,
                                              kvi_slice *key);

@@ -1,5 +1,6 @@
 /*
- * The proposer of commits (commit_log.h, 1, 8 and 12). maker.c makes the commits.
+ * The proposer of commits (commit_log.h, "Order", "No election" and "Recovery"). maker.c makes the
+ * commits.
  *
  * A takeover collects promises, catches up with the furthest copy among them, and proposes again
  * the commit that may have been decided after that. From then on each commit takes one round.
@@ -52,8 +53,8 @@ static bool is_in_transit(const kvi_commit_log *log, uint64_t node)
     return node != c->self && c->in_transit(c->user, node, log->sequencer.round);
 }
 
-/** Returns whether a member gets the request of the round. At first, that excludes members which
- *  would not vote in time. */
+/** Returns whether to send the current round's request to a member. The first transmission of a
+ *  commit skips the members that could not vote in time. */
 static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
 {
     const kvi_cluster *c = log->cluster;
@@ -69,8 +70,8 @@ static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
     return c->reachable(c->user, member->node) && (!member->partial || log->sequencer.recovers);
 }
 
-/** Returns whether a large commit is on its way to or from a voter, and then tells all members, so
- *  that they neither send their requests again nor take over. */
+/** Returns whether a large commit is in transit to or from a voter. If so, tells all members, so
+ *  that they neither resend their requests nor take over. */
 static bool announce_transit(kvi_commit_log *log)
 {
     const kvi_wire_message m = request(log, KVI_WIRE_HEAD_BUSY);
@@ -207,7 +208,7 @@ void kvi_sequencer_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_h
     member->trusted = !m->state.restored;
 }
 
-/** Returns the voters that have granted the round, and whose votes count. */
+/** Returns a bit for each voter that has granted the round, and whose vote counts. */
 static uint32_t votes(const kvi_commit_log *log)
 {
     uint32_t voters = 0;
@@ -230,7 +231,7 @@ static bool has_own_vote(const kvi_commit_log *log)
 
 /* --- states ----------------------------------------------------------------------------------- */
 
-/* The own promise must be on disk, or this node could use the ballot again after a crash. */
+/* This node's own promise must be on disk. Otherwise it could reuse the ballot after a crash. */
 static void await_promises(kvi_commit_log *log)
 {
     kvi_sequencer *s = &log->sequencer;
@@ -289,7 +290,8 @@ static void catch_up(kvi_commit_log *log)
     kvi_commits_due(log, 0);
 }
 
-/* A notice that overtakes its commit would make the member fetch that a second time. */
+/* Tells the members that the proposal is decided. A member that is still receiving the commit is
+ * told later, because a notice that overtook the commit would make it fetch a second copy. */
 static void announce_decision(kvi_commit_log *log)
 {
     const kvi_wire_message m = request(log, KVI_WIRE_HEAD_DECIDED);
@@ -310,7 +312,8 @@ static void await_votes(kvi_commit_log *log)
     uint32_t voters = votes(log);
 
     if (!s->proposal->decided && kvi_commits_head(log)->number < made->number) {
-        /* If all voters are lost, the quorum is empty, but one disk must have the commit. */
+        /* If all voters are lost, no vote is needed for a quorum. Still wait for this node's own,
+         * so that one disk has the commit. */
         if (!kvi_electorate_is_quorum(&log->voters, voters) || (!voters && !has_own_vote(log))) {
             send_round(log);
             return;
@@ -333,10 +336,11 @@ static void lead(kvi_commit_log *log)
 
     if (log->copy.writing || kvi_copy_next(log))
         return;
-    /* This node has a commit that is later than any vote that it may have forgotten. */
+    /* The recovery's first commit is applied. It is later than any vote that this node may have
+     * forgotten, so the node no longer counts as restored. */
     if (s->begins_era && kvi_commits_head(log)->era == s->ballot.counter) {
         kvi_acceptor_set_restored(log, false);
-        s->recovers = false; /* another member may be restored again, and forget its promise */
+        s->recovers = false; /* a member that is restored again may have forgotten its promise */
     }
     c = kvi_maker_tick(log);
     if (c)
@@ -350,7 +354,8 @@ static bool can_lead(const kvi_commit_log *log)
            !kvi_lsm_is_broken(log->lsm) && kvi_members_quorum_is_reachable(log);
 }
 
-/** Returns whether a takeover would only stop the sequencer, and then wait for this node's copy. */
+/** Returns whether this node is several commits behind, and catching up. A takeover would then only
+ *  stall the cluster until this node's copy is current. */
 static bool is_catching_up(const kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -377,7 +382,8 @@ static void consider_takeover(kvi_commit_log *log)
         kvi_maker_clear(log);
         return;
     }
-    /* The pause is drawn again for each ballot, or others could outrun one long pause forever. */
+    /* Draw a new random pause for each ballot that is heard of. With one long pause, other nodes
+     * could get ahead of this one forever. */
     if (s->pause_ns == 0 || s->paused_at_ns != a->promised_ns)
         s->pause_ns = kvi_backoff_jittered_ns(pause_backoff, s->failures, &log->cluster->rng) +
                       4 * kvi_members_round_trip_ns(log);
