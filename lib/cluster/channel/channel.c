@@ -5,8 +5,9 @@
 
 #include "cluster/channel/impl.h"
 
-#define OWN_PAUSE_NS (50 * KVI_MS_NS)   /* after a member has refused the channel's own call */
-#define LARGE_BODY   ((size_t)16 << 10) /* a longer one is sent again only when invited */
+#define OWN_PAUSE_NS (50 * KVI_MS_NS) /* after a member has refused the channel's own call */
+/* A refused call with a longer body is resent only when the member asks. */
+#define LARGE_BODY   ((size_t)16 << 10)
 
 void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem)
 {
@@ -81,7 +82,7 @@ static void take_outcome(kvi_channel *ch, kvi_channel_call *call, const kvi_wire
     }
     if (a->body.len > 0 && call->result_space && *call->result_space <= 0 &&
         (!call->changes || a->err == KV_ECONFLICT)) {
-        call->changes = false; /* a write that was refused has only the current value to read */
+        call->changes = false; /* a refused write has changed nothing, so it can wait like a read */
         kvi_channel_set_postponed(ch, call, true);
         return;
     }
@@ -100,7 +101,8 @@ static void answer_probe(kvi_channel *ch)
     kvi_channel_send(ch, ch->member, &ack);
 }
 
-/** Has a large call wait for an invitation, or sends it again if that has come (server.h, 2). */
+/** Handles a call for which the member had no memory. A large call is not resent until the member
+ *  invites it (server.h). */
 static void take_refusal(kvi_channel *ch, kvi_channel_call *call, bool invited)
 {
     if (invited && call->refused) {
@@ -116,12 +118,13 @@ static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
     kvi_channel_call *call = a->state <= KVI_WIRE_CHANNEL_REFUSED ? find_sent(ch, a->id) : NULL;
 
     ch->heard_ns = ch->service->cluster->now_ns;
-    if (a->state <= KVI_WIRE_CHANNEL_REFUSED) /* a member that hears nothing still sends probes */
+    /* A probe does not prove that the member hears this client. */
+    if (a->state <= KVI_WIRE_CHANNEL_REFUSED)
         ch->unanswered = 0;
     if (a->state == KVI_WIRE_CHANNEL_GONE) {
         kvi_channel_leave(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_PROBE) {
-        ch->stuck |= a->err != KV_OK; /* a write to a cut-off member would be uncertain */
+        ch->stuck |= a->err != KV_OK; /* the member cannot serve, so a write would be uncertain */
         note_time(ch, a);
         answer_probe(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_NEWS && a->id != 0) {
@@ -176,7 +179,8 @@ static void own_done(kvi_channel_call *call, int err, const kvi_wire_channel_ans
         ch->own_ns = ch->service->cluster->now_ns + OWN_PAUSE_NS;
 }
 
-/** Begins the channel's own call, if one is needed. holds: calls wait for it. */
+/** Begins the channel's internal call, if one is needed. holds: other calls are held back until it
+ *  has put a fence, or has shown that the member works. */
 static void begin_own(kvi_channel *ch, bool holds)
 {
     uint64_t due_ns = holds ? 0 : ch->release_count > 0 ? ch->release_ns : UINT64_MAX;
@@ -196,7 +200,7 @@ static void begin_own(kvi_channel *ch, bool holds)
         own->m.body = kvi_slice_of(ch->fence.channel, sizeof ch->fence.channel);
     }
     ch->own_runs = true;
-    ch->stuck |= kvi_channel_is_suspect(ch); /* until a call has proved the opposite */
+    ch->stuck |= kvi_channel_is_suspect(ch); /* the member stays suspect until a call succeeds */
     kvi_channel_begin(ch, own);
     kvi_channel_send_first(ch, own);
 }

@@ -4,9 +4,9 @@
  * member, and wire/channel_format.h the messages.
  *
  * 1. Once, in order. Each call names the last earlier one that the client still waits for, and the
- *    member begins it only after that. It remembers a call until a later one acknowledges it, so a
- *    resend never runs twice. The member chooses the id of the channel, so that no delayed message
- *    can revive one that has ended.
+ *    member begins the calls in that order. The member remembers a call until a later one
+ *    acknowledges it, so a resend never runs twice. The member chooses the id of the channel, so
+ *    that no delayed message can revive one that has ended.
  * 2. Handles. A snapshot or a watch that a call has made is named by the id of that call. It ends
  *    when a later call releases it, or with its channel.
  * 3. Failover. A member is *suspect* while it is silent, or says that it cannot serve. Calls that
@@ -36,40 +36,45 @@ typedef struct kvi_channel_release {
 /** A call. It belongs to the caller, who zeroes it and sets the first fields. It stays in place,
  *  like the bytes of its body, until `done` has begun. It may then begin again. */
 typedef struct kvi_channel_call {
-    /* The caller sets `what`, the fields from `handle` to `limit`, and `body`; with a handle, also
-     * `channel`. When the call ends, `id` is not 0 if it may have made a handle in `channel`. */
+    /* The caller sets `what`, the fields from `handle` to `limit`, and `body`. If it sets `handle`,
+     * it also sets `channel`. After the call, a nonzero `id` means that a handle may have been
+     * created in `channel`. */
     kvi_wire_channel_call m;
-    uint64_t timeout_ns; /* counts from the beginning, or from the end of another call of the log */
-    bool changes;        /* it writes, so its outcome can be uncertain */
-    /* NULL, or a number that must be positive when a read takes an answer with a body. Until then
-     * the member keeps the snapshot, from which it can answer again. */
+    /* Counts from the start, or from the end of another call that uses the log. */
+    uint64_t timeout_ns;
+    bool changes; /* the call writes, so its outcome can be uncertain */
+    /* If not NULL, the memory left for results. While it is not positive, a read postpones an
+     * answer with a body. The member keeps the snapshot meanwhile, and answers again from it. */
     const _Atomic ptrdiff_t *result_space;
-    /* The error detail is set. `answer` is NULL if no member has answered. */
+    /* Ends the call. After an error, kvi_error_detail() has its text. `answer` is NULL if no member
+     * has answered. */
     void (*done)(struct kvi_channel_call *call, int err, const kvi_wire_channel_answer *answer);
 
     /* private */
     kvi_list link;
-    kvi_list releases; /* those that it carries */
+    kvi_list releases; /* the releases of handles that this call carries */
     uint64_t begun_ns;
     kvi_retry resend;
     bool sent, received, postponed, canceled;
-    bool refused; /* the member had no space for it, and has not invited it since */
+    bool refused; /* the member had no memory for the call, and has not asked for it since */
 } kvi_channel_call;
 
 typedef struct kvi_channel {
     kvi_service *service; /* borrowed */
     const kvi_mem *mem;
-    /* Tells the owner of news for a watch. With handle 0: the channel has ended. */
+    /* Called when the watch with this handle has news. Handle 0 means that the channel has
+     * ended. */
     void (*news)(struct kvi_channel *self, uint64_t handle);
-    uint64_t id;                /* 0: there is no channel now */
-    int64_t time_ms, offset_ms; /* of the log: its time minus the monotonic one, and its offset */
+    uint64_t id; /* 0: there is no channel now */
+    /* The log's time minus the monotonic clock, and its offset from the wall clock. */
+    int64_t time_ms, offset_ms;
 
     /* private */
     uint64_t member, session_id;
-    size_t value_max; /* of the member */
+    size_t value_max; /* the member's limit for values */
     uint64_t last_id, last_write;
-    kvi_list unsent, direct; /* the calls that pass the log, and the reads of snapshots */
-    kvi_list sent;           /* in the order of their ids */
+    kvi_list unsent, direct; /* unsent calls: those that use the log, and reads of snapshots */
+    kvi_list sent;           /* the sent calls, in the order of their ids */
     size_t window, window_bytes, postponed;
     kvi_list releases;
     size_t release_count;
@@ -78,20 +83,22 @@ typedef struct kvi_channel {
     bool stuck, stopped;
     char why[KVI_ERROR_DETAIL_MAX]; /* the last reason why a member could not serve, or "" */
     struct {
-        uint64_t id, deadline_ms; /* of the last uncertain write, and the latest deadline of all */
+        /* The last uncertain write's id, and the latest deadline of all such writes. */
+        uint64_t id, deadline_ms;
     } doubt;
     struct {
         uint8_t channel[sizeof(uint64_t)];
-        uint64_t deadline_ms; /* 0: no fence is missing */
+        uint64_t deadline_ms; /* when the fence that is still to be put expires; 0: none is due */
     } fence;
     struct {
-        uint64_t id;     /* of the OPEN; 0: there is no search */
+        uint64_t id;     /* the id of the OPEN message; 0: no search for a member runs */
         uint64_t due_ns; /* when to ask the next member */
         uint32_t turn, asked;
     } search;
-    kvi_channel_call own; /* a fence, a test of a suspect member, or the carrier of releases */
+    /* An internal call: puts a fence, tests a suspect member, or carries releases. */
+    kvi_channel_call own;
     bool own_runs;
-    uint64_t own_ns; /* it does not begin before this time */
+    uint64_t own_ns; /* the internal call does not begin before this time */
 } kvi_channel;
 
 /** Does not allocate. The caller then sets `news`. */
@@ -99,10 +106,11 @@ void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem)
 
 /** Queues a call for the next tick. `done` may run inside this function. */
 void kvi_channel_begin(kvi_channel *ch, kvi_channel_call *call);
-/** Ends a call with KV_ECANCELED. A write that was sent ends with its outcome instead, or as soon
- *  as that is late. */
+/** Ends a call with KV_ECANCELED. A write that was already sent still waits for its outcome, but
+ *  only until that is overdue. */
 void kvi_channel_cancel(kvi_channel *ch, kvi_channel_call *call);
-/** Takes over a release, which the next call carries. */
+/** Queues the release of a handle, which the next call carries to the member. The channel frees
+ *  `release`. */
 void kvi_channel_release_handle(kvi_channel *ch, kvi_channel_release *release);
 
 void kvi_channel_receive(kvi_channel *ch, const kvi_service_peer *from,
@@ -123,7 +131,8 @@ KVI_NODISCARD static inline int kvi_channel_lost_error(uint8_t what)
                          "snapshot, iterator or transaction from its beginning");
 }
 
-/** Returns whether a call takes a place in the member's queue for the log. */
+/** Returns whether the member runs a call through its commit log. Only reads of an existing
+ *  snapshot bypass the log. */
 static inline bool kvi_channel_passes_log(const kvi_wire_channel_call *m)
 {
     return m->handle == 0 || (m->what != KVI_WIRE_CHANNEL_GET && m->what != KVI_WIRE_CHANNEL_PAGE);

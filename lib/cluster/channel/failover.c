@@ -5,11 +5,12 @@
 #include "cluster/channel/impl.h"
 #include "system/base/bytes.h"
 
-/* These resends take about a second. Unlike a time, they do not count a pause of the client. */
+/* A member is suspect after this many unanswered resends, which take about a second. A timer would
+ * also count a pause of the client's own process. */
 #define SILENT_RESENDS 5u
 /* After a longer silence the member may have ended the channel, and a write would be uncertain. */
 #define IDLE_NS        (2 * KVI_CHANNEL_PROBE_NS - KVI_SECOND_NS)
-#define HEAD_START_NS  (100 * KVI_MS_NS) /* of a suspect member, to prove that it works */
+#define HEAD_START_NS  (100 * KVI_MS_NS) /* time for a suspect member to prove that it works */
 #define ASK_PAUSE_NS   (100 * KVI_MS_NS)
 
 bool kvi_channel_is_suspect(const kvi_channel *ch)
@@ -54,7 +55,8 @@ void kvi_channel_leave(kvi_channel *ch)
     }
     kvi_list_move(&repeated, &ch->unsent);
     kvi_list_move(&ch->unsent, &repeated);
-    /* No write is sent while a fence is missing, so this replaces none. */
+    /* Uncertain writes need a fence. No earlier fence can still be due here, because no write is
+     * sent until it is put. */
     if (ch->doubt.deadline_ms != 0) {
         kvi_put_u64(ch->fence.channel, last.channel);
         ch->fence.deadline_ms = ch->doubt.deadline_ms;
@@ -89,7 +91,8 @@ static bool is_candidate(const kvi_channel *ch, uint64_t node)
            c->reachable(c->user, node);
 }
 
-/** Returns the next member to ask, or 0. The first one has a connection already. */
+/** Returns the next member to ask for a channel, or 0. It starts with the member that first
+ *  answered this client, because a connection to it exists. */
 static uint64_t next_candidate(kvi_channel *ch)
 {
     kvi_cluster *c = ch->service->cluster;
@@ -131,7 +134,8 @@ void kvi_channel_search(kvi_channel *ch)
         ch->search.id = 0;
         return;
     }
-    /* A search only pauses between calls, so that those with short timeouts lead to a move, too. */
+    /* While no call waits, pause the search but keep its state. Otherwise calls with short timeouts
+     * would never lead to a failover. */
     if (kvi_list_empty(&ch->unsent) && ch->window == (size_t)ch->own_runs)
         return;
     if (ch->search.id == 0) {
@@ -144,7 +148,8 @@ void kvi_channel_search(kvi_channel *ch)
     node = c->now_ns >= ch->search.due_ns ? next_candidate(ch) : 0;
     if (node != 0)
         ask_to_open(ch, node);
-    /* Without a candidate, each message of a member is an occasion to look again. */
+    /* If there was no candidate, check again after a pause, or at the next message from a
+     * member. */
     kvi_service_due(ch->service,
                     ch->search.due_ns > c->now_ns ? ch->search.due_ns : c->now_ns + ASK_PAUSE_NS);
 }

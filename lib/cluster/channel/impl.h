@@ -38,25 +38,28 @@ KVI_NODISCARD static inline int kvi_channel_closed_error(const kvi_channel *ch)
  *  uncertain. */
 void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
                      const kvi_wire_channel_answer *answer);
-/** Moves a call that was sent, and has had no effect, before a link of the unsent ones. */
+/** Returns a sent call that has had no effect to the unsent calls, in front of `before`. */
 void kvi_channel_take_back(kvi_channel *ch, kvi_channel_call *call, kvi_list *before);
-/** Takes a call that was sent out of the window while it has no space for its result, or back. */
+/** Marks a sent call as waiting for memory for its result, or clears the mark. A postponed call
+ *  does not count towards the window. */
 void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool postponed);
-/** Sends the calls that may go now. holds: except those that pass the log. */
+/** Sends the calls that the window allows. With `holds`, calls that use the commit log stay
+ *  queued. */
 void kvi_channel_send_calls(kvi_channel *ch, bool holds);
 /** Sends a call at once, as the next one of the channel. */
 void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call);
 void kvi_channel_resend_due(kvi_channel *ch);
 /** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
 int kvi_channel_unavailable(const kvi_channel *ch) KVI_NODISCARD;
-/** Ends the calls whose time is over. If `fail` is not NULL, all end with its error. */
+/** Fails the calls that have timed out. If `fail` is not NULL, fails all calls with its error. */
 void kvi_channel_time_out(kvi_channel *ch, int (*fail)(const kvi_channel *ch));
 void kvi_channel_free_releases(kvi_channel *ch, kvi_list *releases);
 
 /* failover.c */
 
 bool kvi_channel_is_suspect(const kvi_channel *ch);
-/** Ends the channel, if there is one (channel.h, 4). */
+/** Ends the channel, if there is one. Sent writes become uncertain, and sent reads are repeated if
+ *  their order allows it. */
 void kvi_channel_leave(kvi_channel *ch);
 /** Leaves a member that has restarted, and asks for another channel while calls need one. */
 void kvi_channel_search(kvi_channel *ch);

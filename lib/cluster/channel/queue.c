@@ -11,13 +11,14 @@
 #include "cluster/port/silence.h"
 #include "system/base/bytes.h"
 
-#define WINDOW_CALLS       256u /* that await their answer */
+#define WINDOW_CALLS       256u /* most calls that await their answer */
 #define CALL_WINDOW_BYTES  ((size_t)1 << 20)
 #define CALL_FIELDS_MAX    1024u /* bytes of an envelope besides the body of its call */
-/* A write stays valid for this long after its timeout, which does not count the time in a queue
- * that makes progress. */
+/* A write's deadline at the member is this long after its timeout. The timeout restarts while the
+ * queue makes progress, so the write may wait longer than one timeout. */
 #define DEADLINE_MARGIN_MS 60000u
-/* The member has the same timeout, and its answer tells more than a timeout here. */
+/* Wait up to this long past a call's timeout. The member has the same timeout, and its answer is
+ * more informative. */
 #define GRACE_MAX_NS       (250 * KVI_MS_NS)
 #define RELEASE_DELAY_NS   (100 * KVI_MS_NS)
 
@@ -82,7 +83,8 @@ void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool pos
     call->postponed = postponed;
 }
 
-/** Removes a call from its queue. The next call carries its releases, unless it was answered. */
+/** Removes a call from its queue. If it was not answered, the releases of handles that it carried
+ *  are queued again. */
 static void dequeue(kvi_channel *ch, kvi_channel_call *call, bool answered)
 {
     kvi_list_remove(&call->link);
@@ -122,7 +124,8 @@ void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
         ch->doubt.id = kvi_max_u64(ch->doubt.id, call->m.id);
         ch->doubt.deadline_ms = kvi_max_u64(ch->doubt.deadline_ms, call->m.deadline_ms);
     } else if (call->changes && !err && call->m.id > ch->doubt.id) {
-        ch->doubt.deadline_ms = 0; /* no earlier write of the member can follow this one */
+        /* This write has committed, so no earlier uncertain one can follow. */
+        ch->doubt.deadline_ms = 0;
     }
     dequeue(ch, call, answer != NULL);
     call->done(call, err, answer);
@@ -321,7 +324,7 @@ void kvi_channel_resend_due(kvi_channel *ch)
         if (call->canceled)
             err = canceled_error();
         else if (!call->received && (err = check_call_size(ch, call)) != KV_OK)
-            call->changes = false; /* the member has refused the message */
+            call->changes = false; /* too large for the member, so nothing was written */
         if (err) {
             kvi_channel_end(ch, call, err, NULL);
             l = ch->sent.next;

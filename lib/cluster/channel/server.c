@@ -5,8 +5,9 @@
 
 #include "system/base/bytes.h"
 
-#define CALLS_DIVISOR    8u                /* the part of the memory budget for the calls */
-#define CHANNEL_SHARE    ((size_t)8 << 10) /* of the budget, for each channel */
+#define CALLS_DIVISOR    8u /* calls get 1/8 of the memory budget */
+/* One channel is allowed per this many bytes of the budget. */
+#define CHANNEL_SHARE    ((size_t)8 << 10)
 #define SMALL_BODY       ((size_t)4 << 10) /* a call with a longer body is large */
 #define CHANNEL_SWEEP_NS KVI_SECOND_NS
 #define INVITATION_NS    (300 * KVI_MS_NS) /* an invited call has this long to arrive */
@@ -47,7 +48,8 @@ void kvi_server_send(kvi_server *s, const kvi_server_channel *channel, kvi_wire_
     send_to(s, channel->client.node, a);
 }
 
-/** Probes a client, or says that its call has no outcome yet. Adds why the log cannot serve. */
+/** Sends a probe, or says that call `id` has no outcome yet. If the commit log cannot serve, the
+ *  message includes the reason. */
 static void send_state(kvi_server *s, const kvi_server_channel *channel, uint64_t id, uint8_t state)
 {
     kvi_wire_channel_answer a = {.id = id, .state = state};
@@ -180,8 +182,8 @@ static void begin_next_calls(kvi_server *s, kvi_server_channel *channel)
 
 /* --- arriving --------------------------------------------------------------------------------- */
 
-/** Forgets the calls that a message says the client no longer waits for. Returns the link before
- *  which the call of the message belongs, or its own. */
+/** Forgets the calls that the client no longer waits for, according to m. Returns the link of m's
+ *  call if it is listed, or else the link before which to insert it. */
 static kvi_list *acknowledge(kvi_server_channel *channel, const kvi_wire_channel_call *m)
 {
     kvi_list *calls = &channel->calls, *place = calls;
@@ -201,7 +203,7 @@ static bool has_space(const kvi_server *s, const kvi_server_channel *channel,
     size_t limit = s->budget->limit / CALLS_DIVISOR;
     size_t bytes = s->bytes + s->ops->call_bytes + len;
 
-    if (m->after > channel->last) /* early calls must leave space for the one that they wait for */
+    if (m->after > channel->last) /* an out-of-order call must leave space for its predecessor */
         return bytes <= limit / 2;
     return bytes <= limit || (m->after == 0 && (len <= SMALL_BODY || s->large_bytes == 0));
 }
@@ -234,7 +236,7 @@ static int admit_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire
     return KV_OK;
 }
 
-/** Answers the POLL of a call that was refused. */
+/** Answers the POLL for a refused call. If there is memory now, invites the client to resend it. */
 static void consider_inviting(kvi_server *s, const kvi_server_channel *channel,
                               const kvi_wire_channel_call *m)
 {

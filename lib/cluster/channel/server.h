@@ -8,7 +8,8 @@
  * 2. The calls of all channels take an eighth of the memory budget. Further ones are refused, and
  *    their clients send them again. An idle channel may exceed the limit by one call, so that no
  *    client starves the others. For a large call that was refused, the client only sends a POLL
- *    with the length in `limit`. A refusal with `more` *invites* it, one call at a time.
+ *    with the length in `limit`. A refusal with `more` *invites* the client to send the call. Only
+ *    one call is invited at a time.
  * 3. Nothing in a message is trusted. The role of the credential is checked for each call.
  *
  * Runs on the node's owner thread.
@@ -21,7 +22,7 @@
 
 typedef struct kvi_server kvi_server;
 
-/** The first member of what a handle names. */
+/** The first struct member of the object behind a handle: a snapshot or a watch. */
 typedef struct kvi_server_handle {
     void (*release)(struct kvi_server_handle *self);
 } kvi_server_handle;
@@ -29,8 +30,8 @@ typedef struct kvi_server_handle {
 typedef struct kvi_server_channel {
     uint64_t id;
     kvi_service_peer client;
-    size_t value_max;   /* of the client */
-    uint32_t snapshots; /* the host counts these handles */
+    size_t value_max;   /* the client's limit for values */
+    uint32_t snapshots; /* the number of open snapshots; the host maintains it */
     /* private */
     uint64_t opened_by, last; /* the ids of the OPEN, and of the last call that has begun */
     uint64_t heard_ns, probed_ns;
@@ -38,11 +39,12 @@ typedef struct kvi_server_channel {
     kvi_map handles;
 } kvi_server_channel;
 
-/** A call at the member. It is the first member of the host's struct, which is zeroed. */
+/** A call at the member. It is the first field of a larger struct of the host, which begins
+ *  zeroed. */
 typedef struct kvi_served {
     kvi_server *server;
     kvi_server_channel *channel; /* NULL once no client waits for the call */
-    kvi_wire_channel_call m;     /* without its body */
+    kvi_wire_channel_call m;     /* the call's message, without its body */
     kvi_buf body;
     bool released; /* a later call has released the handle that this one would make */
     /* private */
@@ -53,14 +55,15 @@ typedef struct kvi_served {
 } kvi_served;
 
 typedef struct kvi_server_ops {
-    size_t call_bytes; /* of the host's struct */
+    size_t call_bytes; /* the size of the host's struct for a call */
     /* Checks a call that has arrived, and fills call->body. KV_ENOMEM refuses the call for now. */
     int (*take)(kvi_served *call, const kvi_service_peer *from, kvi_slice body);
     /* Begins a call in its turn. The host later calls kvi_served_end() once. */
     void (*begin)(kvi_served *call);
     /* Answers a call that has ended, now or later. It may be asked again. */
     void (*answer)(kvi_served *call);
-    /* No client waits any more for a call that has begun and not ended. Must not end it yet. */
+    /* Reports that no client waits for a running call any more. The host must not end the call
+     * inside this function. */
     void (*abandon)(kvi_served *call);
     void (*deinit)(kvi_served *call);
 } kvi_server_ops;
@@ -70,13 +73,14 @@ struct kvi_server {
     const kvi_server_ops *ops;
     const kvi_mem *mem;
     kvi_budget *budget;
-    /* These may be read. */
-    kvi_map channels; /* by the node id of their client */
-    size_t bytes;     /* of all calls */
+    /* The host may read the next two fields. */
+    kvi_map channels; /* maps a client's node id to its channel */
+    size_t bytes;     /* the memory of all calls */
     /* private */
-    uint64_t seed; /* for the maps, whose keys clients choose */
+    uint64_t seed; /* secret hash seed, because clients choose the keys of the maps */
     size_t large_bytes;
-    uint64_t sweep_ns, invite_ns; /* of the next sweep, and the earliest next invitation */
+    /* The times of the next sweep, and of the earliest next invitation. */
+    uint64_t sweep_ns, invite_ns;
     bool stopped;
 };
 
@@ -95,18 +99,19 @@ void kvi_server_send(kvi_server *s, const kvi_server_channel *channel, kvi_wire_
 /** Returns what a handle of a channel names, or NULL. */
 kvi_server_handle *kvi_server_find_handle(const kvi_server *s, const kvi_server_channel *channel,
                                           uint64_t id);
-/** Makes the id of a call, which has its channel, a handle. KV_ENOMEM. */
+/** Registers `handle` under the id of a call. The call must still have its channel. Returns KV_OK
+ *  or KV_ENOMEM. */
 int kvi_served_add_handle(kvi_served *call, kvi_server_handle *handle) KVI_NODISCARD;
 /** Releases a handle, if the channel has it. */
 void kvi_server_release_handle(kvi_server *s, kvi_server_channel *channel, uint64_t id);
 
-/** Notes that the outcome of a call is known, and has it answered. The call may be freed. failed:
- *  an OPEN then ends its channel. */
+/** Marks a call as ended, and has it answered. This may free the call. If `failed` is set and the
+ *  call is an OPEN, its channel is closed. */
 void kvi_served_end(kvi_served *call, bool failed);
-/** Keep a call while the host uses it after its end. */
+/** A reference keeps a call allocated while the host uses it after its end. */
 void kvi_served_ref(kvi_served *call);
 void kvi_served_unref(kvi_served *call);
-/** Charges the present memory of call->body. */
+/** Updates the charge to the memory budget after call->body has changed its size. */
 void kvi_served_settle(kvi_served *call);
 
 #endif

@@ -25,13 +25,13 @@ typedef struct kvi_service_ops {
     void (*tick)(kvi_service *self);
     /* A ring document has come into force. May be NULL. */
     void (*adopted)(kvi_service *self);
-    /* The node closes. What this sends still leaves. */
+    /* Called when the node closes. Messages sent from here are still transmitted. */
     void (*stop)(kvi_service *self);
 } kvi_service_ops;
 
 struct kvi_service {
     const kvi_service_ops *ops;
-    uint64_t due_ns; /* when the service needs a tick at the latest; each tick lowers it anew */
+    uint64_t due_ns; /* the latest time for the next tick; each tick computes it again */
     /* kvi_node_open() sets the rest. */
     kvi_cluster *cluster;
     kvi_effects *effects;
