@@ -23,7 +23,7 @@ typedef struct explainer {
     unsigned asked; /* number of nodes to ask, from the start of ask->replicas */
     question questions[KVI_EXPLAIN_MAX];
 
-    /* The read from this node's own replica: */
+    /* The next three fields are for reading this node's own replica. */
     kvi_buf physical, object;
     kvi_store_read read;
     bool reading;
@@ -41,7 +41,8 @@ static int64_t youngest_ms(const kvi_object *o)
     return youngest;
 }
 
-/* Returns true if a register's tombstone has replaced an expired value, and not a missing one. */
+/* Returns true if a register's tombstone has replaced an expired value. A tombstone of a delete, or
+ * for a key that never had a value, gives false. */
 static bool was_swept(const kvi_cluster *c, const kvi_object *o, const kvi_sibling *tombstone)
 {
     if (!kvi_register_is_sweeper(tombstone->dot.actor.session_id, c->session_id))

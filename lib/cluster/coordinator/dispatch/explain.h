@@ -24,9 +24,9 @@ typedef struct kvi_explained {
     uint64_t node;
     bool primary;
     int err; /* KV_OK, KV_ENOTFOUND, KV_EUNAVAILABLE (no answer), or the node's error */
-    /* Set if err is KV_OK: */
+    /* The next fields are valid only if err is KV_OK. */
     uint32_t values; /* number of current values; 0: deleted or expired */
-    bool expired;    /* no value is left, and no delete is the reason */
+    bool expired;    /* no value is left because of expiry, not because of a delete */
     uint64_t digest; /* see kvi_object_digest() */
     uint64_t bytes;
     int64_t written_ms; /* when the newest sibling was written */

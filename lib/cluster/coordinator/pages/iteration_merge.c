@@ -137,7 +137,7 @@ static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
     return kvi_buf_append(&it->disputes, &d, sizeof d);
 }
 
-/* Returns what a key counts toward the size of the page. */
+/* Returns the bytes that a key adds to the size of the page. */
 static uint64_t size_of(const key_verdict *v)
 {
     return KVI_SURVEY_FINDING_BYTES + v->found.key.len + v->bytes;

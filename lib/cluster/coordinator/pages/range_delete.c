@@ -13,7 +13,7 @@
  *    effect, because any other error promises that nothing was written.
  * 4. A page has at most PAGE_BYTES, and the job keeps only its keys and contexts. So any number of
  *    jobs may read, and none waits for the replicas of another. Only a page with a larger entry
- *    needs a turn: READERS jobs read those at a time, in the order in which they have asked.
+ *    needs a *turn*: at most READERS jobs read such pages at a time, first come first served.
  * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
  *    that keys which are appended later cannot prolong the job. If that read fails, the range keeps
  *    its end.
@@ -42,8 +42,9 @@ typedef struct range_delete {
     kvi_job job;
     kvi_request *request;
     enum state state;
-    kvi_list link;        /* in kvi_coordinator.range_readers while it has or awaits a turn */
-    bool large;           /* the next page may exceed PAGE_BYTES, and needs a turn */
+    kvi_list link; /* in kvi_coordinator.range_readers while it reads a large page, or waits to */
+    /* The next page may exceed PAGE_BYTES, so it must queue for one of READERS places. */
+    bool large;
     uint64_t deadline_ns; /* when the wait to become one of the READERS times out */
     kvi_request page;
     kvi_request last; /* the reverse read that finds the last key of the range */
@@ -204,8 +205,8 @@ static void stop_reading(range_delete *d)
         kvi_job_wake(&KVI_CONTAINER_OF(at, range_delete, link)->job, d->job.cluster->now_ns);
 }
 
-/* Ends a read that has met a large entry, so that it is repeated in its turn. Returns false for any
- * other read. */
+/* Ends a read that has failed on an entry above PAGE_BYTES, so that it is queued and repeated as a
+ * large read. Returns false for any other read. */
 static bool awaits_turn(range_delete *d, kvi_request *q)
 {
     if (q->err != KV_ETOOBIG || d->large)
@@ -314,7 +315,7 @@ static void begin_waiting(range_delete *d)
 {
     d->state = WAITING;
     d->deadline_ns = d->job.cluster->now_ns + kvi_min_u64(d->request->timeout_ns, KVI_NEVER / 2);
-    kvi_buf_deinit(&d->keys); /* the page takes their place */
+    kvi_buf_deinit(&d->keys); /* free the old keys before the next page needs the memory */
     kvi_wire_items_begin(&d->left, (kvi_wire_items){0});
     if (d->large)
         kvi_list_push_back(&kvi_coordinator_of(&d->job)->range_readers, &d->link);

@@ -13,7 +13,7 @@
  * 3. Fallback replicas are not asked: they have only some of the writes, so they cannot prove that
  *    a key is missing.
  * 4. Each round has its own id, so a late answer is not taken for one of another position.
- * 5. Pages that differ are merged under the same condition as the answers of a read (read.h, 5). A
+ * 5. Pages that differ are merged under the same condition as the answers of a read (read.h). A
  *    page from before a tombstone collection is requested again.
  */
 #ifndef KVI_COORDINATOR_SCAN_H

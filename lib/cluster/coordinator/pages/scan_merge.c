@@ -6,7 +6,7 @@
 typedef struct cursor {
     kvi_wire_items_iter it;
     kvi_wire_entry entry;
-    bool there; /* entry is valid */
+    bool there; /* `entry` is valid */
 } cursor;
 
 static int place_cmp(const kvi_wire_entry *a, const kvi_wire_entry *b)

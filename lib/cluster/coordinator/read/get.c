@@ -37,7 +37,7 @@ KVI_COLD static void log_answer(const kvi_cluster *cluster, const kvi_request *r
         kvi_story_tell(subject, request, 0, "answer %s", kvi_error_name(err));
 }
 
-/* Seals only the actors that have siblings (jobs/context.h). */
+/* Makes a short context, with only those actors that have siblings (jobs/context.h). */
 KVI_COLD static int seal_short(kvi_request *request, const kvi_read_result *result)
 {
     kvi_object o;

@@ -1,8 +1,7 @@
 /*
  * Gets that a replica, the *proxy*, does for a client that may only read (KV_ROLE_READER). A get of
  * a strong keyspace has to propose a version if a write is in progress, or a value has expired
- * (strong/strong.h, 1 and 5). A read-only client must not propose, because it could then write any
- * value.
+ * (strong/strong.h). A read-only client must not propose, because it could then write any value.
  *
  * 1. The proxy does an ordinary get, and sends its result. That get begins after the reader's get,
  *    and ends before it. So every proxy's answer is linearizable, even one to a retransmission.

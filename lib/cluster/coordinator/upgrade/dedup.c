@@ -26,7 +26,7 @@ typedef struct answer {
     kvi_list link; /* in kvi_dedup.answers, the oldest first */
     uint64_t origin, session_id;
     kvi_wire_forward_answer given;
-    size_t len; /* of the slices of `given`, whose bytes follow this struct */
+    size_t len; /* total bytes of the slices of `given`, which follow this struct */
 } answer;
 
 struct kvi_dedup {

@@ -40,7 +40,7 @@ void kvi_dedup_free(kvi_dedup *r);
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 
-/** Copies a slice to *at, and advances that. Returns the copy. */
+/** Copies a slice to *at, and advances *at past it. Returns the copy. */
 static inline kvi_slice kvi_dedup_copy(uint8_t **at, kvi_slice from)
 {
     kvi_slice copy = {*at, from.len};

@@ -12,7 +12,7 @@ typedef struct forwarder {
     kvi_request *request;
     uint64_t deadline_ns;
     uint64_t node, session_id;
-    unsigned index; /* of the node in the preference list */
+    unsigned index; /* the node's index in the preference list */
     uint64_t seq;   /* 0: nothing was sent yet */
     kvi_retry resend;
 } forwarder;

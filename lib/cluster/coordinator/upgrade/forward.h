@@ -1,5 +1,5 @@
 /*
- * Forwards the writes of this node to a primary of 0.5.0 (upgrade.h, 1).
+ * Forwards the writes of this node to a primary of 0.5.0 (see upgrade.h).
  *
  * 1. A FORWARD is repeated only to the same session of the same node, which executes each sequence
  *    number at most once. So fewer than KVI_DEDUP_NUMBERS numbers may be in use.

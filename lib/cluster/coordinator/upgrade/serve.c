@@ -1,5 +1,5 @@
 /*
- * Answers the messages of 0.5.0, and executes the writes that it forwards (upgrade.h, 2 and 3).
+ * Answers the messages of 0.5.0, and executes the writes that it forwards (see upgrade.h).
  *
  * The sequence number of a write is checked first, and is new only once. Its answer is stored, so a
  * repetition gets the same one. If that was evicted, the origin gets no answer, and its write
@@ -9,7 +9,8 @@
 #include "cluster/coordinator/upgrade/forward.h"
 #include "system/base/error.h"
 
-/* Of kvi_admission_share(): one for the running writes, one for those that wait. */
+/* Forwarded writes may use this many times kvi_admission_share(): once for the running writes, and
+ * once for those that wait. */
 #define SHARES 2u
 
 /* A write that another node has forwarded. The bytes of its slices follow the struct. */
@@ -18,7 +19,7 @@ typedef struct served {
     kvi_coordinator *c;
     uint64_t origin, session_id, seq;
     uint64_t deadline_ns;
-    size_t cost; /* its part of kvi_upgrade.served_bytes */
+    size_t cost; /* the bytes that this write adds to kvi_upgrade.served_bytes */
     kvi_retry resend;
     kvi_request request;
 } served;
@@ -262,7 +263,8 @@ bool kvi_upgrade_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sessio
         reply.u.claim_answer = (kvi_wire_claim_answer){m->u.claim.id, m->u.claim.write.number,
                                                        KVI_WIRE_VERDICT_UNKNOWN};
     } else if (m->kind == KVI_WIRE_DISK && !m->u.disk.answer) {
-        reply.kind = KVI_WIRE_DISK; /* if the disk is full after all, the put is uncertain */
+        /* Claim to have disk space; if the disk is full after all, the put is uncertain. */
+        reply.kind = KVI_WIRE_DISK;
         reply.u.disk = (kvi_wire_disk){.id = m->u.disk.id, .answer = true};
     } else {
         return false;

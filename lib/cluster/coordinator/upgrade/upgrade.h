@@ -1,7 +1,8 @@
 /*
  * The writes of a cluster that still has nodes or clients of 0.5.0. That release does not know
  * PREPARE: its origins forward a whole write to a primary, which makes the version. Only
- * dispatch/coordinator.c calls this folder, which goes when 0.5.0 need not be upgraded from.
+ * dispatch/coordinator.c calls this folder, which is needed only while upgrades from 0.5.0 are
+ * supported.
  *
  * 1. While a reachable primary of a key runs 0.5.0, the first such primary makes all versions of
  *    the key, so that concurrent puts still replace each other. This node forwards its writes there
@@ -9,9 +10,10 @@
  * 2. A write that 0.5.0 forwards to this node runs here like one of this node's own, at most once
  *    (serve.c). If its origin has reserved the right to retry it elsewhere, it must first give
  *    that up.
- * 3. This node overrules the offer of a primary that would bypass it, which then forwards its
- *    write. It takes other offers, because their sender would else make concurrent puts siblings.
- *    Only the APPLY_ACK confirms such a version.
+ * 3. A primary of 0.5.0 may *offer* a version that it has made. If the offer would bypass this
+ *    node, it is refused, and that primary forwards its write instead. Other offers are accepted,
+ *    or their sender would make concurrent puts siblings. Only the APPLY_ACK confirms such a
+ *    version.
  * 4. This node does not remember offers. So it never lets an origin retry a write elsewhere.
  *
  * The functions never block, and run on the node's owner thread.
@@ -35,7 +37,7 @@ typedef struct kvi_upgrade {
 int kvi_upgrade_open(kvi_coordinator *c, const kvi_mem *mem,
                      void (*begin)(kvi_coordinator *c, kvi_request *request)) KVI_NODISCARD;
 void kvi_upgrade_close(kvi_coordinator *c);
-/** Handles a message, and returns true, if only 0.5.0 gives rise to it. */
+/** Handles a message that exists only for 0.5.0. Returns false for any other message. */
 bool kvi_upgrade_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                          const kvi_wire_message *m);
 

@@ -59,7 +59,7 @@ typedef struct kvi_watch_wait {
     /** Called once, from the job or from a cancellation. err is the result for kv_watch_next(), and
      *  kvi_error_detail() has its text. The callback must not call the watch. */
     void (*done)(struct kvi_watch_wait *wait, int err);
-    /* The event. The caller has initialized the bufs. */
+    /* The next fields receive the event. The caller must initialize the buffers. */
     uint8_t event; /* KV_EVENT_… */
     size_t key_len;
     kvi_buf bytes;  /* the key, and then the values */
@@ -88,25 +88,27 @@ typedef struct kvi_cluster_watch {
     int ended;            /* the error that has ended the watch */
     bool settled;         /* the initial wait for the subscriptions is over */
     bool wanted;          /* the application has asked for an event, so the watch may read */
-    bool probed;          /* the get that tests reachability (KV_WATCH_CHANGES) is not due */
-    bool yields;          /* keys with change notices are read before the next page or batch */
-    bool listed;          /* the current listing has read at least a part of the range */
-    uint64_t round_ns;    /* when the last round of reads began */
-    uint64_t again_ns;    /* time of the next poll or retry; 0: none is planned */
-    uint64_t paced_ns;    /* again_ns, delayed to keep different watches' polls apart; 0: none */
-    uint64_t retry_ns;    /* the current backoff after failed reads */
-    uint64_t listing_ns;  /* total duration of the reads of the last listing */
+    bool probed;       /* no get is due to test whether replicas are reachable (KV_WATCH_CHANGES) */
+    bool yields;       /* keys with change notices are read before the next page or batch */
+    bool listed;       /* the current listing has read at least a part of the range */
+    uint64_t round_ns; /* when the last round of reads began */
+    uint64_t again_ns; /* time of the next poll or retry; 0: none is planned */
+    uint64_t paced_ns; /* again_ns, delayed to keep different watches' polls apart; 0: none */
+    uint64_t retry_ns; /* the current backoff after failed reads */
+    uint64_t listing_ns; /* total duration of the reads of the last listing */
 
     /* Used by watch_reads.c. A watch needs a *turn*, a permit from a node-wide pool, to read. */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
     kvi_list turn;               /* link in the queue of watches that wait for a turn to read */
-    uint8_t lane;   /* enum kvi_watch_lane: the pool of its turns; fixed while it reads or waits */
-    uint32_t turns; /* number of read permits that the watch holds */
-    size_t flying;  /* estimated bytes of the reads in flight */
-    kvi_buf after;  /* cursor of the next page of the range; empty: its beginning */
-    size_t page_bytes, batch_bytes;  /* size limits of the next page and next batch of gets */
-    bool batch_is_full;              /* the last batch had as many keys as its size limit allows */
-    size_t received, received_count; /* bytes and keys of recent results, for their mean size */
+    /* Enum kvi_watch_lane: the pool of its read permits; fixed while it reads or waits. */
+    uint8_t lane;
+    uint32_t turns;                 /* number of read permits that the watch holds */
+    size_t flying;                  /* estimated bytes of the reads in flight */
+    kvi_buf after;                  /* cursor of the next page of the range; empty: its beginning */
+    size_t page_bytes, batch_bytes; /* size limits of the next page and next batch of gets */
+    bool batch_is_full;             /* the last batch had as many keys as its size limit allows */
+    /* Bytes and number of recent results, to compute their mean size. */
+    size_t received, received_count;
 } kvi_cluster_watch;
 
 /** Starts a watch; *w must stay at its address. On KV_ENOENT or KV_ENOMEM nothing has begun. */

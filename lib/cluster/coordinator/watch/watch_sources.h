@@ -80,7 +80,8 @@ typedef struct kvi_topic {
     uint8_t bytes[]; /* storage of range.key */
 } kvi_topic;
 
-/** A watch as a subscriber of its range. A change marks its key in `rounds`, and wakes `job`. */
+/** A watch as a subscriber to the changes of its range. A change marks its key in `rounds`, and
+ *  wakes `job`. */
 typedef struct kvi_follower {
     kvi_job *job;
     kvi_watch_rounds *rounds;

@@ -10,8 +10,8 @@
  * 2. If every copy was refused, and each of these nodes has left the version's generation without
  *    it, no node can ever store it. The write then begins again, with a new dot. The count of
  *    refusals alone proves nothing, because the network may duplicate one. A node that cannot read
- *    its objects, or is still writing a copy, has not left without it (replica/answers/prepare.c,
- *    4).
+ *    its objects, or is still writing a copy, does not count as having left without it
+ *    (replica/answers/prepare.c).
  *
  * Neither rule depends on a clock. If neither applies in time, the write is uncertain. The second
  * one could be wrong only if the network duplicated a copy, lost its acknowledgement, and delivered
@@ -21,7 +21,7 @@
 
 static const kvi_backoff POLL = {.first_ns = 10 * KVI_MS_NS, .max_ns = KVI_REQUEST_RESEND_NS};
 
-/* Returns true if an object has seen the write, or with last-write-wins beats it. */
+/* Returns true if an object includes this write's dot or, with last-write-wins, a later stamp. */
 static bool covers(const kvi_writer *w, const kvi_object *o)
 {
     const kvi_dot *newest = o->lww && o->count > 0 ? &o->siblings[0].dot : NULL;
@@ -32,7 +32,7 @@ static bool covers(const kvi_writer *w, const kvi_object *o)
                                              : kvi_actor_cmp(&newest->actor, &w->dot.actor) >= 0;
 }
 
-/* Appends a node's object, without the versions that the write has replaced. */
+/* Appends a node's object to `out`, without the versions that this write replaces. */
 static int add_renewed(const kvi_writer *w, const kvi_write_item *item, kvi_wire_object from,
                        kvi_object *o, kvi_buf *out)
 {
@@ -53,7 +53,8 @@ static int add_renewed(const kvi_writer *w, const kvi_write_item *item, kvi_wire
     return err;
 }
 
-/* Appends those objects of a node that cover the write, and counts them. */
+/* Appends to `out` those objects of a node that include or supersede this write, and counts
+ * them. */
 static int find_covering(const kvi_writer *w, kvi_wire_items objects, kvi_buf *out, uint32_t *count)
 {
     const kvi_write_item *item = w->items;

@@ -108,7 +108,7 @@ static uint8_t more(uint8_t a, uint8_t b)
     return a > b ? a : b;
 }
 
-/* Extends the quorums of a batch by those of one of its keyspaces: the highest of each applies. */
+/* Raises the quorums of a batch to those of one of its keyspaces, if these are higher. */
 KVI_NOINLINE static int add_quorums(kvi_writer *w, uint32_t space)
 {
     kvi_preflist *all = &w->list, one;

@@ -54,7 +54,8 @@ static int merge_answer(kvi_writer *w, const kvi_asked *a, bool *news)
     return err;
 }
 
-/* Sets the objects of the items to the merge of all answers. *news: the issuer lacked something. */
+/* Sets each item's object to the merge of all answers. Sets *news if the replica that issued the
+ * dot lacked a write that another has. */
 static int merge_answers(kvi_writer *w, unsigned issuer, bool *news)
 {
     const kvi_asked *first = &w->asked[issuer];
@@ -95,7 +96,7 @@ static int prepare_again(kvi_writer *w, unsigned wanted, bool whole)
 }
 
 /* Returns true if a tombstone collection may lie between the answers, whose merge could then show a
- * deleted value (coordinator/read/read.h, 5). */
+ * deleted value (coordinator/read/read.h). */
 static bool spans_collection(const kvi_writer *w)
 {
     for (uint32_t left = w->first.read; left != 0; left &= left - 1)
@@ -122,7 +123,8 @@ static int check_siblings(kvi_writer *w)
     return KV_OK;
 }
 
-/* Sets the receipt of a delete that finds nothing: the replicas that were read. */
+/* Sets the acknowledgement counts of a delete that has found nothing to the replicas that were
+ * read. */
 static void count_answers(kvi_writer *w)
 {
     uint32_t counted = kvi_prepare_counted(w);
@@ -209,7 +211,8 @@ static int64_t expiry_of(const kvi_cluster *c, uint64_t ttl_ms)
 {
     int64_t at_ms = c->wall_ms + c->apart_ms + (int64_t)ttl_ms;
 
-    return ttl_ms == 0 ? 0 : at_ms > 0 ? at_ms : 1; /* 0 would mean never, also before 1970 */
+    /* 0 means never, so a time before 1970 becomes 1. */
+    return ttl_ms == 0 ? 0 : at_ms > 0 ? at_ms : 1;
 }
 
 /* Turns item->object into the version, which has only the new value, and appends it. */
@@ -224,7 +227,8 @@ static int add_object(kvi_writer *w, kvi_write_item *item)
     uint8_t *at = NULL;
     int err;
 
-    /* The issuer may have given later dots to concurrent writes. These replace this one. */
+    /* The primary that issued this dot may have given later ones to concurrent writes. The version
+     * must not claim to have seen them, because they replace it. */
     for (uint32_t i = 0; i < o->seen.count; i++) {
         kvi_dot *e = &o->seen.entries[i];
 
@@ -244,7 +248,7 @@ static int add_object(kvi_writer *w, kvi_write_item *item)
     return KV_OK;
 }
 
-/* data: the bytes of the keys and values. */
+/* Checks the encoded version against the size limits. `data` is the size of its keys and values. */
 static int check_size(const kvi_writer *w, size_t data)
 {
     size_t need = w->version.len;
@@ -300,7 +304,8 @@ int kvi_write_make_version(kvi_writer *w, unsigned issuer)
     kvi_request_stats *stats = &w->job.jobs->stats;
     int err = KV_OK;
 
-    /* The answers of the first phase may be the first messages from the members. */
+    /* A stamp or an expiry needs a clock that was checked against the other members. This is tested
+     * only now, because the answers of the first phase may be the first messages from them. */
     if (KVI_UNLIKELY(w->job.cluster->now_ns < w->job.cluster->time_ns) && w->timed) {
         KVI_WRITE_STORY(w, "wait until the clock is checked");
         kvi_job_wake(&w->job, w->job.cluster->time_ns);
@@ -315,8 +320,9 @@ int kvi_write_make_version(kvi_writer *w, unsigned issuer)
     } else if (w->first.wanted > 0) {
         err = take_vectors(w, issuer);
     }
-    /* A later dot of the issuer covers this one, and may have been collected in a generation that
-     * another answer has shown. So the dot must be issued after that, too. */
+    /* Get a new dot if an answer shows a tombstone generation that the issuer had not reached.
+     * Otherwise a later dot of the issuer, which covers this one, may already have been deleted and
+     * collected. */
     if (!err && !w->has_context && !w->lww &&
         w->generation > kvi_max_u64(w->first.known_generation, w->asked[issuer].floor))
         err = prepare_again(w, 0, false);
