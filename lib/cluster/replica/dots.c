@@ -5,7 +5,8 @@
 
 #include "cluster/replica/stored/register.h"
 
-#define ACTORS_MANY 8u /* from this number of actors on, rule 3 applies to a key */
+/* A key with this many actors also reuses those whose values were all replaced. */
+#define ACTORS_MANY 8u
 
 typedef struct pending_dot {
     kvi_list link; /* in kvi_dots.by_age */
@@ -64,7 +65,7 @@ static void forget_oldest(kvi_dots *d)
     remove_pending(d, oldest);
 }
 
-/* Returns false if there is no memory. */
+/* Records a dot as issued but not yet stored. Returns false if there is no memory. */
 static bool add_pending(kvi_dots *d, uint64_t token, const kvi_dot *dot)
 {
     pending_dot *p = kvi_map_find(&d->by_birth, dot->actor.birth);
@@ -83,7 +84,8 @@ static bool add_pending(kvi_dots *d, uint64_t token, const kvi_dot *dot)
     return true;
 }
 
-/* Returns true if the write has seen, or the store has replaced, every value of an actor. */
+/* Returns true if a write may reuse an actor for its dot: its context covers the actor's last dot,
+ * or the key has many actors and this one has no value left. */
 static bool is_reusable(const kvi_dots *d, const kvi_object *stored, const kvi_vv *context,
                         const kvi_actor *actor)
 {

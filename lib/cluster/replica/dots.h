@@ -26,8 +26,8 @@
 typedef struct kvi_dots {
     const kvi_mem *mem;
     kvi_cluster *cluster;
-    kvi_map by_birth; /* the pending dots */
-    kvi_list by_age;  /* the same, the oldest first */
+    kvi_map by_birth; /* the pending dots, by the birth number of their actor */
+    kvi_list by_age;  /* the pending dots, the oldest first */
 } kvi_dots;
 
 void kvi_dots_init(kvi_dots *d, const kvi_mem *mem, kvi_cluster *cluster);

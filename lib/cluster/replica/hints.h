@@ -35,11 +35,11 @@ typedef struct kvi_hint_owner {
     /* Private to lib/cluster/handoff: the scan that delivers the hints to `node`. */
     struct kvi_handoff *handoff;
     kvi_pager pager;
-    bool scanning;         /* a page is being read */
-    bool walking;          /* a scan has read its first page, but not its last */
-    bool judged;           /* the next scan needs no backoff: one was just applied or reset */
-    bool was_reachable;    /* the owner was reachable at the last tick */
-    uint32_t active;       /* deliveries and deletions in flight */
+    bool scanning;      /* a page is being read */
+    bool walking;       /* a scan has read its first page, but not its last */
+    bool judged;        /* the next scan needs no backoff, because one was just applied or reset */
+    bool was_reachable; /* the owner was reachable at the last tick */
+    uint32_t active;    /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
     uint32_t active_max;   /* limit of `active`; 0: not set yet */
     uint64_t bytes_max;    /* limit of active_bytes; recomputed before each page */

@@ -10,7 +10,7 @@
  *    merged by updates, with the same result. Registers of strong keyspaces are not merged, but
  *    copied (register_copy.h).
  * 2. An ingestion holds the locks of its tokens, and its objects pass the checks of an update
- *    (update.h, 1 and 5). The listeners of updates hear of each object before the lock is released.
+ *    (update.h). The listeners of updates hear of each object before the lock is released.
  * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object
  *    survives a crash without the earlier writes, such as that of its generation. The second one
  *    gives the ingestion a sequence number. So this node's watermark rises before it acknowledges
@@ -120,7 +120,7 @@ bool kvi_intake_is_ingesting(const kvi_intake *in, uint32_t space, uint64_t firs
 
 /* --- intake_ingest.c, for intake.c ------------------------------------------------------------ */
 
-/** Ingests what it can of the batch, then calls in->resume. May set in->err. */
+/** Ingests as many objects of the batch as possible, then calls in->resume. May set in->err. */
 void kvi_intake_ingest(kvi_intake *in);
 void kvi_intake_end_ingest(kvi_intake *in);
 

@@ -75,7 +75,7 @@ int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi
         *theirs = old;
         own.accepted = other.accepted;
     }
-    /* If the version was copied, the other's promise is higher too, so one test covers both. */
+    /* If the version was copied, the sender's promise is higher too, so one test covers both. */
     item->changed = is_below(own.promised, other.promised);
     if (item->changed)
         own.promised = other.promised;

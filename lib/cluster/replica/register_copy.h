@@ -15,13 +15,13 @@
  * an undecided version could complete a majority of the old owners.
  *
  * A newcomer or a restored replica copies from one other replica, and afterwards compares with each
- * of them. A key that differs gets a refresh (strong/strong.h, 12). Why that keeps every decision:
+ * of them. A key that differs gets a refresh (strong/strong.h). Why that keeps every decision:
  *
  * 1. Stages. A plan ends only after each member has cut its reads over. So while a newcomer copies,
  *    each quorum includes a majority of the old owners (strong/electorate.h), and a copy decides
  *    nothing. The vote of a restored replica counts only together with all others.
  * 2. Decided versions. All old owners have adopted the plan before the newcomer reads from them,
- *    and refuse proposers that do not know it (vote.h, 2). So a version that the old owners have
+ *    and refuse proposers that do not know it (vote.h). So a version that the old owners have
  *    decided alone is in their stores by then, and the comparison finds it. Every later version is
  *    decided by a majority of the new owners, too.
  * 3. Undecided versions. A copy may be of a proposal that only its donor has accepted. The
@@ -33,7 +33,7 @@
  *    A newcomer stores each promise, so that it knows all of them after a restart.
  * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). The floors
  *    are above the ballots of nearly all stored registers, and represent no promise that a proposal
- *    in flight relies on (4).
+ *    in flight relies on (see "Proposals in flight").
  * 6. Promises of the donors. Stored promises are copied with the registers. A promise in memory
  *    matters only if its proposal was accepted by a node that the newcomer has not compared with,
  *    such as a member that was replaced while away, and becomes a voter again. So the replica
@@ -41,9 +41,10 @@
  *    (kvi_ballot_floor_inherit()).
  * 7. Removed tombstones. A copy is an update with the generation of its page, so a page from before
  *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
- *    the generations of its donors, and so refuses the ballots of removed registers (vote.h, 4).
+ *    the generations of its donors, and so refuses the ballots of removed registers (vote.h).
  * 8. Durability. An answer may show a copy before it is durable. No decision rests on that answer
- *    (1), and the copies are synced before the comparison ends. After a crash it starts again.
+ *    (see "Stages"), and the copies are synced before the comparison ends. After a crash it starts
+ *    again.
  *
  * Runs on the node's owner thread.
  */

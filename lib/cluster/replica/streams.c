@@ -1,6 +1,5 @@
 /*
- * The streams of a replica; see the header for the contract, to which the numbers in parentheses
- * refer.
+ * The streams of a replica; see the header for the contract.
  */
 #include "cluster/replica/streams.h"
 

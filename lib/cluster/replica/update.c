@@ -83,7 +83,8 @@ static void enter_queues(kvi_update *u)
     }
 }
 
-/* Lets the update wait for `other`, which has a lock of the same token. KV_ENOMEM. */
+/* Queues the update for its locks behind `other`, an update or an ingestion that holds locks of the
+ * same token. Returns KV_OK or KV_ENOMEM. */
 KVI_NOINLINE static int queue_behind(kvi_update *u, kvi_update *other)
 {
     kvi_updates *all = u->owner;

@@ -3,7 +3,7 @@
  * needs one round trip between its promises and its proposal, and any other promise in that time
  * makes the proposal fail. A write that was proposed and interrupted knows its outcome only when
  * some later version is decided. If distant proposers keep interrupting each other, no version is
- * decided. So an interrupted write asks for a guard in its PREPARE (strong/strong.h, 17).
+ * decided. So an interrupted write asks for a guard in its PREPARE (strong/strong.h).
  *
  * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
  *    a voter refuse any request, and a guard only causes refusals. So safety depends neither on

@@ -1,11 +1,10 @@
 /*
  * Which registers a tombstone collection may have removed, as far as this replica can tell.
  *
- * A register is removed with its history (register.h, 5). Suppose that a generation begins while
- * the first write of a key is being proposed. The voters then refuse the write and show no history.
- * But they would also show none if the write had taken effect, and the key had been deleted and
- * removed since. The notes here tell the two cases apart, so that a collection makes no write
- * uncertain.
+ * A register is removed with its history (register.h). Suppose that a generation begins while the
+ * first write of a key is being proposed. The voters then refuse the write and show no history. But
+ * they would also show none if the write had taken effect, and the key had been deleted and removed
+ * since. The notes here tell the two cases apart, so that a collection makes no write uncertain.
  *
  * 1. No register is removed before all its voters have agreed. A voter that agrees notes the
  *    counter of the tombstone here.

@@ -75,8 +75,8 @@ static void free_read(read_job *job)
     kvi_mem_free_sized(job->replica->mem, job, read_job_bytes(job->key_len));
 }
 
-/* Sends a READ_ANSWER. found: the object; empty if there is none. held: this node has to store the
- * key, so an empty `found` means that the key does not exist. */
+/* Sends a READ_ANSWER. `found` is the object, or empty if there is none. `held` is true if this
+ * node is a replica of the key, so that an empty `found` means that the key does not exist. */
 static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err, bool digest,
                                uint64_t generation, kvi_wire_tail found, bool held)
 {

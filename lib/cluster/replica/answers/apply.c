@@ -50,14 +50,15 @@ typedef struct apply_object {
 typedef struct apply_job {
     kvi_replica *replica;
     uint64_t from, id, generation;
-    uint64_t epoch, came_ns; /* the ring's epoch and the time at the arrival */
+    uint64_t epoch, came_ns; /* the ring epoch and the time when the APPLY arrived */
     size_t cost;             /* the job's share of kvi_replica.apply_bytes */
     uint8_t flags;
     bool written;       /* the objects are readable */
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
     kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    /* Of the items whose stored stamp beats the incoming one, the newest; NONE: there is none. */
+    /* The index of the item with the newest stored stamp, among those whose stored stamp beats the
+     * incoming one; NONE: there is none. */
     uint32_t newer;
     uint64_t newer_stamp; /* the stamp of `newer` */
     kvi_update update;
@@ -144,8 +145,9 @@ static int apply_decide(kvi_update *u)
     return KV_OK;
 }
 
-/* Tells the current generation to the nodes that may have missed it: the sender, and for a write
- * the other primaries, from whose objects its origin renews it (write/write_renew.c). */
+/* Reports the current tombstone generation to the sender of an outdated object. For a client's
+ * write, also reports it to the other primaries, because the origin renews the write from their
+ * objects (write/write_renew.c). */
 static void report_generation(const apply_job *job)
 {
     kvi_generations *g = &job->replica->generations;

@@ -25,7 +25,7 @@ typedef struct kvi_digests {
     uint32_t count; /* out, if err is KV_OK: number of items */
     bool more;      /* out, if err is KV_OK: a limit ended the page, not the end of the range */
     kvi_buf items;  /* out, if err is KV_OK: kvi_wire_digest */
-    int err;        /* out */
+    int err;        /* out: the result of the read */
     void (*done)(struct kvi_digests *d);
     /* private */
     uint64_t seed;

@@ -8,8 +8,9 @@
  *    orders the writes of a key.
  * 3. A write with a context waits for the lock of its key, because its dot depends on the stored
  *    object. This replica also checks the limits of the siblings that such a write keeps.
- * 4. A FINAL request waits for the locks too, and gets the floor of its arrival. An update that was
- *    admitted below that floor has then ended, and a later one is refused.
+ * 4. A FINAL request waits for the locks too, and reports the least generation that this replica
+ *    accepted when it arrived, the floor. An update that was admitted below that floor has then
+ *    ended, and a later one is refused.
  */
 #include "cluster/replica/answers/behind.h"
 #include "cluster/replica/answers/cut_off.h"
@@ -129,7 +130,8 @@ static void send_answer(prepare_job *job)
     if (!(job->ask.flags & KVI_WIRE_PREPARE_FINAL))
         m.u.prepared.floor = kvi_generations_floor(&r->generations, job->ask.token);
     m.u.prepared.durability = kvi_cluster_durability(c, job->ask.durability);
-    /* A former primary may have deleted the objects. */
+    /* A node that is no longer a primary may have deleted the objects, so its empty answer proves
+     * nothing. */
     m.u.prepared.behind =
         kvi_replica_is_behind(c, first->space) ||
         (job->answer.objects.count == 0 && !kvi_cluster_holds(c, first->space, job->ask.token));
@@ -152,8 +154,8 @@ static void trial_done(kvi_store_write *w)
     send_answer(job);
 }
 
-/* Finds out whether a store that has little space, or has failed, would take the write. The engine
- * admits the trial like that write, but the trial leaves no key. */
+/* Tests whether a store that is low on space, or has failed, would accept the write. The trial puts
+ * and deletes one key, so it passes the same checks but leaves nothing. */
 KVI_COLD static void begin_trial(prepare_job *job)
 {
     kvi_replica *r = job->replica;
@@ -253,7 +255,8 @@ void kvi_prepare_receive(kvi_replica *r, uint64_t from, const kvi_wire_prepare *
     err = take_keys(job);
     if (!err && kvi_cluster_would_hang(r->cluster, m->durability))
         job->answer.refusal = KV_EUNAVAILABLE;
-    /* The read might wait for the disk that hangs, or for a write that has the lock. */
+    /* Answer without a read if the disk hangs, or if only a dot is wanted. The read could wait for
+     * the disk, or for a write that holds the key's lock. */
     if (err || job->answer.refusal || m->flags & KVI_WIRE_PREPARE_DOT)
         described(&job->update, err ? err : KV_EUNAVAILABLE);
     else

@@ -1,5 +1,5 @@
 /*
- * Surveys; see the header for the contract, to which the numbers in parentheses refer.
+ * Surveys; see the header for the contract.
  */
 #include "cluster/replica/answers/survey.h"
 
@@ -243,7 +243,8 @@ void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page)
 
 /* --- this node's store ------------------------------------------------------------------------ */
 
-/* Returns true if the survey may skip a run, in which it has met this key (9). */
+/* Returns true if the survey may skip a known run of keys without values, which contains
+ * `physical`. In a strong keyspace, the findings must be the same as if each key were read. */
 static bool may_skip(const kvi_survey *s, const kvi_run *run, kvi_slice physical)
 {
     kvi_slice last = kvi_slice_of(run->to.data, run->to.len - 1);
@@ -255,7 +256,7 @@ static bool may_skip(const kvi_survey *s, const kvi_run *run, kvi_slice physical
            !needs_mark(s, s->run + run->facts.work) && s->work + run->facts.work <= work_max(s);
 }
 
-/* Accounts for a run as if the survey had passed its keys. */
+/* Skips a run of keys without values, and counts its work and its sum of deleted registers. */
 static int skip_run(kvi_survey *s, const kvi_run *run, kvi_slice *skip_to)
 {
     bool sums = has_flag(s, KVI_WIRE_SURVEY_REGISTERS);
@@ -274,7 +275,8 @@ static int skip_run(kvi_survey *s, const kvi_run *run, kvi_slice *skip_to)
     return err ? err : kvi_buf_set(&s->passed, key.data, key.len);
 }
 
-/* Returns the time from which an object has no value, if none is left now. */
+/* Returns when the last value of an object has expired, or 0 if it has only tombstones. The object
+ * must have no live value. */
 static int64_t expired_ms(const kvi_object *o)
 {
     const kvi_sibling *value;
@@ -285,7 +287,8 @@ static int64_t expired_ms(const kvi_object *o)
     return last_ms;
 }
 
-/* Takes an entry of a survey of one token, or skips the run that it begins. */
+/* Handles an entry in a survey of one token. If the entry is in a known run of keys without values,
+ * skips that run instead. */
 static int take_or_skip(kvi_survey *s, const kvi_wire_entry *e, kvi_slice physical,
                         kvi_slice *skip_to)
 {
@@ -371,7 +374,8 @@ static void survey_scanned(kvi_store_scan *scan)
         s->done(s);
         return;
     }
-    /* Sync before answering: the survey may have read a durable version that is not on disk yet. */
+    /* Sync before answering: the survey may have read a version that requires a sync and has not
+     * had it yet. */
     s->sync.seq = scan->unsynced;
     s->sync.done = survey_synced;
     r->effects->ops->sync(r->effects, &s->sync);
@@ -451,7 +455,8 @@ static int set_reverse_range(kvi_survey *s)
     return err;
 }
 
-/* Narrows the physical range to the keys that precede `until`, which may be none (8). */
+/* Narrows the physical range to the keys that precede `until` in the survey's direction. The range
+ * may become empty. */
 static int limit_range(kvi_survey *s)
 {
     const kvi_wire_survey *a = &s->ask;

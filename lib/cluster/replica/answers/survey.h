@@ -14,8 +14,8 @@
  *    exactly if they have the same registers. An expired value is a finding without its object,
  *    because the value counts as present until a tombstone is decided. The bytes of such a value do
  *    not count, because it is never sent.
- * 4. As with a vote (vote.h, 1 and 2), a survey shows only durable registers, and is refused if its
- *    sender has an older ring document.
+ * 4. As with a vote (vote.h), a survey shows only durable registers, and is refused if its sender
+ *    has an older ring document.
  * 5. A survey fails if a key cannot be read, or if this node is not a replica of one of the cells.
  *    So the absence of a finding means that the replica has no value.
  * 6. The work and the memory of a survey are bounded by the limits of its request. With
@@ -25,8 +25,8 @@
  * 8. A survey of one token reads only the keys that have the prefix, and precede `until`.
  * 9. It also skips the runs of keys without a value that earlier surveys have found
  *    (port/tombstone_runs.h). Such a run counts as one key. But the voters of a strong keyspace
- *    must have the same marks, whichever runs they know. So there a run has the work and the sum of
- *    its keys, and lies between two marks.
+ *    must report the same marks, whichever runs they know. So in such a keyspace a run counts with
+ *    the work and the sum of all its keys, and is skipped only if no mark would fall inside it.
  *
  * Runs on the node's owner thread, except that the store's executor may make the findings.
  */

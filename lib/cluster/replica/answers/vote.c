@@ -84,7 +84,7 @@ static void count_out(kvi_vote *v)
 /* Returns the least ballot that this replica may vote on. Lower ones may break a promise of an
  * earlier session, or belong to an earlier generation. If the replica chooses the ballot itself,
  * the ballot must also exceed the other voters' floors, and the counter 1, which a history may use
- * for its horizon entry (register.h, 6). */
+ * for its horizon entry (register.h). */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
@@ -156,8 +156,8 @@ static bool lends_reserve(const kvi_cluster *c)
 
 /* Skips the write and the sync of a promise that the ballot floor will enforce after a restart. A
  * new owner still stores its promises, because it copies registers without checking the floor
- * (register_copy.h, 4). If the key has another vote in progress, the answer waits for a sync even
- * so, because the version in the answer might not be durable yet. */
+ * (register_copy.h). If the key has another vote in progress, the answer waits for a sync even so,
+ * because the version in the answer might not be durable yet. */
 static void spare_disk(kvi_vote *v)
 {
     kvi_replica *r = v->replica;

@@ -18,7 +18,7 @@
  *    of puts until it can store one again, so that a put fails with KV_ENOSPC before it is
  *    proposed. There are two exceptions. A version that a moving key needs (`needed`) is always
  *    accepted, because only the move frees the disk. A version that a read needs (`awaited`) may
- *    use half of the disk reserve (update.h, 7); the other half is for deletes.
+ *    use half of the disk reserve (update.h); the other half is for deletes.
  * 6. While the votes in progress take a quarter of the memory budget, this replica refuses further
  *    ones with KV_EBUSY, and their proposers ask again. The limit for ACCEPTs is three eighths, so
  *    that writes which have their promises end first. If the cache has shrunk and the budget is

@@ -62,8 +62,8 @@ typedef struct kvi_generations {
 /** A write that raises the generation of some partitions. */
 typedef struct kvi_generations_write {
     void (*done)(struct kvi_generations_write *w); /* set by the caller */
-    int err;                                       /* out */
-    uint64_t generation;                           /* out */
+    int err;                                       /* out: the result of the write */
+    uint64_t generation;                           /* out: the generation that was written */
     /* private */
     kvi_generations *of;
     uint32_t count;

@@ -168,9 +168,10 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        /* Add the horizon entry (register.h, 6), at the generation's first counter. If the oldest
-         * writer has that very counter, the horizon goes above it. On a tie, the writer could be
-         * dropped and the horizon kept, which would then claim that no writer was dropped. */
+        /* Add the horizon entry, which shows how far back the history is complete, at the
+         * generation's first counter. If the oldest writer has that very counter, the horizon goes
+         * above it. On a tie, the writer could be dropped and the horizon kept, which would then
+         * claim that no writer was dropped. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

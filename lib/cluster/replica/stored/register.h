@@ -29,8 +29,7 @@
  *    the counter of the last dropped writer, or the generation's first if none was dropped. A
  *    *mark* has a time in its id: the entries up to its counter were written before that time.
  * 7. A history that 0.1.0 has stored may lack the horizon and the marks, and have only
- *    KVI_REGISTER_WHOLE entries. Even so, it has every writer that wrote after its oldest entry
- *    (3).
+ *    KVI_REGISTER_WHOLE entries. Even so, it has every writer that wrote after its oldest entry.
  *
  * The functions do no I/O, but may allocate memory.
  */
