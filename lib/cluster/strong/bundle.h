@@ -1,5 +1,5 @@
 /*
- * A bundle: the writes of one key that this node proposes as one version (strong.h, 19). The
+ * A bundle: the writes of one key that this node proposes as one version (see strong.h). The
  * addition or touch at the head of the key's queue *leads* the bundle, and sends all messages. The
  * other *members* stay in the queue of the key. decide.c applies the writes, and answers them.
  *
@@ -8,7 +8,7 @@
  *    lacks its write.
  * 2. While a proposal is pending, no member returns to the queue, because it would be applied
  *    twice. A member ends with the bundle, or alone as uncertain. In that case later proposals omit
- *    it, and supersede the proposals that contained it (strong.h, 10).
+ *    it, and supersede the proposals that contained it (see strong.h).
  * 3. Each proposal may start from a different version, so the members' results (*verdicts*) are
  *    kept for each proposal. The ballot counter in the history tells which proposal has taken
  *    effect.

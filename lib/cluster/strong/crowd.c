@@ -1,5 +1,5 @@
 /*
- * Many distant proposers of one key: rules 14 and 17 of strong.h.
+ * Resolves contention among many distant proposers of one key (see strong.h).
  *
  * A proposer needs one undisturbed round trip between its promises and its proposal. Among many
  * distant proposers (a *crowd*), random pauses that fit into the timeout rarely achieve that. So
@@ -54,7 +54,7 @@ void kvi_strong_crowd_guard(kvi_strong *s)
         return;
     round_ns = kvi_max_u64(round_ns, s->quorum_ns);
     s->guard_ms = (uint32_t)(kvi_min_u64(round_ns + round_ns / 2, KVI_GUARD_MAX_NS) / KVI_MS_NS);
-    if (s->rank == 0) /* the earliest deadline goes first */
+    if (s->rank == 0) /* the write with the earliest deadline gets the guard */
         s->rank = (c->wall_ms > 0 ? (uint64_t)c->wall_ms : 1) +
                   (s->deadline_ns - kvi_min_u64(c->now_ns, s->deadline_ns)) / KVI_MS_NS;
 }

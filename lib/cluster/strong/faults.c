@@ -1,6 +1,6 @@
 /*
  * What a proposer does if voters are dead, restored from a backup, out of disk space, or cannot
- * send their version: it asks again, or fails with the reason; see strong.h, 6, 8, 13 and 15.
+ * send their version: it asks again, or fails with the reason; see strong.h.
  */
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"

@@ -49,14 +49,14 @@ typedef struct kvi_strong_key {
     uint64_t epoch;            /* ring epoch in which `promised` was given; 0: no write is cached */
     kvi_paxos_ballot promised; /* the ballot that a quorum has promised to this node */
     kvi_buf version;           /* the decided version, without its value unless `complete` */
-    uint64_t round;            /* that round's kvi_job_order(): later rounds have higher ones */
-    uint64_t round_ns;         /* when the ACCEPT round that decided `version` began */
-    uint64_t decided_ns;       /* when a quorum had accepted `version` */
-    uint32_t accepted;         /* bit mask of the voters that have accepted `version` */
-    uint8_t durability;        /* the durability that the accepting voters have reached */
-    bool complete;             /* `version` includes the value, which additions and touches need */
-    uint64_t crowd_ns;         /* round-trip time of the last contended request (crowd.c) */
-    uint64_t crowd_until_ns;   /* until then, new requests assume that the key is contended */
+    uint64_t round; /* kvi_job_order() of the round that decided `version`; rises with each round */
+    uint64_t round_ns;       /* when the ACCEPT round that decided `version` began */
+    uint64_t decided_ns;     /* when a quorum had accepted `version` */
+    uint32_t accepted;       /* bit mask of the voters that have accepted `version` */
+    uint8_t durability;      /* the durability that the accepting voters have reached */
+    bool complete;           /* `version` includes the value, which additions and touches need */
+    uint64_t crowd_ns;       /* round-trip time of the last contended request (crowd.c) */
+    uint64_t crowd_until_ns; /* until then, new requests assume that the key is contended */
 } kvi_strong_key;
 
 typedef struct kvi_strong {
@@ -81,7 +81,7 @@ typedef struct kvi_strong {
     uint64_t quorum_ns; /* the latency of the last quorum that answered without a resend */
     uint64_t crowd_ns;  /* round-trip time if distant proposers contend (crowd.c); otherwise 0 */
     uint64_t rank; /* priority for a guard (replica/acceptor/guards.h): the lowest wins; 0: unset */
-    uint32_t guard_ms; /* how long PREPARE asks the voters to refuse other proposers; 0: not */
+    uint32_t guard_ms; /* how long voters are asked to refuse other proposers; 0: not at all */
     bool recalled;     /* the attempt skips PREPARE: this node's last write left a promise */
     bool hurried;      /* this retry skipped its backoff, because it may still hold the guard */
     bool queued;       /* a network link has had a long queue since the request began */

@@ -172,7 +172,8 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    if (!s->request || !k || s->tries > 0 || s->crowd_ns) /* contention outdates the cache */
+    /* After a conflict, the cached write is stale. */
+    if (!s->request || !k || s->tries > 0 || s->crowd_ns)
         return false;
     /* An addition or a touch needs the value. If that is not cached, it must send a PREPARE. */
     if (s->updates && !k->complete)

@@ -1,5 +1,5 @@
 /*
- * Refuses or delays requests to strong keyspaces under overload; see strong.h, 6, 16 and 20.
+ * Refuses or delays requests to strong keyspaces under overload; see strong.h.
  *
  * Admission control (jobs/admission.h) estimates a request's cost from recent ones. A ring change
  * raises the cost of all requests in flight at once, which admission sees only when they end. So

@@ -14,9 +14,9 @@
  *
  * Each deviation from these steps is marked "Unlike in CASPaxos" below, with the reason why it is
  * safe. The deviations of the voters are in replica/answers/vote.h. Requests that share a proposal
- * (strong.h, 3 and 19) form one change function. No other file of this folder gives a ballot its
- * version, or declares it decided. The other files may delay or omit messages, abandon an attempt,
- * or raise the next ballot.
+ * (queued writes and bundles, see strong.h) form one change function. No other file of this folder
+ * gives a ballot its version, or declares it decided. The other files may delay or omit messages,
+ * abandon an attempt, or raise the next ballot.
  */
 #include "cluster/replica/acceptor/ballot_floor.h"
 #include "cluster/replica/acceptor/removals.h"
@@ -25,7 +25,7 @@
 
 /* --- the quorum ------------------------------------------------------------------------------- */
 
-/* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h, 1). A pending
+/* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h). A pending
  * write continues only if the new quorums intersect those that it was proposed to. Otherwise no
  * promise could keep the earlier proposal from being decided. */
 int kvi_strong_find_voters(kvi_strong *s)
@@ -91,9 +91,9 @@ static bool is_complete(const kvi_strong *s, const kvi_object *o)
 /* Applies the request to the version in s->object. Returns enum kvi_strong_next, or an error.
  *
  * Unlike in CASPaxos, the proposer retries after a refused ACCEPT, although another proposer may
- * have built on that version. Each version carries its history (replica/stored/register.h, 3), and
- * the request is applied again only if the history proves the write absent. So a write takes effect
- * at most once.
+ * have built on that version. Each version carries its history (replica/stored/register.h), and the
+ * request is applied again only if the history proves the write absent. So a write takes effect at
+ * most once.
  *
  * Unlike in CASPaxos, a request that changes nothing sends no ACCEPT if a quorum has accepted the
  * version with one ballot, because that version is decided. The exception is a refused write whose
@@ -210,7 +210,7 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
         return false;
     }
     if (kvi_strong_now(s) - s->turn->round_ns >= KVI_STRONG_PROMISE_NS)
-        return false; /* so old a ballot may leave the history before the outcome is known */
+        return false; /* the history may drop so old a ballot before the outcome is known */
     (void)!kvi_paxos_begin_promised(&s->paxos, promised);
     s->recalled = kvi_object_encode(&s->object, &s->paxos.value) == KV_OK;
     if (s->recalled)
@@ -219,8 +219,8 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
 }
 
 /* Unlike in CASPaxos, the proposer does not persist its ballot counter. If it knows none, the
- * voters choose one (paxos/proposer.h, 6). No ballot gets two versions, because a voter promises
- * each ballot once. A restored voter could repeat a promise, so the proposer id s->writer changes
+ * voters choose one (paxos/proposer.h). No ballot gets two versions, because a voter promises each
+ * ballot once. A restored voter could repeat a promise, so the proposer id s->writer changes
  * whenever a member restarts. A write that was already proposed keeps its id, which it needs to
  * find itself in the history, and only raises its counter. */
 void kvi_strong_begin_attempt(kvi_strong *s)
@@ -249,8 +249,8 @@ void kvi_strong_begin_attempt(kvi_strong *s)
 
 /* --- steps 4 and 7: the answers --------------------------------------------------------------- */
 
-/* Unlike in CASPaxos, deleted registers are removed when a generation begins (tombstones/gc.h, 7).
- * A voter that is still in the earlier generation may show an old version, which would win because
+/* Unlike in CASPaxos, deleted registers are removed when a generation begins (tombstones/gc.h). A
+ * voter that is still in the earlier generation may show an old version, which would win because
  * the others show none. So its promise and its version are ignored. */
 static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
 {

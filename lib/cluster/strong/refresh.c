@@ -1,6 +1,6 @@
 /*
- * The repair of a register; see strong.h, 12 and 21 to 23. A refresh proposes the newest version
- * unchanged, by the steps of propose.c, and then waits for the voters beyond the quorum.
+ * The repair of a register; see strong.h. A refresh proposes the newest version unchanged, by the
+ * steps of propose.c, and then waits for the voters beyond the quorum.
  */
 #include "cluster/replica/register_copy.h"
 #include "cluster/strong/impl.h"
@@ -65,7 +65,7 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     uint32_t bit = UINT32_C(1) << i;
 
     if (!a->granted && s->state == KVI_STRONG_ACCEPTING && !s->refresh->moves &&
-        !s->refresh->regains) { /* also for a restored voter, although its vote does not count */
+        !s->refresh->regains) { /* outbid even a restored voter, although its vote does not count */
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         s->left_behind = true;
     }

@@ -12,9 +12,9 @@
 /* --- attempts --------------------------------------------------------------------------------- */
 
 /* Keeps a wrong clock from expiring a value, such as a lock, too early or too late. KVI_PENDING:
- * this node has yet to learn the other members' time (node/cluster_time.h, 3). If clocks disagree,
- * an expiry is set by the fastest clock and checked by the slowest, so the value lives longer. If
- * they differ by more than KVI_HLC_DRIFT_MAX_MS, a put with a time to live is refused. */
+ * this node has yet to learn the other members' time (node/cluster_time.h). If clocks disagree, an
+ * expiry is set by the fastest clock and checked by the slowest, so the value lives longer. If they
+ * differ by more than KVI_HLC_DRIFT_MAX_MS, a put with a time to live is refused. */
 static int check_clock(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -199,7 +199,8 @@ static void run_waiting(kvi_strong *s)
     /* The options are checked only now that the keyspace is known to be strong. */
     if (s->request)
         err = kvi_strong_check(s->request);
-    if (!err && s->reads >= KVI_STRONG_READS && !s->turn) /* it has to propose, so queue it */
+    /* A request that must propose joins the key's queue. */
+    if (!err && s->reads >= KVI_STRONG_READS && !s->turn)
         err = kvi_strong_enter(s);
     if (err && err != KVI_PENDING)
         kvi_strong_finish(s, err);

@@ -38,12 +38,12 @@
  *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
  *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
- *    KV_EBUSY: it was never proposed, because a crowd (14) or a queue (16) has taken its time.
- *    KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of the timeout
- *    is reserved for learning the outcome: no write is first proposed then. A put does not wait for
- *    its timeout if too many voters have a full disk.
- *    KV_ETOOBIG: it was never proposed, because a voter cannot take it (jobs/value_limits.h), or
- *    because this node cannot receive the version that the key has.
+ *    KV_EBUSY: it was never proposed, because contention (14) or a congested link (16) has used up
+ *    its time. KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of
+ *    the timeout is reserved for learning the outcome: no write is first proposed then. A put does
+ *    not wait for its timeout if too many voters have a full disk. KV_ETOOBIG: it was never
+ *    proposed, because a voter cannot take it (jobs/value_limits.h), or because this node cannot
+ *    receive the version that the key has.
  * 7. If the ring changes, a request goes on with the new voters (kvi_strong_find_voters()).
  * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
  *    others are no quorum, the request starts again and needs the answers of all voters.
@@ -67,13 +67,14 @@
  *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
  *     reserve is used only for the few keys whose last write was left undecided.
  * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if another
- *     request for its key has just been in a crowd. Its pauses and its reserved time (6) are then
- *     measured in rounds, and its ballots are chosen so that some proposal is decided every few
- *     rounds (crowd.c). Each such version tells all interrupted writers their outcome.
- * 15. A get or a delete may have to propose a version again that a full replica lacks (1, 3). If no
- *     quorum can be reached without that replica, it asks the replica to use its disk reserve. If
- *     the replica still refuses, and the missing voters are dead, the request fails at once and
- *     names the disk.
+ *     request for its key has just been in a crowd. Its pauses and the time reserved for learning
+ *     its outcome are then measured in rounds, and its ballots are chosen so that some proposal is
+ *     decided every few rounds (crowd.c). Each such version tells all interrupted writers their
+ *     outcome.
+ * 15. A get or a delete may have to propose a version again that a full replica lacks, before it
+ *     can answer. If no quorum can be reached without that replica, it asks the replica to use its
+ *     disk reserve. If the replica still refuses, and the missing voters are dead, the request
+ *     fails at once and names the disk.
  * 16. While a link has a long queue, a version is first proposed only if the time that is left is
  *     several times as long as its PREPARE round took. Otherwise the request ends with KV_EBUSY. A
  *     request also ends with KV_EBUSY if a queue or a crowd delays it until its timeout, and it has
@@ -82,14 +83,14 @@
  *     promises (replica/acceptor/guards.h). The write with the earliest deadline gets the guard,
  *     and the voters then promise nothing to other proposers until its ACCEPT arrives. If its
  *     ballot is refused, the write tries a higher one at once, while it has the guard.
- * 18. A client that may only read proposes nothing. If its get needs a proposal (1, 5), a replica
- *     executes the get (coordinator/read/proxy.h).
+ * 18. A client that may only read proposes nothing. If its get finds a write in progress or an
+ *     expired value, a replica executes the get (coordinator/read/proxy.h).
  * 19. An update is an addition or a touch. The proposer derives its version from the one that it
  *    finds, so the voters see an ordinary put. An update whose turn it is takes the updates and
  *    puts that wait after it into a bundle (bundle.h). It applies them in order, and proposes the
  *    result as one version. So one round serves them all, and they take effect together, once or
- *    not at all (4). A member whose condition fails is answered with the others (3). An update that
- *    is refused itself takes no members.
+ *    not at all. A member whose condition fails is answered with the others, once the version is
+ *    decided. An update that is refused itself takes no members.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *     bound. To prevent that, a new write waits briefly while the link to a voter is jammed
  *     (jobs/peer.h). The delay makes admission control accept fewer requests.
@@ -99,8 +100,8 @@
  *     proposer.
  * 22. A proposer that has failed may leave a high promise at one voter. A quorum decides without
  *     that voter, so no comparison would ever bring it up to date. Therefore a refresh retries with
- *     a higher ballot if any voter refuses its version, even a restored voter (8). The refresh
- *     yields to a rival (21) only if this node promised the rival's ballot after its own.
+ *     a higher ballot if any voter refuses its version, even a restored voter. The refresh yields
+ *     to a rival refresh only if this node promised the rival's ballot after its own.
  * 23. A refresh is background work, so a long version travels slowly on a narrow link. Its timeout
  *     is extended meanwhile, unless a request of this node waits for the key. A refresh that loses
  *     a round pauses for up to several times that round's duration, whatever the version's size.
