@@ -26,7 +26,7 @@
 /** Sets of nodes, with a bit for each index in the preference list. */
 typedef struct kvi_answers {
     uint32_t all, primaries; /* `all` has no fallback replicas if the request must not use them */
-    uint32_t answered;       /* these nodes have told what they store */
+    uint32_t answered;       /* these nodes have reported what they store */
     uint32_t behind;
     uint32_t copies; /* the fallback replicas that have the key */
     uint32_t open;   /* these nodes have not answered, but may still do so */
@@ -39,13 +39,14 @@ static inline uint32_t kvi_answers_current(const kvi_answers *a)
     return a->answered & a->primaries & ~a->behind;
 }
 
-/** Returns true if rule 1 holds for these nodes, once they have answered. */
+/** Returns true if `nodes` includes r primaries, of which at least one is not behind. */
 static inline bool kvi_answers_are_quorum(const kvi_answers *a, uint32_t nodes, unsigned r)
 {
     return kvi_count_bits(nodes & a->primaries) >= r && (nodes & a->primaries & ~a->behind) != 0;
 }
 
-/** Returns true if rule 1 or 2 holds. */
+/** Returns true if the answers must show every acknowledged write: they are a quorum with a primary
+ *  that is not behind, or fewer than w nodes are missing. */
 static inline bool kvi_answers_are_certain(const kvi_answers *a, unsigned r, unsigned w)
 {
     return kvi_answers_are_quorum(a, a->answered, r) || kvi_count_bits(a->all & ~a->answered) < w;
@@ -57,14 +58,16 @@ static inline enum kvi_certainty kvi_answers_judge(const kvi_answers *a, unsigne
         return KVI_ANSWERS_SUFFICE;
     if (a->open & a->all)
         return KVI_ANSWERS_OPEN;
-    /* Quorums that need not overlap promise no current value, so their reads never fail for it. */
+    /* If r + w is at most the number of primaries, quorums need not overlap. Such a read promises
+     * no current value, so it is never doubtful. */
     return kvi_answers_current(a) || a->copies || !(a->primaries & ~a->answered) ||
                    a->all == a->primaries || r + w <= kvi_count_bits(a->primaries)
                ? KVI_ANSWERS_SUFFICE
                : KVI_ANSWERS_DOUBTFUL;
 }
 
-/** Returns the primaries that rule 4 asks again. */
+/** Returns the primaries to ask again because all of them are behind. A fallback replica may have
+ *  delivered its copy to one of them, and dropped it, between their answers. */
 static inline uint32_t kvi_answers_to_repeat(const kvi_answers *a)
 {
     return kvi_answers_current(a) || !(a->answered & ~a->primaries) ? 0

@@ -7,10 +7,10 @@
 #include "cluster/jobs/job.h"
 #include "cluster/vclock/object.h"
 
-/* A context that is passed from write to write, or that of a key whose writes never pause for a
- * pruning, would gain actors with each restart of a node. But once a quorum of the primaries has an
+/* A context would gain an actor with each restart of a node, if it is passed from write to write,
+ * or if its key is never idle long enough to be pruned. But once a quorum of the primaries has an
  * object, its context needs only the actors that have siblings. A context with more actors than
- * these limits is cut down to those. */
+ * these limits is reduced to those. */
 #define KVI_CONTEXT_PUT_ACTORS 16u
 #define KVI_CONTEXT_GET_ACTORS 256u
 

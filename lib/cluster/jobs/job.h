@@ -99,7 +99,7 @@ struct kvi_jobs {
     kvi_list finished; /* requests whose done is to be called */
     kvi_list untimed;  /* finished requests, held until the wall clock is checked at startup */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
-    uint32_t marked;   /* number of peers with marks */
+    uint32_t marked;   /* number of peers that have a KVI_PEER_… mark, such as late or silent */
     kvi_lane lane;
     /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
      * with result_space, and one for the others. */

@@ -13,8 +13,8 @@
 /* The window exceeds this many requests only while that adds little latency, because thousands of
  * requests evict each other from the CPU caches. */
 #define MANY        256
-/* A round has met no queue if it is at most BASE_SLACK times the base latency. The links dominate
- * that latency, and not the processors, if it is less than LINK_TRIPS round trips. */
+/* A round counts as free of queueing if its latency is at most BASE_SLACK times the base latency.
+ * If the base latency is below LINK_TRIPS round trips, the network dominates it, not the CPUs. */
 #define BASE_SLACK  1.25
 #define LINK_TRIPS  4
 
@@ -95,7 +95,8 @@ KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now
     base_ns = kvi_max_u64(load.distance_ns, l->base_ns);
     l->target_ns = target_ns(r, base_ns);
     factor = factor_of(l, base_ns, now_ns);
-    /* The mean of a burst is half its size. Without a queue, all of it has met the latency. */
+    /* In a burst, the mean weight in flight is only half of the peak. If nothing has queued, the
+     * whole burst has met the latency, so size the window from the peak. */
     if (!queued && took_ns <= BASE_SLACK * (double)l->base_ns &&
         base_ns < LINK_TRIPS * load.distance_ns)
         weight = (double)kvi_recent_greatest(&l->used, now_ns, 0);

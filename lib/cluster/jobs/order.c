@@ -9,9 +9,9 @@
 #include "cluster/jobs/context.h"
 #include "system/base/error.h"
 
-/* How often a blocking call checks whether results are full. */
+/* How often a blocking call checks whether the memory for results is full. */
 #define POLL_NS            (25 * KVI_MS_NS)
-/* A waiting write cancels slow gets after this many eighths of its timeout (order.h, 6). */
+/* A waiting write cancels the slow gets before it after this many eighths of its timeout. */
 #define GIVE_WAY_PATIENCES 3u
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
@@ -49,7 +49,9 @@ static int exhausted_error(const kvi_key_order *o)
                          2 * results_max(o));
 }
 
-/* Ends the wait for space of one request that a blocking call waits for (order.h, 4). */
+/* Lets one request that a blocking call waits for run although the memory for results is full.
+ * Otherwise they could deadlock, because the blocked thread may be the one that consumes
+ * results. */
 KVI_COLD static void hurry_one(kvi_key_order *o)
 {
     kvi_jobs *jobs = o->turns.jobs;
@@ -75,7 +77,8 @@ KVI_COLD static void hurry_one(kvi_key_order *o)
     }
 }
 
-/* Drops the value that the hurried request has returned, if there is no space for it. */
+/* Ends the request that ran although the memory for results was full. If that memory was at twice
+ * its limit, replaces a returned value by KV_EBUSY. */
 KVI_COLD static void end_hurried(kvi_key_order *o, kvi_request *r)
 {
     o->hurried = NULL;
@@ -108,7 +111,8 @@ void kvi_key_order_leave(kvi_turn **turn)
     *turn = NULL;
 }
 
-/* Gives a replaced put the outcome of the one that was sent, and a context without a version. */
+/* Gives a put that was never sent the outcome of the later put that replaced it. Its context names
+ * no version. */
 static void share_outcome(kvi_turn *t, const kvi_request *sent)
 {
     kvi_request *r = t->request;
@@ -125,7 +129,8 @@ static void share_outcome(kvi_turn *t, const kvi_request *sent)
     r->done(r);
 }
 
-/* Ends the puts that t was to replace. If the failure may be that of t alone, they run instead. */
+/* Ends the earlier puts that the put of t was sent to replace. If its error may be specific to it,
+ * they are sent after all. */
 static void end_replaced(kvi_turn *t)
 {
     int err = t->request->err;
@@ -181,7 +186,8 @@ static bool is_plain_put(const kvi_turn *t)
            t->waiting && !t->job.canceled && !t->alone && !kvi_turn_is_blocking(t);
 }
 
-/* Returns true if the put of t may replace that of `first`, which is all that it waits for. */
+/* Returns true if the put of t may be sent in place of the put of `first`: both have the same key
+ * and options, and t waits for nothing else. */
 static bool may_replace(const kvi_turn *t, const kvi_turn *first)
 {
     const kvi_request *a = t->request, *b = first->request;
@@ -191,7 +197,8 @@ static bool may_replace(const kvi_turn *t, const kvi_turn *first)
            a->timeout_ns == b->timeout_ns && kvi_slice_eq(a->key, b->key);
 }
 
-/* Returns the put that replaces `first` and the ones in between, or `first` itself. */
+/* Returns the last of the waiting puts that can replace `first`, or `first` itself. Records the
+ * puts before it as replaced. */
 static kvi_turn *last_put(kvi_turn *first)
 {
     const kvi_cluster *c = first->all->jobs->cluster;
@@ -233,9 +240,10 @@ static void start(kvi_turn *t)
         o->begin(o->turns.jobs, r);
 }
 
-/* Returns true if the requests before t are being answered promptly (order.h, 3). A request that
- * has begun because another one has timed out, or was slow, is no progress yet. Each step of a
- * range delete has a timeout of its own, so one that runs is making progress. */
+/* Returns true if the requests before t are being answered promptly, so that t's timeout may
+ * restart. A request that has begun because another one has timed out, or was slow, does not count
+ * as progress yet. Each step of a range delete has a timeout of its own, so one that runs is making
+ * progress. */
 static bool is_advancing(kvi_turn *t)
 {
     const kvi_cluster *c = t->job.cluster;
@@ -256,7 +264,8 @@ static uint64_t give_way_ns(const kvi_turn *t)
                : KVI_NEVER;
 }
 
-/* Returns how long a get that begins at begin_ns may keep the write of t waiting (order.h, 6). */
+/* Returns how long a get that begins at begin_ns may keep the write of t waiting: most_ns or, once
+ * a get was canceled during this wait, at most half of the time that the write has left. */
 static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most_ns)
 {
     uint64_t limit_ns = kvi_admission_limit_ns(t->job.jobs, t->request);
@@ -266,7 +275,8 @@ static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most
     return kvi_min_u64(most_ns, kvi_max_u64((limit_ns - begin_ns) / 2, KVI_MS_NS));
 }
 
-/* Ends the slow gets from `get` on that a write waits for. Those that wait for admission stay. */
+/* Cancels the slow gets, from `get` on, that the write of t waits for. Gets that still wait for
+ * admission are spared. */
 KVI_COLD static void end_slow_gets(kvi_turn *t, kvi_turn *get)
 {
     uint64_t now_ns = t->job.cluster->now_ns;
@@ -294,7 +304,8 @@ static void make_way(kvi_turn *t)
             end_slow_gets(t, kvi_turn_first(t, i));
 }
 
-/* Returns when a turn that waits is due again, unless its obstacles go earlier. */
+/* Returns when a waiting request must be checked again, unless the requests before it end
+ * sooner. */
 static uint64_t next_ns(const kvi_turn *t)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
@@ -367,7 +378,8 @@ static kvi_turn *enter(kvi_key_order *o, kvi_request *r)
     return t;
 }
 
-/* Gives the unlisted requests their turns. Returns false if there is no memory. */
+/* Enters the running requests that have no turn yet into the queues of their keys. Returns false if
+ * there is no memory. */
 KVI_NOINLINE static bool list_all(kvi_key_order *o)
 {
     while (!kvi_list_empty(&o->unlisted)) {

@@ -39,8 +39,8 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
  *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
-/** Returns true if this member has returned from an absence since the list was made. An answer of
- *  its own replica may be from the time before it knew that it was behind. */
+/** Returns true if this member has returned from an absence since the list was made. Its own
+ *  replica may then have answered before it knew that it lacks writes. */
 static inline bool kvi_preflist_spans_absence(const kvi_cluster *cluster, const kvi_preflist *list)
 {
     return KVI_UNLIKELY(list->returned_ns != cluster->returned_ns) && !cluster->outside;

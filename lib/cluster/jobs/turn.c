@@ -43,7 +43,7 @@ static bool may_grant(const kvi_turns *all, const place *p)
     return t->writes ? other->proposed : !other->writes && before->granted;
 }
 
-/* Grants the places from p on that have waited only for `earlier`. */
+/* Grants the places in a key's queue, from p on, that were blocked only by `earlier`. */
 static void grant_from(const kvi_turn *earlier, place *p)
 {
     for (; p && !p->granted && may_grant(earlier->all, p); p = next_place(earlier->all, p)) {
@@ -111,8 +111,8 @@ static bool must_follow(const kvi_turn *t, const kvi_turn *earlier)
     return t->is_range ? covers(t, earlier) : covers(earlier, t);
 }
 
-/* Makes t a dependent of the newest turn that it must follow because of a range, among those that
- * are older than `from`. NULL: among all. Returns false if there is none. */
+/* Makes t wait for the newest earlier turn that conflicts with it through a key range. If `from` is
+ * not NULL, only turns older than `from` count. Returns false if there is none. */
 static bool depend(kvi_turn *t, const kvi_turn *from)
 {
     kvi_list *list = t->is_range ? &t->all->submitted : &t->all->ranges;
@@ -131,7 +131,8 @@ static bool depend(kvi_turn *t, const kvi_turn *from)
     return false;
 }
 
-/* Makes t stop waiting for its blocker. */
+/* Stops t from waiting for t->blocker. It then waits for the next older conflicting turn, if
+ * any. */
 static void pass_blocker(kvi_turn *t)
 {
     const kvi_turn *passed = t->blocker;
@@ -248,7 +249,8 @@ kvi_turn *kvi_turn_first(const kvi_turn *t, uint32_t i)
     return ((const kvi_key_place *)kvi_map_find(&t->all->keys, t->places[i].key.hash))->owner;
 }
 
-/* Returns a turn that t waits for, or NULL. Of a key's queue, that is the first one. */
+/* Returns a turn that t waits for, or NULL. If t waits in a key's queue, returns the head of that
+ * queue. */
 static kvi_turn *obstacle_of(const kvi_turn *t)
 {
     if (t->replacer)

@@ -3,7 +3,8 @@
  * the earlier turns that it must wait for, its *obstacles*. order.h starts the requests.
  *
  * 1. A request on keys has a place in the queue of each key (base/key_queue.h). Reads in a row run
- *    together. A write waits until those before it have ended, or are at their proposer.
+ *    together. A write waits until the requests before it have ended, or have reached their strong
+ *    key's proposer.
  * 2. A range delete or a scan covers all keys with its prefix, and compares itself with each
  *    earlier request. A write waits for a page for at most an eighth of its timeout. Otherwise one
  *    partition without a quorum would stop all writes of a keyspace that is being scanned.
@@ -22,14 +23,14 @@
 typedef struct kvi_turns {
     kvi_jobs *jobs;
     kvi_list submitted; /* the turns of the submitted requests, the oldest first */
-    kvi_list ranges;    /* those of them that cover a prefix */
+    kvi_list ranges;    /* the turns of scans and range deletes, which cover a prefix */
     kvi_map keys;       /* the queues of the keys */
 } kvi_turns;
 
 /** The place of a turn in the queue of one key. */
 typedef struct kvi_turn_place {
     kvi_key_place key;
-    bool granted; /* no earlier request of the key is in the way */
+    bool granted; /* no earlier request of this key has to end first */
 } kvi_turn_place;
 
 struct kvi_turn {
@@ -40,17 +41,17 @@ struct kvi_turn {
     kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
     kvi_list replaced;   /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
-    kvi_list blocked_link;           /* in kvi_key_order.blocked, while a blocking call waits */
-    kvi_turn *blocker;               /* the turn of which this one is a dependent, or NULL */
-    kvi_turn *replacer;              /* the later put that is being sent in its place, or NULL */
+    kvi_list blocked_link; /* in kvi_key_order.blocked, while a blocking call waits */
+    kvi_turn *blocker;  /* the earlier turn that this one waits for because of a range, or NULL */
+    kvi_turn *replacer; /* the later put that is being sent in place of this one, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
-    uint32_t obstacles;              /* places that are not granted, plus 1 as a dependent */
+    uint32_t obstacles; /* the number of places not granted, plus 1 if `blocker` is set */
     uint32_t space;
-    kvi_slice prefix; /* of a range */
+    kvi_slice prefix; /* the key prefix of a scan or range delete */
     bool writes, is_range, is_barrier, waiting, started;
     bool proposed;           /* the write is at the proposer of its strong key */
     bool unanswered;         /* the request has ended without an answer of the cluster */
-    bool follows_unanswered; /* a turn that this one has waited for had none, or a late one */
+    bool follows_unanswered; /* a request that this one waited for got no answer, or a late one */
     bool alone;              /* the put that was to replace this one has failed */
     bool gives_way;          /* this get was canceled, so that a later write can go on */
     uint32_t count;
@@ -61,13 +62,13 @@ void kvi_turns_init(kvi_turns *all, kvi_jobs *jobs);
 /** Frees the memory of `all`, which has no turns. */
 void kvi_turns_deinit(kvi_turns *all);
 
-/** Gives a request the newest turn. Returns NULL if there is no memory. */
+/** Appends a request to the order, and returns its turn. Returns NULL if there is no memory. */
 kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r);
-/** Frees a turn that does not wait, so that it is no obstacle any more. */
+/** Frees a turn, and unblocks the turns that wait for it. The turn itself must not be waiting. */
 void kvi_turn_leave(kvi_turn *t);
 /** Reports that the write of a turn has reached the proposer of its strong key. */
 void kvi_turn_note_proposed(kvi_turn *t);
-/** Makes t stop waiting for the pages that have used up its patience (2). */
+/** Stops t from waiting for iterator pages that have been pending for an eighth of its timeout. */
 void kvi_turn_pass_pages(kvi_turn *t);
 
 /** Returns a turn that t waits for, directly or through others, and that itself waits for none.
@@ -83,7 +84,7 @@ static inline bool kvi_turn_is_blocking(const kvi_turn *t)
     return kvi_list_empty(&t->link);
 }
 
-/** Returns the time after which the request of t takes an earlier one for slow. */
+/** Returns the time after which the request of t regards an earlier request as slow. */
 static inline uint64_t kvi_turn_patience_ns(const kvi_turn *t)
 {
     return t->request->timeout_ns / KVI_TURN_PATIENCE_PART;

@@ -5,7 +5,7 @@
 
 #include "system/base/error.h"
 
-#define KEY_BYTES_MAX 65535u /* a batch may have this much more than a value */
+#define KEY_BYTES_MAX 65535u /* a batch may exceed the limit for values by this many bytes */
 
 static size_t bytes_of(const kvi_request *r)
 {

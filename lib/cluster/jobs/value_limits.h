@@ -25,7 +25,8 @@ static inline bool kvi_value_may_exceed(const kvi_request *r)
     return r->value.len + r->items.bytes.len > KVI_VALUE_TAKEN_BY_ALL;
 }
 
-/** Describes the error with which a replica has answered a read. It has no detail. */
+/** Returns a text for the error with which a replica has answered a read, because such answers
+ *  carry no error detail. */
 static inline const char *kvi_value_read_error_text(int err)
 {
     return err == KV_ETOOBIG ? "the values of a key are too large to be sent to this store; raise "
