@@ -3,8 +3,8 @@
  *
  * Only the origin of a request knows whether it has succeeded, and how long it took. Replicas see
  * only its messages: a write that fails for lack of a quorum looks like any other, and a request
- * for a dead replica reaches no node. But nobody can ask a client, which may not listen, and may
- * live for one request. So a client reports its outcomes to a member, which adds them up.
+ * for a dead replica reaches no node. But a client cannot be polled, because it may not listen, and
+ * may live for only one request. So a client reports its outcomes to a member, which adds them up.
  *
  * 1. A report has the outcomes since the previous one. It is sent once, and not acknowledged. So an
  *    outcome is counted by at most one member, and is lost with its message or with that member.
@@ -22,7 +22,7 @@
 /* A tenth of the dashboard's interval, so that a steady load is drawn as a steady line. */
 #define KVI_OUTCOMES_PAUSE_NS (200 * KVI_MS_NS)
 
-/** What the requests of one store have come to, as in the client_… fields of kv_statistics. */
+/** The counts and latencies of one store's requests, as in the client_… fields of kv_statistics. */
 typedef struct kvi_outcomes {
     uint64_t gets, writes, failures;
     kv_latency get_latency, write_latency;
@@ -41,7 +41,8 @@ struct kvi_wire_outcomes;
 /** Allocates r->reporter if r->host.outcomes is set. kvi_remote_close() frees it. KV_ENOMEM. */
 int kvi_outcomes_open(struct kvi_remote *r) KVI_NODISCARD;
 
-/** Sends the report of a client, unless there is nothing new, and sets r->report_at_ns. */
+/** Sends a client's outcomes to a member, unless there are no new ones, and sets
+ *  r->report_at_ns. */
 void kvi_outcomes_report(struct kvi_remote *r, const struct kvi_client *client);
 
 /** Adds a report to the sums. Ignores a histogram from its first malformed number on. */

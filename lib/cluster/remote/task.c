@@ -128,7 +128,7 @@ static void note_result(kvi_storage_job *job)
                             err < 0 ? kvi_lsm_restore_failure_detail(t->storage->lsm, err) : err);
 }
 
-/** Releases the hold that kept background compactions from starting (lsm/policy/requested.h, 5). */
+/** Allows background compactions again, which this task has held back (lsm/policy/requested.h). */
 static void release(kvi_task *t)
 {
     if (t->holds)
