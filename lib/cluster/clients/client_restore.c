@@ -13,7 +13,7 @@
  * 2. The program may have handles of keyspaces that the restore has lost. Their ids stay bound to
  *    their names as long as the client runs. So the client refuses a keyspace that gets such an id
  *    with another name (kvi_cluster_space_of()).
- * 3. A member's session with a lower incarnation may come from an outdated directory (gossip.h, 7).
+ * 3. A member's session with a lower incarnation may come from an outdated directory (gossip.h).
  *    The client accepts such a session only from the member itself, and only if a second member has
  *    confirmed it or the cluster has one member.
  * 4. After a split brain (membership/history.c), the client stays on its side while a member there
