@@ -32,7 +32,8 @@
 #define KVI_REFETCH_PAGE_ENTRIES    1024u
 #define KVI_REFETCH_PAGE_BYTES_MAX  ((size_t)256 << 10)
 #define KVI_REFETCH_PAGE_TIMEOUT_NS KVI_MINUTE_NS
-#define KVI_REFETCH_OFFLINE_NS      (10 * KVI_SECOND_NS) /* the same if a replica is unreachable */
+/* The timeout of a page if a replica is unreachable. */
+#define KVI_REFETCH_OFFLINE_NS      (10 * KVI_SECOND_NS)
 /* A page with an earlier tombstone generation than this node's is requested again after
  * OUTDATED_NS, at most OUTDATED_TRIES times. Each time, the replicas are told the generations of
  * OUTDATED_AHEAD partitions. */

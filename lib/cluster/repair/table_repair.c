@@ -233,7 +233,7 @@ static void next_space(kvi_table_repair *r)
     const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
     uint64_t first = 0, last = 0;
 
-    if (r->commit_log) { /* the keyspace of the ring has no keys then */
+    if (r->commit_log) { /* a serializable cluster keeps all its keys in the commit log's copy */
         mend_commit_log(r);
         return;
     }

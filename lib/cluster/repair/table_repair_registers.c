@@ -79,7 +79,8 @@ int kvi_lost_register_repair(kvi_lost_register *l)
     if (err)
         return err;
     l->update.token = l->entry.token;
-    /* All registers are synced before the damaged table is removed. */
+    /* No sync is needed here, because all registers are synced before the damaged table is
+     * removed. */
     l->update.durability = KV_MEMORY;
     l->update.regains = true;
     l->update.items[0].space = l->space;
