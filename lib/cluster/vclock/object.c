@@ -74,7 +74,8 @@ static int put_stamped(kvi_object *o, const kvi_sibling *s)
     return KV_OK;
 }
 
-/* Drops the siblings that context covers and inserts s in order. There is space for it. */
+/* Drops the siblings that context covers, and inserts s in order. The caller has reserved the
+ * memory. */
 static void replace(kvi_object *o, const kvi_vv *context, const kvi_sibling *s)
 {
     uint32_t kept = 0, at;
@@ -98,7 +99,8 @@ static uint32_t count_uncovered(const kvi_object *o, const kvi_vv *context)
     return count;
 }
 
-/* Makes space for the result of a put. is_new: no version vector has the actor of its dot. */
+/* Reserves memory for the result of a put. is_new: the actor of its dot is in neither o->seen nor
+ * the context. */
 static int reserve_for_put(kvi_object *o, const kvi_vv *context, bool is_new)
 {
     size_t actors = o->seen.count, kept = count_uncovered(o, context);
