@@ -60,12 +60,13 @@ typedef struct kvi_storage {
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
     kvi_lsm_delay delay;
-    uint64_t held_until_ns;  /* when the throttled group may be written; 0: no group is delayed */
-    uint64_t held_ns;        /* total throttling delay */
-    uint64_t measure_at_ns;  /* earliest time for the next measurement of free disk space */
-    kvi_list sync_queue;     /* the requests for the next sync */
-    kvi_list sync_now;       /* the requests that the running sync serves */
-    kvi_list unsynced_reads; /* the reads that wait for a sync (kvi_store_read.reported) */
+    uint64_t held_until_ns; /* when the throttled group may be written; 0: no group is delayed */
+    uint64_t held_ns;       /* total throttling delay */
+    uint64_t measure_at_ns; /* earliest time for the next measurement of free disk space */
+    kvi_list sync_queue;    /* the requests for the next sync */
+    kvi_list sync_now;      /* the requests that the running sync serves */
+    /* Reads that wait until the value that they found is synced (kvi_store_read.reported). */
+    kvi_list unsynced_reads;
     kvi_os_job sync_job;
     kvi_lsm_waiter sync_waiter;
     uint64_t sync_seq;
@@ -83,10 +84,10 @@ typedef struct kvi_storage {
     uint64_t page_began_ns;      /* when the last scan job went to the executor */
     uint64_t pages_resume_ns;    /* when the pause between pages ends; 0: there is none */
     uint64_t throttled_until_ns; /* until this time, scans yield to throttled writers */
-    kvi_runs runs;               /* all writes and ingestions are noted there */
-    uint32_t jobs;               /* number of jobs that were submitted, and have not returned */
-    bool closing;                /* reads and scans that are requested from now on are canceled */
-    /* Results of other threads, protected by `lock`. */
+    kvi_runs runs; /* known runs of deleted keys; each write and ingestion is noted there */
+    uint32_t jobs; /* number of jobs that were submitted, and have not returned */
+    bool closing;  /* reads and scans that are requested from now on are canceled */
+    /* The next fields hold the results of other threads, and are protected by `lock`. */
     kvi_os_mutex lock;
     kvi_list back;
     bool write_back, sync_back, ingest_back;
