@@ -63,8 +63,8 @@ static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
     return slot && slot->known && slot->tree.keys <= range->density.keys / KVI_EXCHANGE_BULK_FACTOR;
 }
 
-/* Handles a range within one partition for which one of the two nodes has no tree: the peer if
- * `by_peer` is set, else this node. `empty` means that this node has no object in the range. */
+/* Handles a range within one partition for which one of the two nodes has no tree. That node is the
+ * peer if `by_peer` is set. `empty` means that this node has no object in the range. */
 static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
 {
     uint64_t first, last;
@@ -220,8 +220,8 @@ static const kvi_exchange_request_ops SUMS_OPS = {KVI_WIRE_TREE_ANSWER, send_sum
                                                   end_sums};
 
 /* Returns the first partition from p on that the exchange may include; UINT64_MAX: there is none.
- * Unless it sends orphaned data, an exchange includes only partitions that have a tree here.
- * Searching their list skips most partitions of a large ring. */
+ * An exchange includes only partitions that have a tree here, unless it sends orphaned data. So a
+ * search in the list of trees skips most partitions of a large ring. */
 static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_t p)
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);
@@ -234,7 +234,8 @@ static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_
     return at < held->count ? held->partitions[at] : UINT64_MAX;
 }
 
-/* Takes the next included partition from a `listed` range. Returns false if there is none. */
+/* Takes the next partition that the exchange includes from `list`, a range of partitions. Returns
+ * false if there is none. */
 static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exchange_range *out)
 {
     uint64_t p = next_candidate(s, list->space, list->index);

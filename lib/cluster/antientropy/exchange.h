@@ -14,8 +14,8 @@
  * 2. Two nodes share a partition if reads ask both for it. In a round every KVI_EXCHANGE_PERIOD_NS,
  *    the partner (partners.h) with the lower id starts the exchange. A repair that the application
  *    has requested (kv_repair()) goes first, and includes all nodes. Rounds and repairs run one
- *    exchange at a time. Other modules, the sources, run further ones for partitions that they
- *    select: incoming ones (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
+ *    exchange at a time. Other modules, the sources, run further exchanges for partitions that they
+ *    select: incoming partitions (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
  *    compared. A repair waits for the tree. A keyspace without per-partition trees (trees.h) is
  *    compared key by key, unless both nodes have the same sum of it.
@@ -28,7 +28,8 @@
  *    the lost ones. The requests are background work (port/background.h).
  * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
  * 8. Hints go first. A round skips, or aborts, the exchanges of a node that is receiving a backlog
- *    of hints (KVI_FEATURE_CATCHING_UP). After about an hour of skipping, one full round runs.
+ *    of hints (KVI_FEATURE_CATCHING_UP). The exchanges would only send the same objects. After
+ *    about an hour of skipping, one full round runs.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
  * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
@@ -76,7 +77,7 @@ typedef struct kvi_exchange_counts {
     uint64_t failed;    /* keys that could not be repaired, ranges that could not be read */
     uint64_t young;     /* keys skipped because they were written recently */
     uint64_t unknown;   /* partitions for which one of the nodes has no tree yet */
-    uint64_t bytes;     /* size of the objects received */
+    uint64_t bytes;     /* bytes of the objects received */
 } kvi_exchange_counts;
 
 /** A repair that the application has requested: compares this node's objects with those of all
@@ -84,7 +85,7 @@ typedef struct kvi_exchange_counts {
 typedef struct kvi_repair {
     uint64_t timeout_ns;
     uint64_t only; /* the one node to compare with; 0: all */
-    bool copies;   /* registers of strong keyspaces are copied, not decided again by Paxos */
+    bool copies;   /* copy the registers of strong keyspaces, and run no Paxos round for them */
     void (*done)(struct kvi_repair *repair);
     /* The results, which are valid when `done` is called. */
     int err; /* KV_OK: all were equal or are repaired; else KV_EUNAVAILABLE or KV_ECANCELED */
@@ -107,14 +108,14 @@ typedef struct kvi_exchange_density {
     uint32_t keys, bytes;
 } kvi_exchange_density;
 
-/** A range of tokens to compare, as defined in tree.h. */
+/** A range of tokens to compare: the index-th of 2^level equal parts of all tokens (tree.h). */
 typedef struct kvi_exchange_range {
     uint32_t space;
     uint8_t level;
     bool itself; /* request the sum of the whole range next, not those of its parts */
     bool keys;   /* the range is compared key by key */
-    /* The entry is a list of partitions, from `index` to `last`. Each one that the exchange
-     * includes is compared separately. */
+    /* If true, this entry stands for all partitions from `index` to `last`. Each one that the
+     * exchange includes is compared separately. */
     bool listed;
     uint64_t index;
     uint32_t last;
@@ -148,12 +149,12 @@ typedef struct kvi_exchange_source {
 
 /** The state of fetching objects in pages, which all exchanges share (exchange_fetch.c). */
 typedef struct kvi_exchange_stream {
-    kvi_list asked; /* the token ranges (pieces) whose page has been requested */
+    kvi_list asked; /* the token ranges whose page has been requested */
     uint32_t asked_count;
     uint64_t asked_bytes; /* expected size of the pages that are requested */
     uint64_t held_bytes;  /* size of the pages that are being stored */
-    /** When the pages buffered in the intake (replica/intake.h) are stored even without a full
-     *  batch; UINT64_MAX: no page has arrived since the last kvi_intake_push(). */
+    /** The deadline for storing the fetched pages that are buffered (replica/intake.h), even if
+     *  they fill no batch. UINT64_MAX: no page has arrived since the last kvi_intake_push(). */
     uint64_t push_ns;
     /* The estimated density of keyspace `space`: its recent pages had seen_bytes bytes in token
      * ranges whose widths add up to seen_width. */
@@ -174,9 +175,9 @@ typedef struct kvi_exchanges {
     kvi_list running;   /* the running exchanges (kvi_exchange) */
     kvi_exchange *own;  /* the running exchange of a round or a repair; NULL: none */
     kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
-    bool woken;         /* the timer is due, because some work has ended since the last tick */
+    bool woken;         /* a step has ended since the last tick, so the timer is due */
     uint64_t key_repair_bytes;
-    kvi_list refreshing; /* the repairs of keys that are decided again by Paxos, oldest first */
+    kvi_list refreshing; /* the key repairs that decide a register again by Paxos, oldest first */
 
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
@@ -195,11 +196,14 @@ struct kvi_exchange {
     kvi_trees *trees;
     uint64_t peer;
     enum kvi_exchange_purpose purpose;
-    const kvi_exchange_source *source; /* NULL in a regular exchange or repair, or if cancelled */
-    void *user;                        /* the argument of the source's functions */
-    bool without_trees; /* set by the source: compares key by key where a tree is unknown */
-    /** The exchange copies registers of strong keyspaces, instead of deciding them again by Paxos.
-     *  That is safe because a normal exchange with each replica follows, and checks the copies. */
+    /* The module that began the exchange; NULL in a regular exchange or repair, or after a
+     * cancellation. */
+    const kvi_exchange_source *source;
+    void *user;         /* the argument of the source's functions */
+    bool without_trees; /* set by the source: compare key by key where a tree is not built */
+    /** If true, the exchange copies the registers of strong keyspaces, instead of deciding them
+     *  again by Paxos. That is safe because a normal exchange with each replica follows, and checks
+     *  the copies. */
     bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
     unsigned bits;  /* log2 of that ring's number of partitions */
@@ -222,7 +226,7 @@ struct kvi_exchange {
     uint64_t resend_ns;     /* no request is overdue before then */
     uint64_t answers;       /* number of answers so far */
     uint64_t long_sent_ns;  /* when the request with the last large answer was sent */
-    uint64_t long_until_ns; /* until when later answers may still queue behind a large one */
+    uint64_t long_until_ns; /* until this time, answers may be queued behind a large one */
     bool silent;            /* a request has been sent three times since the peer last answered */
 
     /* The state of exchange_keys.c. */
@@ -231,11 +235,11 @@ struct kvi_exchange {
     uint64_t key_range_bytes; /* moving average of the object bytes that a page of digests covers */
 
     /* The state of exchange_fetch.c. */
-    kvi_list waiting; /* token ranges (pieces) that are not requested yet, in key order */
+    kvi_list waiting; /* token ranges that are not requested yet, in key order */
     uint32_t waiting_count, piece_count;
     uint64_t asked_bytes;
     uint64_t held_bytes; /* bytes of this exchange's pages that are being stored */
-    /* The keyspace and token up to which fetched pages have been stored, at the furthest. */
+    /* The furthest position, as keyspace and token, up to which fetched pages have been stored. */
     uint32_t stored_space;
     uint64_t stored_token;
 
@@ -251,7 +255,8 @@ void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
 bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
 
-/** Starts an exchange of the partitions that `source` selects. NULL: there is no memory. */
+/** Starts an exchange of the partitions that `source` selects. Returns NULL if there is no
+ *  memory. */
 kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
                                   const kvi_exchange_source *source, void *user);
 /** Aborts the exchanges of a source. None of its callbacks is called again. */
@@ -271,8 +276,8 @@ static inline void kvi_exchange_tokens(const kvi_exchange_range *range, uint64_t
     *to = *from | (range->level > 0 ? UINT64_MAX >> range->level : UINT64_MAX);
 }
 
-/* Answer the TREE, DIGESTS and DIGEST_SUM requests of other nodes (exchange_answer.c). m is
- * borrowed. */
+/* These functions answer the TREE, DIGESTS and DIGEST_SUM requests of other nodes
+ * (exchange_answer.c). m is borrowed. */
 void kvi_answer_tree(kvi_replica *r, kvi_trees *trees, uint64_t from, const kvi_wire_tree *m);
 void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_message *m);
 
@@ -334,9 +339,10 @@ struct kvi_exchange_request {
     uint64_t id;
     bool repeated; /* the request has been resent, or is being resent */
     /* `doubted` and the fields after it are private to exchange_request.c. */
-    bool doubted; /* the timeout has passed; a resend waits for a probe of the link */
+    bool doubted; /* the answer is overdue, but the resend waits for a probe of the link */
     kvi_retry resend;
-    /** When the request was first sent, and the exchange's `answers` at its last send. */
+    /** sent_ns is when the request was first sent. `answers` is how many answers the exchange had
+     *  received when the request was last sent. */
     uint64_t sent_ns, answers;
 };
 

@@ -1,7 +1,7 @@
 /*
- * TREE and DIGESTS: with these requests another node finds out where its objects differ from those
- * of this replica (exchange.h). Nothing is kept of a request after its answer. A DIGEST_SUM counts
- * as a DIGESTS request whose answer is shortened.
+ * Answers TREE and DIGESTS requests, with which another node finds out where its objects differ
+ * from those of this replica (exchange.h). Nothing is kept of a request after its answer. A
+ * DIGEST_SUM counts as a DIGESTS request whose answer is shortened.
  *
  * DIGESTS requests take turns at the disk. A waiting request is dropped once its sender stops
  * resending it. Otherwise a slow disk would work only for exchanges that have given up, and each
@@ -81,7 +81,7 @@ typedef struct digests_job {
     bool reading;
     bool sums; /* the request is a DIGEST_SUM */
     uint64_t seed;
-    kvi_wire_digests asked; /* its key_after points to `key` */
+    kvi_wire_digests asked; /* the request; its key_after points to `key` */
     kvi_digests digests;
     uint8_t key[];
 } digests_job;
@@ -153,7 +153,8 @@ static void take_turns(kvi_replica *r)
     }
 }
 
-/* Replaces a page that is not empty by the one item of the answer to a DIGEST_SUM. */
+/* Reduces a page of digests to the answer to a DIGEST_SUM: one item with the last key, and the sums
+ * of the digests and sizes. An empty page stays empty. */
 static int sum_page(kvi_digests *d)
 {
     kvi_wire_digest sum = {0}, next;

@@ -19,14 +19,14 @@
 #include "system/base/error.h"
 
 #define WIDTH_BITS 20u  /* a range's width is measured in 2^-20 of a partition */
-#define WIDTH_MIN  256u /* the least width to which a piece is cut */
+#define WIDTH_MIN  256u /* the least width of a requested range */
 #define SEEN_PAGES 8u   /* window of the moving average of the density, in pages */
 
-/* A token range (piece) is cut so that its page has about 1 / FLIGHT_PAGES of the bytes that the
- * link allows in flight, and at most PAGE_BYTES_MAX. */
+/* A token range is cut so that its page has about 1 / FLIGHT_PAGES of the bytes that the link
+ * allows in flight, and at most PAGE_BYTES_MAX. */
 #define FLIGHT_PAGES   4u
 #define PAGE_BYTES_MAX (96u << 10) /* a much longer message needs fragmentation and mmap() */
-#define PAGE_SLACK     4096u       /* a SCAN allows these bytes beyond twice the expected ones */
+#define PAGE_SLACK     4096u       /* a SCAN's byte limit is twice the expected size, plus this */
 #define PAGE_OVERHEAD  128u        /* bytes of the messages for an empty page */
 
 #define PUSH_AFTER_NS KVI_SECOND_NS /* longest time that a page is buffered for a batch */
@@ -36,10 +36,10 @@ typedef struct piece {
     kvi_exchange *exchange;
     uint32_t space;
     uint64_t token_from, token_to;
-    kvi_buf after; /* the piece begins after this key of token_from; empty: at its start */
+    kvi_buf after; /* the range begins after this key of token_from; empty: at its start */
     kvi_exchange_density density;
-    uint64_t at_least; /* an earlier page has shown that the piece has at least these bytes */
-    uint64_t expected; /* the expected bytes of its page, while that is requested */
+    uint64_t at_least; /* a lower bound of the range's bytes, learnt from an earlier page */
+    uint64_t expected; /* the expected bytes of the page, while it is requested */
     kvi_exchange_request request;
     kvi_buf items;
     kvi_intake_page page;
@@ -82,7 +82,7 @@ static bool is_before(const piece *a, const piece *b)
     return a->space != b->space ? a->space < b->space : a->token_from < b->token_from;
 }
 
-/* Inserts a piece into the waiting list, in key order. Most pieces belong at one end of it. */
+/* Inserts a token range into the list of those to fetch, in key order. Most belong at one end. */
 static void enqueue(piece *p)
 {
     kvi_list *list = &p->exchange->waiting, *next = list;
@@ -138,7 +138,7 @@ static uint64_t page_bytes(const kvi_exchange *s)
     return kvi_min_u64(kvi_exchange_allowed(s) / FLIGHT_PAGES, PAGE_BYTES_MAX);
 }
 
-/* Returns the bytes that the peer is expected to have in the range of a piece. */
+/* Returns the bytes that the peer is expected to have in the token range p. */
 static uint64_t estimate(const piece *p)
 {
     const kvi_exchange_stream *stream = &p->exchange->all->stream;
@@ -156,7 +156,7 @@ static uint64_t expected_of(const piece *p)
     return kvi_max_u64(bytes, p->at_least) + PAGE_OVERHEAD;
 }
 
-/* Updates the density estimate: a page of `bytes` bytes has covered the piece up to `token`. */
+/* Updates the estimate of bytes per token: a page of `bytes` bytes has covered p up to `token`. */
 static void learn(const piece *p, uint64_t token, uint64_t bytes)
 {
     kvi_exchange_stream *stream = &p->exchange->all->stream;
@@ -168,8 +168,8 @@ static void learn(const piece *p, uint64_t token, uint64_t bytes)
     stream->seen_width += width_to(p, token) - stream->seen_width / SEEN_PAGES;
 }
 
-/* Cuts a waiting piece to about one page, and queues the rest after it. If memory is short, the
- * piece stays whole, and is fetched page by page. */
+/* Cuts a waiting token range to about one page, and queues the rest after it. If memory is short,
+ * the range stays whole, and is fetched page by page. */
 static void cut(piece *p)
 {
     kvi_exchange *s = p->exchange;
@@ -289,9 +289,9 @@ static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_en
     return KV_OK;
 }
 
-/* Returns true if the page's tombstone generation is below the least that this node accepts, so
- * that all its objects would be refused. The peer has then missed a tombstone collection. Sends it
- * the current generation, because possibly no other node will. */
+/* Returns true if the peer has missed a tombstone collection: its page has a tombstone generation
+ * below the least that this node accepts, so all its objects would be refused. Then also sends the
+ * peer the current generation, because possibly no other node will. */
 static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_generations *g = &p->exchange->replica->generations;
@@ -302,9 +302,9 @@ static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
     return true;
 }
 
-/* Ends a piece at the last entry of its page, and queues the rest as a new piece. The next page is
- * expected to be about as long as this one. An estimate from the width of the range could be far
- * too low, because all keys of a hash tag have one token. KV_ENOMEM. */
+/* Ends a token range at the last entry of its page, and queues the rest as a new range. The next
+ * page is expected to be about as long as this one. An estimate from the width of the range could
+ * be far too low, because all keys of a hash tag have one token. KV_ENOMEM. */
 static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
 {
     piece *rest = new_piece(p->exchange, p->space, last->token, p->token_to, p->density);
@@ -321,8 +321,8 @@ static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
     return KV_OK;
 }
 
-/* Removes a piece from the requested ones, and corrects the charge to the rate limit. bytes: the
- * size of its answer. */
+/* Removes a token range from the requested ones. The rate limit was charged its expected size, and
+ * is corrected to `bytes`, the size of the answer. */
 static void end_request(piece *p, uint64_t bytes)
 {
     kvi_exchange *s = p->exchange;
@@ -381,9 +381,9 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* Sends or resends the SCAN for a piece. A resend fails with KV_EBUSY if the page is now expected
- * to exceed the request's limit, because the peer may have dropped the answer for lack of memory.
- * The piece is then queued again with the new estimate. */
+/* Sends or resends the SCAN for a token range. A resend fails with KV_EBUSY if the page is now
+ * expected to exceed the request's limit, because the peer may have dropped the answer for lack of
+ * memory. The range is then queued again with the new estimate. */
 static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);
@@ -421,7 +421,7 @@ static void page_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 static const kvi_exchange_request_ops PAGE_OPS = {KVI_WIRE_SCAN_ANSWER, send_scan, page_answered,
                                                   page_failed};
 
-/* Requests the first waiting piece of an exchange. Returns false if it has to wait. */
+/* Requests a page for the first waiting range of an exchange. Returns false if it has to wait. */
 static bool ask_page(kvi_exchange *s)
 {
     kvi_exchange_stream *stream = &s->all->stream;

@@ -108,7 +108,8 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
 }
 
 /* Returns the send time of the oldest request whose large answer is arriving in fragments, or has
- * just arrived; UINT64_MAX: there is none. Later answers may be queued behind that one. */
+ * just arrived; UINT64_MAX: there is none. The answers to later requests may be queued behind
+ * it. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;

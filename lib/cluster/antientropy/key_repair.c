@@ -4,8 +4,8 @@
  *   READ the peer's object -> merge it here (an update) -> APPLY the result on the peer, unless it
  *   has that already
  *
- * Afterwards both nodes have all versions that either had. For incoming partitions the last step is
- * left out. A failed repair is counted, and the next exchange finds the key again.
+ * Afterwards both nodes have all versions that either had. An exchange that fetches incoming
+ * partitions sends no APPLY. A failed repair is counted, and the next exchange finds the key again.
  *
  * Registers of strong keyspaces are not merged. A copying exchange takes the peer's register
  * (replica/register_copy.h). Other exchanges start a refresh, which decides the register again by
@@ -49,7 +49,7 @@ static bool is_register(const key_repair *m)
 
 /* --- the end --------------------------------------------------------------------------------- */
 
-/* Returns the oldest other repair that refreshes the same register; NULL: there is none. */
+/* Returns the oldest other repair that decides the same register by Paxos; NULL: there is none. */
 static key_repair *rival_of(const key_repair *m)
 {
     KVI_LIST_EACH(n, &m->sync->all->refreshing) {
@@ -172,11 +172,13 @@ static bool has_same_siblings(const kvi_object *a, const kvi_object *b)
     return same == a->count && same == b->count;
 }
 
-/* Returns true if a tombstone collection in progress probably causes the difference: one node has a
- * tombstone and the other nothing, or both have the same siblings but different version vectors.
- * Repairing the key would undo the collection. Returns false during a ring change: no collection
- * runs then, although a generation may just have been received, and new owners need all objects.
- * Also returns false for orphaned data, which is deleted after the exchange. */
+/* Returns true if a tombstone collection in progress probably causes the difference, so that a
+ * repair would undo the collection. There are two such differences: one node has a tombstone and
+ * the other nothing, or both have the same siblings but different version vectors.
+ *
+ * Returns false during a ring change, even if a generation was just received: no collection runs
+ * then, and new owners need all objects. Also returns false for orphaned data, which is deleted
+ * after the exchange. */
 static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
 {
     const kvi_replica *r = m->sync->replica;

@@ -8,7 +8,8 @@
  *    preference list. Two nodes that follow each other in any chain are partners in every round. So
  *    a version reaches all n primaries within n - 1 rounds, and a node needs half the connections.
  * 3. Other nodes that share a partition are partners in one of KVI_PARTNERS_RARE_ROUNDS rounds.
- *    These rounds bridge a gap in a chain, where two reachable neighbours fail to exchange.
+ *    These rounds bridge a gap in a chain, which occurs if two reachable neighbours fail to
+ *    exchange.
  *
  * Runs on the node's owner thread.
  */

@@ -1,6 +1,6 @@
 /*
  * Starts, runs and ends the exchanges of a node: those of the regular rounds, of requested repairs
- * and of sources; see exchange.h.
+ * and of rebalancing; see exchange.h.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/antientropy/partners.h"

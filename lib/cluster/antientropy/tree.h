@@ -1,8 +1,8 @@
 /*
- * The Merkle tree of one partition of one keyspace: the sums of its objects (replica/stored/sum.h),
- * by ranges of tokens. The leaves are 2^depth equal buckets. The sum of a larger range is the sum
- * of its buckets, and is computed when it is needed. So trees of different depths can be compared
- * down to the buckets of the coarser one.
+ * The Merkle tree of one partition of one keyspace: the sums of its objects' hashes
+ * (replica/stored/sum.h), by ranges of tokens. The leaves are 2^depth equal buckets. The sum of a
+ * larger range is the sum of its buckets, and is computed when it is needed. So trees of different
+ * depths can be compared down to the buckets of the coarser one.
  *
  * A range is given by level and index: it is the index-th of the 2^level equal parts of all tokens.
  * The level of a partition is the number of bits of the ring, that of a bucket is bits + depth.
@@ -19,23 +19,24 @@
 #include "cluster/replica/stored/sum.h"
 #include "system/base/mem.h"
 
-/* A tree gets enough buckets that their mean weight (keys, or KiB if more) is at most this. */
+/* A tree gets so many buckets that the mean bucket has at most this many keys, and at most this
+ * many KiB. */
 #define KVI_TREE_BUCKET_KEYS       64u
-/** A tree is too coarse if its mean bucket weight exceeds KVI_TREE_BUCKET_KEYS by this factor. */
+/** A tree is too coarse if its mean bucket has this many times KVI_TREE_BUCKET_KEYS keys or KiB. */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u
 
 typedef struct kvi_tree {
     uint8_t bits, depth;
-    /** `bytes` and the counts of transient objects are unknown, because the tree was restored from
-     *  a saved one, or split. */
+    /** If true, `bytes` and the counts of objects that may become garbage are unknown, because the
+     *  tree was loaded from the disk, or split. */
     bool lacks_bytes;
-    uint32_t transient; /* objects that may become garbage (tombstones/transient.h) */
+    uint32_t transient; /* number of objects that may become garbage (tombstones/transient.h) */
     uint64_t keys;
     uint64_t bytes; /* size of the keys and objects; the tree's owner keeps it up to date */
-    kvi_sum root;   /* sum of all objects */
-    /* 2^depth sums, followed by as many counts of transient objects. NULL if depth is 0: then the
-     * root is the only bucket. */
+    kvi_sum root;   /* sum of the hashes of all objects */
+    /* The sums of the 2^depth buckets, followed by each bucket's count of objects that may become
+     * garbage. NULL if depth is 0, because the root is then the only bucket. */
     kvi_sum *buckets;
 } kvi_tree;
 
@@ -48,16 +49,16 @@ static inline size_t kvi_tree_bytes(unsigned depth)
     return depth > 0 ? (sizeof(kvi_sum) + sizeof(uint32_t)) << depth : 0;
 }
 
-/** Replaces the sum `old` of one object by `new`; either may be none. The token belongs to the
- *  tree's partition. */
+/** Replaces the hash `old` of one object by `new`. Either is zero if there is no object. The token
+ *  must belong to the tree's partition. */
 void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 
-/** Adds to the number of transient objects in the bucket of a token. */
+/** Adds `change` to the count of objects that may become garbage in the bucket of a token. */
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
-/** Returns the number of transient objects in the bucket of a token, or an upper bound of it. */
+/** Returns how many objects in the bucket of a token may become garbage, or an upper bound. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
-/** Copies the counts of bytes and of transient objects, which are not saved, into a tree that
- *  lacks them. `coarse` is a freshly built tree of the same objects with fewer buckets. */
+/** Copies the counts of bytes and of potential garbage into a tree that lacks them, because they
+ *  are not saved. `coarse` is a freshly built tree of the same objects with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
 /** Returns the sum of a range in the tree's partition. level: from bits to bits + depth. */
@@ -77,8 +78,9 @@ static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned split
     return whole->depth > splits ? whole->depth - splits : 0;
 }
 
-/** Returns the cost of scanning the tree's objects, its weight (kvi_scan_weight()). An object
- *  counts for at most the weight of one bucket, because more buckets could not divide it. */
+/** Returns the tree's weight, which is the cost of scanning its objects: their number, or their KiB
+ *  if that is more. One object counts for at most the weight of a bucket, because more buckets
+ *  could not divide it. */
 static inline uint64_t kvi_tree_weight(const kvi_tree *t)
 {
     /* While a tree is being built, the counters can be negative: they include removals of objects

@@ -1,7 +1,5 @@
-/*
- * Chooses the trees that the next scan builds; see trees.h. Trees come first that are not built,
- * were requested early, or have outgrown their buckets. Then all others are verified in turn.
- */
+/* Chooses the trees that the next scan builds; see trees.h. A tree has priority if it is not built,
+ * was requested early, or has outgrown its buckets. All others are verified in turn. */
 #include "cluster/antientropy/trees.h"
 
 #define DEPTH_FIRST 3u /* the depth of a tree about which nothing is known */
@@ -21,7 +19,8 @@ unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
         return slot->wanted_depth;
     if (!slot->known)
         return DEPTH_FIRST;
-    /* A restored tree lacks the sizes of its objects, so its weight is too low. Keep its depth. */
+    /* A tree that was loaded from the disk lacks the sizes of its objects, so it would seem to need
+     * fewer buckets. Keep its depth. */
     return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
                                   slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
@@ -47,9 +46,9 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     }
 }
 
-/* Returns true if the summary of a keyspace has to be built. Gives the keyspace per-partition trees
- * instead if it has outgrown the summary, or had such trees before the restart. The latter is the
- * case if `slot`, the saved position of the scan, is above 0. */
+/* Returns true if the summary of a keyspace has to be built. Gives the keyspace a tree per
+ * partition instead if it has outgrown the summary, or had such trees before the restart. `slot` is
+ * the saved position of the scan, and is above 0 only if there were such trees. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);
@@ -61,8 +60,8 @@ static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, 
     return !space->whole.known || space->whole.doubted || space->rescan;
 }
 
-/* Chooses the next slots whose trees are due. Starts where the last run of its kind has ended, so
- * that a tree that fails repeatedly does not block the others. */
+/* Chooses the next trees that are due. Starts where the last scan of the same kind, building or
+ * verifying, has ended. So a tree that fails repeatedly does not block the others. */
 static bool choose_next(kvi_trees *t, bool verifies)
 {
     kvi_trees_position *next = verifies ? &t->verify_at : &t->due_at, from = *next;

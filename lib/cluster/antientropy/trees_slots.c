@@ -115,7 +115,7 @@ static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned placemen
 }
 
 /* Adds a partition and its primaries to `hash`. Nothing else in the ring affects which trees this
- * node has, or the per-node sums of a summary. */
+ * node has, or with which nodes it shares a key. */
 static uint64_t hash_nodes(const kvi_ring *ring, unsigned placement, uint32_t partition,
                            uint64_t hash)
 {
@@ -165,8 +165,8 @@ static bool is_kept(const kvi_trees_space *old, uint32_t partition, unsigned spl
     return slot && slot->known && slot->tree.keys > 0;
 }
 
-/* Makes the slots of a keyspace for this ring, without trees. Returns false if there is no memory
- * for them. old: the slots for the previous ring, or NULL. */
+/* Allocates a slot for each partition of a keyspace that needs a tree in this ring. The trees are
+ * not built. Returns false if there is no memory. old: the slots for the previous ring, or NULL. */
 static bool make_slots(kvi_trees *t, const kvi_ring *ring, const kvi_trees_space *old,
                        unsigned splits, kvi_trees_space *out)
 {
@@ -208,8 +208,8 @@ static bool still_fits(const kvi_trees *t, const kvi_ring *ring, const kvi_ring_
     return true;
 }
 
-/* Gives each part of a split partition its part of the buckets. A tree without enough buckets stays
- * unknown, and is built again. */
+/* After a split of the partitions, gives each new partition its part of the old tree's buckets. If
+ * the old tree has too few buckets, the new trees are built again from the store. */
 static void split_trees(kvi_trees *t, const kvi_trees_space *old, unsigned splits,
                         kvi_trees_space *new)
 {
@@ -317,7 +317,7 @@ static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_spa
         split_trees(t, old, splits, out);
     else
         take_over(old, out);
-    free_space(t, old); /* free it now: the next keyspace may need the memory */
+    free_space(t, old); /* free the old trees now: the next keyspace may need the memory */
 }
 
 void kvi_trees_follow_ring(kvi_trees *t)
@@ -337,7 +337,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
     for (uint32_t i = 0; i < count && good; i++)
         if (placements[from[i].placement].hash == 0)
             good = make_placement(t, ring, from[i].placement, &placements[from[i].placement]);
-    if (!good) { /* out of memory: no tree counts as known until the next attempt */
+    if (!good) { /* out of memory: no tree counts as built until the next attempt */
         free_placements(t, placements);
         kvi_mem_free(t->mem, spaces);
         t->unknown = kvi_max_u64(t->unknown, 1);

@@ -1,6 +1,5 @@
-/*
- * The summary of a keyspace that has no slots; see trees.h for the contract.
- */
+/* The summary of a keyspace, which stands in for a tree per partition: one sum for each other
+ * replica, and a bitmap of the token ranges in use. See trees.h for the contract. */
 #include "cluster/antientropy/trees.h"
 
 #define WORD_BITS 64u
@@ -62,8 +61,8 @@ static kvi_trees_share *add_share(kvi_trees *t, kvi_trees_summary *s, uint64_t n
     return &grown[s->count++];
 }
 
-/* Adds a change to the share of each primary of the token, if this node is one of them. Returns
- * false if that is not possible. */
+/* If this node is a primary of the token, adds `change` to the sum that it keeps for each primary.
+ * Returns false if memory is short, or the trees do not match the ring. */
 static bool change_shares(kvi_trees *t, kvi_trees_summary *s, unsigned placement, uint64_t token,
                           kvi_sum change)
 {

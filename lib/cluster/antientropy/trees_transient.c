@@ -1,6 +1,5 @@
-/*
- * The trees as an index of transient objects; see tombstones/transient.h for the contract.
- */
+/* Uses the trees as an index of transient objects, which are those that may become garbage. See
+ * tombstones/transient.h for the contract. */
 #include "cluster/antientropy/trees.h"
 
 static bool has_counts(const kvi_trees_slot *slot)
@@ -8,8 +7,8 @@ static bool has_counts(const kvi_trees_slot *slot)
     return slot && slot->known && !slot->doubted && !slot->tree.lacks_bytes;
 }
 
-/* Returns true if there may be transient objects at `token`. Sets *last to the last token for which
- * the same answer holds. */
+/* Returns true if objects at `token` may become garbage. Sets *last to the last token for which the
+ * same answer holds. */
 static bool may_have(const kvi_trees *t, const kvi_trees_space *space, uint64_t token,
                      uint64_t *last)
 {
@@ -46,9 +45,9 @@ static bool find_span(void *user, uint32_t space_id, uint64_t *first, uint64_t *
     return true;
 }
 
-/* Returns true if a token's tree still has to be rebuilt to count its transient objects. With
- * `needed`, schedules that rebuild early. Returns false for a tree whose range could not be read
- * (it is marked verified), so that no scan waits forever. */
+/* Returns true if a token's tree still has to be rebuilt to count the objects that may become
+ * garbage. With `needed`, schedules that rebuild early. Returns false for a tree whose range could
+ * not be read (it is marked verified), so that no scan waits forever. */
 static bool is_pending(void *user, uint32_t space, uint64_t token, bool needed)
 {
     kvi_trees *t = user;
