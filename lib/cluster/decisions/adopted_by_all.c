@@ -24,8 +24,9 @@ static void send_adopted(kvi_decisions *d, uint64_t node, bool answer)
     kvi_local_send(d->local, node, &msg);
 }
 
-/** Asks the driver, or as a voter polls the members, whether all have adopted this node's document;
- *  at most once in KVI_MEMBERSHIP_REPEAT_NS. asked: this is done on behalf of another node. */
+/** Finds out whether all members have adopted this node's document. A voter polls the members, and
+ *  any other node asks the voter that drives plans, at most once in KVI_MEMBERSHIP_REPEAT_NS.
+ *  asked: this is done on behalf of another node. */
 static void find_out(kvi_decisions *d, bool asked)
 {
     const kvi_ring_member *self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);

@@ -2,7 +2,7 @@
  * A requested change of the ring, and how it is applied to the newest document. Changes wait in the
  * queue of changes.c.
  *
- * 1. The document for a join also admits the other new nodes that wait.
+ * 1. The document for one join also admits all other nodes whose joins are queued.
  * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
  *    until every member has announced that it can read such a document.
  * 3. A voter logs the author of a drop, a plan, an abort or a loss before it proposes the document
@@ -22,7 +22,7 @@ enum kvi_change_kind {
     KVI_CHANGE_SPACE,
     KVI_CHANGE_DROP,
     KVI_CHANGE_PLAN,
-    KVI_CHANGE_OWN /* a change that the voter makes without a request */
+    KVI_CHANGE_OWN /* a change that the voter makes on its own, without a request */
 };
 
 typedef struct kvi_change {
@@ -31,8 +31,8 @@ typedef struct kvi_change {
     uint64_t from; /* the requesting node; 0: this one */
     uint64_t id;
     uint64_t expires_at; /* renewed when the requester repeats the request */
-    /* For a join, the address of the joining node. Otherwise the requester's address, copied
-     * because the requester may be gone when the change is decided. */
+    /* For a join, this is the address of the joining node. For other changes it is a copy of the
+     * requester's address, because the requester may be gone when the change is decided. */
     char address[KVI_RING_ADDRESS_MAX + 1];
     uint64_t logged_epoch; /* last epoch for which the requester was logged (authors.c) */
     /* The fields of a KVI_CHANGE_JOIN. */

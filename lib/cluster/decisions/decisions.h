@@ -7,9 +7,9 @@
  *   -> this node adopts the document, and the requester gets its answer      the outlet
  *
  * Other changes have no requester. The driver queues them when they are due; the voters take turns
- * at that role (voters.c). They advance a plan (advance.c), abandon a plan whose new owners have
- * failed (abandon.c), record a new address (addresses.c), readmit a replaced member that has
- * returned (missed.c), or remove a client (gone_members.c).
+ * at that role (voters.c). These changes advance a plan (advance.c), abandon a plan whose new
+ * owners have failed (abandon.c), record a new address (addresses.c), readmit a replaced member
+ * that has returned (missed.c), or remove a client (gone_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. They run on
  * the node's owner thread.
@@ -32,7 +32,7 @@
 typedef struct kvi_decisions kvi_decisions;
 
 /** The callbacks through which a voter passes results to its own node: a decided document, and the
- *  answer to a local request. Neither calls back into this folder. */
+ *  answer to a local request. Neither calls back into decisions/. */
 typedef struct kvi_decisions_outlet {
     void *user;
     /** Starts to adopt a decided document; kvi_propose_adopted() gets the result. KV_ENOMEM,
@@ -42,15 +42,15 @@ typedef struct kvi_decisions_outlet {
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
-/** How this voter's attempts to decide the document of one epoch have fared against competing
- *  proposers and slow disks. It paces the next attempts (propose.c). */
+/** The record of this voter's attempts to decide the document of one epoch. It sets the pause
+ *  before the next attempt, to allow for competing proposers and slow disks (propose.c). */
 typedef struct kvi_contest {
     uint64_t epoch;
     unsigned defeats;      /* attempts that some voters have granted, and others refused */
     bool granted, refused; /* whether any voter has granted, or has refused, the last attempt */
     bool late;             /* a vote has arrived after its attempt was given up */
     uint64_t highest;      /* the highest ballot counter seen in a refusal */
-    uint64_t disks_ns;     /* the time that a round allows for the disks of the voters */
+    uint64_t disks_ns;     /* the time that a Paxos round allows for the voters' syncs */
     uint64_t resume_ns;    /* no attempt begins before this time */
 } kvi_contest;
 
@@ -62,7 +62,8 @@ typedef struct kvi_proposal {
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
     bool sent; /* some voters may have accepted `wanted` */
-    /** Paxos has decided on a document, perhaps not `wanted`, and this node is writing it. */
+    /** True if Paxos has decided on a document, perhaps not `wanted`, and this node is writing
+     *  it. */
     bool decided;
     bool foreign; /* this node has switched to another cluster since it proposed */
     unsigned tries;
@@ -92,7 +93,7 @@ typedef struct kvi_plan_state {
     uint64_t stored;    /* estimated bytes in the stores of all members */
     uint64_t rate;      /* kv_options.transfer_rate of this node, filled in by the caller */
     uint32_t blockers;  /* number of members that the next stage waits for */
-    uint64_t waits_for; /* if blockers is not 0: the member that is the cause (obstacle.c) */
+    uint64_t waits_for; /* if blockers is not 0: the member that is the root cause (obstacle.c) */
     char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: the reason, for a person */
 } kvi_plan_state;
 
@@ -116,7 +117,7 @@ struct kvi_decisions {
     } refused_join; /* the last join that was refused */
     struct {
         uint64_t node, until_ns;
-    } too_old; /* the last member to be removed for its release, and until when it may not join */
+    } too_old; /* the last member removed for a too old release, and until when it may not rejoin */
     kvi_proposal proposal;
     kvi_list votes; /* Paxos requests held until this node has adopted the epoch before theirs */
     /** The number of vote requests in progress, and how many of them are waiting for the disk. */
@@ -135,7 +136,7 @@ struct kvi_decisions {
     uint64_t log_blocked_at; /* the earliest time to log again which member a plan waits for */
     uint64_t ask_adopted_at; /* next time to ask if all members have this node's document */
     uint64_t adopt_tried_at; /* when this node last tried to adopt a document */
-    int adopt_err;           /* the result of that attempt, while it is reported (own_disk.c) */
+    int adopt_err; /* the error of the last attempt to adopt a document, while it is reported */
     struct {
         int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
         uint64_t sync, sync_seen_at; /* id of the running sync or 0, and when it was first seen */
@@ -144,11 +145,12 @@ struct kvi_decisions {
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    /* Since when this voter has run without a suspension, and with a majority in reach. */
+    /* The time since which this voter has run without being suspended, and has reached a majority
+     * of the voters. Only failures after that time count. */
     uint64_t watch_since;
     /** The member whose failure made this voter propose to abandon the plan. */
     uint64_t abandoned_for;
-    uint64_t turned_plan; /* id of the plan in progress if it has ever cut over; otherwise 0 */
+    uint64_t turned_plan; /* id of the plan in progress if its reads have ever cut over; else 0 */
 
     /* When each regular check of the members is next due; UINT64_MAX: there is nothing to check. */
     uint64_t gone_members_at; /* next check of the members without data */
@@ -165,8 +167,8 @@ void kvi_decisions_init(kvi_decisions *d, kvi_identity *identity, kvi_watermarks
                         const kvi_mover *mover, kvi_decisions_outlet outlet);
 /** Drops all changes and votes. No write of a vote may be in progress. */
 void kvi_decisions_deinit(kvi_decisions *d);
-/** Requests a change from a voter, which may be this node. tries: see kvi_voters_pick().
- *  KV_EBUSY, KV_ENOMEM, KV_EINVAL. */
+/** Requests a change from a voter, which may be this node. tries: how often the request was sent
+ *  before, which selects the voter. KV_EBUSY, KV_ENOMEM, KV_EINVAL. */
 int kvi_decisions_request(kvi_decisions *d, const kvi_wire_change *change, unsigned tries)
     KVI_NODISCARD;
 void kvi_decisions_adopted(kvi_decisions *d);
@@ -228,13 +230,13 @@ void kvi_vote_resume(kvi_decisions *d);
 
 /* --- the progress of the members -------------------------------------------------------------- */
 
-/** Returns the number of members that the next document of a plan has to wait for; *out is one of
- *  them, if any. Members that are given up (lost or missed) do not count, nor do those that
- *  `steps`, the steps of a new plan, would give up. */
+/** Returns the number of members that the next document of a plan has to wait for, and sets *out to
+ *  one of them. Members that were declared lost or replaced while absent do not count. Nor do those
+ *  that `steps`, the steps of a new plan, would give up. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
- *  that member, which is the blocker or one that the blocker waits for. */
+ *  that member. It is either `blocker`, or a member that `blocker` waits for. */
 uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
                               size_t size);
 /** Reports how far the plan in progress has got. Requires a ring. */
@@ -260,9 +262,11 @@ void kvi_advance_adopted(kvi_decisions *d);
 /** Asks the members for their progress, and checks whether the plan can advance. */
 extern const kvi_timer kvi_advance_timer;
 
-/** Returns true if the ring is so large that this node asks members through delegates. */
+/** Returns true if the ring is so large that this node asks for the members' progress through
+ *  delegates, each of which relays for a group of members. */
 bool kvi_delegates_are_used(const kvi_decisions *d);
-/** As a delegate, forwards a PROGRESS_VIA. Returns false if the message is for this node itself. */
+/** Forwards a PROGRESS_VIA, if this node is the relay (delegate) of a group of members. Returns
+ *  false if the message is for this node itself. */
 bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
 
 void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
@@ -273,7 +277,8 @@ extern const kvi_timer kvi_adopted_by_all_timer;
 
 /** Schedules an update of the ring document if member `node` is alive at another address. */
 void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
-/** Announces this restored node's new address again: members ignored it during the probation. */
+/** Announces the new address of this restored node again. Members ignored the announcement while
+ *  the node was isolated (identity/probation.h). */
 void kvi_addresses_announce(kvi_decisions *d);
 /** The timer that pings the members after this node has moved, and proposes a document with the
  *  members' new addresses. */
@@ -281,15 +286,16 @@ extern const kvi_timer kvi_addresses_timer;
 
 /** Handles a FORMER message, in which a joining member reports its directory's former node id. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
-/** Handles an envelope of an unknown node. Returns true if the sender has a newer document of this
- *  cluster. If this node is a member, it then pings `address`, which makes the sender pass on the
- *  document. If it is a client, its SESSION messages have that effect, so it sends no ping. */
+/** Handles an envelope of an unknown node. Returns true if the sender has a newer ring document of
+ *  this cluster. A member then pings `address`, which makes the sender pass on the document. A
+ *  client sends no ping, because its SESSION messages have the same effect. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
 bool kvi_gone_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
-/** Checks the members at once, because one was refused for its release. */
+/** Starts the check for members to remove at once, because a member runs a release that is too
+ *  old. */
 void kvi_gone_members_refused(kvi_decisions *d);
 extern const kvi_timer kvi_gone_members_timer;
 

@@ -15,8 +15,8 @@
  *    plan, or before it has weight, no newcomer can replace it (missed.c), and plans would wait for
  *    it forever. So a voter declares it lost when it is dead and another living member has its
  *    address.
- * 6. A member that is refused for its release (peers/features.h) is removed at once if it has no
- *    data yet. Its JOINs are then refused for a while, in case it returns by itself.
+ * 6. A member whose release is too old (peers/features.h) is removed at once if it has no data yet.
+ *    Its JOINs are then refused for a while, in case it returns by itself.
  */
 #include <string.h>
 
@@ -112,7 +112,8 @@ static int decide(const kvi_decisions *d, kvi_ring **out)
     for (uint32_t i = 0; !err && i < count; i++) {
         const kvi_ring_member *member = kvi_ring_member_of(d->cluster->ring, steps[i].node_id);
 
-        if (!is_too_old(d, member)) /* which peer-too-old has reported */
+        /* A member whose release is too old has its own log event, "peer-too-old". */
+        if (!is_too_old(d, member))
             kvi_local_log(
                 d->local, KV_LOG_INFO, member->lost ? "lost-member-removed" : "client-is-gone",
                 kvi_log_id("node", member->node_id), kvi_log_text("address", member->address));
@@ -154,9 +155,9 @@ static int decide_ended(const kvi_decisions *d, kvi_ring **out)
     return kvi_plan_lose(d, member->node_id, out);
 }
 
-/** Updates when each member without data was last alive. blind: this node was suspended or reaches
- *  no majority, so it counts all of these members as alive. Returns true if any member may have to
- *  be removed, now or later. */
+/** Updates when each member without data was last alive. Returns true if any member may have to be
+ *  removed, now or later. blind: this node was suspended or reaches no majority, so it counts all
+ *  of these members as alive. */
 static bool note_clients(kvi_decisions *d, bool blind)
 {
     uint32_t count;

@@ -26,11 +26,16 @@
 
 enum kvi_join_level {
     KVI_JOIN_ANY,    /* any version: the proof equals the challenge */
-    KVI_JOIN_STRONG, /* reads ring format 4: the node sets bit 0, which the challenge lacks */
-    /* Reads ring format 5: the challenge comes with KV_ENOTSUP, and the node flips its bit 1. */
+    KVI_JOIN_STRONG, /* the node reads ring format 4; it sets bit 0, which the challenge lacks */
+    /* The node reads ring format 5. The challenge comes with KV_ENOTSUP, and the proof is the
+     * challenge with bit 1 flipped. */
     KVI_JOIN_SPLIT,
-    KVI_JOIN_POLICY,      /* reads ring format 6: like SPLIT, but with KV_EFORMAT */
-    KVI_JOIN_SERIALIZABLE /* reads ring format 7, and has that mode: like SPLIT, with KV_ELAYOUT */
+    /* The node reads ring format 6. The challenge comes with KV_EFORMAT, and the proof is the
+     * challenge with bit 1 flipped. */
+    KVI_JOIN_POLICY,
+    /* The node reads ring format 7, and has the mode KV_SERIALIZABLE. The challenge comes with
+     * KV_ELAYOUT, and the proof is the challenge with bit 1 flipped. */
+    KVI_JOIN_SERIALIZABLE
 };
 
 /** Returns the level, that is, the support for ring formats, that a joining node must prove. */
@@ -44,8 +49,8 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
 /** Returns the answer that asks a node for this proof. */
 kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proof);
 
-/** Returns the proof for a challenge that this node has received. Returns 0, with the reason as the
- *  error detail, if the node and the cluster differ in being KV_SERIALIZABLE. */
+/** Returns the proof for a challenge that this node has received. If only one of the node and the
+ *  cluster is KV_SERIALIZABLE, returns 0 and sets the error detail. */
 uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge, bool serializable);
 
 /** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,

@@ -4,12 +4,14 @@
  * The member that the next stage waits for is often not the cause. It may wait for a donor, and
  * that donor for a third member. So the text names the end of the chain, by these rules:
  *
- * 1. A silent member comes first, unless it is lost or missed. No plan ends without it.
+ * 1. A silent member comes first, unless it is lost or missed. No plan can end without a silent
+ *    member.
  * 2. Then come the members whose disks have failed, then those that report another error, then
  *    those without the document, then those that are still moving data.
- * 3. A missed member, which was replaced while absent, holds up strong keys whose other replicas
- *    are no majority, or include one that was restored from a backup and needs the votes of all
- *    (repair/restored.h). A missed member holds up other keys if their other replicas are lost.
+ * 3. A missed member is one that was replaced while absent. It holds up a strong key if the other
+ *    replicas are no majority. It also does if one of them was restored from a backup, and so needs
+ *    the votes of all (repair/restored.h). It holds up any other key if all other replicas are
+ *    lost.
  * 4. An error is blamed on its source, which may be a donor of the member that reports it.
  */
 #include <inttypes.h>
@@ -53,8 +55,8 @@ typedef struct suspects {
     uint64_t bad_disk; /* a member whose disk has failed or hangs */
     uint64_t failing;  /* a member that reports an error */
     uint64_t restored; /* a member that was restored from a backup */
-    uint64_t missed;   /* an unreachable member with the `missed` flag that still owns partitions */
-    uint32_t missing;  /* the number of members that qualify for the field `missed` */
+    uint64_t missed;   /* an unreachable member that was replaced, but still owns partitions */
+    uint32_t missing;  /* the number of unreachable, replaced members that still own partitions */
 } suspects;
 
 static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker)
@@ -94,7 +96,8 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
     return s;
 }
 
-/** Returns true if strong keys or commits may have no quorum without the missed members. */
+/** Returns true if strong keys or commits may have no quorum without the members that were replaced
+ *  while absent. */
 static bool needs_missed(const kvi_ring *ring, const suspects *s)
 {
     uint32_t count, gone = s->missing;

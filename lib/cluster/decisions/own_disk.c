@@ -9,9 +9,9 @@
  *    stops trusting its document (replica/answers/cut_off.h) before it first reports the error. It
  *    resumes when the error is over and no newer document waits to be written.
  * 3. The failed write of a document is reported for KVI_OWN_DISK_REFUSED_NS. A member that has the
- *    document sends it again sooner, which renews the error. If no member has it, only the next
- *    proposal finds it, and a lasting error would keep the driver from making one. A newcomer keeps
- *    its error (2), because the voters propose the end of its plan.
+ *    document sends it again before then, which renews the error. If no member has it, only the
+ *    next proposal recovers it, and a lasting error would keep the voters from making one. A
+ *    newcomer's error does not expire, because the voters then propose to abandon its plan.
  */
 #include "cluster/decisions/impl.h"
 

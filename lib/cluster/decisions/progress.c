@@ -51,10 +51,10 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
     return false;
 }
 
-/** Returns true if the plan gives partitions to a member that is silent or whose disk has failed,
- *  or to a newcomer that cannot store data. Such a member blocks the plan even after reporting that
- *  it is ready, because the next stages would make keys depend on it and remove their old
- *  copies. */
+/** Returns true if the plan gives partitions to a member that is unfit for them: it is silent, its
+ *  disk has failed, or it is joining and cannot store data. Such a member blocks the plan even
+ *  after it has reported that it is ready. The next stages would make keys depend on it, and remove
+ *  their old copies. */
 static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
                            const kvi_report *report)
 {
@@ -87,8 +87,9 @@ static bool gets_weight(const kvi_ring_member *member, const kvi_ring_step *step
     return gets && member->weight == 0;
 }
 
-/** Returns true if a member, outside a plan, reports that its copy of a commit log is not whole. As
- *  a new voter it would stall the commits, which need a majority of the new voters, too. */
+/** Returns true if a member of a KV_SERIALIZABLE cluster reports, outside a plan, that it has not
+ *  copied all data yet. As a new voter it would stall the commits, which need a majority of the new
+ *  voters, too. */
 static bool lacks_copy(const kvi_ring *ring, const kvi_wire_progress *progress)
 {
     return kvi_ring_is_serializable(ring) && !progress->complete && !progress->err;

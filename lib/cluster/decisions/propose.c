@@ -93,9 +93,9 @@ void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_
         d->proposal.retry_at = kvi_max_u64(d->proposal.retry_at, d->cluster->now_ns + ns / 2);
 }
 
-/** Accounts for the outcome of the last attempt. Returns true if the next attempt must wait, to
- *  leave time to other proposers. Only an attempt that some voter granted can count as a defeat,
- *  because only that preempts a rival. */
+/** Accounts for the outcome of the last Paxos attempt. Returns true if the next attempt must wait,
+ *  to leave time to other proposers. A refused attempt counts towards that back-off only if some
+ *  voter granted it, because only then has it preempted another proposer. */
 static bool yields(kvi_decisions *d)
 {
     kvi_contest *c = &d->proposal.contest;
@@ -190,8 +190,9 @@ static void ask_voters(kvi_decisions *d, uint32_t voters, unsigned first)
         kvi_vote_cast_own(d, p->epoch, &ask, own_vote);
 }
 
-/** Starts the accept phase after a majority has promised. It proposes the document that a voter has
- *  accepted before, which may be decided already, or this node's own if there is none. */
+/** Starts the accept phase after a majority has promised. If a voter has accepted a document
+ *  before, proposes that one, because it may be decided already. Otherwise proposes this node's
+ *  own. */
 static enum kvi_paxos_next choose(kvi_proposal *p)
 {
     if (p->paxos.top.counter == 0) {
@@ -347,7 +348,8 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
     if (err)
         return err;
     memcpy(p->voters, voters, p->voter_count * sizeof *voters);
-    /* The register is that of the next epoch, even if `next` skips to a higher one (skip.h). */
+    /* Paxos runs in the register of the next epoch, even if the document skips to a higher epoch
+     * after a restore (skip.h). */
     p->epoch = kvi_ring_epoch(d->cluster->ring) + 1;
     p->deadline = deadline;
     p->done = done;
