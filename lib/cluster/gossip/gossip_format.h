@@ -37,7 +37,7 @@ enum kvi_gossip_kind {
     KVI_GOSSIP_PING_REQUEST = 3, /* asks the receiver to ping the subject */
     KVI_GOSSIP_NACK = 4,         /* from a relay: the subject has not answered yet. It shows that
                                     the relay itself is reachable */
-    KVI_GOSSIP_SYNC = 5,         /* the sender's digest of its records, to be compared */
+    KVI_GOSSIP_SYNC = 5,         /* carries a digest of the sender's records, for a comparison */
     KVI_GOSSIP_SYNC_ANSWER = 6,  /* the records that differ, and the answering node's digest */
     KVI_GOSSIP_TELL = 7          /* records; needs no answer */
 };

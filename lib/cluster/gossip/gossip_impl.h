@@ -15,7 +15,8 @@
 #include "cluster/gossip/table.h"
 #include "system/base/rng.h"
 
-/** Relays asked per indirect probe, and the pings that this node relays at a time. */
+/** RELAYS nodes are asked to ping the target of an indirect probe. This node relays at most
+ *  RELAYS_MAX pings for other nodes at a time. */
 #define KVI_GOSSIP_RELAYS     3u
 #define KVI_GOSSIP_RELAYS_MAX 16u
 
@@ -43,7 +44,8 @@
 #define KVI_GOSSIP_LAST_PERIODS 3u
 #define KVI_GOSSIP_LAST_PINGS   4u
 
-/** A distant member's round trip expires after this time, because no regular probe renews it. */
+/** The measured round trip to a member that is no neighbour expires after this time, because no
+ *  regular probe renews it. */
 #define KVI_GOSSIP_RTT_AGE_NS (30 * KVI_SECOND_NS)
 
 /** The link to a live member counts as broken after this many probes without a direct pong. */
@@ -52,7 +54,7 @@
 /** Longest pause between two probes of a dead node. */
 #define KVI_GOSSIP_DEAD_PROBE_NS (30 * KVI_SECOND_NS)
 
-/** Dead nodes that are checked per period, to find one whose probe is due. */
+/** How many dead nodes are checked per period, to find one whose probe is due. */
 #define KVI_GOSSIP_DEAD_SCAN 32u
 
 /** A node that is not in the ring is forgotten when it has been dead for this time. */
@@ -82,7 +84,7 @@
  *  Answers may use the rest; once half of the rest is used, answers carry no records. */
 #define KVI_GOSSIP_PERIOD_OWN 12u
 
-/** The most wards: neighbours that are pinged in every period. Further ones wait their turn. */
+/** The most neighbours that are pinged in every period (wards). Further wards wait their turn. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
 /** In a large cluster, a node sends a member's change of state at once, ahead of its regular
@@ -96,7 +98,7 @@
 /** An entry of the list of neighbours, which is kept in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;
-    uint64_t pinged_ns; /* when it got the last period's extra ping as a `ward`; 0: it got none */
+    uint64_t pinged_ns; /* when the node got its extra ping in the last period; 0: it got none */
     bool ward;
 } kvi_gossip_near;
 
@@ -126,10 +128,11 @@ struct kvi_gossip {
      *  that other session proves to be still running (kvi_gossip_insist()). */
     uint64_t insists_below;
     uint64_t rival;         /* the other session of this node that this one last refuted */
-    uint32_t rival_returns; /* how often the rival has come back with a greater incarnation */
+    uint32_t rival_returns; /* how often `rival` has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
-    /** If `wanted` is not announced yet, this node waits for the disk until this time. */
+    /** While the incarnation `wanted` is not announced, this node waits until this time for it to
+     *  become durable. */
     uint64_t wanted_until_ns;
     char *address;
     size_t address_len;
@@ -140,17 +143,17 @@ struct kvi_gossip {
     uint32_t period;  /* periods started */
     uint32_t seq;
     uint32_t health;
-    uint32_t sent;        /* messages in this period, except to distant nodes */
+    uint32_t sent;        /* messages sent in this period, except those to distant nodes */
     uint32_t beat_cursor; /* the member whose heartbeat is sent next */
     uint32_t seed_cursor;
     bool urgent; /* a refutation or a change of state must be sent at once */
     kvi_gossip_near *neighbours;
-    uint32_t neighbour_count; /* 0: no node is distant */
+    uint32_t neighbour_count; /* 0: the cluster is small, and this node talks to all members */
     uint32_t neighbour_cursor;
     uint32_t neighbours_away;   /* neighbours that were not alive when this period began */
     uint64_t neighbours_rtt_us; /* the neighbours' mean round trip (kvi_gossip_round_trip_us()) */
-    /** How many of these were sent in this period: messages to distant nodes (non-neighbours),
-     *  immediate reports of a member's change of state, and requests for missing records. */
+    /** Counts for this period: messages to nodes that are no neighbours, immediate reports of a
+     *  member's change of state, and requests for missing records. */
     uint32_t sent_distant, pushes, fetches;
     uint32_t differed; /* the last period in which a record changed or a digest differed */
     kvi_gossip_probe probe;
@@ -205,15 +208,17 @@ enum kvi_gossip_merge_result {
     KVI_GOSSIP_MERGE_IGNORED, /* the record is about this node itself, or cannot be stored */
 };
 
-/** Merges a record. second_hand: it comes from a comparison of digests and may be old, so DEAD is
- *  taken as SUSPECT even for a distant member (gossip.h, 11). */
+/** Merges a record into the table. second_hand: the record comes from a comparison of digests, and
+ *  may be old. A reported death then only starts a suspicion, even of a member that this node does
+ *  not ping itself. */
 enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
                                               bool second_hand, const kvi_gossip_port *port);
 
 /** Starts a suspicion of this member, or confirms it. */
 void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
 
-/** Declares each suspect dead whose suspicion has timed out, and forgets long-dead strangers. */
+/** Declares each suspect dead whose suspicion has timed out. Forgets the nodes outside the ring
+ *  that have been dead for KVI_GOSSIP_FORGET_NS. */
 void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port);
 
 /** Restarts each suspicion, because this node was suspended. */

@@ -1,5 +1,5 @@
 /*
- * Encodes and decodes gossip messages. Pure.
+ * Encodes and decodes gossip messages, without I/O.
  *
  * 1. Decoding checks the whole message first: the checksum, each count against the remaining bytes,
  *    the range of each field, and that no bytes are left over. Iterating over its records and
@@ -17,7 +17,7 @@
 
 typedef struct kvi_gossip_record {
     uint64_t node, session_id;
-    uint64_t by; /* SUSPECT: the suspecting node; else 0 */
+    uint64_t by; /* the node that suspects this one, if the state is SUSPECT; else 0 */
     uint32_t incarnation;
     enum kvi_gossip_state state; /* not UNKNOWN */
     kvi_slice address;
@@ -36,8 +36,8 @@ typedef struct kvi_gossip_message {
 /** Decodes body, which must outlive m. KV_OK, or KV_ECORRUPT with a detail. */
 int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *m) KVI_NODISCARD;
 
-/** Return the next record or heartbeat. *at starts as m->records or m->beats, and is advanced. The
- *  caller makes no more calls than the message has elements. */
+/** These functions return the next record or heartbeat. *at starts as m->records or m->beats, and
+ *  is advanced. The caller makes no more calls than the message has elements. */
 void kvi_gossip_next_record(const kvi_gossip_message *m, const uint8_t **at,
                             kvi_gossip_record *out);
 void kvi_gossip_next_beat(const kvi_gossip_message *m, const uint8_t **at, uint64_t *node,

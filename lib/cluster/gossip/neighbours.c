@@ -1,6 +1,6 @@
 /*
  * Chooses which neighbour a node of a large cluster probes next, and pings its wards: the
- * neighbours that it checks in every period. See gossip.h, invariants 9 and 10.
+ * neighbours that it checks in every period. See gossip.h for the contract.
  *
  * With probes in random order alone, one member in twenty would go unprobed for more than three
  * periods. Pinging each ward in every period bounds that time.
@@ -101,8 +101,8 @@ kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any)
 
     if (s)
         return s;
-    /* A node outside the ring has no neighbours. Unless it is probed here, it is never found
-     * dead, and so never forgotten. */
+    /* A node outside the ring is no node's neighbour, so probe it here. Otherwise it would never be
+     * found dead, and so never forgotten. */
     if (any && (!any->in_ring || any->state == KVI_GOSSIP_UNKNOWN))
         return any;
     if (g->neighbour_cursor == g->neighbour_count)

@@ -19,8 +19,8 @@ typedef struct reply_to {
 static void reply(kvi_gossip *g, const reply_to *to, const kvi_gossip_outgoing *letter,
                   const kvi_gossip_port *port)
 {
-    /* An address that is not the sender's known one is sent to with node id 0 (any node), so that a
-     * failure to reach it does not count against the known node. */
+    /* If the address is not the sender's known one, send with node id 0 (any node). A failure to
+     * reach that address then does not count against the known node. */
     uint64_t node = to->address == to->named ? 0 : to->node;
 
     kvi_gossip_send(g, to->slot, node, to->address, letter, port);
@@ -167,8 +167,9 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* While no records have differed, this node sends digests with few parts. Such a part has
-         * more records than an answer can hold, so ask again with a full digest. */
+        /* While its records agree with those of other nodes, this node sends coarse digests. One
+         * part of such a digest covers more records than an answer can hold, so ask again with a
+         * full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -279,9 +280,9 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
         return kvi_error_set(
             KV_ECORRUPT, "a gossip message names another sender than the node that has sent it");
     kvi_gossip_set_time(g, now_ns);
-    /* A ping for the node that had this address before is answered like any other. If members have
-     * exchanged their addresses, it may be all that they receive from each other. The pong names
-     * this node, so it does not end the probe of the other one. */
+    /* Answer even a ping that is meant for the node that had this address before. If members have
+     * exchanged their addresses, such pings may be all that they receive from each other. The pong
+     * names this node, so it does not count as an answer of the intended node. */
     if (from == g->node_id)
         return KV_OK;
     fresh = lacks(g, from);

@@ -125,7 +125,7 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
         s->sends++;
         sent[n++] = s;
     }
-    /* Requeue them only now, so that no record is in a message twice. */
+    /* Requeue the sent records only now, so that none is in the message twice. */
     for (uint32_t i = 0; i < n; i++)
         kvi_gossip_table_requeue(t, sent[i], limit);
 }

@@ -202,7 +202,7 @@ int kvi_gossip_table_add(kvi_gossip_table *t, uint64_t node, uint64_t where, kvi
     s->node = node;
     memmove(t->by_id + place + 1, t->by_id + place, (t->count - place) * sizeof *t->by_id);
     t->by_id[place] = i;
-    /* Insert it at a random position among those still to be probed in this round. */
+    /* Insert the new slot at a random position among those still to be probed in this round. */
     other = t->cursor + (uint32_t)(where % (t->count - t->cursor + 1));
     t->order[t->count] = t->order[other];
     t->order[other] = i;
