@@ -8,8 +8,9 @@
 #include "system/base/bytes.h"
 #include "system/base/hash.h"
 
-/* The record holds two hashes, each 0 if unset: of the node's address in the backup's ring
- * document, and of the directory and address at which KV_NEW_CLUSTER was applied. */
+/* The record holds two hashes, each 0 if unset. OLD_ADDRESS is the hash of the node's address in
+ * the backup's ring document. SEPARATED_AT is that of the directory and address at which
+ * KV_NEW_CLUSTER was applied. */
 enum { OLD_ADDRESS, SEPARATED_AT, NUMBERS };
 
 static uint64_t hash_of(const char *address, uint64_t seed)
@@ -32,7 +33,8 @@ int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options
                       uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring)
 {
     uint64_t numbers[NUMBERS] = {0, 0};
-    /* A missing birth mark is hashed as 0, to match the records that earlier releases wrote. */
+    /* A missing creation time (birth mark) is hashed as 0, to match the records that earlier
+     * releases wrote. */
     uint64_t mark = ask->directory->birth_mark;
     uint64_t here = hash_of(ask->address, kvi_mix64(ask->directory->copy) ^
                                               (mark == KVI_DIRECTORY_NO_MARK ? 0 : mark));

@@ -2,8 +2,8 @@
  * What a store records when it is opened from a backup, with KV_RESTORED or KV_NEW_CLUSTER.
  *
  * 1. If the store is opened at another address than its ring document has for it, it records the
- *    old address. The node is on probation as long as the document has the old address
- *    (probation.h), also after a restart without the flag.
+ *    old address. As long as the document has the old address, the node is on probation, which
+ *    isolates it from its original (probation.h). That holds even after a restart without the flag.
  * 2. With KV_NEW_CLUSTER the document gets another UUID before the node sends anything. That UUID
  *    depends only on the old one. So the backups of one cluster form one new cluster, whenever they
  *    were made, and the old cluster refuses all their messages.
@@ -27,14 +27,14 @@ typedef struct kvi_backup_options {
     const kvi_directory *directory; /* from kvi_directory_check() */
 } kvi_backup_options;
 
-/** Encodes the record, and the ring document if that changes; otherwise `ring` stays empty. The
- *  caller writes both in one batch. KV_ENOTFOUND: the directory is in no cluster. KV_ECORRUPT,
- *  KV_EIO, KV_ENOMEM. */
+/** Encodes the record that marks the store as opened from a backup. If the ring document changes,
+ *  also encodes it to `ring`, which otherwise stays empty. The caller writes both in one batch.
+ *  KV_ENOTFOUND: the directory is in no cluster. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options *ask,
                       uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring) KVI_NODISCARD;
 
-/** Sets *out to true if the directory is a backup of a node at this address, and was opened at
- *  another one. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+/** Sets *out to true if the directory is a backup of a node that had this address, and was opened
+ *  at another address. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_backup_is_from(kvi_lsm *lsm, const kvi_mem *mem, const char *address, bool *out)
     KVI_NODISCARD;
 

@@ -11,9 +11,9 @@
 /* The flags of partitions and members. */
 enum {
     ASKED = 1,    /* the member has been sent a request */
-    PENDING = 2,  /* the member, or a node of the partition's list, was asked in this round */
-    ANSWERED = 4, /* the member, or a node of the partition's list, has answered */
-    HIGHER = 8    /* a member has a higher generation of the partition than this store */
+    PENDING = 2,  /* the member, or a replica of the partition, was asked in this round */
+    ANSWERED = 4, /* the member, or a replica of the partition, has answered */
+    HIGHER = 8    /* a member has a higher tombstone generation of the partition than this store */
 };
 
 struct kvi_copied_audit {
@@ -25,7 +25,7 @@ struct kvi_copied_audit {
     uint32_t partition_count;
     uint32_t open; /* partitions for which no node of their preference list has answered */
     bool needs_senior, has_answers;
-    uint32_t senior_rounds; /* how often silent senior members are asked once one has answered */
+    uint32_t senior_rounds; /* rounds left to ask the silent members older than the copy */
     uint32_t round, next_partition, pending; /* pending: members that this round waits for */
 };
 
@@ -125,8 +125,9 @@ static void ask(kvi_copied_audit *s, const kvi_ring_member *member)
     s->port.ask(s->port.user, member);
 }
 
-/* Returns true if the audit waits for a senior member, and with `asks` sends each of them a
- * request. The original is usually dead, so it is awaited only until another one has answered. */
+/* Returns true if the audit still waits for a member that had data when the copy was made. With
+ * `asks`, sends each such member a request. The copy's original is usually dead, so it is awaited
+ * only until another of these members has answered. */
 static bool awaits_seniors(kvi_copied_audit *s, bool asks)
 {
     uint32_t count;
@@ -192,16 +193,18 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     return true;
 }
 
-/* Marks the partitions of `range` as stale if `generation`, which a member has raised in `epoch`,
- * is higher than this store's. A range that s->ring lacks comes from a later split, and is skipped:
- * no tombstone collection can have completed since this node was added to the ring. */
+/* Marks the partitions of `range` as stale if a member's tombstone generation, which it has raised
+ * in `epoch`, is higher than this store's. A range that s->ring lacks comes from a later split. It
+ * is skipped, because no tombstone collection can have completed since this node was added to the
+ * ring. */
 static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
     const kvi_ring_member *original = kvi_ring_member_of(ring, s->port.original);
-    /* A removed original may have raised its generation without telling anybody, so equal numbers
-     * prove nothing. Assume a collection if the generation rose after the directory was copied. */
+    /* If the copy's original was removed, it may have raised its generation without telling any
+     * member, so equal numbers prove nothing. Assume that tombstones were collected if the
+     * generation rose after the directory was copied. */
     bool unseen = (!original || original->lost) && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 

@@ -10,13 +10,13 @@
  *    are sure to have its generation. So one of these nodes must answer for each partition.
  * 3. If the lists were not bounded when the copy was made, the generations of that time are known
  *    to all members of that time, but not to members that joined later. So a senior member must
- *    answer: one that has data in the copy's ring document. All of them are asked, because that
- *    document may be newer than the data: a node that was reset to a snapshot can get one from a
- *    member that was cut off from it since, and restart before it learns its age. After the first
- *    answer, the others have a few more rounds.
+ *    answer: one that has data in the copy's ring document. All senior members are asked, because
+ *    that document may be newer than the copy's data. That happens if a node is reset to a
+ *    snapshot, gets a newer document from a member that cannot tell its age, and restarts before it
+ *    finds out. After the first answer, the other senior members get a few more rounds.
  * 4. A partition that lacks one of these answers counts as stale.
  * 5. Comparing generations is not enough if the original was removed or declared lost. It may have
- *    raised a generation without telling anybody, and the others may later have collected
+ *    raised a generation without telling any member, and the others may later have collected
  *    tombstones in a generation that is no higher. So a partition is then also stale if a member
  *    raised its generation in a later epoch than the copy's. Restarted members know only an upper
  *    bound of that epoch. The copy then deletes more than necessary.
@@ -28,8 +28,10 @@
 
 #include "cluster/ring/ring.h"
 
-#define KVI_COPIED_AUDIT_WINDOW 8u /* nodes of preference lists that are asked at a time */
-#define KVI_COPIED_AUDIT_ROUNDS 4u /* further requests to senior members after one has answered */
+#define KVI_COPIED_AUDIT_WINDOW 8u /* most replicas that are asked at a time */
+/* After one member that is older than the copy has answered, the others of that age are asked this
+ * many more times. */
+#define KVI_COPIED_AUDIT_ROUNDS 4u
 
 /* An answer is a list of (range, generation) items. An item with this bit in its range holds an
  * epoch instead: the one in which the next item's generation was raised. */
@@ -46,8 +48,9 @@ typedef struct kvi_copied_audit_port {
 
 typedef struct kvi_copied_audit kvi_copied_audit;
 
-/** Prepares an audit, which clones `ring`: a ring document that lists the new node. It borrows
- *  `mem` and `copied`, the ring document found in the copied directory. KV_ENOMEM. */
+/** Prepares an audit, which finds the stale partitions of a copied directory. `ring` is a ring
+ *  document that lists the new node, and is cloned. `copied` is the document found in the copied
+ *  directory. It is borrowed, as is `mem`. KV_ENOMEM. */
 int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_ring *copied,
                          const kvi_copied_audit_port *port, kvi_copied_audit **out) KVI_NODISCARD;
 /** Frees s, which may be NULL. */
@@ -56,8 +59,9 @@ void kvi_copied_audit_free(kvi_copied_audit *s);
 /** Returns the document whose partitions the audit is about. It lives as long as the audit. */
 const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
-/** Asks for the missing answers, choosing other members than last time. Returns false if none is
- *  missing, or if one is needed from a member older than the copy, and there is no such member. */
+/** Asks for the tombstone generations that are still missing, choosing other members than last
+ *  time. Returns false if none is missing. Also returns false if a member older than the copy must
+ *  answer, but there is no such member. */
 bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
 /** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not
@@ -66,7 +70,7 @@ bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list);
 
 bool kvi_copied_audit_has_answers(const kvi_copied_audit *s);
 
-/** Returns true if the data of a partition must be deleted, by the answers so far. */
+/** Returns true if the answers so far require that the data of a partition be deleted. */
 bool kvi_copied_audit_is_stale(const kvi_copied_audit *s, uint32_t partition);
 
 #endif

@@ -9,11 +9,11 @@
  *    bring them back. It therefore asks members for the tombstone generations of all partitions
  *    (copied_audit.h), and deletes each partition whose generation is lower here. If it becomes an
  *    owner of such a partition, it fetches the data from other nodes.
- * 3. In a keyspace with one replica, this directory may have the only copy that is left. Unless the
- *    original runs (copied_original.c), the node therefore keeps even stale partitions, if the
- *    original had not handed them over to another owner. If the original was removed, the cluster
- *    has gone on without that data. Keeping it could bring back deleted keys, and deleting it could
- *    lose the only copy, so the node does not join.
+ * 3. In a keyspace with one replica, this directory may have the only copy that is left. So the
+ *    node keeps even a stale partition, unless the original runs (copied_original.c) or had handed
+ *    it over to another owner. If the original was removed, the cluster has gone on without that
+ *    data. Keeping it could bring back deleted keys, and deleting it could lose the only copy, so
+ *    the node does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
  *    KVI_COPIED_DATA_ASK_NS.
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
@@ -42,8 +42,8 @@ static uint64_t own_generation(void *user, const kvi_ring *ring, uint32_t range)
 }
 
 /** Asks members for their tombstone generations. Returns false if there is nothing left to wait
- *  for. Until a member has answered, the audit restarts with each newer ring document, because the
- *  members' addresses may have changed. */
+ *  for. Until a member has answered, the requests start again with each newer ring document,
+ *  because the members' addresses may have changed. */
 static bool ask(kvi_identity *me, const kvi_ring *ring)
 {
     const kvi_copied_audit_port port = {me, ask_member, own_generation, me->directory.former};
@@ -62,9 +62,9 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
     return now < me->copy.audit_until && kvi_copied_audit_ask(me->copy.audit);
 }
 
-/** Appends to `list` the generations of a partition and of the ranges that it was split from. To
- *  avoid repeats, a range is listed only with its first partition, and only if its generation is
- *  above that of its parent. */
+/** Appends to `list` the tombstone generations of a partition and of the ranges that it was split
+ *  from. To avoid repeats, a range is listed only with its first partition, and only if its
+ *  generation is above that of its parent. */
 static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list)
 {
     uint64_t token = kvi_ring_first_token(me->cluster->ring, partition), last;
@@ -206,8 +206,9 @@ static void put_range(deletion *s, uint32_t i)
 }
 
 /** Lists the key ranges to delete besides user data: the hints, Merkle trees and reports, which
- *  belong to the original node. The tombstone generations are kept. So is a commit log with its
- *  copy, which is valid at any member, and may be the only one that is left. */
+ *  belong to the original node. The tombstone generations are kept. The commit log and data of a
+ *  KV_SERIALIZABLE member are kept too, because they are valid at any member, and may be the only
+ *  ones left. */
 static int own_ranges(deletion *s)
 {
     static const uint32_t bounds[] = {KVI_KEYSPACE_HINTS, KVI_KEYSPACE_GENERATIONS,
@@ -303,7 +304,8 @@ static bool is_removed(const kvi_identity *me)
 
 /** Returns true if the original node has handed a partition's data over to another owner. If the
  *  original was replaced, declared lost or removed, only the ring document in the copied directory
- *  can show that: its plan removes the original, and has switched reads to the new owners. */
+ *  can show a handover. It does if its plan removes the original, and has cut reads over to the new
+ *  owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -343,8 +345,9 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** Searches unreplicated keyspaces for data, if this directory may have the only copy of a stale
- *  partition. KV_OK: found, or unreadable; KV_ENOTFOUND: none; KVI_AGAIN: still searching. */
+/** Searches the keyspaces with one replica for data, if this directory may have the only copy of a
+ *  stale partition. Returns KV_OK if there is data or it cannot be read, KV_ENOTFOUND if there is
+ *  none, and KVI_AGAIN while the search runs. */
 static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));

@@ -93,8 +93,9 @@ static bool was_called_a_copy(const kvi_directory *o, const directory *here)
     return here->copy == ~o->copy;
 }
 
-/* Returns true if the cluster may have more members than the ring document shows: another node has
- * called this directory a duplicate or removed, or the directory has had another node id. */
+/* Returns true if the cluster may have more members than the ring document shows. That is so if
+ * another node has reported this one as a duplicate or as removed, or if the directory has had
+ * another node id. */
 static bool was_contradicted(const kvi_directory *o, const directory *here)
 {
     return was_called_a_copy(o, here) || here->gone || o->former != 0;
@@ -119,7 +120,7 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ring)
         (void)kvi_ring_members(ring, &members);
     if (!ring || (self && self->weight > 0))
-        o->former = 0; /* only needed until the new node id has weight in the ring */
+        o->former = 0; /* the former id is needed only until the new one has weight in the ring */
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored ||

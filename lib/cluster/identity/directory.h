@@ -17,9 +17,9 @@
  * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. It
  *    gets a new one if another node reports it as a duplicate or as removed, which shows that the
  *    cluster has grown since. The original may still run and admit members, so a copy that is
- *    opened at another address gets a new cluster UUID, and the two clusters never mix. Until its
- *    seeds had their time to show that the cluster has grown (membership/startup.c), the copy is
- *    *unchecked*: it keeps the records of its original, so a restart repeats the check.
+ *    opened at another address gets a new cluster UUID, and the two clusters never mix. Its seeds
+ *    get some time to show that the cluster has grown (membership/startup.c). Until then the copy
+ *    is *unchecked*: it keeps the records of its original, so a restart repeats the check.
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -32,8 +32,9 @@
 #include "cluster/identity/record.h"
 #include "cluster/ring/ring.h"
 
-/* Recorded as birth_mark if the file system keeps no creation times, or the store does not listen.
- * It differs from 0, which is recorded only until the store is first opened with a network. */
+/* The value that is recorded as birth_mark if the file system keeps no creation times, or the store
+ * does not listen. It differs from 0, which means that the store was never opened with a
+ * network. */
 #define KVI_DIRECTORY_NO_MARK 1u
 
 /** The directory that the node's identity belongs to. The fields from `salvaged` on describe the
@@ -43,18 +44,20 @@ typedef struct kvi_directory {
     /* The node id that this directory had before it was recognized as a copy; 0: none. It is kept
      * until the new node has weight in the ring (decisions/missed.c). */
     uint64_t former;
-    uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(); a separate record */
-    bool salvaged;  /* node `former` cannot return: this is its own directory, after a salvage */
-    bool unchecked; /* see 4; `copy` and `birth_mark` are still those of the original */
-    bool needs_new_uuid;     /* the unchecked copy is at another address, and has the old UUID */
-    uint64_t own_birth_mark; /* replaces birth_mark after the check */
+    uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(), in a record of its own */
+    bool salvaged; /* node `former` cannot return: this is its own directory, after a salvage */
+    /* True for a copy of a ring's only member, until its seeds have had time to report a larger
+     * cluster. Meanwhile `copy` and `birth_mark` are still those of the original. */
+    bool unchecked;
+    bool needs_new_uuid; /* an `unchecked` copy at a new address still has the old cluster UUID */
+    uint64_t own_birth_mark; /* this directory's creation time; birth_mark after the check */
 } kvi_directory;
 
 typedef struct kvi_directory_options {
     const char *address; /* where other nodes reach this one; NULL: it does not listen */
     bool restored;       /* KV_RESTORED: the node keeps its identity, even in a copied directory */
     bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity */
-    bool client;         /* KV_CLIENT: there is a network, even without an address */
+    bool client;         /* KV_CLIENT: the store has a network, even without an address */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and

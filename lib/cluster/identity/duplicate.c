@@ -36,7 +36,8 @@ static void stop_as_duplicate(kvi_identity *me)
                       ": open the store again, without KV_RESTORED, to join as a new node",
                       me->cluster->self);
     me->local->port->cancel(me->local->user);
-    /* A copy that is still joining keeps its former id: its ring document lacks the new one. */
+    /* A copy that is still joining keeps the record of its former node id, because its ring
+     * document lacks the new id. */
     me->directory = (kvi_directory){.copy = ~me->copy_number,
                                     .former = me->cluster->ring ? 0 : me->directory.former,
                                     .birth_mark = me->directory.birth_mark};

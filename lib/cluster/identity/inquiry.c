@@ -7,7 +7,8 @@
 
 #include "system/base/hash.h"
 
-/** Returns the made-up node and session id, never 0, of an inquiry with tag 0. Tag t adds t. */
+/** Returns the made-up node and session id, never 0, under which this node asks which members are
+ *  alive. A request with tag t uses this id + t. */
 static uint64_t first_id(const kvi_peers *p)
 {
     return (kvi_mix64(p->header.from_session_id) >> 1) + 1;

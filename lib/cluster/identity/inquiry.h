@@ -26,7 +26,8 @@
  * member has heard from it, for this long. */
 #define KVI_INQUIRY_STEADY_NS (3 * KVI_SECOND_NS)
 
-/** Sends an inquiry to `address`, as a client of the cluster `uuid`. own: this node's address. */
+/** Asks the node at `address` which members are alive, posing as a client of the cluster `uuid`.
+ *  own: this node's address. */
 void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const char *address,
                       unsigned tag);
 

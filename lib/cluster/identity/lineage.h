@@ -50,15 +50,17 @@ int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NOD
 /** Returns the length of the encoded record. */
 size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
 
-/** Begins the session of `id`, and records last_seq as the end of the previous one. The lineage
- *  starts empty if the node id has changed, or if `restored` (KV_RESTORED) begins a new era. */
+/** Begins the session of `id`, and records last_seq as the last sequence number of the previous
+ *  session. The list of sessions starts empty if the node id has changed, or if the store is opened
+ *  with KV_RESTORED (`restored`), which also begins a new era. */
 void kvi_lineage_begin(kvi_lineage *l, const kvi_node_identity *id, uint64_t last_seq,
                        bool restored);
 
 /** Adds the current session, unless it is the last one in the list already. */
 void kvi_lineage_enter(kvi_lineage *l, uint64_t session_id);
 
-/** Returns true if a watermark of this node proves that the directory lacks synced writes. */
+/** Returns true if the directory lacks synced writes. w is the sync position of this node that
+ *  another member remembers. */
 bool kvi_lineage_lacks(const kvi_lineage *l, const kvi_wire_watermark *w);
 
 #endif

@@ -65,8 +65,8 @@ static int note_backup(kvi_new_session *s, uint64_t node_id, const kvi_directory
 }
 
 /** Writes the batch with the identity record. A store of 0.1.0a has no second copies of its
- *  records, so this adds them: once the identity has a copy, all records must. removed: the batch
- *  deletes KVI_RECORD_REMOVED, which therefore gets no copy. */
+ *  records, so this adds them: once the identity has a copy, every record must have one. removed:
+ *  the batch deletes KVI_RECORD_REMOVED, which therefore gets no copy. */
 static int write_with_missing_copies(kvi_new_session *s, kvi_record_batch *b, bool removed)
 {
     static const char letters[UPGRADED] = {KVI_RECORD_RING, KVI_RECORD_HLC, KVI_RECORD_VOTE,
@@ -112,7 +112,7 @@ int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directo
     kvi_record_batch_add(&b, KVI_RECORD_IDENTITY, kvi_slice_of(identity, sizeof identity));
     kvi_record_batch_add(&b, KVI_RECORD_DIRECTORY, kvi_slice_of(origin, sizeof origin));
     kvi_record_batch_add(&b, KVI_RECORD_BIRTH_MARK, kvi_slice_of(birth_mark, sizeof birth_mark));
-    if (id->node_id != old_id) /* a new id was never removed: the empty value deletes the record */
+    if (id->node_id != old_id) /* a new id is not removed; the empty value deletes the record */
         kvi_record_batch_add(&b, KVI_RECORD_REMOVED, kvi_slice_of(NULL, 0));
     if (s->options.restored)
         kvi_record_batch_add(&b, KVI_RECORD_RESTORED, kvi_slice_of(version_only, 1));

@@ -1,7 +1,7 @@
 /*
  * Decides on the identity of a new session while a store is opened, and writes its records
- * (record.h). The identity record is written last, so one sync up to it makes all durable. The
- * caller must sync before opening the node, which cannot wait for the disk.
+ * (record.h). The identity record is written last, so one sync up to it makes all records durable.
+ * The caller must sync before opening the node, which cannot wait for the disk.
  */
 #ifndef KVI_IDENTITY_NEW_SESSION_H
 #define KVI_IDENTITY_NEW_SESSION_H
@@ -19,8 +19,8 @@ typedef struct kvi_new_session {
     uint64_t last_seq; /* out: the caller syncs up to this sequence number */
 } kvi_new_session;
 
-/** Writes the records of the session. *id is from kvi_identity_next(); a copied directory gets
- *  another node id in it. */
+/** Writes the records of the session. *id is from kvi_identity_next(). If the directory is a copy,
+ *  the node id in *id is replaced. */
 int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directory *directory)
     KVI_NODISCARD;
 

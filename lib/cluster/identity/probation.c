@@ -9,8 +9,8 @@
 #include "cluster/identity/identity.h"
 #include "cluster/identity/inquiry.h"
 
-/* The voters record the new addresses of restored backups only after this many rounds of inquiries.
- * That is enough to ask each seed twice. */
+/* The voters record the new addresses of restored backups only after this many rounds of asking
+ * whether the originals run. That is enough to ask each seed twice. */
 #define LEAST_ROUNDS 4u
 
 static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
@@ -46,8 +46,9 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* Members may remember a later session of this node. Even without KV_RESTORED, that must not
-     * stop a node on probation: once stopped, it would join as a new node at its next start. */
+    /* Members may remember a later session of this node. That must not stop a restored backup on
+     * probation, even if it was restarted without KV_RESTORED. Once stopped, it would join as a new
+     * node at its next start. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -203,9 +204,9 @@ static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
     return false;
 }
 
-/** Handles a member's contact list that shows this node at its new address. This can end the
+/** Handles a member's contact list that shows this node at its new address, which can end the
  *  probation. First adopts the list's addresses, because those in this node's ring document may
- *  lead to the originals. epoch: that of the sender's document. */
+ *  lead to the original nodes. epoch: that of the sender's ring document. */
 static void resume(kvi_identity *me, kvi_wire_items list, uint64_t epoch)
 {
     kvi_probation *p = &me->probation;
@@ -297,8 +298,8 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
     return true;
 }
 
-/** Sends one round of inquiries: to this node's former address, to the next member's address in the
- *  ring document, and to every second seed. So each seed is asked within two rounds. */
+/** Asks which members are alive at three kinds of address: this node's former one, that of the next
+ *  member in the ring document, and every second seed. So each seed is asked within two rounds. */
 static void inquire(kvi_identity *me)
 {
     const uint8_t *uuid = kvi_ring_uuid(me->cluster->ring);

@@ -75,13 +75,14 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
 
 void kvi_probation_set_uuid(kvi_identity *me);
 
-/** Takes the answer to an inquiry with this tag. address: of the sender; "": unknown. Returns true
- *  if that has ended the probation. */
+/** Takes a node's answer to the question which members are alive. `tag` identifies the question.
+ *  address: the sender's; "": unknown. Returns true if the answer has ended the probation. */
 bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const char *address,
                             unsigned tag, kvi_wire_reader messages);
 
-/** Returns false if an envelope must be refused because of the probation. Nodes on probation send a
- *  substitute for the cluster's UUID. If such an envelope is accepted, *h gets the real UUID. */
+/** Returns false if an envelope must be refused, because restored backups on probation and other
+ *  nodes are kept apart. Nodes on probation send a substitute for the cluster's UUID. If such an
+ *  envelope is accepted, *h gets the real UUID. */
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 
 /** Returns true if the voters must not record the members' new addresses yet: some member has no
@@ -91,7 +92,8 @@ bool kvi_probation_keeps_addresses(const kvi_identity *me);
 /** Returns a static text for the operator: what this node waits for, and how to end the wait. */
 const char *kvi_probation_step(const kvi_identity *me);
 
-/** Sends the next round of inquiries, or ends the probation. Returns true if it has ended. */
+/** Asks the next nodes whether the originals still run, or ends the probation. Returns true if it
+ *  has ended. */
 bool kvi_probation_tick(kvi_identity *me);
 /** Returns when tick is next due; UINT64_MAX: never. */
 uint64_t kvi_probation_deadline(const kvi_identity *me);

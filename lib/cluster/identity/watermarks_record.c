@@ -1,6 +1,6 @@
 /*
- * Keeps the watermarks of the other members across restarts of this node, and those that a new
- * member inherits until it has their peers.
+ * Keeps the watermarks of the other members across restarts of this node, and holds the watermarks
+ * that a new member inherits until it has a kvi_peer for each member.
  *
  * The record: u8 version, then u64 node id, u64 session id, u64 era and u64 sequence number of each
  * member.
@@ -93,7 +93,7 @@ void kvi_watermarks_note_inherited(kvi_watermarks *w, const kvi_wire_header *h,
         if (kvi_buf_set(&w->inherited, &version, 1))
             return;
     }
-    /* Without memory, this node learns the watermark later from its node. */
+    /* If memory is short, this node learns the watermark later from the member that it is about. */
     if (w->inherited.len > 0 && w->inherited.len / ITEM_LEN < KVI_RING_MEMBERS_MAX &&
         memcmp(w->inherited_uuid, h->uuid, sizeof h->uuid) == 0)
         (void)!append(&w->inherited, m->to, &m->yours);
