@@ -47,7 +47,7 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
 
 /** Sets m->history.next to the history of ring documents that ends in `document`. This node's
  *  history, `own`, is kept only if `document` descends from it. The received history, `other`,
- *  shows whether it does; if `other` is inconclusive, the caller's `is_child` is used. */
+ *  shows whether it does. If `other` is inconclusive, the caller's `is_child` decides. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {
@@ -59,7 +59,7 @@ static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bo
         others = kvi_trail_count_until(other, document.epoch);
     if (own.len > 0 && others > 0)
         link = kvi_trail_find(kvi_trail_part(other, 0, others), kvi_trail_last(own));
-    /* The received trail may be inconclusive, because a sender that is far ahead sends only its
+    /* The received history may be inconclusive, because a sender that is far ahead sends only its
      * recent entries. */
     if (link != KVI_TRAIL_UNKNOWN)
         is_child = link == KVI_TRAIL_SAME;

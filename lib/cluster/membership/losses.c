@@ -123,9 +123,9 @@ static uint64_t bits_of_spaces(const kvi_ring *ring, unsigned n)
     return bits;
 }
 
-/** Rebuilds the list of false positives in `bits`, the mask of the keyspaces with n replicas that
- *  have lost keys: keyspaces with another n whose bit is set. If memory runs out, such a keyspace
- *  is wrongly reported as affected. */
+/** Rebuilds the list of keyspaces that the mask `bits` wrongly includes. The mask marks the
+ *  keyspaces with n replicas that have lost keys, but keyspaces with another n may share these
+ *  bits. If memory runs out, such a keyspace is wrongly reported as affected. */
 static void list_exceptions(kvi_buf *list, const kvi_ring *ring, unsigned n, uint64_t bits)
 {
     uint32_t count;

@@ -51,9 +51,9 @@
 #include "cluster/port/timer.h"
 #include "system/base/retry.h"
 
-#define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes of the lost nodes' record */
+#define KVI_RECORD_LOST_MAX (9u + 8 * KVI_RING_STEPS_MAX) /* bytes of the record of lost nodes */
 #define KVI_SPREAD_DELTAS   4u
-/** How long messages are still expected from a member that has left, but may not know it yet. */
+/** A member that has left may not know it yet, so its messages are expected for this long. */
 #define KVI_DEPARTED_NS     (30 * KVI_SECOND_NS)
 
 typedef struct kvi_membership kvi_membership;
@@ -75,7 +75,7 @@ typedef struct kvi_bootstrap {
 
 /** What the transport has reported about the seeds and the members (seeds.c). */
 typedef struct kvi_seeds {
-    uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer */
+    uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer (enum fault in seeds.c) */
     uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
     uint32_t named; /* index of the seed that the error detail in local->why mentions */
     bool awaited;   /* no cluster is created until seed `named` answers that it is in none */
@@ -147,22 +147,23 @@ struct kvi_membership {
     bool members_changed; /* the counts of members and of live members must be recomputed */
 
     struct {
-        kvi_buf record, next; /* the stored document histories (trails) of `ring` and local->next */
+        kvi_buf record, next; /* the encoded document histories of `ring` and of local->next */
         kvi_slice received;   /* the document history in the envelope now being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
-        /** Rate limits: the earliest times to log a fork again, and to answer again an unknown node
-         *  whose history of ring documents differs. */
+        /** Rate limits: log_at is the earliest time to log a fork again. answer_at is the earliest
+         *  time to answer another unknown node whose history of ring documents differs. */
         uint64_t log_at, answer_at;
     } history; /* the state of history.c */
     struct {
         uint64_t seeds; /* a bit for each seed whose answer is awaited */
         /** The highest reported epoch above this node's, and the node that has reported it. */
         uint64_t epoch, informant;
-        char address[KVI_PEERS_ADDRESS_MAX + 1]; /* the informant's address */
+        char address[KVI_PEERS_ADDRESS_MAX + 1]; /* the address of the node `informant` */
         uint64_t ping_at;
-        /** When the node stops waiting for its seeds; 0: it is still waiting for the members. */
+        /** When this starting node stops waiting for its seeds; 0: it is still waiting for the
+         *  members. */
         uint64_t seeds_until_ns;
-        bool settling; /* the copy of an only member has passed the check, and records that */
+        bool settling; /* this copy of a ring's only member is recording the directory as its own */
     } startup;         /* the state of startup.c */
     struct {
         uint64_t began_ns; /* when the wait to learn which members run began; 0: not yet */
@@ -184,8 +185,8 @@ struct kvi_membership {
     uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
-    /* The last members that have left in an orderly way, and until when their messages are
-     * expected. */
+    /* The last members that have left in an orderly way, and the time until which their messages
+     * are still expected. */
     uint64_t departed[KVI_RING_STEPS_MAX], departed_until;
     uint32_t departed_next;
     kvi_rejoin rejoin;
@@ -211,7 +212,7 @@ typedef struct kvi_membership_config {
     uint16_t weight;
     bool restored;          /* KV_RESTORED: may go on after losing most voters (force_new.c) */
     bool create;            /* KV_CREATE; not needed by a store that has never had a network */
-    bool any_layout;        /* the options do not ask for a placed store */
+    bool any_layout;        /* the options do not require a cluster node (KV_PLACED) */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
@@ -251,8 +252,8 @@ void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
  *  has an older one. */
 void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
 
-/** Returns true if an envelope is the answer to an inquiry (identity/inquiry.h), and then handles
- *  it. address: of the sender; "": unknown. */
+/** Returns true, and handles the envelope, if it answers this node's question which members are
+ *  alive (identity/inquiry.h). address: the sender's; "": unknown. */
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
 
@@ -284,9 +285,10 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
  *  documents. Returns true if the envelope must be dropped. address: the sender's; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member waits for a seed to report its ring epoch. send: also asks
- *  those seeds again. late: the startup check's wait for the members has timed out, so only seeds
- *  that are not members are still awaited. An unchecked copy then also waits for its records. */
+/** Returns true while a starting member waits for a seed to report its ring epoch. A copy of a
+ *  ring's only member then also waits until it has recorded the directory as its own. send: also
+ *  asks those seeds again. late: the wait for the members has timed out, so only seeds that are not
+ *  members are still awaited. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
@@ -306,8 +308,8 @@ bool kvi_rejoin_is_asking(const kvi_membership *m);
 bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *answer);
 /** Ends the membership of this node, because the ring document of this epoch has removed it. */
 void kvi_leave_removed(kvi_membership *m, uint64_t epoch);
-/** Tells the sender of an envelope that it was removed, if it was a member once. address: where it
- *  is; "": unknown. */
+/** Tells the sender of an envelope that it was removed, if it was a member once. address: the
+ *  sender's; "": unknown. */
 void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const char *address);
 /** Starts a request about a plan. ask->done() may run before this returns. */
 void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask);

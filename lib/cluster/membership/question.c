@@ -1,7 +1,7 @@
 /*
  * Asks and answers the question whether a store is in a cluster. A founder, which is a node that is
- * about to create a cluster, asks each of its seeds (bootstrap.c). So do a starting member
- * (startup.c) and a client that no member answers (clients/client_session.h).
+ * about to create a cluster, asks each of its seeds (bootstrap.c). A starting member (startup.c)
+ * asks them too, as does a client that no member answers (clients/client_session.h).
  *
  * The question is an IDENTIFY without a UUID, and its token names the seed. The header of the
  * answer has the UUID of the seed's cluster. An answer without a UUID is a denial: the seed is in
@@ -61,8 +61,8 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
         if (msg->kind == KVI_WIRE_IDENTIFY)
             h.epoch = serves ? kvi_ring_epoch(ring) : 1;
     } else if (m->local->next || m->bootstrap.found) {
-        /* This node has no document yet, but knows that a cluster exists. A placeholder UUID keeps
-         * its answer from counting as a denial. */
+        /* This node has no ring document yet, but knows that a cluster exists. It sends a
+         * placeholder UUID, because an answer without one would mean that there is no cluster. */
         memset(h.uuid, 0xff, sizeof h.uuid);
     }
     kvi_peers_send_as(m->local->peers, &h, address, 0, msg);

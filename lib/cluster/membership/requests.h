@@ -22,8 +22,8 @@ typedef struct kvi_space_request {
     kvi_list link;
     bool drop;
     const char *name; /* borrowed */
-    /** The required policy, borrowed; its n may be 0 (ring/policy.h, 6). NULL accepts any, and
-     *  gives a new keyspace all defaults. */
+    /** The required policy, borrowed. An n of 0 accepts the keyspace's n, or inherits that of the
+     *  default keyspace. NULL accepts any policy, and gives a new keyspace all defaults. */
     const kvi_ring_policy *policy;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out: the result of the request */
@@ -59,8 +59,8 @@ enum kvi_plan_request_kind {
 typedef struct kvi_plan_request {
     kvi_list link;
     enum kvi_plan_request_kind what;
-    /* Set by the requester, except plan.id. A LEAVE needs only plan.what and plan.steps. The steps
-     * are borrowed. */
+    /* The requester sets all fields of `plan` except plan.id. A LEAVE needs only plan.what and
+     * plan.steps. The steps are borrowed. */
     kvi_wire_plan plan;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out: the result of the request */

@@ -6,7 +6,8 @@
  * 1. An error detail names one seed: the one that a node waits for before it creates a cluster, or
  *    else the one with the gravest fault. A fault never replaces a detail that a seed has sent.
  * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create one
- *    remembers the refusal even if that seed stops, until another node asks it for admission.
+ *    remembers the refusal even if that seed stops. It forgets the refusal when another node asks
+ *    it for admission.
  * 3. If no seed has a usable address, none was asked, so a cluster may exist as well.
  * 4. A seed that can be reached may belong to a cluster until it answers otherwise (question.c).
  *    With KV_TRANSPORT_REPORTS, a seed counts as reachable unless a failure was reported. Without
@@ -134,8 +135,8 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     s->reported_ns[seed] = m->cluster->now_ns;
     if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
-    /* In a copied directory, report a refused handshake in place of the advice to open it with
-     * KV_RESTORED, which does not help against a wrong key. */
+    /* In a copied directory, report a refused handshake instead of the usual advice to open it with
+     * KV_RESTORED. That flag does not help against a wrong key. */
     if (m->local->why_is_silence ||
         (m->identity->copy.ring && fault == REFUSES && !kvi_local_is_out(m->local)))
         name_seed(m, seed, why);
@@ -231,7 +232,7 @@ void kvi_membership_refused_unauthenticated(kvi_membership *m)
 {
     if (m->cluster->refusal)
         return;
-    m->seeds.refuser[0] = '\0'; /* with no refuser, a message from any peer clears the refusal */
+    m->seeds.refuser[0] = '\0'; /* so a message from any peer clears the refusal */
     m->cluster->refusal = "; this store refuses peers that are not authenticated: set "
                           "kv_peer.identity in the transport, or KV_TRUSTED_NETWORK";
 }

@@ -19,19 +19,22 @@
  *    Once a member or the ring document has its new address, the backup belongs with the restored
  *    nodes, and awaits the document from them. It must not contact the node that reported the
  *    epoch, because the original cluster would accept the backup and its writes.
- * 7. An unchecked copy of an only member (identity/directory.h, 4) ends its check by recording that
- *    the directory is its own. At another address it first adopts its document under a new UUID.
- *    After a crash between the two writes, the next session repeats both.
+ * 7. A copy of a ring's only member keeps its identity if no seed reports a newer ring
+ *    (identity/directory.h, 4). It then records that the directory is its own. At another address
+ *    it first adopts its document under a new UUID. After a crash between the two writes, the next
+ *    session repeats both.
  *
  * All functions run on the node's owner thread.
  */
 #include "cluster/membership/impl.h"
 
-/* How long a starting node waits, after the wait for members, for a seed whose connection has not
- * failed. Such a seed may never answer, like a stopped process. An ordinary start must end within
- * the default timeout of its first request. A backup is known to be old, so it waits longer, with
- * or without KV_RESTORED. That needs KV_TRANSPORT_REPORTS, or each seed that has not started would
- * keep the backups of a cluster from finding each other in time (identity/probation.h). */
+/* How long a starting node waits for a seed whose connection has not failed, after its wait for the
+ * members. Such a seed may never answer, like a stopped process. An ordinary start must end within
+ * the default timeout of its first request.
+ *
+ * A backup is known to be old, so it waits longer, with or without KV_RESTORED. The longer wait
+ * requires KV_TRANSPORT_REPORTS. Without failure reports, each seed that has not started would keep
+ * the backups of a cluster from finding each other in time (identity/probation.h). */
 #define SEEDS_NS        (3 * KVI_SECOND_NS)
 #define BACKUP_SEEDS_NS (29 * KVI_SECOND_NS)
 
@@ -54,8 +57,9 @@ static void skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/* A connection that fails late has timed out, so its seed may only be slow. Only seeds can tell an
- * only member that it is old, so such a node goes on waiting. */
+/* Stops waiting for a seed whose connection has failed, with one exception. A failure after the
+ * wait for members is a timeout, so the seed may only be slow. The only member of a ring then keeps
+ * waiting, because only a seed can tell it that it is outdated. */
 void kvi_startup_seed_failed(kvi_membership *m, const char *address)
 {
     uint32_t members = 0;
@@ -100,7 +104,9 @@ static bool awaits_seeds(kvi_membership *m, bool send, bool late)
     return m->startup.seeds != 0;
 }
 
-/** Begins the next write of 7. After a failure, the next call repeats it. */
+/** Makes a copy of a ring's only member independent of its original, one write per call. At a new
+ *  address it first writes its ring document under a new UUID. Then it records that the directory
+ *  is its own. After a failure, the next call repeats the write. */
 static void settle(kvi_membership *m)
 {
     uint8_t uuid[KVI_WIRE_UUID_LEN];
