@@ -1,15 +1,15 @@
 /*
  * Notices that this node may have been out of contact with the other members. That has two
- * consequences. Its replica may lack writes (replica/answers/behind.h). And the node must not take
- * the others for silent only because it has not heard them meanwhile (jobs/peer.h).
+ * consequences. First, its replica may lack writes (replica/answers/behind.h). Second, the node
+ * must not judge the others as silent just because it has not heard them meanwhile (jobs/peer.h).
  *
  * Runs on the owner thread.
  */
 #include "cluster/node/impl.h"
 #include "cluster/replica/answers/behind.h"
 
-/* Gossip makes a member hear from another one in each period. A node that has heard none for this
- * time was suspended, or is cut off. */
+/* Through gossip, a member hears from another one in each period. A node that has heard no member
+ * for this time was suspended, or is cut off. */
 #define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
 
 static void note_return(kvi_node *n)
@@ -24,7 +24,7 @@ void kvi_node_check_absence(kvi_node *n)
 
     if (KVI_UNLIKELY(c->now_ns >= n->isolated_ns) || kvi_cluster_is_stalled(c))
         kvi_replica_note_absence(c);
-    /* A cluster that is still forming has had no write. */
+    /* A cluster that is still forming has had no write, so this replica cannot have missed one. */
     if (KVI_UNLIKELY(c->now_ns < c->behind_until_ns) && c->ring &&
         kvi_ring_stage(c->ring) != KVI_RING_SERVING)
         c->behind_until_ns = 0;
@@ -39,7 +39,7 @@ void kvi_node_note_contact(kvi_node *n)
 
 void kvi_node_note_member_alive(kvi_node *n)
 {
-    uint32_t count = 0, away = 1; /* the member that is alive again */
+    uint32_t count = 0, away = 1; /* the 1 counts the member that has just come back */
     const kvi_ring_member *members =
         n->cluster.ring ? kvi_ring_members(n->cluster.ring, &count) : NULL;
 

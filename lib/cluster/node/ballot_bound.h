@@ -27,8 +27,9 @@ void kvi_ballot_bound_deinit(kvi_ballot_bound *b);
  *  KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing
- *  during another such write, or within a second of a failed one, so the caller must retry. */
+/** Writes a higher bound, and sets kvi_cluster.ballots.bound when it is durable. Does nothing while
+ *  another bound is being written, or within a second of a failed write, so the caller must
+ *  retry. */
 void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound);
 
 #endif

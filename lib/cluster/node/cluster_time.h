@@ -16,7 +16,8 @@
  *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
  *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
  *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
- *    - Timestamps are above the stamp bound (stamp_bound.h), however far behind the clock is.
+ *    - Timestamps are above those of all removed tombstones (stamp_bound.h), however far behind the
+ *      clock is.
  * 4. Members without data are not asked, because they may run on any machine. Such a member, like a
  *    client, gives its own clock no vote once another node has answered. A distant member
  *    (peers/neighbours.h) is asked only on first contact while the time is unknown, or by a client
@@ -55,15 +56,16 @@
 #define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
 /* Answers with a longer round trip are ignored. */
 #define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
-/* This node's clock counts as having been set if it has jumped by more than this. */
+/* If this node's clock jumps by more than this, it counts as having been set. */
 #define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
-/* The assumed clock drift is 1 ms in this many ms. It widens the error of an old measurement. */
+/* Clocks are assumed to drift by 1 ms in this many ms. The drift widens the error of an old
+ * measurement. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
 /** What this node knows of a member's clock, stored in its peer. */
 typedef struct kvi_peer_clock {
     bool known;          /* the member has answered with its time */
-    kvi_clock_vote vote; /* the member's own clock */
+    kvi_clock_vote vote; /* the time of the member's own clock, with its error bound */
     bool sure;           /* the member has also reported the agreed cluster time */
     int64_t sure_ms;     /* the member's cluster time minus this node's time since boot */
     uint64_t at_ns;      /* when the member answered */
@@ -75,14 +77,14 @@ typedef struct kvi_peer_clock {
 typedef struct kvi_cluster_time {
     kvi_peer_part part;
     kvi_clock_select wall;
-    int64_t own_ms; /* this node's wall clock minus its time since boot: its own vote */
+    int64_t own_ms; /* this node's wall clock minus its time since boot */
     /* How long the machine has been suspended: kvi_os_boot_ns() minus kvi_os_mono_ns(). */
     int64_t suspended_ms;
-    uint64_t lost_ms;   /* how far the machine's clock is behind, because it has lost the date */
+    uint64_t lost_ms;   /* how far the machine's clock is behind, if it has lost the date */
     bool answered;      /* at least one member has reported its time */
     bool checked;       /* other clocks have confirmed the time since the node started */
     uint64_t steady_ns; /* when the time last jumped, or a member with an unknown clock was heard */
-    int64_t judged_ms;  /* cluster time minus time since boot, when the clocks were last judged */
+    int64_t judged_ms;  /* cluster time minus time since boot, at the last comparison of clocks */
     uint64_t due_ns;
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
@@ -109,7 +111,8 @@ void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *m);
 
-/** Asks the members for their time, and judges the clocks. Its module is the kvi_node. */
+/** The timer that asks the members for their time, and compares the clocks. Its module is the
+ *  kvi_node. */
 extern const kvi_timer kvi_cluster_time_timer;
 
 /** Returns how far this node's clock is ahead of the others' and behind them; 0 and 0 if it is

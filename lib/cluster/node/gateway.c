@@ -22,7 +22,7 @@ static_assert(KVI_PEERS_FRAGMENT_MAX <= KVI_WIRE_RELAY_ENVELOPE_MAX, "every frag
 typedef struct relay_parcel {
     kvi_sender from;
     kvi_wire_relay relay;
-    char address[KVI_WIRE_CONTACT_MAX + 1]; /* relay.address as a string */
+    char address[KVI_WIRE_CONTACT_MAX + 1]; /* a NUL-terminated copy of relay.address */
 } relay_parcel;
 
 static int urgency_of(const kvi_wire_relay *relay)
@@ -88,7 +88,7 @@ static int relay_to_node(kvi_node *n, const char *address, kvi_wire_relay relay)
     if (!err && bytes.len > n->transport.max_message)
         err = KV_ETOOBIG;
     whole = kvi_buf_slice(&bytes);
-    if (!err && relay.role != KV_ROLE_NODE && !relay.urgent) /* on behalf of a client */
+    if (!err && relay.role != KV_ROLE_NODE && !relay.urgent) /* the gateway relays for a client */
         err = kvi_relay_queues_send(&n->gateway.refused, address, whole);
     else if (!err)
         err = n->transport.send(n->transport.self, address, &whole, 1, urgency_of(&relay));
@@ -136,8 +136,9 @@ static bool is_seed_address(const kvi_node *n, const char *address)
     return false;
 }
 
-/** Implements kvi_peers.relay. A member's address may look like that of a seed, if both transports
- *  use the same port. So only what is meant for no particular node goes to the seed. */
+/** Implements kvi_peers.relay. A client sends an envelope directly to a seed only if it is meant
+ *  for no particular node. Others are relayed even if they have a seed's address, because a member
+ *  has the same address if both transports use the same port. */
 static int send_relayed(void *user, const char *address, uint64_t node, const kvi_slice *parts,
                         size_t count, int urgency)
 {
@@ -187,8 +188,8 @@ static bool unwrap_parcel(kvi_node *n, const char *address, uint8_t role, kvi_sl
     return true;
 }
 
-/** Handles an envelope as if the transport had delivered it, or had reported its sender as
- *  unreachable. */
+/** Handles a relayed envelope as if the transport had delivered it. An empty one means that its
+ *  sender is unreachable. */
 static void take_inner(kvi_node *n, const char *address, uint8_t role, kvi_slice envelope)
 {
     if (envelope.len == 0)
@@ -217,7 +218,7 @@ static void take_from_gateway(kvi_node *n, const relay_parcel *p)
         (void)snprintf(g->address, sizeof g->address, "%s", p->from.address);
         g->until_ns = p->relay.serves ? n->cluster.now_ns + KVI_CLIENT_SUSPECT_NS : 0;
         n->peers.gateway_max = kvi_min_size(p->relay.message_max, kvi_peers_relayed_max(&n->peers));
-        if (n->cluster.role == KV_ROLE_NODE) /* or it would send what the members refuse */
+        if (n->cluster.role == KV_ROLE_NODE) /* a gateway relays at most as an admin */
             n->cluster.role = KV_ROLE_ADMIN;
     }
     take_inner(n, p->address, KV_ROLE_NODE, p->relay.envelope);
@@ -245,7 +246,7 @@ bool kvi_gateway_receive(kvi_node *n, const kvi_mail *mail)
 
     if (KVI_LIKELY(kvi_wire_first_kind(mail->bytes) != KVI_WIRE_RELAY)) {
         if (n->peers.gateway_max != 0 && strcmp(mail->address, n->gateway.address) == 0)
-            n->peers.gateway_max = 0; /* the cluster now uses the client's transport */
+            n->peers.gateway_max = 0; /* members are reached directly again, so stop relaying */
         return false;
     }
     if (mail->role != KV_ROLE_NODE) {
@@ -285,7 +286,8 @@ static bool is_relayed_to(const kvi_node *n, const char *address)
 
 static void pass_to_member(kvi_node *n, const char *name, const relay_parcel *p)
 {
-    /* Urgent messages share their queue with heartbeats, so a client cannot put values there. */
+    /* Urgent messages share their queue with heartbeats. So only a short envelope of a client may
+     * be urgent, and large values cannot delay the heartbeats. */
     bool urgent = p->relay.urgent && p->relay.envelope.len <= KVI_PEERS_SHORT_BYTES;
     const kvi_wire_relay relay = {.address = kvi_slice_of_text(name),
                                   .role = p->from.role,
@@ -298,7 +300,7 @@ static void pass_to_member(kvi_node *n, const char *name, const relay_parcel *p)
         (void)relay_to_client(n, name, p->address, (kvi_slice){NULL, 0}, KV_SEND_URGENT);
 }
 
-/** Tells a node that has taken the listener for a seed why it cannot join. */
+/** Tells a node that uses the gateway's client port as a seed why it cannot join there. */
 static void turn_away(kvi_node *n, const char *name)
 {
     static const char why[] = "a seed is a gateway, which serves only clients of a release after "
@@ -334,8 +336,9 @@ static void take_from_listener(kvi_node *n, const kvi_mail *mail)
         pass_to_member(n, mail->address, &p);
 }
 
-/** Ends the sessions of a client that has disconnected. In a large ring only the neighbours are
- *  told, to open no connections for that. The other sessions time out. */
+/** Tells the members that a client has disconnected, so that they end its sessions. In a large ring
+ *  only the neighbours are told, to avoid opening connections. The sessions at the other members
+ *  time out. */
 static void announce_disconnection(kvi_node *n, const char *name)
 {
     const kvi_wire_relay gone = {.address = kvi_slice_of_text(name), .role = KV_ROLE_READER};

@@ -13,14 +13,14 @@
 
 /** The first member of each implementation. */
 struct kv_inbox {
-    /** See kv_deliver(). from and message are not NULL, and len is at least 1. Called on the thread
-     *  from which the transport delivers. */
+    /** Implements kv_deliver(). from and message are not NULL, and len is at least 1. Called on the
+     *  thread from which the transport delivers. */
     int (*deliver)(struct kv_inbox *inbox, const kv_peer *from, const void *message, size_t len);
-    /** See kv_unreachable(). The address is valid. May be NULL. */
+    /** Implements kv_unreachable(), which has checked the address. May be NULL. */
     void (*note_unreachable)(struct kv_inbox *inbox, const char *address);
-    /** See kv_connect_failed(). The arguments are valid. May be NULL. */
+    /** Implements kv_connect_failed(), which has checked the arguments. May be NULL. */
     void (*connect_failed)(struct kv_inbox *inbox, const char *address, int err, const char *why);
-    /** See kv_report_credential(). The role is valid. May be NULL. */
+    /** Implements kv_report_credential(), which has checked the role. May be NULL. */
     void (*credential)(struct kv_inbox *inbox, unsigned role, uint64_t ends);
 };
 

@@ -26,7 +26,7 @@ struct kvi_listener {
     kvi_mailbox mailbox;
     kvi_os_thread thread;
     atomic_bool stop;
-    kvi_os_mutex lock; /* for the queue */
+    kvi_os_mutex lock; /* protects the send queue */
     kvi_list queue;
     size_t queue_bytes;
 };
@@ -64,14 +64,14 @@ static void listener_main(void *user)
     while (!l->stop) {
         char *client;
 
-        (void)t->step(t->self, (uint64_t)t->next(t->self)); /* -1 becomes the longest time */
+        (void)t->step(t->self, (uint64_t)t->next(t->self)); /* -1 becomes the longest wait */
         while ((client = kvi_mailbox_take_resumable(&l->mailbox)) != NULL) {
             t->resume(t->self, client);
             kvi_mem_free(l->mem, client);
         }
         send_queued_messages(l);
     }
-    send_queued_messages(l); /* the answers of a closing node */
+    send_queued_messages(l); /* sends the last answers of a closing node */
 }
 
 /* --- the owner thread ------------------------------------------------------------------------- */
@@ -124,7 +124,8 @@ static void listener_free(kvi_listener *l)
     kvi_mem_free(l->mem, l);
 }
 
-/** Clients believe only a node's credential, so a listener with another one could serve none. */
+/** Starts the listener's transport, and checks that it has a node's credential. Clients trust no
+ *  other credential, so the listener could not serve them without it. */
 static int listener_start(kvi_listener *l, const char *address)
 {
     int err = l->transport.start(l->transport.self, &l->mailbox.base, &l->host, address);
@@ -151,7 +152,7 @@ int kvi_listener_open(const kvi_listener_config *config, kvi_listener **out)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for kv_options.client_listen");
     l->transport = *config->transport;
     l->host = config->host;
-    l->host.advertise = NULL; /* the node's address is one of the other transport */
+    l->host.advertise = NULL; /* the node's address is on the cluster's transport */
     l->mem = config->mem;
     kvi_list_init(&l->queue);
     kvi_os_mutex_init(&l->lock, KVI_RANK_NODE, NULL);

@@ -20,12 +20,12 @@
 typedef struct kvi_listener kvi_listener;
 
 typedef struct kvi_listener_config {
-    const kv_transport *transport; /* copied; it has all methods */
+    const kv_transport *transport; /* copied; none of its methods is NULL */
     const char *address;
     kv_host host;
-    const kvi_mem *mem; /* borrowed; any thread uses it */
+    const kvi_mem *mem; /* borrowed; must be usable on any thread */
     size_t inbox_bytes;
-    void (*wake)(void *user); /* called on the listener's thread when the mailbox has news */
+    void (*wake)(void *user); /* called on the listener's thread when something has arrived */
     void *user;
 } kvi_listener_config;
 
@@ -35,7 +35,8 @@ int kvi_listener_open(const kvi_listener_config *config, kvi_listener **out) KVI
 /** Passes the queued messages to the transport, stops it, and frees l. */
 void kvi_listener_close(kvi_listener *l);
 
-/** Returns the mailbox, whose messages the caller takes only by kvi_listener_take(). */
+/** Returns the listener's mailbox. The caller must take its messages only by
+ *  kvi_listener_take(). */
 kvi_mailbox *kvi_listener_mailbox(kvi_listener *l);
 /** Moves the received messages to out, and resumes the clients that were paused. */
 void kvi_listener_take(kvi_listener *l, kvi_list *out);

@@ -30,7 +30,7 @@ static void set_borrower(kvi_loan *l, uintptr_t thread)
     atomic_store_explicit(&l->borrower, thread, memory_order_relaxed);
 }
 
-/* No other thread stores this thread's id. */
+/* A relaxed load is enough, because only this thread ever stores its own id in `borrower`. */
 bool kvi_loan_is_borrower(const kvi_loan *l)
 {
     return atomic_load_explicit(&l->borrower, memory_order_relaxed) == kvi_thread_id();
@@ -62,7 +62,8 @@ bool kvi_loan_take(kvi_loan *l)
     return true;
 }
 
-/* Calls that overlap may miscount the streak, which only costs time. */
+/* The counters are not updated atomically. Overlapping calls may therefore miscount, which costs
+ * only performance. */
 bool kvi_loan_pays(kvi_loan *l, uint64_t now_ns)
 {
     unsigned streak = atomic_load_explicit(&l->streak, memory_order_relaxed);
@@ -102,7 +103,7 @@ void kvi_loan_recall(kvi_loan *l)
 {
     enum kvi_loan_state seen = l->state;
 
-    /* A further round means that a whole call has begun or ended meanwhile. */
+    /* The loop repeats only if a blocking call has taken or returned the node meanwhile. */
     while (seen == KVI_LOAN_FREE || seen == KVI_LOAN_BORROWED) {
         bool is_free = seen == KVI_LOAN_FREE;
 
@@ -115,8 +116,8 @@ void kvi_loan_recall(kvi_loan *l)
     }
 }
 
-/* Each loan sets `returned` exactly once. The state cannot tell its end, because the next call may
- * have asked already. */
+/* The end of the loan is signalled by `returned`, which each loan sets exactly once. `state` would
+ * not show it, because the next call may already have asked for the node again. */
 void kvi_loan_grant(kvi_loan *l, uint64_t idle_ns)
 {
     unsigned ended = atomic_load_explicit(&l->ended_calls, memory_order_relaxed);

@@ -1,19 +1,20 @@
 /*
- * The loan of a node to the application's threads. A blocking call that steps the node itself saves
- * the thread switches to the node's thread and back.
+ * Lends a node to the application's threads. A blocking call that borrows the node runs its event
+ * loop itself, and so saves two thread switches: to the node's thread, and back.
  *
  *   OWN -> ASKED -> BORROWED <-> FREE -> OWN
  *                   BORROWED -> RECALLED -> OWN
  *
  * 1. The node's thread owns the node in OWN and ASKED, and the borrower in BORROWED and RECALLED.
  *    In FREE, between two calls, no thread steps it. Each change of the owner synchronizes memory.
- * 2. Asking costs as many switches as it saves. So a call asks only after KVI_LOAN_STREAK calls
- *    that have not overlapped, each of which began within KVI_LOAN_NS of the one before.
+ * 2. Asking for the node costs as many thread switches as one call saves. So a call asks only after
+ *    KVI_LOAN_STREAK calls that have not overlapped, each of which began within KVI_LOAN_NS of the
+ *    one before.
  * 3. Another thread with work for the node recalls it. The borrower returns it after its step.
  * 4. The node's thread also recalls it when no call has ended for KVI_LOAN_NS. So messages and
  *    timers wait for at most twice that time.
  *
- * Any thread, except where a function names one.
+ * Any thread may call the functions, unless a comment names one.
  */
 #ifndef KVI_NODE_LOAN_H
 #define KVI_NODE_LOAN_H
@@ -23,7 +24,9 @@
 #include "system/os/notifier.h"
 
 #define KVI_LOAN_STREAK 8u
-/* Far below KVI_LINK_QUEUE_NS, so that a peer does not take the delay for a queue. */
+/* The longest pause between two blocking calls for which the node stays lent. No thread answers
+ * messages meanwhile. So it is far below KVI_LINK_QUEUE_NS, or a peer would take the delay for a
+ * queue. */
 #define KVI_LOAN_NS     (5 * KVI_MS_NS)
 
 enum kvi_loan_state {
@@ -37,40 +40,43 @@ enum kvi_loan_state {
 /** All fields are private, except that `state` may be read. */
 typedef struct kvi_loan {
     _Atomic(enum kvi_loan_state) state;
-    _Atomic uintptr_t borrower; /* its kvi_thread_id(); 0: none */
+    _Atomic uintptr_t borrower; /* kvi_thread_id() of the borrowing thread; 0: none */
     atomic_uint callers;        /* blocking calls in progress */
-    atomic_uint ended_calls;    /* counts those that have borrowed the node */
+    atomic_uint ended_calls;    /* number of calls that have borrowed and returned the node */
     atomic_uint streak;
-    _Atomic uint64_t begun_ns; /* of the last call that has counted for the streak */
+    _Atomic uint64_t begun_ns; /* start of the last call that kvi_loan_pays() has counted */
     kvi_os_notifier granted, returned;
 } kvi_loan;
 
 void kvi_loan_init(kvi_loan *l);
 void kvi_loan_deinit(kvi_loan *l);
 
-/** These enclose each blocking call, whether it borrows the node or not. */
+/** These two functions enclose each blocking call, whether it borrows the node or not. */
 void kvi_loan_begin_call(kvi_loan *l);
 void kvi_loan_end_call(kvi_loan *l);
-/** Returns whether the caller's is the only call in progress. */
+/** Returns true if no other blocking call is in progress than that of the caller. */
 bool kvi_loan_is_alone(const kvi_loan *l);
 
-/** Borrows the node if it is FREE. */
+/** Borrows the node if it is lent but not in use (FREE). Returns true if it has. */
 bool kvi_loan_take(kvi_loan *l) KVI_NODISCARD;
-/** Counts a call that could not take the node. Returns true if it completes a streak. */
+/** Counts a call that could not borrow the node. Returns true if KVI_LOAN_STREAK calls have
+ *  followed each other closely, so that it is worth asking for the node. */
 bool kvi_loan_pays(kvi_loan *l, uint64_t now_ns) KVI_NODISCARD;
-/** Asks for the node if it is OWN. Then the caller wakes the node's thread, and calls
- *  kvi_loan_await(), which returns when the caller is the borrower. */
+/** Asks the node's thread to lend the node, and returns true, if the state is OWN. The caller then
+ *  wakes that thread, and calls kvi_loan_await(), which returns once the caller has the node. */
 bool kvi_loan_ask(kvi_loan *l) KVI_NODISCARD;
 void kvi_loan_await(kvi_loan *l);
-/** For the borrower: leaves the node FREE, unless it was recalled or has_work is set. */
+/** Ends the borrower's use of the node, which stays FREE for the next call. If the node was
+ *  recalled or has_work is set, it goes back to its own thread instead. */
 void kvi_loan_give_back(kvi_loan *l, bool has_work);
 bool kvi_loan_is_borrower(const kvi_loan *l);
 
-/** Ends a loan, if there is one. The caller then wakes the owner, which may be the borrower. */
+/** Returns a lent node to its own thread, or asks the borrower to do so. The caller then wakes the
+ *  owner, which may still be the borrower. */
 void kvi_loan_recall(kvi_loan *l);
 
-/** For the node's thread, in ASKED: lends the node, and sleeps until it is OWN again.
- *  idle_ns: KVI_LOAN_NS, except in tests. */
+/** Called by the node's thread in state ASKED. Lends the node, and sleeps until it is returned.
+ *  Recalls it if no call ends for idle_ns, which is KVI_LOAN_NS except in tests. */
 void kvi_loan_grant(kvi_loan *l, uint64_t idle_ns);
 
 /** Returns whether another thread waits for the owner to give the node up. */

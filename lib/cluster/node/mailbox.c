@@ -52,7 +52,7 @@ static bool note(const kvi_mailbox *m, char **list, uint32_t *count, uint32_t ma
     return copy != NULL;
 }
 
-/** Requires `lock`. */
+/** Updates m->contents, which the owner reads without the lock. Requires `lock`. */
 static void note_contents(kvi_mailbox *m)
 {
     m->contents = (kvi_list_empty(&m->mails) ? 0 : HAS_MAIL) | (m->lost_count > 0 ? HAS_LOST : 0) |
@@ -82,7 +82,7 @@ static int refuse(kvi_mailbox *m, const char *address)
     return noted || !address ? KV_EBUSY : KV_OK;
 }
 
-/** Requires `lock`. */
+/** Appends a message to the mailbox. Requires `lock`. */
 static void add(kvi_mailbox *m, kvi_mail *mail)
 {
     kvi_list_push_back(&m->mails, &mail->link);

@@ -32,8 +32,8 @@ typedef struct kvi_mail {
     kvi_list link;
     bool proved;  /* the transport has authenticated the peer */
     uint8_t role; /* kv_peer.role */
-    /* If not 0, this is a report of kv_connect_failed() with this error, and `bytes` is its text
-     * with a NUL. */
+    /* If not 0, this is no message, but a report of kv_connect_failed() with this error. `bytes`
+     * then has its text, with a NUL. */
     int failure;
     char *address; /* "": unknown */
     kvi_slice bytes;
@@ -60,7 +60,7 @@ typedef struct kvi_mailbox {
     char last_refused_sender[KVI_MAILBOX_ADDRESS_MAX + 1];
     _Atomic uint64_t unbelieved; /* messages refused because the peer was not authenticated */
     _Atomic uint64_t busy;       /* messages refused with KV_EBUSY, and delivered again later */
-    _Atomic uint64_t forgotten;  /* messages dropped: their sender did not fit into `refused` */
+    _Atomic uint64_t forgotten;  /* messages dropped because the list `refused` was full */
     /* The role and the certificate's expiry that kv_report_credential() last reported. */
     atomic_uint own_role;
     _Atomic uint64_t certificate_ends;
@@ -74,7 +74,7 @@ void kvi_mailbox_deinit(kvi_mailbox *m);
 /** Moves all messages to out, in order of arrival. */
 void kvi_mailbox_take(kvi_mailbox *m, kvi_list *out);
 bool kvi_mailbox_empty(kvi_mailbox *m);
-/** Returns true if a refused peer waits to be resumed. */
+/** Returns true if a peer whose message was refused with KV_EBUSY waits to be resumed. */
 bool kvi_mailbox_has_refused(kvi_mailbox *m);
 /** Removes and returns the address of a refused peer that the transport may now resume. The caller
  *  frees the address. NULL: there is none. */
@@ -84,7 +84,7 @@ char *kvi_mailbox_take_resumable(kvi_mailbox *m);
 char *kvi_mailbox_take_unreachable(kvi_mailbox *m);
 /** Copies the address of the last refused message's sender; "": unknown. */
 void kvi_mailbox_copy_last_refused(kvi_mailbox *m, char out[KVI_MAILBOX_ADDRESS_MAX + 1]);
-/** Reads one of the counters. Any thread. */
+/** Reads one of the mailbox's counters. Any thread may call it. */
 static inline uint64_t kvi_mailbox_read_counter(const _Atomic uint64_t *counter)
 {
     return atomic_load_explicit(counter, memory_order_relaxed);

@@ -1,7 +1,7 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
- * (peers/peers.h). A refusal is logged if the message is the shortest that the receiver's session
- * has refused so far. A request that waits for the message fails at once, instead of resending it
+ * (peers/peers.h). To limit the log, a refusal is logged only if the receiver's session has refused
+ * no shorter message. A request that waits for the message fails at once, instead of resending it
  * until the timeout. Only a PREPARE and a REGISTER are left to time out, because their writes were
  * checked before (jobs/value_limits.h).
  *

@@ -9,7 +9,7 @@
 typedef struct relay_queue {
     kvi_list link, messages;
     size_t bytes;
-    uint64_t moved_ns; /* when the transport last accepted one of its messages */
+    uint64_t moved_ns; /* when the transport last accepted a message of this queue */
     char address[KVI_PEERS_ADDRESS_MAX + 1];
 } relay_queue;
 
@@ -109,7 +109,8 @@ int kvi_relay_queues_send(kvi_relay_queues *q, const char *address, kvi_slice me
     return KV_OK;
 }
 
-/** Returns true if messages are left that the transport may accept later. */
+/** Sends as many messages of a queue as the transport accepts. Returns true if some are left that
+ *  it may accept later. */
 static bool relay_queue_advance(kvi_relay_queues *q, relay_queue *queue)
 {
     while (!kvi_list_empty(&queue->messages)) {

@@ -1,11 +1,14 @@
 /*
- * The relayed messages that the transport of a gateway (gateway.h) has refused with KV_EBUSY.
- * Their client does not see the refusal, and would repeat them only after a timeout. A transport
- * with short queues would so lose most fragments of every large value.
+ * Queues the relayed messages that the transport of a gateway (gateway.h) has refused with
+ * KV_EBUSY. Their client does not see the refusal, and would repeat them only after a timeout.
+ * Without these queues, a transport with small buffers would lose most fragments of every large
+ * value.
  *
- * 1. Each member has a queue of its own, which keeps the order. So a slow one delays no other.
- * 2. The queues share bytes_max, and none has more than is left free. Beyond that, messages are
- *    lost. So are those of a queue that has not moved for KVI_RELAY_QUEUE_STALLED_NS.
+ * 1. Each member has a queue of its own, which keeps the order. So a slow member delays no other
+ *    member.
+ * 2. The queues share bytes_max, and no queue may hold more bytes than are still free. Further
+ *    messages are dropped. A queue is also dropped if the transport takes none of its messages for
+ *    KVI_RELAY_QUEUE_STALLED_NS.
  *
  * Runs on the node's owner thread.
  */
@@ -14,11 +17,11 @@
 
 #include "cluster/peers/peers.h"
 
-#define KVI_RELAY_QUEUE_PAUSE_NS   KVI_MS_NS /* between two attempts */
+#define KVI_RELAY_QUEUE_PAUSE_NS   KVI_MS_NS /* pause between two attempts to send */
 #define KVI_RELAY_QUEUE_STALLED_NS KVI_SECOND_NS
 
 typedef struct kvi_relay_queues {
-    kvi_peers *peers; /* borrowed: has the transport, the memory, the time and the counters */
+    kvi_peers *peers; /* borrowed, for its transport, memory, time and counters */
     kvi_list queues;
     size_t bytes, bytes_max;
     uint64_t retry_ns; /* when kvi_relay_queues_retry() is due; UINT64_MAX: nothing waits */

@@ -48,7 +48,8 @@ typedef struct kvi_replication_config {
      *  UINT64_MAX means never, and then there are no Merkle trees. */
     uint64_t sync_period_ns;
     uint64_t transfer_rate; /* kv_options.transfer_rate */
-    /** The node leads tombstone collections. It always takes part in those of other nodes. */
+    /** If true, the node leads tombstone collections. It always takes part in those of other
+     *  nodes. */
     bool collects;
 } kvi_replication_config;
 

@@ -42,7 +42,7 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
 
     if (from->role != KV_ROLE_NODE) /* without a node's credential it cannot be a member */
         return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
-    if (!ring && uuid_is_zero(h->uuid)) /* neither node is in a cluster; both may be founders */
+    if (!ring && uuid_is_zero(h->uuid)) /* neither node is in a cluster; both may be creating one */
         return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring)
         return KVI_WIRE_FROM_HOST;

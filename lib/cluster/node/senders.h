@@ -22,7 +22,7 @@ typedef struct kvi_sender {
     enum kvi_wire_sender standing;
     uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
     bool reassembled; /* the envelope has come in fragments */
-    enum kvi_trail_verdict history; /* valid only if the sender is of this cluster */
+    enum kvi_trail_verdict history; /* whether its ring has forked; valid in this cluster only */
 } kvi_sender;
 
 /** Classifies the sender of an envelope by its header and address. Never returns CLIENT or NEWER:

@@ -2,9 +2,9 @@
  * Stores the *stamp bound* as one of the node's own records: a last-write-wins stamp above all
  * tombstones that this node may have agreed to remove (tombstones/gc.h, 8).
  *
- * The bound is the time of a tombstone collection, so it is never ahead. No write waits for it, and
- * a node without collections has no such record. It matters only after a restart with a clock that
- * is far behind, until other clocks have corrected that.
+ * The bound is the time of a tombstone collection, so it is never ahead of the clock. No write
+ * waits for it, and a node without collections has no such record. It matters only after a restart
+ * with a clock that is far behind, until other clocks have corrected that.
  *
  * Runs on the node's owner thread.
  */
@@ -28,8 +28,9 @@ void kvi_stamp_bound_deinit(kvi_stamp_bound *b);
  *  KV_ENOMEM. */
 int kvi_stamp_bound_open(kvi_stamp_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Begins to write the present time as the bound, unless the stored one is near enough. The sync of
- *  any later write covers it. */
+/** Begins to write the present time as the bound on the stamps of removed tombstones, unless the
+ *  stored bound is within KVI_HLC_DRIFT_MAX_MS of it. The sync of any later write makes it
+ *  durable. */
 void kvi_stamp_bound_renew(kvi_stamp_bound *b);
 
 #endif

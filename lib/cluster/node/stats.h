@@ -6,7 +6,7 @@
  *    remain readable.
  * 2. Each value is atomic. Two values may be from different steps.
  * 3. Each value has the name of its field in kv_statistics.
- * 4. time_ms is an exception. It is written whenever the cluster time is computed.
+ * 4. time_ms is not written at the end of a step, but whenever the cluster time is computed.
  */
 #ifndef KVI_NODE_STATS_H
 #define KVI_NODE_STATS_H

@@ -63,8 +63,8 @@ bool kvi_node_is_self(const kvi_node *n)
 
 /* --- blocking calls ----------------------------------------------------------------------- */
 
-/** Returns true if the caller has become the owner. Then no other call or request is in progress,
- *  unless its post recalls the loan. */
+/** Tries to borrow the node from its thread, and returns true if the caller is now its owner. No
+ *  other call or request is then in progress, except one whose post will recall the node. */
 static bool borrow(kvi_node *n)
 {
     kvi_loan *l = &n->loan;
@@ -76,14 +76,14 @@ static bool borrow(kvi_node *n)
         return false;
     kvi_node_interrupt(n);
     kvi_loan_await(l);
-    if (kvi_loan_is_alone(l) && n->lendable(n->user)) /* or others have posted since the check */
+    if (kvi_loan_is_alone(l) && n->lendable(n->user)) /* other threads may have posted meanwhile */
         return true;
     kvi_loan_give_back(l, true);
     return false;
 }
 
-/** Steps a borrowed node until `done` is set or the loan is recalled. The modules set error details
- *  for their own purposes, so that of the caller is restored. */
+/** Steps a borrowed node until `done` is set or the node is recalled. The modules set error details
+ *  for their own purposes, so the caller's error detail is restored afterwards. */
 static void step_borrowed(kvi_node *n, const kvi_os_event *done)
 {
     char detail[KVI_ERROR_DETAIL_MAX];
@@ -91,7 +91,8 @@ static void step_borrowed(kvi_node *n, const kvi_os_event *done)
     memcpy(detail, kvi_error_detail(), sizeof detail);
     kvi_mem_enter(n->env->mem);
     kvi_node_step_posts(n);
-    /* Also a call that needs no answer receives, or a series of them would starve the network. */
+    /* Step the transport at least once, even if the call is done already. Otherwise a series of
+     * calls that need no answer would never receive messages. */
     do
         kvi_node_step(n, kvi_os_event_is_set(done) ? 0 : KVI_OS_NOTIFIER_FOREVER, 0);
     while (!kvi_os_event_is_set(done) && !kvi_loan_is_wanted(&n->loan));

@@ -1,6 +1,6 @@
 /*
  * The allocator that a node gives to its transport. Its memory counts towards the store's memory
- * budget (KVI_BUDGET_NET). Any thread.
+ * budget (KVI_BUDGET_NET). Any thread may use it.
  */
 #ifndef KVI_NODE_TRANSPORT_ALLOCATOR_H
 #define KVI_NODE_TRANSPORT_ALLOCATOR_H

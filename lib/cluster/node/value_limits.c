@@ -12,11 +12,11 @@
  */
 #include "cluster/node/impl.h"
 
-#define BUDGET_DIVISOR 8u /* a value may take this part of a budget */
+#define BUDGET_DIVISOR 8u /* a value may take at most 1/8 of a node's memory budget */
 #define PATIENCE_NS    (2 * KVI_PEERS_UNKNOWN_TRIP_NS)
 #define TIMEOUT_NS     (10 * KVI_SECOND_NS)
 
-/* The index of the budget among the numbers of a report. */
+/* The index of memory_limit among the statistics that a member reports. */
 #define MEMORY_AT ((offsetof(kv_statistics, memory_limit) - KVI_REMOTE_STATS_AT) / sizeof(uint64_t))
 
 typedef struct inquiry {
