@@ -71,7 +71,7 @@ bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m)
     return false;
 }
 
-/* Returns true if this node sends requests of this kind, so the ids are its own. */
+/* Returns true if messages of this kind are requests, so that their ids are chosen by this node. */
 static bool is_request(enum kvi_wire_kind kind)
 {
     return kvi_wire_row_of(kind)->id_use == KVI_WIRE_ID_LONG_REQUEST;
@@ -135,7 +135,7 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
     size_t most = kvi_peers_whole_max(p, peer), len = envelope->len + tail.bytes.len;
     kvi_peer_fragmenter *s = NULL;
 
-    if (len > p->fragmenter_bytes_max) { /* it would not fit later, either */
+    if (len > p->fragmenter_bytes_max) { /* the envelope would not fit later, either */
         kvi_peer_note_oversized(p, peer, peer->first, len);
         return;
     }
@@ -166,8 +166,9 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
     p->fragmenter_count++;
 }
 
-/* Returns the bytes of the fragments in flight, of background work or of requests. Retransmitted
- * fragments are left out, so that they do not block new ones. */
+/* Returns the bytes of the fragments in flight: those of background work if `background` is set,
+ * else those of requests. Retransmitted fragments are left out, so that they do not block new
+ * ones. */
 static uint64_t flying_bytes(const kvi_peer *peer, bool background)
 {
     uint64_t bytes = 0;
@@ -242,7 +243,7 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     } else {
         err = KV_ENOTFOUND;
     }
-    s->fragmenter.window = s->fragmenter.fresh; /* only this function lets a new fragment leave */
+    s->fragmenter.window = s->fragmenter.fresh; /* new fragments wait until this is called again */
     if (kvi_wire_fragmenter_state(&s->fragmenter) != KVI_WIRE_FRAGMENTER_SENDING) {
         p->dropped += kvi_wire_fragmenter_state(&s->fragmenter) == KVI_WIRE_FRAGMENTER_FAILED;
         fragmenter_free(p, peer, s);

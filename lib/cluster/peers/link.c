@@ -3,13 +3,13 @@
  */
 #include "cluster/peers/link.h"
 
-/* Slack that is added to the expected round trip of a receipt before it counts as late. */
+/* Slack that is added to the expected round trip of a probe (receipt) before it counts as late. */
 #define MARGIN_NS  (10 * KVI_MS_NS)
 /* The bytes of a ping and its answer together. */
 #define PING_BYTES 256u
 
-/* Returns the interval over which `carried` is measured: the least round trip plus the target
- * queueing delay. */
+/* Returns the interval over which the link's capacity is measured: the least round trip plus the
+ * target queueing delay. */
 static uint64_t span_ns(const kvi_link *l, uint64_t now_ns)
 {
     uint64_t least_ns = kvi_recent_least(&l->least_ns, now_ns, 0);
@@ -119,7 +119,7 @@ static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns)
 {
-    if (!awaits_receipt(l)) /* else each new receipt would extend the wait for a dead peer */
+    if (!awaits_receipt(l)) /* otherwise each new receipt would extend the wait for a dead peer */
         await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
     l->asked_ns = now_ns;
     l->asked_bytes = l->sent;
@@ -170,8 +170,9 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
     uint64_t wait_ns = idle_ns + idle_ns / 8 + MARGIN_NS;
     uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_LONG_QUEUE_NS);
 
-    /* A receipt that was sent after the message has returned. If there was a queue, the message has
-     * only just arrived, so the peer gets some more time to answer. */
+    /* A probe (receipt) that was sent after the message has returned, so the message has arrived or
+     * is lost. If there was a queue, it has only just arrived, so the peer gets some more time to
+     * answer. */
     if (sent_ns < l->confirmed_ns)
         return queue_ns > 0 && now_ns < sent_ns + idle_ns + queue_ns +
                                             kvi_min_u64(queue_ns, 2 * KVI_LINK_LONG_QUEUE_NS)

@@ -32,32 +32,34 @@
 #include "system/base/recent.h"
 
 #define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the target queueing delay of the window */
-/** A queueing delay of this length counts as long. A busy link gets a receipt at this interval. */
+/** A queueing delay of this length counts as long. A busy link is also probed with a receipt at
+ *  this interval. */
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
-#define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a receipt */
+#define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a probe to return */
 #define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* the least window and capacity of a link */
-/** A receipt is sent at once after this many bytes without one. */
+/** After this many bytes without a probe of the link (a receipt), one is sent at once. */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
 /** The estimates for one link. A zeroed link has sent and received nothing. */
 typedef struct kvi_link {
     kvi_recent least_ns, longest_ns; /* the shortest and the longest recent round trip */
     kvi_recent distance_ns;
-    /* Capacity: the most bytes delivered lately within the shortest round trip + target delay. */
+    /* The link's capacity: the most bytes that were lately delivered within its shortest round trip
+     * plus the target queueing delay. */
     kvi_recent carried;
     uint64_t counted, counted_ns; /* bytes delivered since counted_ns, to sample `carried` */
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
-    uint64_t sent;                  /* total bytes of the unfragmented envelopes sent */
-    uint64_t flying;                /* bytes of unacknowledged fragments; fragments.c sets it */
-    uint64_t unasked;               /* bytes in both directions since the last receipt was sent */
-    uint64_t asked_ns, asked_bytes; /* the time and `sent` when the last receipt left */
-    /** The time and `sent` when the last returned receipt had left. */
+    uint64_t sent;    /* total bytes of the unfragmented envelopes sent */
+    uint64_t flying;  /* bytes of unacknowledged fragments; fragments.c sets it */
+    uint64_t unasked; /* bytes sent and received since the last probe (receipt) was sent */
+    uint64_t asked_ns, asked_bytes; /* when the last receipt left, and the value of `sent` then */
+    /** When the last receipt that has returned was sent, and the value of `sent` at that time. */
     uint64_t confirmed_ns, confirmed_bytes;
     uint64_t returned_ns; /* when the last receipt returned */
     uint64_t busy_ns;     /* when all bytes so far are expected to have arrived */
-    /** The deadline for the next receipt, and the limit up to which that deadline may be
-     *  extended. */
+    /** awaited_ns is the deadline for the next receipt to return. It may be extended up to
+     *  stalled_ns. */
     uint64_t awaited_ns, stalled_ns;
     uint64_t urgent_ns, probed_ns; /* when the last urgent receipt, or probe, was sent */
     bool alive;                    /* the urgent receipt of the last probe has returned */
@@ -68,8 +70,8 @@ enum kvi_link_traffic { KVI_LINK_ENVELOPE, KVI_LINK_FRAGMENT, KVI_LINK_RECEIVED 
 enum kvi_link_verdict {
     KVI_LINK_GONE,   /* the message is not queued: it has arrived or is lost, or the link is down */
     KVI_LINK_QUEUED, /* the message may be in a queue */
-    KVI_LINK_ASK,    /* the message may be in a queue; send a receipt now */
-    KVI_LINK_PROBE   /* the message may be in a queue; send a probe now */
+    KVI_LINK_ASK,    /* the message may be queued; the caller sends a receipt to find out */
+    KVI_LINK_PROBE /* the message may be queued; the caller sends a normal and an urgent receipt */
 };
 
 static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
@@ -77,13 +79,14 @@ static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns
     return kvi_max_u64(known_ns, kvi_recent_least(&l->distance_ns, now_ns, 0));
 }
 
-/** Returns how long the last receipt took, including the queues; 0: none has returned lately. */
+/** Returns the round trip of the last probe (receipt), including the time in queues; 0: none has
+ *  returned lately. */
 static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns)
 {
     return now_ns - l->returned_ns < KVI_SECOND_NS ? l->returned_ns - l->confirmed_ns : 0;
 }
 
-/** Returns how long the last receipt has waited in queues. */
+/** Returns how long the last probe (receipt) has waited in queues. */
 static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
@@ -91,8 +94,8 @@ static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, u
     return took_ns - kvi_min_u64(took_ns, kvi_link_distance_ns(l, known_ns, now_ns));
 }
 
-/** Returns true if a receipt should follow the bytes sent so far. With `eager`, one is also due
- *  after some time, however few bytes were sent. */
+/** Returns true if a probe (receipt) should follow the bytes sent so far. With `eager`, one is also
+ *  due after some time, however few bytes were sent. */
 static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
 {
     uint64_t age_ns = now_ns - l->asked_ns;
@@ -104,7 +107,7 @@ static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bo
 /** Returns true if the link has recently had a long queue, which shows that it was saturated. */
 bool kvi_link_is_narrow(const kvi_link *l, uint64_t now_ns);
 uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns);
-/** Returns the longest time that these bytes are expected to take. */
+/** Returns the longest time that the link is expected to need for these bytes. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns);
 
 void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, uint64_t known_ns,
@@ -113,10 +116,12 @@ void kvi_link_count(kvi_link *l, size_t bytes, enum kvi_link_traffic traffic, ui
  *  sent_ns. */
 void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now_ns);
 
-/** Returns a receipt, to be queued now behind all envelopes that kvi_link_count() has counted. */
+/** Returns a probe (receipt) that the caller must queue now, behind all envelopes that
+ *  kvi_link_count() has counted. */
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns);
-/** Returns a receipt to be sent past the queues. probe: it directly follows a queued receipt from
- *  kvi_link_ask(), so that the pair tells a queue from a failed link. */
+/** Returns an urgent receipt, a probe that bypasses the queues. probe: it directly follows a queued
+ *  receipt from kvi_link_ask(). If only the urgent one returns, the link has a queue; if neither
+ *  does, it has failed. */
 kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns);
 /** Handles a receipt that has returned. Ignores one that is older than the last confirmed one, or
  *  that this node cannot have sent. */

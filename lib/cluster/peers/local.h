@@ -22,8 +22,8 @@
 
 #define KVI_SEEDS_MAX 64u
 
-/* The shortest time between two messages of the same kind to a peer: a ring document, a request for
- * one, or the session id of this node. */
+/* The shortest time before a peer is again sent a ring document, a request for one, or the session
+ * id of this node. */
 #define KVI_MEMBERSHIP_REPEAT_NS (300 * KVI_MS_NS)
 
 /* The first pause between two attempts to join. Each further one is 1.5 times as long, up to the
@@ -40,13 +40,13 @@ typedef struct kvi_membership_counters {
     uint64_t reads_served, proposals_served, forwards_served;
     uint64_t joins_refused;
     uint64_t suspicions, deaths, returns; /* state changes of other members */
-    uint64_t accusations;                 /* suspicions of this node by others */
+    uint64_t accusations;                 /* how often other members have suspected this node */
     uint64_t members, members_alive;      /* current numbers */
 } kvi_membership_counters;
 
 /** Counts the failed writes of a record that is retried repeatedly. */
 typedef struct kvi_unwritten {
-    uint64_t total, logged; /* number of failures: so far, and when the last was logged */
+    uint64_t total, logged; /* number of failures so far, and that number at the last log line */
     uint64_t quiet_until_ns;
 } kvi_unwritten;
 
@@ -74,7 +74,7 @@ typedef struct kvi_local {
     const kvi_gossip_port *gossip_port;
     const char *advertise; /* "": a store without a network */
     bool has_network;
-    bool only_connects; /* a client that does not listen (clients/client_session.h, 9) */
+    bool only_connects; /* this is a client that does not listen for connections */
     bool ephemeral;     /* the store ends with the process, so nothing is synced */
     bool serializable;  /* the node keeps its data in a commit log (KV_SERIALIZABLE) */
     bool closing;
@@ -84,8 +84,8 @@ typedef struct kvi_local {
     /* A text that says why this node has no ring, or is no longer a member. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     bool why_is_silence; /* `why` says only that no seed has answered (membership/seeds.c) */
-    /* The last node with a forked ring history that has sent something, and until when the health
-     * report mentions it. */
+    /* The last node from the other side of a split brain that has sent something, and until when
+     * the health report mentions it. */
     uint64_t forked_node, forked_until_ns;
     uint64_t restarts_announced; /* kvi_cluster.restarts as last announced to clients */
     kvi_join_request join;

@@ -3,7 +3,7 @@
  * clock while it is idle. All other members are distant. A node sends to a distant member only when
  * a request, a hint or a change of the ring needs that member.
  *
- * 1. In a ring of up to KVI_NEIGHBOURS_ALL_MAX members, no member is distant.
+ * 1. In a ring of up to KVI_NEIGHBOURS_ALL_MAX members, all members are neighbours.
  * 2. In a larger ring, the owners of adjacent partitions are neighbours. They usually share
  *    replicas, so they are connected anyway.
  * 3. A member without partitions is the neighbour of the members that stand 1, 2, 4, 8, … places

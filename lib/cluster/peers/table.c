@@ -1,13 +1,13 @@
-/*
- * The table of peers: members, clients and strangers (peers.h, 8 and 9).
- */
+/* The table of peers: the members, the clients, and the other nodes that a joining node talks to.
+ * See peers.h for the contract. */
 #include <string.h>
 
 #include "cluster/peers/impl.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Rounds a size up, so that the next part is aligned for its widest fields. */
+/** Rounds a size up, so that the module state that follows it in a peer is aligned for 64-bit
+ *  fields. */
 static size_t aligned(size_t bytes)
 {
     return (bytes + sizeof(uint64_t) - 1) / sizeof(uint64_t) * sizeof(uint64_t);
@@ -87,7 +87,8 @@ static void set_client(kvi_peers *p, kvi_peer *peer, bool client)
         kvi_list_push_back(&p->clients, &peer->client_link);
 }
 
-/** Creates a peer, which is a stranger at first. The caller has checked the limits. */
+/** Creates a peer, which is neither a member nor a client at first. The caller has checked the
+ *  limits. */
 static int peer_new(kvi_peers *p, uint64_t node, const char *address, kvi_peer **out)
 {
     kvi_peer *peer = kvi_mem_zalloc(p->mem, 1, p->peer_bytes);

@@ -20,7 +20,7 @@
 #include "cluster/wire/message.h"
 #include "system/base/bytes.h"
 
-/** A receiver that may be behind is sent this many of the newest entries. */
+/** A receiver that may have an older ring document is sent this many of the newest entries. */
 #define KVI_TRAIL_RECENT      4u
 /* The most bytes that a HISTORY adds to an envelope without a whole ring document. */
 #define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
@@ -60,15 +60,17 @@ static inline kvi_slice kvi_trail_part(kvi_slice trail, size_t first, size_t end
 
 size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
 
-/** Looks a document up. KVI_TRAIL_UNKNOWN: its epoch is outside the trail. */
+/** Checks whether a ring document occurs in a history of documents. KVI_TRAIL_UNKNOWN: the history
+ *  does not cover its epoch. */
 enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
 
-/** Returns the HISTORY for a receiver that was last seen at ring epoch `shown` (0: unknown). It
- *  borrows from the trail, which must not be empty. whole: a whole ring document follows it. */
+/** Returns the HISTORY message for a receiver that was last seen at ring epoch `shown` (0:
+ *  unknown). It borrows from `trail`, which must not be empty. whole: a whole ring document follows
+ *  the message. */
 kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
 
-/** Compares a trail, which must not be empty, with the HISTORY of another node of the same
- *  cluster. */
+/** Compares this node's history of ring documents, which must not be empty, with the HISTORY
+ *  message of another node of the same cluster. */
 enum kvi_trail_verdict kvi_trail_judge(kvi_slice trail, const kvi_wire_history *other);
 
 #endif
