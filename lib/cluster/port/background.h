@@ -2,8 +2,8 @@
  * How much background work may do beside the requests of clients. Background work is what no client
  * waits for: hints, anti-entropy, moving partitions, removing tombstones.
  *
- * 1. The window of a link limits the bytes in flight on it (peers/link.h). A longer object travels
- *    in short pieces (peers/peers.h, 4).
+ * 1. The window of a link limits the bytes in flight on it (peers/link.h). An object that exceeds
+ *    the window travels in short fragments (peers/peers.h, 4).
  * 2. The steps that this node begins are charged to the rate limit kv_options.transfer_rate. A step
  *    begins only when the bytes of the earlier ones are within that limit.
  * 3. The window does not reflect an overloaded CPU or disk. So background work *yields* while
@@ -42,7 +42,8 @@ static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
 }
 
 /** Returns how many bytes of background work may be in flight to or from a member, at most `most`.
- *  One object may exceed the result. A transfer rate limits it to the bytes of half a second. */
+ *  A single object may exceed the result. If a transfer rate is set, the result is at most the
+ *  bytes of half a second. */
 static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, size_t most)
 {
     if (c->transfer.rate > 0)
@@ -60,7 +61,7 @@ static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
-    /* A transfer counts as a repair, which slows down verification scans (scan_budget.h, 4). */
+    /* A transfer counts as a repair, during which verification scans slow down (scan_budget.h). */
     c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
     if (c->transfer.rate == 0)
         return;
@@ -100,7 +101,7 @@ static inline bool kvi_background_is_congested(const kvi_cluster *c)
 }
 
 /** Records that requests wait for admission at this node, their origin. Background work then
- *  yields, and this node's receipts (peers/link.h) report the wait to its peers. */
+ *  yields, and this node's probes of its links (peers/link.h) report the wait to its peers. */
 static inline void kvi_background_note_waiting(kvi_cluster *c)
 {
     kvi_background_note_crowd(c);

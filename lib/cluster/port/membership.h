@@ -22,8 +22,8 @@ typedef struct kvi_membership_port {
     void (*adopted)(void *user);
     /** Ends all requests, because this node has left the cluster, or is a duplicate of another. */
     void (*cancel)(void *user);
-    /** Tells the node that a startup wait is over: for the check whether its directory is an old
-     *  copy, or for a newer ring document. */
+    /** Tells the node that one of two startup waits is over: the check whether its directory is an
+     *  old copy, or the wait for a newer ring document. */
     void (*directory_checked)(void *user);
     /** Tells the node that the live members are now known, so requests can choose replicas. */
     void (*serves)(void *user);
@@ -45,7 +45,7 @@ typedef struct kvi_membership_port {
     uint64_t (*generation_epoch)(void *user, const kvi_ring *ring, uint32_t range);
     /** Counts the hints again, because data of this store was deleted. */
     void (*recount)(void *user);
-    /** A peer has announced its features, or was refused for its release. */
+    /** Tells the node that a peer has announced its features, or that its release is too old. */
     void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 
@@ -60,8 +60,8 @@ typedef struct kvi_mover {
     /** Returns an unresponsive member from which this node must fetch data; 0: none. May be
      *  NULL. */
     uint64_t (*unreached)(void *user);
-    /** Returns false while this member's copy of a commit log is not ready for a plan to begin or
-     *  to advance. May be NULL. */
+    /** Returns false while this member of a KV_SERIALIZABLE cluster has not copied enough data for
+     *  a plan to begin or to advance. May be NULL. */
     bool (*allows_plan)(void *user);
 } kvi_mover;
 

@@ -80,8 +80,9 @@ static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint
 }
 
 /** For a request to several members: returns true, and postpones the retry, if this member's answer
- *  can still come. That holds for its round trip plus the pause, and while the request or answer is
- *  in transit. The retry must be due, and its last try counted by kvi_retry_tried(). */
+ *  can still come. An answer can come until the member's round trip and the pause have passed, and
+ *  while the request or answer is in transit. The retry must be due, and its last try counted by
+ *  kvi_retry_tried(). */
 static inline bool kvi_retry_awaits_answer(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                            uint64_t id)
 {

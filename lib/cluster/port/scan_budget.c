@@ -17,7 +17,8 @@
 /* Scans yield to a disk that has kept a request waiting this long. */
 #define DISK_BEHIND_NS (100 * KVI_MS_NS)
 #define PAUSE_MAX_NS   (10 * KVI_SECOND_NS)
-/* A step of HUNG_NS or more met a hanging disk or a suspend, so only HUNG_PAUSE_NS follows it. */
+/* If a step takes HUNG_NS or more, the disk hung or the process was suspended. Its duration then
+ * says nothing about its cost, so only HUNG_PAUSE_NS follows it. */
 #define HUNG_NS        (4 * KVI_SECOND_NS)
 #define HUNG_PAUSE_NS  (2 * KVI_SECOND_NS)
 

@@ -14,12 +14,12 @@
 enum kvi_status {
     KVI_STATUS_SERVING,
     KVI_STATUS_OPENING,  /* kvi_node_open() has not returned */
-    KVI_STATUS_JOINING,  /* has no ring document: asks its seeds, or creates a cluster */
-    KVI_STATUS_CHECKING, /* asks whether its directory is an old copy (identity/watermarks.h) */
-    KVI_STATUS_BEHIND,   /* waits for a newer ring document (membership/startup.c) */
-    KVI_STATUS_MEETING,  /* finds out which members are alive (membership/meeting.c) */
-    KVI_STATUS_OUT,      /* was removed, has left, or cannot join without an operator */
-    KVI_STATUS_DUPLICATE /* its directory is a copy, so it must not speak for that node id */
+    KVI_STATUS_JOINING,  /* the node has no ring document; it asks seeds, or creates a cluster */
+    KVI_STATUS_CHECKING, /* the node asks whether its directory is an old copy (watermarks.h) */
+    KVI_STATUS_BEHIND,   /* the node waits for a newer ring document (membership/startup.c) */
+    KVI_STATUS_MEETING,  /* the node finds out which members are alive (membership/meeting.c) */
+    KVI_STATUS_OUT,      /* the node was removed, has left, or cannot join without an operator */
+    KVI_STATUS_DUPLICATE /* the directory is a copy, so the node must not use its id */
 };
 
 /** The bits for what a status allows. In every status, a node answers which cluster it is in. */
@@ -28,9 +28,9 @@ enum {
     KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */
     KVI_HOLDS_REQUESTS = 1u << 1,  /* requests wait in coordinator/dispatch/held.c */
     KVI_TAKES_WATERMARKS = 1u << 2,
-    KVI_TAKES_MEMBERSHIP = 1u << 3, /* handles gossip, ring documents and joins */
-    KVI_TAKES_DATA = 1u << 4,       /* handles reads, writes, and votes on keys and the ring */
-    KVI_SENDS = 1u << 5,            /* sends all messages, not only those of startup checks */
+    KVI_TAKES_MEMBERSHIP = 1u << 3, /* the node handles gossip, ring documents and joins */
+    KVI_TAKES_DATA = 1u << 4,       /* the node handles reads, writes and all votes */
+    KVI_SENDS = 1u << 5,            /* the node sends all messages, not only startup checks */
     KVI_RUNS_TIMERS = 1u << 6,      /* timers run, and queued ring changes are decided or fail */
 
     KVI_TAKES_ALL = KVI_TAKES_WATERMARKS | KVI_TAKES_MEMBERSHIP | KVI_TAKES_DATA

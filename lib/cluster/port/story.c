@@ -1,12 +1,10 @@
-/*
- * The story of a request; see the header for the contract.
- */
+/* The trace of a request; see the header for the contract. */
 #include "cluster/port/story.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 
-#define STEP_MAX  400u /* bytes; a longer step is cut */
+#define STEP_MAX  400u /* bytes of a step's text; a longer one is truncated */
 #define NAME_SIZE (3 * KVI_STORY_KEY_MAX + 1)
 
 /* Printable characters that are escaped, because they mean something in a line. */

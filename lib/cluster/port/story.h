@@ -1,6 +1,6 @@
 /*
- * The story of a request: a log line for each decision about it, on each node that takes part, if
- * the store was opened with KV_LOG_REQUESTS.
+ * The trace of a request, called its story: a log line for each decision about it, on each node
+ * that takes part, if the store was opened with KV_LOG_REQUESTS.
  *
  *     request id=0c1f… at=m1 role=writer key=k step="prepare at m2"
  *

@@ -35,8 +35,8 @@ typedef struct kvi_timer {
     uint64_t (*due_ns)(const void *module);
     void (*run)(void *module);
     /* True if `run` also looks for changes that other modules have made, such as a new ring or a
-     * member that has returned. It is then called whenever its set runs, and checks the time
-     * itself. */
+     * member that has returned. `run` is then called whenever the timer's set runs, and must check
+     * the time itself. */
     bool follows;
 } kvi_timer;
 
@@ -52,7 +52,8 @@ typedef struct kvi_timers {
     } entries[KVI_TIMERS_MAX];
 } kvi_timers;
 
-/** The timer whose module is a kvi_timers. It runs that set when any timer in it is due. */
+/** A timer whose module is a kvi_timers, so that one set can be part of another. It runs the inner
+ *  set when any timer in it is due. */
 extern const kvi_timer kvi_timers_nested;
 
 /** Makes an empty set. It needs no deinit. cluster is borrowed. */
@@ -79,8 +80,8 @@ static inline void kvi_timers_invalidate(kvi_cluster *c)
     c->timers_known = false;
 }
 
-/** Drops the cached result of kvi_timers_next() if a timer has called kvi_timers_invalidate() while
- *  it was asked. Accepts a zeroed set. */
+/** Drops the cached result of kvi_timers_next(), if a `due_ns` function called
+ *  kvi_timers_invalidate() while that result was computed. Accepts a zeroed set. */
 static inline void kvi_timers_expire(kvi_timers *t)
 {
     if (t->short_lived)

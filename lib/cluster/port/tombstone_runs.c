@@ -1,16 +1,14 @@
-/*
- * Tombstone runs; see the header for the contract, to which the numbers in parentheses refer.
- */
+/* The cache of tombstone runs; see the header for the contract. */
 #include "cluster/port/tombstone_runs.h"
 
 #include <string.h>
 
 #include "system/base/check.h"
 
-#define READERS_MAX     16u /* most readers that keep runs, because each write visits them all */
+#define READERS_MAX     16u /* most scans that may add runs at a time; each write visits them all */
 #define FOUND_BYTES_MAX ((size_t)16 << 10) /* most memory of the runs that one reader finds */
-/* After this many puts into a run, the next one cuts off its upper part. So writes that fill a
- * deleted range again leave few runs behind. */
+/* Puts may divide a run this many times. The next put drops the part above its key instead. So
+ * writes that refill a deleted range leave few runs behind. */
 #define SPLITS_MAX      4u
 
 static bool is_below(kvi_slice a, kvi_slice b)
@@ -112,7 +110,8 @@ static void forget_range(kvi_runs *t, kvi_slice from, kvi_slice to)
         forget(t, at);
 }
 
-/* Adds a run in place of those that it overlaps, with a reference of its own. run may be NULL. */
+/* Caches a run in place of those that it overlaps, and takes a reference to it. Evicts random runs
+ * if memory is short. run may be NULL. */
 static void keep(kvi_runs *t, kvi_run *run)
 {
     size_t at, bytes_max = t->budget->limit / KVI_RUNS_BUDGET_DIVISOR;
@@ -174,7 +173,8 @@ static void stop_keeping(kvi_run_reader *r)
     r->keeps = false;
 }
 
-/* Tells the readers of a write to the keys from `first` to `last`, both inclusive (4). */
+/* Tells the scans in progress of a write to the keys from `first` to `last`, both inclusive. Their
+ * snapshots may lack it, so they must cache no run there. */
 static void tell_readers(kvi_runs *t, kvi_slice first, kvi_slice last)
 {
     KVI_LIST_EACH_SAFE(l, &t->readers) {
@@ -235,7 +235,7 @@ void kvi_run_reader_init(kvi_run_reader *r, const kvi_mem *mem)
     kvi_buf_init(&r->passed_to, mem);
 }
 
-/* Gives the reader the first runs that its scan meets. */
+/* Gives the reader the cached runs that its scan meets first, up to KVI_RUN_READER_MAX. */
 static void take_known(kvi_run_reader *r, kvi_slice from, kvi_slice to)
 {
     kvi_run **runs = runs_of(&r->runs->sorted);
@@ -312,7 +312,8 @@ static int set_bound(kvi_buf *bound, kvi_slice key, bool above)
     return err || !above ? err : kvi_buf_append(bound, "", 1);
 }
 
-/* Adds keys to those that were passed. With `above`, they end just above `to`. */
+/* Extends the run being found by the range from `from` to `to`. With `above`, the range includes
+ * the key `to`. */
 static void extend(kvi_run_reader *r, kvi_slice from, kvi_slice to, bool above, kvi_run_facts facts)
 {
     bool first = r->keys + r->skips == 0;

@@ -10,8 +10,9 @@
  *    divides its run. A run with a sum is forgotten at any change of its keys.
  * 3. A *reader* belongs to one scan, whose snapshot is taken when the reader begins. It has
  *    references to the runs of that moment, which never change.
- * 4. The runs that a reader has found replace those that they overlap, when it ends. But it keeps
- *    none between the lowest and the highest key of the writes that its snapshot may lack.
+ * 4. When a reader ends, the runs that it has found replace those that they overlap. Its snapshot
+ *    may lack some writes, so it keeps no run between the lowest and the highest key of these
+ *    writes.
  * 5. Runs are only in memory, and may be forgotten at any time. Beyond their limit of memory,
  *    random ones are evicted. Without a run or a reader, they cost a write two loads.
  *
@@ -26,23 +27,23 @@
 #include "system/base/list.h"
 #include "system/base/rng.h"
 
-#define KVI_RUNS_BUDGET_DIVISOR 64u /* all runs take at most this part of the memory budget */
-#define KVI_RUN_READER_MAX      64u /* most runs that one reader uses, and most that it finds */
-#define KVI_RUN_KEYS_MIN        16u /* fewer keys in a row are not worth a run */
+#define KVI_RUNS_BUDGET_DIVISOR 64u /* the cached runs take at most 1/64 of the memory budget */
+#define KVI_RUN_READER_MAX      64u /* most runs that one scan skips, and most that it finds */
+#define KVI_RUN_KEYS_MIN        16u /* a shorter sequence of deleted keys is not cached */
 
-/** What is known of some keys without a value. */
+/** What is known of a range of keys that are all deleted or expired. */
 typedef struct kvi_run_facts {
-    int64_t expired_ms; /* they have no value from this time on */
-    bool summed;        /* `work` and `sum` are those of exactly the keys that are stored */
-    uint64_t work, sum; /* as the survey counts them; they add up */
+    int64_t expired_ms; /* no key of the range has a value from this time on */
+    bool summed;        /* `work` and `sum` are exact for the keys that are stored now */
+    uint64_t work, sum; /* the cost of reading the keys, and the sum of their hashes */
 } kvi_run_facts;
 
 typedef struct kvi_run {
-    kvi_slice from, to; /* its first key, and the key just above its last, until it is divided */
+    kvi_slice from, to; /* from <= key < to; tight around the keys until a put divides the run */
     kvi_run_facts facts;
-    /* private */
+    /* The remaining fields are private. */
     uint32_t refs;
-    uint32_t splits; /* how often puts may still divide it */
+    uint32_t splits; /* how often puts may still divide the run */
     uint8_t bytes[];
 } kvi_run;
 
@@ -50,69 +51,75 @@ typedef struct kvi_runs {
     const kvi_mem *mem;
     kvi_buf sorted; /* pointers to the runs, which are disjoint, in key order */
     kvi_budget *budget;
-    size_t bytes;     /* their memory, which is charged to the budget */
-    kvi_list readers; /* those that may keep what they find */
+    size_t bytes;     /* the memory of the runs, which is charged to the budget */
+    kvi_list readers; /* the scans in progress that may add the runs they find */
     uint32_t reader_count;
     kvi_rng rng;
 } kvi_runs;
 
-/** All fields are private. A reader that was only initialized knows and keeps no runs. */
+/** The view that one scan has of the cached runs of tombstones, and the new runs that it finds. All
+ *  fields are private. Before kvi_run_reader_begin(), a reader neither uses nor adds runs. */
 typedef struct kvi_run_reader {
-    kvi_runs *runs; /* NULL unless it has begun */
+    kvi_runs *runs; /* NULL before kvi_run_reader_begin() */
     kvi_list link;
     bool reverse;
-    bool keeps;              /* it is in kvi_runs.readers */
-    kvi_slice from, to;      /* its range, with the runs that reach beyond it */
-    kvi_buf lowest, highest; /* the range of the writes (4); empty: there was none */
-    kvi_buf known;           /* pointers to the runs that it may use, in the order of its scan */
-    size_t next;             /* the index of the first one that the scan has not passed */
-    kvi_buf found;           /* pointers to its own runs */
+    bool keeps;              /* the reader may add runs, and is in kvi_runs.readers */
+    kvi_slice from, to;      /* the scan's range, extended by the runs that reach beyond it */
+    kvi_buf lowest, highest; /* bounds of the writes that the snapshot may lack; empty: none */
+    kvi_buf known;           /* pointers to the runs that the scan may skip, in scan order */
+    size_t next;             /* index in `known` of the first run that the scan has not passed */
+    kvi_buf found;           /* pointers to the new runs that the scan has found */
     size_t found_bytes;
-    /* The keys that it has passed since the last kvi_run_reader_interrupt(): */
+    /* The range of the deleted keys that the scan has passed since the last
+     * kvi_run_reader_interrupt(). */
     kvi_buf passed_from, passed_to;
     kvi_run_facts passed;
     uint32_t keys, skips;
 } kvi_run_reader;
 
-/** mem must be usable on any thread. */
+/** Initializes an empty cache of tombstone runs. mem must be usable on any thread. */
 void kvi_runs_init(kvi_runs *t, const kvi_mem *mem, kvi_budget *budget);
 /** Frees the runs. All readers must have ended. */
 void kvi_runs_deinit(kvi_runs *t);
 
-/** Returns false if no write needs to be noted. */
+/** Returns true if there is a cached run or a reader, so that writes must be reported. */
 static inline bool kvi_runs_are_used(const kvi_runs *t)
 {
     return t->sorted.len > 0 || t->reader_count > 0;
 }
 
-/** Notes a put or a delete of a key (2). */
+/** Reports a put or a delete of a key, before any scan can see it. A put divides the run that
+ *  contains the key. If that run has a sum of its keys, any change drops it. */
 void kvi_runs_note_key(kvi_runs *t, kvi_slice key, bool removes);
-/** Notes any change of the keys from `from` up to, but not including, `to`. */
+/** Reports a change of the keys in [from, to), and drops the runs that overlap them. */
 void kvi_runs_note_range(kvi_runs *t, kvi_slice from, kvi_slice to);
 void kvi_runs_note_write(kvi_runs *t, const kvi_store_write *w);
 
 void kvi_run_reader_init(kvi_run_reader *r, const kvi_mem *mem);
-/** Begins to read from <= key < to; the bounds are borrowed until the end. The caller notes again
- *  all earlier writes that the snapshot may lack. With `keeps` false, the reader only uses runs. */
+/** Begins a scan of from <= key < to. The bounds are borrowed until kvi_run_reader_end(). The
+ *  caller must then report again all earlier writes that the scan's snapshot may lack. If `keeps`
+ *  is false, the reader uses the cached runs, but adds none. */
 void kvi_run_reader_begin(kvi_run_reader *r, kvi_runs *t, kvi_slice from, kvi_slice to,
                           bool reverse, bool keeps);
-/** Returns false if the reader would keep no run if it ended now. */
+/** Returns true if the reader may have found a new run, which kvi_run_reader_end() would cache. */
 static inline bool kvi_run_reader_has_found(const kvi_run_reader *r)
 {
     return r->found.len > 0 || r->keys + r->skips > 1;
 }
-/** Keeps the runs that the reader has found (4), and frees its memory. */
+/** Caches the runs that the reader has found, except where a concurrent write may have changed
+ *  them. Frees the reader's memory. */
 void kvi_run_reader_end(kvi_run_reader *r);
 
 /* --- for `visit`, in the order of the scan ---------------------------------------------------- */
 
-/** Returns the run that includes a key, or NULL. It is valid until the reader ends. */
+/** Returns the cached run of tombstones that includes a key, or NULL. It is valid until the reader
+ *  ends. */
 const kvi_run *kvi_run_reader_find(kvi_run_reader *r, kvi_slice key);
-/** Tells that the scan skips a run. */
+/** Records that the scan skips a cached run, which becomes part of the run being found. */
 void kvi_run_reader_skip(kvi_run_reader *r, const kvi_run *run, bool summed);
-/** Tells that a key has no value. */
+/** Records that the scan has passed a deleted or expired key, which extends the run being found. */
 void kvi_run_reader_pass(kvi_run_reader *r, kvi_slice key, kvi_run_facts facts);
-/** Tells that the scan has met any other key, which ends the current run. */
+/** Records that the scan has met a key that it cannot skip, which ends the run being found. */
 void kvi_run_reader_interrupt(kvi_run_reader *r);
 
 #endif
