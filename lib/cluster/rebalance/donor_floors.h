@@ -6,8 +6,8 @@
  * ballot that it accepts, and raises its own floor above all promises that the owner may have given
  * (replica/acceptor/ballot_floor.h).
  *
- * 1. The node asks when all members have adopted the plan. So each later promise is given by a
- *    majority of the new owners, too.
+ * 1. The node asks only after all members have adopted the plan. So each later promise is given by
+ *    a majority of the new owners, too.
  * 2. The request is a read of any register that the old owner votes on, because every answer has
  *    the floor.
  * 3. For each partition, the node waits for all old owners that are not lost. It stops earlier if
@@ -33,7 +33,7 @@
 /** The first pause before a resend; later ones double. */
 #define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
-#define KVI_DONOR_FLOORS_SILENT       5u /* tries after which a donor is reported as silent */
+#define KVI_DONOR_FLOORS_SILENT       5u /* tries after which an old owner is reported as silent */
 /* Pause between checks that the raised ballot floor is durable. */
 #define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS)
 
@@ -51,7 +51,7 @@ typedef struct kvi_donor_floors {
     uint64_t id;     /* the id of the requests */
     kvi_map heard;   /* the members that have answered */
     kvi_map trusted; /* those of `heard` that answered without error, and are not restored */
-    uint64_t silent; /* a donor that has not answered yet, but has to; 0: none */
+    uint64_t silent; /* an old owner whose answer is still needed; 0: none */
     uint32_t floor;  /* in state WRITING: the ballot floor that has to become durable */
     kvi_retry retry;
 } kvi_donor_floors;
@@ -59,14 +59,16 @@ typedef struct kvi_donor_floors {
 void kvi_donor_floors_init(kvi_donor_floors *f, kvi_replica *r, bool restores);
 void kvi_donor_floors_deinit(kvi_donor_floors *f);
 
-/** Starts to ask the donors for their ballot floors, under the current ring document. If that has a
- *  plan, every member must have adopted it. Repeated calls do no harm. */
+/** Starts to ask the old owners for the least Paxos ballot that they accept, under the current ring
+ *  document. If the document has a plan, every member must have adopted it. Repeated calls do no
+ *  harm. */
 void kvi_donor_floors_start(kvi_donor_floors *f);
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 
-/** Returns true until this node's ballot floor is durably above the donors' promises. The plan, or
- *  the restored node, waits for that. Sets *silent to a member that does not answer, or to 0. */
+/** Returns true until the least ballot that this node accepts is durably above all promises of the
+ *  old owners. The plan, or the restored node, waits for that. Sets *silent to a member that does
+ *  not answer, or to 0. */
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
 
 /** The timer that sends the requests, and waits for the floor to be durable. Its module is the

@@ -17,8 +17,8 @@
  *    the Merkle trees show which data it already has. It waits only briefly for a tree that is not
  *    built yet, because there may be no memory to build it.
  * 5. The progress is not stored, because it follows from the ring.
- * 6. If the policy of a keyspace changes, a primary that stays takes part in the second pass
- *    (ring/policy.h, 2).
+ * 6. If the policy of a keyspace changes, a primary that stays also compares with the old owners,
+ *    because it may have missed a write (ring/policy.h, 2).
  *
  * The data is copied and compared by anti-entropy exchanges (antientropy/exchange.h).
  *
@@ -33,7 +33,8 @@
 
 #define KVI_INCOMING_PAUSE_NS     (20 * KVI_MS_NS) /* first pause after a failure; it doubles */
 #define KVI_INCOMING_PAUSE_MAX_NS (2 * KVI_SECOND_NS)
-/** After this many tries without progress, other donors take over a donor's partitions. */
+/** After this many tries without progress with one old owner (donor), its partitions are copied
+ *  from the other old owners. */
 #define KVI_INCOMING_COPY_TRIES   8u
 #define KVI_INCOMING_SET_BITS     1024u
 
@@ -44,8 +45,8 @@ typedef struct kvi_rebalance_progress {
     bool complete;  /* this node has moved its data, so the plan need not wait for it */
     uint64_t bytes_done;
     uint64_t partitions_done, partitions_all; /* summed over all keyspaces */
-    int err;            /* why nothing moves, such as KV_EUNAVAILABLE; KV_OK: there is progress */
-    uint64_t unreached; /* the member that causes `err`, also by silence; 0: this node */
+    int err;            /* why no data moves, such as KV_EUNAVAILABLE; KV_OK: there is progress */
+    uint64_t unreached; /* the member whose error or silence causes `err`; 0: this node */
 } kvi_rebalance_progress;
 
 /** A set of partitions of some keyspaces. It may have false positives. A zeroed set is empty. */
@@ -63,10 +64,10 @@ typedef struct kvi_donor {
     enum kvi_donor_pass pass;
     kvi_exchange *exchange;  /* the exchange in progress, or NULL */
     kvi_incoming_set wanted; /* the partitions that the current pass still needs */
-    kvi_incoming_set left;   /* the partitions that the exchange has not completed */
-    bool again;              /* the pass restarted after `exchange` began, so another is needed */
-    bool absent;             /* the donor keeps failing, so other donors copy its partitions */
-    bool without_trees;      /* compare key by key, because a Merkle tree stays missing */
+    kvi_incoming_set left;   /* the partitions that the running exchange has not completed */
+    bool again;  /* the pass restarted after `exchange` began, so another exchange is needed */
+    bool absent; /* the donor keeps failing, so other donors copy its partitions */
+    bool without_trees;           /* compare key by key, because a Merkle tree stays missing */
     kvi_exchange_problem problem; /* why the last try has failed */
     uint64_t problem_ns;          /* since when the tries have failed with `problem` */
     kvi_retry retry;
@@ -78,13 +79,13 @@ typedef struct kvi_incoming {
     kvi_relay *relay;
     uint64_t start_epoch; /* ring epoch for which fetching is allowed to start; 0: none */
     uint64_t epoch;       /* epoch of the ring that the fields below are for; 0: none */
-    bool listed;          /* the donors are known; false: there was no memory */
+    bool listed;          /* the old owners have been listed; false: there was no memory for that */
     uint64_t resume_ns;   /* when to try again to list the donors */
     kvi_donor *donors;
     uint32_t donor_count, running;
     uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors in each pass */
     uint32_t gained[KVI_RING_PLACEMENTS]; /* number of gained partitions, by placement */
-    uint64_t passed, bytes;               /* partitions and bytes done by ended exchanges */
+    uint64_t passed, bytes; /* partitions and bytes that the ended exchanges have completed */
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);
@@ -97,7 +98,8 @@ extern const kvi_timer kvi_incoming_timer;
  *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
-/** Resumes the fetch after a relayed comparison (relay.h) has covered an unreachable donor. */
+/** Resumes the fetch after another old owner has fetched the data of one that this node cannot
+ *  reach (relay.h). */
 void kvi_incoming_relayed(kvi_incoming *m);
 
 #endif

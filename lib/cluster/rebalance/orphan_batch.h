@@ -1,7 +1,7 @@
 /*
  * A batch of partitions with orphaned data (orphans.h), of any keyspaces, and their deletion.
  *
- * 1. A partition is kept if an owner may lack some of its data, if it was written since
+ * 1. A partition is kept if an owner may lack some of its data, if it was written to since
  *    kvi_orphan_batch_watch(), or if a write to it is in progress.
  * 2. The dots that this node has issued for deleted objects are not issued again
  *    (kvi_cluster_min_birth()).
@@ -58,7 +58,8 @@ void kvi_orphan_batch_watch(kvi_orphan_batch *b);
 /** Sets `stays` of the partitions with tokens from first to last, so that they are not deleted. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
 
-/** Keeps only the entries that must not be deleted (`stays`) in the batch. Deletes no data. */
+/** Removes all entries from the batch except those with `stays`, whose partitions must not be
+ *  deleted yet. Deletes no data. */
 void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
 
 /** Starts to delete the partitions of the next entries, except those with `stays`. Returns true if

@@ -281,9 +281,10 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
 }
 
 /* Returns true if this node need not wait for `node`, which was declared lost or was replaced while
- * absent. If `node` owns partitions of the batch (`owns`), only a leaving node skips it; others
- * keep the data until it returns or is replaced. A non-owner is always skipped: it must adopt the
- * newest ring anyway before its messages are accepted again (decisions/missed.c). */
+ * absent. If `node` owns partitions of the batch (`owns`), only a leaving node skips it. Any other
+ * node keeps the data until `node` returns or is replaced. If `node` owns none, it is always
+ * skipped, because it must adopt the newest ring before its messages are accepted again
+ * (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
@@ -327,7 +328,7 @@ static uint64_t next_member(const kvi_orphans *s)
 }
 
 /* Notes that this scan leaves orphaned data behind, because an owner may lack it. A leaving node
- * retries first, and notes that only in end_or_repeat(). */
+ * does not note that yet, because it first retries (end_or_repeat()). */
 static void note_left(kvi_orphans *s)
 {
     s->left = s->left || !is_leaving(cluster_of(s));
@@ -417,7 +418,8 @@ static void ended(const kvi_exchange *x)
 static const kvi_exchange_source OUTGOING = {KVI_EXCHANGE_ORPHANS, push, includes, incomplete,
                                              ended};
 
-/* Pauses until a member is asked again. The batch is kept, so the wait costs no reads. */
+/* Pauses before a member is asked again whether it has adopted the ring. The batch is kept, so the
+ * wait costs no reads. */
 static void await_member(kvi_orphans *s)
 {
     s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
@@ -530,7 +532,7 @@ static void deleted(kvi_store_write *w)
     }
 }
 
-/* Keeps the partitions of the owners for which this node has hints. */
+/* Keeps a partition from being deleted while this node has hints for one of its owners. */
 static void spare_hinted(kvi_orphans *s)
 {
     const kvi_ring *ring = cluster_of(s)->ring;

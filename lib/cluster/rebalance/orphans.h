@@ -21,8 +21,9 @@
  *    outdated versions differ, and are sent, in every comparison.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
- * keeps as a fallback replica are compared like all others. But a partition stays while one of its
- * owners has hints here: a comparison also finds the objects that the owner has failed to sync.
+ * keeps as a fallback replica are compared like all others. But a partition stays while this node
+ * has hints for one of its owners. A comparison is not enough then, because it also finds objects
+ * that the owner has failed to sync.
  *
  * Only replication uses this module. It runs on the node's owner thread.
  */
@@ -42,8 +43,9 @@
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
 #define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* pause after a failure or while blocked */
 
-/** Returns how soon a scan follows new orphaned data. After a plan, such data is a write that was
- *  sent under the previous ring, and the change is not over until that is gone. */
+/** Returns how soon a scan starts after orphaned data was written. It starts early after a plan:
+ *  such data is then a write that was sent under the previous ring, and the ring change is not over
+ *  until it is deleted. */
 static inline uint64_t kvi_orphans_arrival_ns(const kvi_cluster *c)
 {
     return c->plan_ns != 0 && c->now_ns - c->plan_ns < KVI_ORPHANS_PERIOD_NS
@@ -72,12 +74,12 @@ typedef struct kvi_orphans {
     uint64_t resume_ns;
     bool left;         /* this scan has found orphaned data that it cannot delete yet */
     bool arrived;      /* orphaned data was written since the last scan began */
-    uint64_t retry_ns; /* the current backoff between scans that set `left`; 0: none */
+    uint64_t retry_ns; /* the pause after a scan that could not delete all data; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 
     kvi_orphan_batch batch;
-    uint64_t owner;   /* highest id of a node whose exchange for the batch has begun */
+    uint64_t owner;   /* highest id of a node with which a comparison of the batch has begun */
     uint32_t running; /* number of exchanges in progress */
     /* The lowest id of a member that has not yet confirmed that it has this ring; 0: none. */
     uint64_t unheard;

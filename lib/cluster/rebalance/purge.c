@@ -87,7 +87,8 @@ static void start_scan(kvi_purge *p)
     kvi_pager_find(&p->pager, e, scan_done);
 }
 
-/* Sets [next, end) to the next gap. Returns false if there is none. */
+/* Sets [next, end) to the next range of ids of dropped keyspaces. Returns false if there is
+ * none. */
 static bool find_gap(kvi_purge *p, const kvi_ring *ring)
 {
     const kvi_ring_space *after;

@@ -25,7 +25,7 @@
 #define KVI_RELAY_WAIT_NS     (30 * KVI_SECOND_NS)
 #define KVI_RELAY_RESEND_NS   (2 * KVI_SECOND_NS)
 #define KVI_RELAY_PAIRS       64u
-#define KVI_RELAY_JOBS        16u /* concurrent requests of other nodes */
+#define KVI_RELAY_JOBS        16u /* most requests of other nodes that run at a time */
 
 /** A completed relayed comparison: the member `by` has everything that `owner` had. */
 typedef struct kvi_relay_pair {
@@ -50,7 +50,7 @@ typedef struct kvi_relay {
 } kvi_relay;
 
 void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync);
-/** Frees the memory of the relay. All its repairs must have ended. */
+/** Frees the memory of the relay. The comparisons that it runs for other nodes must have ended. */
 void kvi_relay_deinit(kvi_relay *relay);
 
 /** Returns true if `by` has compared with `owner` for the ring of this epoch. */

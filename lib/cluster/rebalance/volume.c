@@ -176,8 +176,8 @@ void kvi_volume_update(kvi_volume *v, kvi_trees *t)
         if (!t->spaces[i].summarized)
             add_slots(v, t, i);
     add_summaries(v, t);
-    /* A partial result must not lower the total. It occurs, for example, while a keyspace that has
-     * outgrown its summary gets trees. */
+    /* If the size of some keyspace is unknown, do not lower the total. That happens, for example,
+     * while the per-partition trees of a grown keyspace are being built. */
     if (v->partial)
         v->outgoing = kvi_max_u64(v->outgoing, before);
 }

@@ -30,9 +30,9 @@ typedef struct kvi_volume {
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
-    /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. It is
-     * recomputed only when `summarized_for`, a hash of the plan and these keyspaces, changes,
-     * because their sizes also include the objects that arrive during the plan. */
+    /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. Their sizes
+     * also include the objects that arrive during the plan. So it is recomputed only when
+     * `summarized_for` changes, which is a hash of the plan and these keyspaces. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
