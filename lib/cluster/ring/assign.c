@@ -38,7 +38,7 @@
 typedef struct plan {
     kvi_ring *ring;
     uint32_t mask;                /* Q - 1 */
-    unsigned spread, zone_spread; /* wanted distance between partitions of one owner; of one zone */
+    unsigned spread, zone_spread; /* wanted gap between an owner's partitions, and a zone's */
     kvi_ring_order order;         /* the order in which partitions are visited */
     uint16_t *before;             /* for each partition: its owner before the change */
     uint32_t *load;               /* for each member: the partitions that it owns now */
@@ -166,9 +166,9 @@ static int strain(const plan *p, uint32_t at, uint16_t member)
 
 /* --- choosing partitions --------------------------------------------------------------------- */
 
-/* Moves `count` partitions to taker, p->moves[i] of them from member i. The moves that lower
- * strain() most go first: each pass makes those that change it by at most `level`. A move can only
- * make later ones worse, so one pass for each value of `level` is enough. */
+/* Moves `count` partitions to taker, p->moves[i] of them from member i. The moves that lower the
+ * penalty strain() most go first. Each pass makes those that change it by at most `level`. A move
+ * can only make later ones worse, so one pass for each value of `level` is enough. */
 static void take(plan *p, uint16_t taker, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;
@@ -239,7 +239,8 @@ static void orphan(plan *p, uint16_t giver, uint32_t count)
     }
 }
 
-/* Of the members that have yet to get partitions, returns the one with least strain at `at`. */
+/* Returns the best new owner for the place `at`: the one with the least penalty strain(), among the
+ * members that have yet to get partitions. */
 static uint16_t best_taker(const plan *p, uint32_t at)
 {
     uint16_t best = KVI_RING_NO_OWNER;
@@ -259,8 +260,8 @@ static uint16_t best_taker(const plan *p, uint32_t at)
     return best;
 }
 
-/* Swaps the owners of a and b if that reduces their total strain. The owners differ, so the strain
- * between a and b stays the same. */
+/* Swaps the owners of the places a and b if that reduces their total penalty, strain(). The owners
+ * differ, so the penalty between a and b stays the same. */
 static bool trade(plan *p, uint32_t a, uint32_t b)
 {
     uint16_t *owners = p->ring->owners;

@@ -14,7 +14,7 @@
 /* The search for a partition's primaries (a walk) visits at most max(WALK_MIN, WALK_FACTOR * n)
  * places. That is enough unless a zone is rare. */
 #define WALK_MIN    12u
-#define WALK_FACTOR 4u /* places for each of the n zones */
+#define WALK_FACTOR 4u /* places that a walk may visit for each of the n zones */
 
 /* Limits on attempts to trade: in one change, and for one partition. */
 #define TRIES_MAX  4096u
@@ -23,17 +23,18 @@
 
 #define LOAD_SCALE (INT64_C(1) << 20)
 
-/* The cost of each replica for which a walk finds no further zone. It exceeds any cost of load. */
+/* The cost of each replica for which the search for primaries finds no further zone. It exceeds any
+ * cost of uneven load. */
 #define MISSED_COST (INT64_C(1) << 40)
 
 typedef struct evening {
     kvi_ring *ring;
     uint32_t mask;      /* Q - 1 */
-    unsigned spread, n; /* wanted gap between an owner's partitions; zones for a walk to reach */
+    unsigned spread, n; /* the wanted gap between an owner's partitions, and the zones per key */
     uint32_t walk_max;  /* most places that a walk visits */
-    int64_t cost;       /* sum(load^2 / weight), scaled, plus MISSED_COSTs; up to a constant */
-    int64_t *load;      /* for each member: the number of partitions of which it is a primary */
-    int64_t *scale;     /* for each member: cost factor of its load */
+    int64_t cost;   /* sum(load^2 / weight), scaled, plus each MISSED_COST; only changes matter */
+    int64_t *load;  /* for each member: the number of partitions of which it is a primary */
+    int64_t *scale; /* for each member: cost factor of its load */
 } evening;
 
 /* Finds the primaries of partition `from` by walking clockwise, and adds one to their loads (sign
@@ -61,8 +62,9 @@ static uint32_t count_walk(evening *e, uint32_t from, int sign)
     return i;
 }
 
-/* Calls count_walk() for all walks that pass `at`. It steps backwards from `at`, and stops at the
- * first walk that ends before `at`, because all earlier walks do so too. */
+/* Calls count_walk() for each partition whose clockwise search for primaries passes `at`. Steps
+ * backwards from `at`, and stops at the first search that ends before `at`, because all earlier
+ * ones do so too. */
 static void count_walks_by(evening *e, uint32_t at, int sign)
 {
     for (uint32_t i = 0; i < e->walk_max; i++)

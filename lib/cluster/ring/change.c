@@ -174,8 +174,8 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
-    uint32_t after = at + drop;            /* index in ring of the first member behind the edit */
-    uint32_t ahead = at + (put ? 1u : 0u); /* index of that member in the new document */
+    uint32_t after = at + drop;            /* index in ring of the first member after the edit */
+    uint32_t ahead = at + (put ? 1u : 0u); /* index of the member `after` in the new document */
     kvi_ring_member *members;
     kvi_ring *made;
     int err;

@@ -11,7 +11,7 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/bytes.h"
 
-#define COPY_MIN 8u /* fewer equal bytes are cheaper as a literal */
+#define COPY_MIN 8u /* shortest match; fewer bytes are cheaper as a literal */
 
 typedef struct writer {
     kvi_buf *out;

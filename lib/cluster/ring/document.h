@@ -11,10 +11,10 @@
 /* A ring of Q partitions can have Q / 16 members, but at least one. */
 #define KVI_RING_PARTITIONS_PER_MEMBER 16u
 #define KVI_RING_MEMBERS_MAX           ((1u << KVI_RING_BITS_MAX) / KVI_RING_PARTITIONS_PER_MEMBER)
-/* Odd, because an even number tolerates no more failures. */
+/* The limit of voters is odd, because one more voter would tolerate no more failures. */
 #define KVI_RING_VOTERS_MAX            7u
 #define KVI_RING_SPACES_MAX            1024u
-#define KVI_RING_N_MAX                 8u /* replicas of a keyspace */
+#define KVI_RING_N_MAX                 8u /* most replicas of a keyspace */
 /* The most nodes that kvi_ring_walk() returns: primaries, then fallback replicas. */
 #define KVI_RING_LIST_MAX              16u
 #define KVI_RING_ZONE_MAX              63u  /* bytes of a zone's name */
@@ -31,7 +31,8 @@
 #define KVI_RING_SPACE_DEFAULT 1u
 #define KVI_RING_SPACE_NAMED   16u /* the first id of a named keyspace */
 
-/** FORMING: no client has written yet, so members join without a plan. SERVING: there is data. */
+/** The stages of a cluster. While it is FORMING, no client has written yet, so members join without
+ *  a plan. Once it is SERVING, it may have data. */
 enum { KVI_RING_FORMING = 1, KVI_RING_SERVING = 2 };
 
 typedef struct kvi_ring kvi_ring;
@@ -40,13 +41,13 @@ typedef struct kvi_ring kvi_ring;
  *  as the document. */
 typedef struct kvi_ring_member {
     uint64_t node_id; /* never 0 */
-    uint16_t weight;  /* its share of partitions is weight / sum of weights; 0: owns none */
+    uint16_t weight;  /* the member's share of partitions is weight / sum of weights */
     const char *zone, *address;
-    uint16_t wanted; /* the weight that a later plan should give it; 0: none */
-    bool lost;       /* gone for good: other nodes neither wait for it nor accept its messages */
-    /* The member was absent when it was replaced, or when its join was abandoned, and may return.
-     * Its disk may have the only copy of a write, so tombstone collection waits for it. Plans do
-     * not, and it has no vote. Never set together with `lost`. */
+    uint16_t wanted; /* the weight that a later plan should give the member; 0: none */
+    bool lost; /* the member is gone for good; nodes neither wait for it nor accept its messages */
+    /* True if the member was absent when it was replaced, or when its join was abandoned, and may
+     * return. Its disk may have the only copy of a write, so tombstone collection waits for it.
+     * Plans do not wait for it, and it has no vote. Never set together with `lost`. */
     bool missed;
 } kvi_ring_member;
 
@@ -62,8 +63,10 @@ typedef struct kvi_ring_space {
     uint32_t id;
     const char *name; /* "": the default keyspace */
     kvi_ring_policy policy;
-    bool changed;      /* the policy has been changed since the keyspace was created */
-    uint8_t placement; /* n, or KVI_RING_CHANGING; the same in the document's target */
+    bool changed; /* the policy has been changed since the keyspace was created */
+    /* Selects the keyspace's primaries. It is n, or KVI_RING_CHANGING while a plan changes n, r or
+     * w, and is the same in the plan's target. */
+    uint8_t placement;
 } kvi_ring_space;
 
 /* --- private to this folder; visible for the inline functions of ring.h ----------------------- */
@@ -92,7 +95,7 @@ struct kvi_ring {
     uint32_t member_count, space_count;
     uint32_t weighted;                      /* members with weight */
     uint32_t zone_count;                    /* zones of members with weight */
-    uint8_t primaries[KVI_RING_PLACEMENTS]; /* for each kvi_ring_space.placement: its effective n */
+    uint8_t primaries[KVI_RING_PLACEMENTS]; /* the number of primaries for each placement */
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* For each member with weight, the index of the first member in its zone. */
@@ -107,7 +110,7 @@ struct kvi_ring {
     uint16_t *near_list, *zoned_list;
 
     kvi_ring *target; /* the future document of the plan in progress, or NULL */
-    bool turned;      /* reads have cut over to the target; implies that there is one */
+    bool turned;      /* reads have cut over to `target`, which is then not NULL */
 };
 
 #endif

@@ -53,8 +53,8 @@ static uint32_t beside(const kvi_ring *ring, uint32_t member)
     return count;
 }
 
-/* Returns the number of members that may vote and will stay after the plan. If there is none, sets
- * *any, meaning that leaving members may vote too, and returns the number of those. */
+/* Returns the number of members that may vote and will stay after the plan. If there are none,
+ * leaving members may vote too. The function then sets *any, and counts those. */
 static uint32_t count_able(const kvi_ring *ring, bool *any)
 {
     uint32_t count = 0;
@@ -183,7 +183,7 @@ bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const v
         swaps = rank_of(voting, best, is_down, user) < rank && (rank == RANK_DOWN || !ring->target);
         add_voter(voting, swaps ? best : voter);
         swapped = swapped || swaps;
-        i = swaps ? 0 : i + 1; /* this ends, because each swap improves the set of voters */
+        i = swaps ? 0 : i + 1; /* the loop ends, because each swap improves the set of voters */
     }
     if (ring->turned)
         kvi_ring_elect(ring);

@@ -173,12 +173,12 @@ int kvi_ring_index(kvi_ring *ring)
 
 /* The nodes of a preference list, in order, as indexes into the ring's members. */
 typedef struct found {
-    const uint16_t *member; /* in the ring's index, or in the caller's buffer */
+    const uint16_t *member; /* points into the ring's index, or into the caller's buffer */
     unsigned count;
 } found;
 
-/* Appends the members of a list that are not among the `have` in buffer, up to `max` in all.
- * Returns the new number. */
+/* Appends the members of `list` to buffer, which has `have` entries, and skips those that it has
+ * already. Stops at `max` entries. Returns the new number. */
 static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsigned count,
                     unsigned max)
 {

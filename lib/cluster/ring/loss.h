@@ -25,7 +25,7 @@ uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
 int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
 
 /** Extends the plan of *ring so that it also removes the lost members with weight. *ring must not
- *  be adopted yet; it is replaced by a document of the same epoch in which reads still use the old
+ *  be adopted yet. It is replaced by a document of the same epoch, in which reads still use the old
  *  owners. After KV_ENOMEM, *ring is NULL. */
 int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 

@@ -41,7 +41,7 @@ static int append_copy(reader *r)
 
 static void get_runs(reader *r, uint32_t members, uint16_t *index)
 {
-    uint32_t count, left = members; /* no member is in two runs */
+    uint32_t count, left = members; /* `left` limits the runs: no member is in two of them */
 
     while ((count = get_number(r, left)) > 0) {
         uint32_t from = get_number(r, members - count), to = get_number(r, KVI_RING_MEMBERS_MAX);

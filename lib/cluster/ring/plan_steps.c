@@ -6,8 +6,9 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-/* Folds one step into the running result `last`. Returns `last` if `made`, the step's result, is
- * NULL. Otherwise frees `last`, and returns `made` with ring's epoch + 1, which all steps share. */
+/* Folds one step into the running result `last`. `made` is the step's result; if it is NULL,
+ * returns `last`. Otherwise frees `last`, and returns `made`. All steps share one epoch, that of
+ * ring + 1. */
 static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 {
     if (!made)

@@ -23,7 +23,8 @@ bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                : kvi_ring_same_policy(&space->policy, wanted);
 }
 
-/* During a plan that changes n, the greater one is safe whether the plan completes or not. */
+/* An unspecified n is that of the default keyspace. If a plan changes that n, take the greater
+ * value, which is safe whether the plan completes or not. */
 kvi_ring_policy kvi_ring_new_space_policy(const kvi_ring *ring, const kvi_ring_policy *wanted)
 {
     static const kvi_ring_policy all_defaults = {.r = KV_QUORUM, .w = KV_QUORUM};

@@ -29,7 +29,7 @@
 
 #define KVI_RING_N_DEFAULT 3u
 
-/* Why a node cannot be a member of a cluster, and what the operator can do. */
+/* The error texts for a node whose mode does not fit the cluster, with what the operator can do. */
 #define KVI_RING_NEEDS_MODE                                                               \
     "the cluster has the mode KV_SERIALIZABLE, but this node does not: set that mode in " \
     "kv_options.policy, which needs a release after 0.5.0"
@@ -37,7 +37,7 @@
     "this node has the mode KV_SERIALIZABLE, but the cluster does not: pass the policy of the " \
     "cluster in kv_options.policy, or use other seeds"
 
-/** Returns the policy `wanted`, with this n unless it names its own (6). */
+/** Returns the policy `wanted`. If its n is 0, which means "unspecified", the result has this n. */
 static inline kvi_ring_policy kvi_ring_policy_with_n(kvi_ring_policy wanted, uint8_t n)
 {
     wanted.n = wanted.n ? wanted.n : n;
@@ -47,7 +47,7 @@ static inline kvi_ring_policy kvi_ring_policy_with_n(kvi_ring_policy wanted, uin
 /** Returns the policy that a new named keyspace gets. wanted NULL: all defaults. */
 kvi_ring_policy kvi_ring_new_space_policy(const kvi_ring *ring, const kvi_ring_policy *wanted);
 
-/** Returns KV_EINVAL if r or w is greater than n, which is not 0. */
+/** Returns KV_EINVAL if r or w is greater than n. An n of 0 is not checked. */
 int kvi_ring_check_quorums(const kvi_ring_policy *policy) KVI_NODISCARD;
 
 static inline bool kvi_ring_same_quorums(const kvi_ring_policy *a, const kvi_ring_policy *b)
@@ -61,15 +61,16 @@ static inline bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring
            a->ttl_ms == b->ttl_ms;
 }
 
-/** Compares the fields that determine how values are stored. No plan changes them. */
+/** Returns true if two policies agree in the fields that determine how values are stored. No plan
+ *  changes these fields. */
 static inline bool kvi_ring_same_kind(const kvi_ring_policy *a, const kvi_ring_policy *b)
 {
     return a->mode == b->mode && a->conflict == b->conflict &&
            (a->mode != KV_SERIALIZABLE || a->ttl_ms == b->ttl_ms);
 }
 
-/** Returns true if losing a majority of the primaries can lose acknowledged writes, and no fallback
- *  replica stands in for them. */
+/** Returns true if a keyspace with this policy needs a majority of its primaries. It has no
+ *  fallback replicas, so losing that majority can lose acknowledged writes. */
 static inline bool kvi_ring_needs_majority(const kvi_ring_policy *policy)
 {
     return policy->mode == KV_STRONG || policy->mode == KV_SERIALIZABLE;
@@ -86,12 +87,14 @@ static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t spa
  *  progress. */
 bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 
-/** Returns true if a program may open the keyspace with the policy `wanted`. That must equal the
- *  keyspace's policy. Once the policy was changed, only kvi_ring_same_kind() must hold. */
+/** Returns true if a program may open the keyspace with the policy `wanted`. Normally the two
+ *  policies must be equal. Once the keyspace's policy was changed, only the fields that
+ *  kvi_ring_same_kind() compares must be. */
 bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted);
 
-/** The fields in which two policies differ, each with both values. Empty: there are none. */
+/** A text that lists the fields in which two policies differ, each with both values. It is empty if
+ *  they are equal. */
 typedef struct kvi_ring_differences {
     char text[336];
 } kvi_ring_differences;
@@ -104,7 +107,8 @@ kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted) KVI_NODISCARD;
 
-/** Returns err, with a detail that has the differences in the fields of kvi_ring_same_kind(). */
+/** Returns err, and sets an error detail that lists the unchangeable fields (kvi_ring_same_kind())
+ *  in which `wanted` differs from the keyspace's policy. */
 int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 
@@ -112,7 +116,8 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
  *  node cannot be a member, because it stores its data in another way. */
 int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable) KVI_NODISCARD;
 
-/** Returns KV_ENOTSUP, for a request of another mode that meets a KV_SERIALIZABLE cluster. */
+/** Returns KV_ENOTSUP, for a request that a client began for another mode before it learnt that its
+ *  cluster is KV_SERIALIZABLE. */
 KVI_NODISCARD static inline int kvi_ring_serializable_error(void)
 {
     return kvi_error_set(KV_ENOTSUP, "the cluster is KV_SERIALIZABLE, but the client has begun "
@@ -139,7 +144,7 @@ const char *kvi_ring_spaces_fault(const kvi_ring *ring, const kvi_ring *target);
  *  more than one member has data. */
 bool kvi_ring_policies_need_plan(const kvi_ring *ring, const kvi_ring *target);
 
-/** Gives the placement KVI_RING_CHANGING to the keyspaces whose n, r or w the plan changes, in a
+/** Marks the keyspaces whose n, r or w the plan changes with the placement KVI_RING_CHANGING, in a
  *  new document and in its target. */
 void kvi_ring_place_spaces(kvi_ring *ring);
 

@@ -15,7 +15,7 @@
     "the keys to a new keyspace"
 #define ADVICE_OF_LOG  "pass the stored policy; with KV_SERIALIZABLE, only n can change"
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
-#define FRAME_BYTES    48u /* fixed text of an error detail, without name, differences, advice */
+#define FRAME_BYTES    48u /* bytes of an error detail besides name, differences and advice */
 
 static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
                       sizeof "\"\"..." <

@@ -55,15 +55,15 @@ enum {
 
 #define KVI_RING_PLAN_LEN         8u
 #define KVI_RING_VOTER_LEN        8u
-#define KVI_RING_MEMBER_LEN       12u /* without strings and the fields of format 2 */
-#define KVI_RING_MEMBER_STATE_LEN 3u  /* the fields that format 2 adds to a member */
+#define KVI_RING_MEMBER_LEN       12u /* a member without strings and the fields of format 2 */
+#define KVI_RING_MEMBER_STATE_LEN 3u  /* bytes of the fields that format 2 adds to a member */
 #define KVI_RING_SPACE_LEN        18u
 #define KVI_RING_CHECKSUM_LEN     8u
 
 enum { KVI_RING_STATE_LOST = 1, KVI_RING_STATE_MISSED = 2 };
 
-#define KVI_RING_SPLITS_SHIFT 5u    /* in the byte at KVI_RING_AT_BITS */
-#define KVI_RING_CHANGED_BIT  0x80u /* in the mode of a keyspace */
+#define KVI_RING_SPLITS_SHIFT 5u    /* position of the split count in the `bits` byte */
+#define KVI_RING_CHANGED_BIT  0x80u /* set in a keyspace's mode once its policy has changed */
 
 /* The greatest epoch, far below the number at which adding one would wrap around. */
 #define KVI_RING_EPOCH_MAX (UINT64_MAX / 2)

@@ -52,8 +52,9 @@ int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
                        kvi_ring **out) KVI_NODISCARD;
 
 /** Carries the plan of `ring` over to `made`, the result of a change during that plan. `target`
- *  becomes made's target; NULL: a copy of the old one does. If `err`, the result of making
- *  `target`, is an error, returns it. Takes over made and target, also on failure. */
+ *  becomes the target of `made`; if it is NULL, a copy of the old target does. `err` is the result
+ *  of making `target`, and is returned if it is an error. Takes over made and target, also on
+ *  failure. */
 int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
                            kvi_ring **out) KVI_NODISCARD;
 
@@ -69,8 +70,8 @@ uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 
 uint32_t kvi_ring_format(const kvi_ring *ring);
 
-/** These return lengths in the encoded document (encode.c): of the part before the members, of one
- *  member, of all keyspaces, and of the part before the target. */
+/** These functions return the lengths of parts of the encoded document (encode.c): the part before
+ *  the members, one member, all keyspaces, and the part before the target. */
 size_t kvi_ring_head_len(const kvi_ring *ring);
 size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
 size_t kvi_ring_spaces_len(const kvi_ring *ring);
@@ -138,9 +139,9 @@ static inline uint32_t kvi_ring_visit(kvi_ring_order order, uint32_t mask, uint3
  *  The nearer they are, the higher it is; 0: there are none. */
 int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint16_t member);
 
-/** Swaps the owners of moved partitions to even out the members' numbers of replicas, assuming n =
- *  spread. `before` has the owners before the change, with KVI_RING_NO_OWNER for one that has
- *  left. */
+/** Swaps the owners of moved partitions to even out the members' numbers of replicas, assuming
+ *  `spread` replicas per key. `before` has the owners before the change, with KVI_RING_NO_OWNER for
+ *  one that has left. */
 int kvi_ring_balance_replicas(kvi_ring *ring, unsigned spread, const uint16_t *before,
                               kvi_ring_order order) KVI_NODISCARD;
 

@@ -14,8 +14,8 @@
 
 /* --- members that gain ------------------------------------------------------------------------ */
 
-/* Returns a member with weight in ring that passes the test, if there is a test, and that is a
- * primary of the partition only in target; 0: there is none. */
+/* Returns an existing member, one with weight in ring, that becomes a primary of the partition in
+ * target; 0: there is none. If `test` is not NULL, the member must also pass it. */
 static uint64_t gainer_of(const kvi_ring *ring, const kvi_ring *target, uint32_t partition,
                           kvi_ring_member_test *test, const void *user)
 {
@@ -128,9 +128,9 @@ static void take_from_pool(const kvi_ring *ring, kvi_ring *made, uint32_t *load,
 
 /* --- giving partitions back ------------------------------------------------------------------- */
 
-/* Finds the partitions of which the trial assignment `tried` makes an existing member a new
- * primary. For each, returns the nearest reassigned partition clockwise to its old owner, in
- * `made`. Returns false if there is no such partition. */
+/* Finds the partitions for which the trial assignment `tried` gives an existing member a new
+ * replica. For each, undoes the nearest move clockwise: in `made`, that partition goes back to its
+ * old owner. Returns false if there is nothing to undo. */
 static bool give_back(const kvi_ring *ring, const kvi_ring *tried, kvi_ring *made, uint32_t *load)
 {
     bool any = false;
