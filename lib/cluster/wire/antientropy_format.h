@@ -40,7 +40,7 @@ KVI_WIRE_CODEC kvi_wire_code_tree(kvi_wire_io io, kvi_wire_tree *m)
 typedef struct kvi_wire_tree_answer {
     uint64_t id;
     int32_t err;
-    kvi_wire_items sums; /* kvi_wire_sum, one per range; none with an error */
+    kvi_wire_items sums; /* one kvi_wire_sum for each requested range; empty after an error */
 } kvi_wire_tree_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_tree_answer(kvi_wire_io io, kvi_wire_tree_answer *m)
@@ -56,8 +56,9 @@ KVI_WIRE_CODEC kvi_wire_code_tree_answer(kvi_wire_io io, kvi_wire_tree_answer *m
 }
 
 /** Asks for a page of the keys in a token range, as a SCAN does, but with the digest of each object
- *  in place of the object. The answer to a DIGEST_SUM has one item in place of the page, unless
- *  that is empty: its last key, the sum of its digests modulo 2^64, and the sum of its sizes. */
+ *  in place of the object. A DIGEST_SUM asks for a summary of that page instead. Unless the page is
+ *  empty, its answer has one item: the page's last key, the sum of its digests modulo 2^64, and the
+ *  sum of its sizes. */
 typedef struct kvi_wire_digests {
     uint64_t id;
     uint32_t space;

@@ -25,41 +25,43 @@
 
 #include "cluster/wire/codec.h"
 
-#define KVI_WIRE_RELEASES_MAX 64u /* handles that one call releases */
+#define KVI_WIRE_RELEASES_MAX 64u /* most snapshots and watches that one call releases */
 
 enum kvi_wire_channel_what {
-    KVI_WIRE_CHANNEL_POLL,  /* repeats a call that the member has received, without its contents */
-    KVI_WIRE_CHANNEL_ACK,   /* answers a probe */
+    KVI_WIRE_CHANNEL_POLL,  /* repeats a call that the member already has, without its contents */
+    KVI_WIRE_CHANNEL_ACK,   /* confirms that the client still uses the channel */
     KVI_WIRE_CHANNEL_CLOSE, /* ends the channel; no answer */
     KVI_WIRE_CHANNEL_OPEN,
-    KVI_WIRE_CHANNEL_FOLLOW, /* only waits for the earlier calls */
+    KVI_WIRE_CHANNEL_FOLLOW, /* does nothing, and ends after the channel's earlier calls */
     KVI_WIRE_CHANNEL_GET,
     KVI_WIRE_CHANNEL_PAGE,
     KVI_WIRE_CHANNEL_ESTIMATE,
-    KVI_WIRE_CHANNEL_WATCH,   /* makes a handle that collects changed keys */
-    KVI_WIRE_CHANNEL_CHANGES, /* takes the changed keys of a watch, and a snapshot */
-    KVI_WIRE_CHANNEL_FENCE,   /* this one and the rest are requests to the log */
+    KVI_WIRE_CHANNEL_WATCH,   /* starts a watch, which collects changed keys at the member */
+    KVI_WIRE_CHANNEL_CHANGES, /* takes a watch's changed keys, and a snapshot to read them in */
+    KVI_WIRE_CHANNEL_FENCE,   /* FENCE and the kinds after it go through the commit log */
     KVI_WIRE_CHANNEL_WRITE,
     KVI_WIRE_CHANNEL_CREATE,
     KVI_WIRE_CHANNEL_DROP
 };
 
-/** When the snapshot that a call takes becomes a handle. */
+/** Whether the member keeps the snapshot of a call for later reads: never, only if the answer
+ *  leaves more to read, or always. The call's id is then the snapshot's handle. */
 enum { KVI_WIRE_KEEP_NEVER, KVI_WIRE_KEEP_IF_MORE, KVI_WIRE_KEEP_ALWAYS };
 
 typedef struct kvi_wire_channel_call {
     uint64_t id;
-    uint64_t channel; /* 0 in an OPEN */
+    uint64_t channel; /* the channel's id; 0 in an OPEN */
     uint8_t what;     /* enum kvi_wire_channel_what */
-    uint64_t after;   /* the last earlier call that the client still waits for; 0: none */
-    uint64_t least;   /* the client waits for no call below this one */
+    uint64_t after;   /* id of the last earlier call that the client still waits for; 0: none */
+    uint64_t least;   /* the client no longer waits for any call with a lower id */
     uint32_t timeout_ms;
-    uint64_t deadline_ms; /* the time of the log from which a write is refused; a fence's expiry */
-    uint64_t handle;      /* the snapshot of the reads, or the watch; 0: none */
-    uint8_t keep;         /* KVI_WIRE_KEEP_… */
+    /* The commit log's time from which a write is refused, or at which a FENCE expires. */
+    uint64_t deadline_ms;
+    uint64_t handle; /* the snapshot to read from, or the watch; 0: none */
+    uint8_t keep;    /* KVI_WIRE_KEEP_…: whether the member keeps the call's snapshot */
     bool reverse, prefix, wants_current;
-    uint32_t limit;     /* of the entries in a page. In an OPEN: the client's limit for values */
-    kvi_slice releases; /* the handles that end with this call, u64 each */
+    uint32_t limit;     /* most entries in a page; in an OPEN, the client's largest value size */
+    kvi_slice releases; /* the handles of the snapshots and watches to release, u64 each */
     kvi_slice body;
 } kvi_wire_channel_call;
 
@@ -89,24 +91,25 @@ KVI_WIRE_CODEC kvi_wire_code_channel_call(kvi_wire_io io, kvi_wire_channel_call 
 
 enum kvi_wire_channel_state {
     KVI_WIRE_CHANNEL_DONE,
-    KVI_WIRE_CHANNEL_RUNNING, /* the member has the call */
-    KVI_WIRE_CHANNEL_REFUSED, /* it has no space for the call now */
-    KVI_WIRE_CHANNEL_GONE,    /* it does not have the channel */
-    KVI_WIRE_CHANNEL_PROBE,   /* unasked: does the client still use the channel? */
-    KVI_WIRE_CHANNEL_NEWS     /* unasked: the watch whose handle is `id` has changed keys */
+    KVI_WIRE_CHANNEL_RUNNING, /* the member has received the call, which has not ended */
+    KVI_WIRE_CHANNEL_REFUSED, /* the member has no space for the call now */
+    KVI_WIRE_CHANNEL_GONE,    /* the member does not know the channel */
+    KVI_WIRE_CHANNEL_PROBE,   /* the member asks whether the client still uses the channel */
+    KVI_WIRE_CHANNEL_NEWS     /* the member reports that the watch `id` has changed keys */
 };
 
 typedef struct kvi_wire_channel_answer {
     uint64_t id;
     uint64_t channel;
     uint8_t state; /* enum kvi_wire_channel_state */
-    int32_t err;   /* unless the call is done: why the member cannot serve now */
-    /* The present time of the log, and its offset in two's complement (commits/commit_format.h). */
+    int32_t err;   /* the call's result; before it is done, why the member cannot serve now */
+    /* The present time of the commit log, and its offset from the wall clock in two's complement
+     * (commits/commit_format.h). */
     uint64_t time_ms, offset_ms;
     bool has_view;    /* the call has got its snapshot, even if its read has failed */
-    bool kept;        /* the id of the call is a handle now */
-    bool more;        /* the body ends before the last key */
-    uint64_t view_ms; /* the time by which the values of that snapshot expire */
+    bool kept;        /* the member keeps the snapshot or watch, with the call's id as its handle */
+    bool more;        /* the body does not have all requested keys */
+    uint64_t view_ms; /* the time at which expiry is judged in the call's snapshot */
     uint8_t durability;
     uint64_t numbers[2];
     kvi_slice detail, body;

@@ -8,12 +8,12 @@
 
 #include "cluster/wire/codec.h"
 
-/** The longest physical key, as the bound of a page. */
+/** The longest physical key, which may occur as a bound of a page. */
 #define KVI_WIRE_PHYSICAL_KEY_MAX (KVI_WIRE_KEY_MAX + 16u)
 
 enum {
     KVI_WIRE_HEAD_READ,    /* asks for the number of the last commit that was applied or accepted */
-    KVI_WIRE_HEAD_PREPARE, /* also asks for a promise, and for the accepted commit */
+    KVI_WIRE_HEAD_PREPARE, /* asks for a promise, the accepted commit and the last number */
     KVI_WIRE_HEAD_ACCEPT,  /* proposes `commit` */
     KVI_WIRE_HEAD_DECIDED, /* says that the commit with this number and id is decided; no answer */
     KVI_WIRE_HEAD_BUSY     /* says that a large commit is still being transmitted; no answer */
@@ -22,10 +22,12 @@ enum {
 typedef struct kvi_wire_head {
     uint64_t id;
     uint8_t what;     /* KVI_WIRE_HEAD_… */
-    uint64_t epoch;   /* of the sender's ring document */
-    uint64_t counter; /* of the ballot, whose node is the sender */
+    uint64_t epoch;   /* the epoch of the sender's ring document */
+    uint64_t counter; /* the Paxos ballot is (counter, sender) */
     uint64_t number, commit_id;
-    bool recovers; /* all members have promised the ballot, and the sender has the furthest copy */
+    /* True in a recovery after a restore: all members have promised the ballot, and the sender has
+     * applied the most commits. */
+    bool recovers;
     kvi_slice commit;
 } kvi_wire_head;
 
@@ -46,12 +48,12 @@ KVI_WIRE_CODEC kvi_wire_code_head(kvi_wire_io io, kvi_wire_head *m)
     return m->counter > KVI_WIRE_COUNTER_MAX ? "its ballot is too high" : NULL;
 }
 
-/** What a member says of itself in each answer. */
+/** The state of a member's copy of the data, which it reports in each answer. */
 typedef struct kvi_wire_copy_state {
-    bool restored; /* it may have forgotten votes, and its copy may be of an abandoned history */
-    bool whole;    /* its copy has all keys */
-    uint64_t era, number, commit_id;          /* of the last commit that it has applied */
-    uint64_t promised_counter, promised_node; /* the highest ballot that it knows */
+    bool restored; /* the member may have forgotten votes, or have commits that were abandoned */
+    bool whole;    /* the member's copy has all keys */
+    uint64_t era, number, commit_id;          /* the last commit that the member has applied */
+    uint64_t promised_counter, promised_node; /* the highest ballot that the member knows */
 } kvi_wire_copy_state;
 
 KVI_WIRE_CODEC kvi_wire_code_copy_state(kvi_wire_io io, kvi_wire_copy_state *m)
@@ -69,12 +71,13 @@ KVI_WIRE_CODEC kvi_wire_code_copy_state(kvi_wire_io io, kvi_wire_copy_state *m)
 typedef struct kvi_wire_head_answer {
     uint64_t id;
     bool granted;
-    bool full;           /* its disk has no space for puts */
-    bool logged;         /* it syncs its votes */
-    uint64_t synced_end; /* it has durably applied the log up to this offset */
-    /* The ballot with which it has accepted the next commit; counter 0: it has accepted none. */
+    bool full;           /* the member's disk has no space for puts */
+    bool logged;         /* the member syncs its votes */
+    uint64_t synced_end; /* the member has durably applied the commit log up to this offset */
+    /* The ballot with which the member has accepted the next commit; counter 0: it has accepted
+     * none. */
     uint64_t accepted_counter, accepted_node;
-    kvi_slice commit; /* after a PREPARE: that commit */
+    kvi_slice commit; /* in the answer to a PREPARE: the commit that the member has accepted */
     kvi_wire_copy_state state;
 } kvi_wire_head_answer;
 
@@ -93,9 +96,11 @@ KVI_WIRE_CODEC kvi_wire_code_head_answer(kvi_wire_io io, kvi_wire_head_answer *m
 
 typedef struct kvi_wire_submit {
     uint64_t id;
-    uint64_t after;     /* the sender's slot must have this value before the first request */
+    /* Id of the sender's previous request, which the log must have committed last, so that requests
+     * run once and in order. */
+    uint64_t after;
     bool replaces;      /* the sender's messages with lower ids no longer matter */
-    kvi_slice requests; /* in their order */
+    kvi_slice requests; /* the encoded requests, in the order in which they must commit */
 } kvi_wire_submit;
 
 KVI_WIRE_CODEC kvi_wire_code_submit(kvi_wire_io io, kvi_wire_submit *m)
@@ -109,9 +114,9 @@ KVI_WIRE_CODEC kvi_wire_code_submit(kvi_wire_io io, kvi_wire_submit *m)
 
 typedef struct kvi_wire_fetch {
     uint64_t id;
-    uint64_t era, number, commit_id, end; /* of the last commit that the sender has applied */
-    uint32_t bytes;     /* the limit for the commits, and for the page; one item may exceed it */
-    kvi_slice from, to; /* the physical keys of the wanted page; both empty: there is none */
+    uint64_t era, number, commit_id, end; /* the last commit that the sender has applied */
+    uint32_t bytes;     /* byte limit of the commits, and of the page; one item may exceed it */
+    kvi_slice from, to; /* the key range of the wanted page; both empty: no page is wanted */
 } kvi_wire_fetch;
 
 KVI_WIRE_CODEC kvi_wire_code_fetch(kvi_wire_io io, kvi_wire_fetch *m)
@@ -129,12 +134,12 @@ KVI_WIRE_CODEC kvi_wire_code_fetch(kvi_wire_io io, kvi_wire_fetch *m)
 
 typedef struct kvi_wire_fetched {
     uint64_t id;
-    /* KV_ENOTFOUND: the donor's log does not continue the asker's, so `last` has its last commit,
-     * without the entries. */
+    /* KV_ENOTFOUND means that the sender's log does not continue that of the asking member. `last`
+     * then has the sender's last commit, without its entries. */
     int32_t err;
     kvi_slice last;
-    kvi_slice commits; /* those that follow the asker's last one, each as a byte string */
-    bool has_page;     /* the page shows the keys as they are after the donor's last commit */
+    kvi_slice commits; /* the commits after the asking member's last one, each a byte string */
+    bool has_page;     /* `page` is set, and shows the keys as of the sender's last commit */
     kvi_slice page;
     kvi_slice next; /* the first key after the page; empty: the page ends the wanted range */
     kvi_wire_copy_state state;

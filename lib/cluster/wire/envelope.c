@@ -8,7 +8,7 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* the shortest message: a length of 1 and a kind */
+/* The shortest message has one byte for its length, and one for its kind. */
 #define MESSAGE_LEN_MIN 2u
 
 /* Returns the checksum of all bytes after the checksum field. Magic and format, which precede it,
@@ -38,7 +38,7 @@ kvi_wire_label kvi_wire_peek(kvi_slice beginning)
         return label;
     if (kvi_wire_next_kind((kvi_wire_reader){c.p, c.end, 1}) == KVI_WIRE_HISTORY)
         (void)kvi_field_get_bytes(&c, KVI_WIRE_ENVELOPE_MAX);
-    (void)kvi_field_get_varint32(&c); /* the message's length */
+    (void)kvi_field_get_varint32(&c); /* skips the message's length */
     kind = kvi_field_get_u8(&c);
     if (kvi_wire_row_of(kind)->id_use != KVI_WIRE_ID_LONG_ANSWER)
         return label;
@@ -78,7 +78,7 @@ int kvi_wire_begin(kvi_buf *b, const kvi_wire_header *header)
 #define CHECKS_OWN_LISTS false
 #endif
 
-/* Sets w to the length of kind and body, or to the first error. */
+/* Sets w->len to the encoded length of a message's kind and body, or w->err to the first error. */
 static inline void measure(const kvi_wire_row *row, const kvi_wire_message *m, bool checks_lists,
                            kvi_field_writer *w)
 {
@@ -88,7 +88,7 @@ static inline void measure(const kvi_wire_row *row, const kvi_wire_message *m, b
         why = row->measure(w, m, checks_lists);
     else
         *w = (kvi_field_writer){NULL, 0, KV_OK, NULL};
-    w->len++; /* the kind */
+    w->len++; /* adds the byte of the kind */
     if (KVI_UNLIKELY(why))
         kvi_field_writer_fail(w, KV_EINVAL, why);
     if (KVI_UNLIKELY(w->len > KVI_WIRE_ENVELOPE_MAX - KVI_WIRE_HEADER_LEN - KVI_VARINT32_MAX))

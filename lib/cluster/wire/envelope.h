@@ -12,8 +12,8 @@
  *    add the message to the next envelope.
  * 3. The encoding is canonical: encoding a decoded message gives the same bytes.
  *
- * The checksum detects accidental damage, not forgery. Pure: any thread, each buf and reader by one
- * thread at a time.
+ * The checksum detects accidental damage, not forgery. The functions do no I/O and run on any
+ * thread, but each buf and reader is used by one thread at a time.
  */
 #ifndef KVI_WIRE_ENVELOPE_H
 #define KVI_WIRE_ENVELOPE_H
@@ -29,8 +29,8 @@ typedef struct kvi_wire_header {
     uint64_t epoch;
 } kvi_wire_header;
 
-/** Identifies a message. A retransmission has the label of the original; no other message of the
- *  same sender has it. id 0: the message cannot be identified. */
+/** Identifies a message. A retransmission has the same label as the original, and no other message
+ *  of that sender has it. id 0: the message cannot be identified. */
 typedef struct kvi_wire_label {
     enum kvi_wire_kind kind;
     bool background; /* the message is background work; valid even if id is 0 */

@@ -29,7 +29,7 @@
  *
  * Fragments are never nested: the caller refuses a FRAGMENT inside a reassembled envelope.
  *
- * Pure: the caller passes the time. Runs on the node's owner thread.
+ * The functions do no I/O, and the caller passes the time. They run on the node's owner thread.
  */
 #ifndef KVI_WIRE_FRAGMENT_H
 #define KVI_WIRE_FRAGMENT_H
@@ -61,8 +61,8 @@ typedef struct kvi_wire_fragment_in_flight {
     bool used;
     uint32_t index;
     uint32_t resends;
-    uint64_t sent_ns; /* when it was first sent */
-    uint64_t due_ns;  /* when it is sent again */
+    uint64_t sent_ns; /* when the fragment was first sent */
+    uint64_t due_ns;  /* when the fragment is sent again */
 } kvi_wire_fragment_in_flight;
 
 typedef struct kvi_wire_fragmenter {
@@ -82,12 +82,15 @@ typedef struct kvi_wire_fragmenter {
     kvi_wire_fragment_in_flight flight[KVI_WIRE_WINDOW];
 } kvi_wire_fragmenter;
 
-/** Takes the content of envelope, and leaves an empty buf there. Takes a reference to the tail, if
- *  there is one (parts.h). Envelope and tail together must form a finished envelope of more than
- *  max_message bytes. Release with kvi_wire_fragmenter_deinit(). An unacknowledged fragment is sent
- *  again after resend_ns (not 0), then after twice that time, and so on. The caller may change
- *  first_ns, resend_ns and window at any time. KV_EINVAL: max_message is below
- *  KVI_WIRE_MAX_MESSAGE_MIN, or the envelope needs no fragments; then envelope is unchanged. */
+/** Prepares to send a long envelope in fragments. Takes the content of envelope, and leaves an
+ *  empty buf there. Takes a reference to the tail, if there is one (parts.h). Envelope and tail
+ *  together must form a finished envelope of more than max_message bytes. Release with
+ *  kvi_wire_fragmenter_deinit().
+ *
+ *  An unacknowledged fragment is sent again after resend_ns (not 0), then after twice that time,
+ *  and so on. The caller may change first_ns, resend_ns and window at any time. KV_EINVAL:
+ *  max_message is below KVI_WIRE_MAX_MESSAGE_MIN, or the envelope needs no fragments; then envelope
+ *  is unchanged. */
 int kvi_wire_fragmenter_init(kvi_wire_fragmenter *s, uint64_t id, kvi_buf *envelope,
                              kvi_wire_tail tail, size_t max_message, uint64_t resend_ns)
     KVI_NODISCARD;

@@ -48,7 +48,7 @@ KVI_WIRE_CODEC kvi_wire_code_identify(kvi_wire_io io, kvi_wire_identify *m)
  *  time. */
 typedef struct kvi_wire_clock {
     uint64_t asked_ns; /* monotonic clock of the requesting node; the answer repeats it */
-    uint64_t wall_ms;  /* since 1970, UTC */
+    uint64_t wall_ms;  /* the sender's wall clock, in ms since 1970 UTC */
     /* The cluster time that the sender uses; 0 if the clocks have not agreed on one. */
     uint64_t time_ms;
     bool answer;
@@ -73,8 +73,9 @@ typedef struct kvi_wire_watermark {
  *  sender remembers it (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
-    /* The node that `yours` is about. It is not the receiver if that is a new member, which
-     * inherits the watermark, or has taken over the address of that node. */
+    /* The node whose watermark `yours` is. That is normally the receiver. It is another node if the
+     * receiver is a new member that inherits the watermark, or has taken over that node's
+     * address. */
     uint64_t to;
     kvi_wire_watermark yours;
     bool ask; /* requests the same message from the receiver */
@@ -118,7 +119,7 @@ typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
     uint64_t known;    /* id of the member list that the client has received last; 0: none */
-    uint64_t next;     /* not 0; only nodes of 0.5.0 use it, for the writes of their clients */
+    uint64_t next;     /* never 0; only nodes of 0.5.0 use it, for the writes of their clients */
 } kvi_wire_session;
 
 KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)
@@ -132,7 +133,7 @@ KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)
 
 /** The members that are alive, as far as the sender knows. */
 typedef struct kvi_wire_session_answer {
-    uint64_t known;       /* identifies this list; not 0 */
+    uint64_t known;       /* the id of this member list; not 0 */
     kvi_wire_items items; /* kvi_wire_contact; empty if the client has this list already */
 } kvi_wire_session_answer;
 

@@ -41,11 +41,11 @@ static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
         (void)kvi_wire_code_read_answer(KVI_WIRE_WRITING(&w), &m->u.read_answer);
     else
         (void)kvi_wire_code_fragment(KVI_WIRE_WRITING(&w), &m->u.fragment);
-    KVI_ASSERT(w.p && w.p[-1] == 0); /* the length of the empty tail */
+    KVI_ASSERT(w.p && w.p[-1] == 0); /* the last byte is the length of the empty tail */
     return kvi_put_varint(w.p - 1, tail_len);
 }
 
-/* Returns the length of kind and body in a message of len bytes. */
+/* Returns the length of a message without its length prefix. len includes the prefix. */
 static size_t body_len(size_t len)
 {
     size_t body = len - 1;

@@ -8,7 +8,7 @@
  *
  * The parts together have exactly the bytes that kvi_wire_add() and kvi_wire_finish() write.
  *
- * Pure: any thread.
+ * The functions do no I/O, and run on any thread.
  */
 #ifndef KVI_WIRE_PARTS_H
 #define KVI_WIRE_PARTS_H

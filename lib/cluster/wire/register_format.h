@@ -12,8 +12,8 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* READ: the answer omits the version */
-    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* PREPARE of a put: refused if the disk is full */
+    KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* in a READ: the answer omits the version */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* in a PREPARE for a put: a full disk refuses it */
     /* In an ACCEPT: the key cannot move to its new owners without this version, so a replica stores
      * it even if its disk is full. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
@@ -41,7 +41,7 @@ typedef struct kvi_wire_register {
      *  chooses the counter. */
     uint64_t counter, node;
     kvi_slice key;
-    kvi_slice version; /* ACCEPT: the proposed version, an object; otherwise empty */
+    kvi_slice version; /* in an ACCEPT, the proposed object; otherwise empty */
     /* The answer omits the value of a version that has expired by this time; 0: not set. */
     uint64_t expired_ms;
     uint64_t rank;    /* if proposers compete for the key's guard, the lowest rank wins */
@@ -97,11 +97,11 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 
 typedef struct kvi_wire_register_answer {
     uint64_t id;
-    int32_t err; /* not 0: there is no vote, and the fields after floor are 0 */
+    int32_t err; /* if not 0, there is no vote, and the fields after `floor` are 0 */
     /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
      *  bound of the ballot counters of the key's removed versions (replica/acceptor/removals.h). */
     uint64_t epoch;
-    uint32_t floor;   /* the highest ballot floor known to the sender; see kvi_wire_register */
+    uint32_t floor;   /* the highest minimum ballot of any replica that the sender knows of */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */

@@ -16,11 +16,11 @@
 #define KVI_WIRE_RELAY_ENVELOPE_MAX (UINT32_C(128) << 10)
 
 typedef struct kvi_wire_relay {
-    /* Between a client and its gateway: the member's address. Between members: the client's
-     * name. */
+    /* Between a client and its gateway, this is the address of the member at the other end. Between
+     * the gateway and a member, it is the client's name. */
     kvi_slice address;
     uint8_t role;         /* KV_ROLE_… of the envelope's sender, as the gateway has verified it */
-    bool urgent;          /* the envelope may overtake others on its next link, too */
+    bool urgent;          /* the envelope is also sent as urgent on its next hop */
     bool serves;          /* to a client: the gateway can relay to other members */
     uint32_t message_max; /* to a client: the longest envelope that the gateway relays */
     kvi_slice envelope;   /* empty: the gateway cannot reach `address` */

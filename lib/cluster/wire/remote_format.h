@@ -16,10 +16,11 @@
 
 /** kvi_wire_call.what. A node answers an unknown call with KV_ENOTSUP. */
 enum {
-    /* Inquiries. */
+    /* The calls of an INQUIRY, which only read. */
     KVI_WIRE_CALL_STATUS = 1,
     KVI_WIRE_CALL_STATS = 2, /* reports the fields of kv_statistics, from `gets` on */
-    /* Tasks. Each reports the fields of its public report struct that follow `flags`. */
+    /* The calls of a TASK. Each reports the fields of its public report struct that follow
+     * `flags`. */
     KVI_WIRE_CALL_REPAIR = 3,
     KVI_WIRE_CALL_VERIFY = 4,
     KVI_WIRE_CALL_COMPACT = 5,
@@ -33,7 +34,7 @@ enum {
  *  describes the last loss by a group of numbers with these indexes. All numbers of the group are 0
  *  if there was no loss. */
 enum {
-    KVI_WIRE_LOSS_MS,         /* the time of the loss, since 1970 */
+    KVI_WIRE_LOSS_MS,         /* the time of the loss, in ms since 1970 */
     KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
@@ -67,8 +68,8 @@ enum {
     KVI_WIRE_STATUS_MEMBERS_ALIVE,
     KVI_WIRE_STATUS_HINTS,
     KVI_WIRE_STATUS_CERTIFICATE_ENDS,
-    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* judged by the cluster's time */
-    KVI_WIRE_STATUS_DISK_HANGS,            /* the node then also refuses writes */
+    KVI_WIRE_STATUS_CERTIFICATE_HAS_ENDED, /* the certificate has expired, by the cluster's time */
+    KVI_WIRE_STATUS_DISK_HANGS,            /* the disk hangs, so the node also refuses writes */
     KVI_WIRE_STATUS_STUCK_HINTS_FOR,       /* a member that is alive, but takes no hints; 0: none */
     /* The first KVI_WIRE_UNREACHED_MAX members that the node does not reach, then zeros. */
     KVI_WIRE_STATUS_UNREACHED,
@@ -80,20 +81,22 @@ enum {
     KVI_WIRE_STATUS_BEHIND, /* the node waits for a newer ring document before it serves */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
-    /* 1 + the number of dropped keyspaces; 0: LOSS_EXCEPTIONS is empty. That bitmap uses the
-     * keyspaces' indexes in the ring document, which a drop changes. So it is valid only for a
-     * reader that knows the same number of drops. */
+    /* The number of dropped keyspaces plus 1, or 0 if the bitmap LOSS_EXCEPTIONS is empty. That
+     * bitmap uses the keyspaces' indexes in the ring document, which a drop changes. So it is valid
+     * only for a reader that knows the same number of drops. */
     KVI_WIRE_STATUS_DROPPED,
-    /* A bitmap of the keyspaces that a loss has spared, although its LOSSES_SPARED mask does not
-     * say so, because they share their bit in that mask with an affected keyspace. */
+    /* A bitmap of the keyspaces that a loss of all replicas has not affected, but that the mask
+     * LOSSES_SPARED cannot show as spared. Each shares its bit in that mask with an affected
+     * keyspace. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     /* The first KVI_WIRE_TOO_OLD_MAX members that the node refuses as too old, then zeros. */
     KVI_WIRE_STATUS_TOO_OLD = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8,
-    /* The copy of a KV_SERIALIZABLE member, as in its statistics. */
+    /* The next three numbers describe how current a KV_SERIALIZABLE member's data is, as in its
+     * statistics. */
     KVI_WIRE_STATUS_LAST_COMMIT = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX,
     KVI_WIRE_STATUS_COMMITS_BEHIND,
     KVI_WIRE_STATUS_AWAITS_COPY,
-    KVI_WIRE_STATUS_WAS_AWAY, /* lately, so it may lack writes (replica/answers/behind.h) */
+    KVI_WIRE_STATUS_WAS_AWAY, /* the node was away lately, and may lack writes */
     KVI_WIRE_STATUS_NUMBERS
 };
 
@@ -145,13 +148,14 @@ KVI_WIRE_CODEC kvi_wire_code_report(kvi_wire_io io, kvi_wire_report *m)
     return numbers.why ? "its numbers are malformed" : NULL;
 }
 
-/* A histogram is empty, or has these varints: the sum of its samples and the longest one in
- * nanoseconds, and then the index and the count of each bucket of kv_latency that has samples. */
+/* The most bytes of an encoded histogram. A histogram is empty, or a sequence of varints. The first
+ * two are the sum of its samples and the longest sample, in nanoseconds. Then follow the index and
+ * the count of each bucket of kv_latency that has samples. */
 #define KVI_WIRE_LATENCY_BYTES_MAX (2 * 10 + KV_LATENCY_BUCKETS * (2 + 10))
 
 typedef struct kvi_wire_outcomes {
     uint64_t gets, writes, failures;
-    kvi_slice get_latency, write_latency; /* histograms */
+    kvi_slice get_latency, write_latency; /* encoded histograms of the requests' latencies */
 } kvi_wire_outcomes;
 
 KVI_WIRE_CODEC kvi_wire_code_outcomes(kvi_wire_io io, kvi_wire_outcomes *m)

@@ -33,7 +33,7 @@ typedef struct kvi_wire_join_answer {
     int32_t err; /* KV_OK or a KV_E… code, as in every message */
     kvi_slice detail;
     kvi_slice document;
-    uint64_t proof; /* not 0: the JOIN must be repeated with this proof; there is no document yet */
+    uint64_t proof; /* if not 0: there is no document yet; repeat the JOIN with this proof */
 } kvi_wire_join_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_join_answer(kvi_wire_io io, kvi_wire_join_answer *m)
@@ -94,8 +94,8 @@ typedef struct kvi_wire_change {
     uint8_t what;   /* enum kvi_wire_change_type */
     kvi_slice name; /* at most KVI_WIRE_NAME_MAX */
     kvi_wire_policy policy;
-    /* DROP_SPACE: the id of the keyspace. A name would let a late message drop a newer keyspace of
-     * the same name. */
+    /* In a DROP_SPACE, the id of the keyspace. A name would let a late message drop a newer
+     * keyspace of the same name. */
     uint32_t space;
 } kvi_wire_change;
 

@@ -12,12 +12,13 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* strong keyspace: deleted keys are summed in a hash */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* the keyspace is strong: report a hash of deleted keys */
     KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
     /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
      *  so that the iterator advances even if that object is large. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
-    /** The message ends with `until`. It is sent only to nodes with KVI_FEATURE_AFTER_0_5. */
+    /** The message ends with the field `until`. Only nodes with KVI_FEATURE_AFTER_0_5 get this
+     *  flag. */
     KVI_WIRE_SURVEY_UNTIL = 1u << 3,
     KVI_WIRE_SURVEY_FLAGS = (1u << 4) - 1
 };
@@ -38,8 +39,8 @@ typedef struct kvi_wire_survey {
     uint64_t now_ms;       /* a value counts as expired if its expiry time is at most this */
     uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
     kvi_wire_items cells;  /* the partitions to survey, a list of kvi_wire_cell */
-    /* The end of a survey of one token: the keys are below it, or in a REVERSE_SURVEY at or above
-     * it. Empty without KVI_WIRE_SURVEY_UNTIL. */
+    /* The end of a survey of one token. The wanted keys are below `until`, or in a REVERSE_SURVEY
+     * at or above it. Empty without KVI_WIRE_SURVEY_UNTIL. */
     kvi_slice until;
     bool reverse; /* true in a REVERSE_SURVEY; this field is not encoded */
 } kvi_wire_survey;
@@ -79,11 +80,11 @@ typedef struct kvi_wire_survey_answer {
     uint64_t id;
     uint32_t part; /* the request's part; 0: an error for all requests with this id */
     int32_t err;
-    /* The answer might lack writes: in a strong keyspace because the replica was restored and may
-     * have forgotten votes (repair/restored.h), in other keyspaces because it refuses puts. */
+    /* True if the answer might lack writes. In a strong keyspace, the replica was restored and may
+     * have forgotten votes (repair/restored.h). In other keyspaces, it refuses puts. */
     bool incomplete;
-    /* A limit has ended the survey. The answer covers all keys up to its last finding, and all
-     * tokens below token_next. */
+    /* True if a limit has ended the survey. The answer then covers all keys up to the last one in
+     * `findings`, and all tokens below token_next. */
     bool more;
     uint64_t token_next;
     kvi_wire_items findings; /* a list of kvi_wire_finding */

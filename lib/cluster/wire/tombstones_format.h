@@ -8,9 +8,10 @@
 
 #include "cluster/wire/codec.h"
 
-/** Asks a member which versions of some keys it has. Once all members have agreed, it is sent with
- *  `remove`, and the member removes them. An item with an object size of 0 means: keep the object,
- *  and only prune its version vector (kvi_object_prune_actors()). */
+/** Asks a member which versions of some keys it has. Once all members have agreed to remove these
+ *  versions, the message is sent again with `remove`, and the member removes them. For an item with
+ *  an object size of 0, the member keeps the object, and only prunes its version vector
+ *  (kvi_object_prune_actors()). */
 typedef struct kvi_wire_collect {
     uint64_t id, epoch, generation;
     uint32_t space;
@@ -37,7 +38,7 @@ KVI_WIRE_CODEC kvi_wire_code_collect(kvi_wire_io io, kvi_wire_collect *m)
 
 enum {
     KVI_WIRE_HAS_NOTHING = 0,
-    KVI_WIRE_HAS_IT = 1,   /* the member has that version, and agrees to its removal */
+    KVI_WIRE_HAS_IT = 1,   /* the member has the named version, and agrees to its removal */
     KVI_WIRE_HAS_OTHER = 2 /* the member has another version, or one that is too recent */
 };
 
@@ -106,7 +107,7 @@ KVI_WIRE_CODEC kvi_wire_code_generations(kvi_wire_io io, kvi_wire_generations *m
 /** Tells which members may still hold keys of partitions whose preference lists do not name them
  *  (tombstones/holders.h). The receiver answers with its own knowledge. */
 typedef struct kvi_wire_holders {
-    uint64_t epoch; /* epoch of the document whose members and partitions are meant */
+    uint64_t epoch; /* epoch of the ring document that the indexes below refer to */
     bool answer;
     uint64_t generation; /* the highest tombstone generation that any member has reported */
     /* A bit for each member of the ring document, the lowest bit first. It is set if the sender

@@ -11,7 +11,7 @@
 typedef struct kvi_wire_watch {
     uint64_t id;          /* the watching node raises this id to get a new stream */
     uint64_t stream;      /* the replica's id for the stream of changes; 0: none yet */
-    uint64_t number;      /* acknowledges all changes up to this number */
+    uint64_t number;      /* acknowledges all reported changes up to this number */
     uint64_t batch;       /* the sequence number of `edits`, from 1 */
     bool ends;            /* closes the stream; the replica does not answer */
     kvi_wire_items edits; /* kvi_wire_edit: watches to add or drop; resent until confirmed */
@@ -34,9 +34,9 @@ typedef struct kvi_wire_watch_answer {
     uint64_t id;
     uint64_t stream; /* 0: the replica does not have the stream, or no memory for a new one */
     uint64_t batch;  /* the latest kvi_wire_watch.batch that the replica has received */
-    uint32_t taken;  /* how many edits of that batch were applied, counted from its start */
+    uint32_t taken;  /* how many edits of `batch` were applied, counted from its start */
     uint64_t number; /* the number of the last change in `changes`; 0: there is none */
-    kvi_wire_items changes; /* kvi_wire_notice: the oldest ones that are not acknowledged */
+    kvi_wire_items changes; /* the oldest unacknowledged changes, as kvi_wire_notice */
 } kvi_wire_watch_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_watch_answer(kvi_wire_io io, kvi_wire_watch_answer *m)

@@ -10,7 +10,8 @@
 
 #include "cluster/wire/request_format.h"
 
-/** The fields of FORWARD_WITNESSED and FINISH: the write and its witnesses, then a FORWARD. */
+/** Encodes or decodes a FORWARD_WITNESSED or FINISH: the id of the write, the replicas to which it
+ *  is offered (its witnesses), and then the fields of a FORWARD. */
 KVI_WIRE_CODEC kvi_wire_code_with_witnesses(kvi_wire_io io, kvi_wire_forward *m)
 {
     const char *why = kvi_wire_code_write_id(io, &m->write), *why_forward;
@@ -42,7 +43,8 @@ KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
     return m->witness_count > 0 ? "a write that was taken over has witnesses" : why;
 }
 
-/** A witness's answer about a write, or about all writes of an offer. */
+/** The answer of a witness, which is a replica to which release 0.5.0 offers a version before it
+ *  stores it. The answer is about one write, or about all writes of an offer. */
 enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
     KVI_WIRE_VERDICT_NEVER = 2, /* the witness does not hold the version, and never will take it */
@@ -62,9 +64,10 @@ typedef struct kvi_wire_offer {
     kvi_wire_apply apply;        /* hint_for and flags are 0 */
     uint64_t witness_session_id; /* only this session of the witness handles the offer */
     bool strict; /* accept only if the objects cover all versions that the witness stores */
-    /* The sender is the write's origin, and the receiver the first primary. It implies `strict`. */
+    /* True if the sender is the write's origin, and the receiver the first primary. Implies
+     * `strict`. */
     bool direct;
-    /* The writes that the offer contains, which later releases do not decode. */
+    /* The writes that the offer contains. Releases after 0.5.0 do not decode them. */
     kvi_wire_items offered;
 } kvi_wire_offer;
 
