@@ -4,7 +4,8 @@
  *
  * 1. No nonce is derived from anything on the disk, because a crash, a refused write or a restored
  *    backup would repeat it. Each cipher draws 96 random bits, and counts up from there.
- * 2. A forked child cannot use its parent's store (os/fork.h), so it never continues that count.
+ * 2. A forked child cannot use its parent's store (os/fork.h), so it never reuses its parent's
+ *    nonces.
  * 3. All contexts are created with the cipher, by OpenSSL's allocator. Encrypting and decrypting
  *    allocate nothing.
  *
@@ -33,8 +34,9 @@ uint64_t kvi_cipher_encryptions(kvi_cipher *c);
 int kvi_cipher_encrypt(kvi_cipher *c, const uint8_t key[KVI_CRYPT_KEY_LEN], kvi_slice associated,
                        uint8_t *bytes, size_t len) KVI_NODISCARD;
 
-/** Decrypts len bytes, which their trailer follows, in place. If they are not authentic, zeroes
- *  them and returns KV_ECORRUPT without a detail. Returns KV_EIO if OpenSSL fails. */
+/** Decrypts len bytes in place. Their trailer must follow them. If the bytes are not authentic,
+ *  zeroes them and returns KV_ECORRUPT without setting the thread's error detail. Returns KV_EIO if
+ *  OpenSSL fails. */
 int kvi_cipher_decrypt(kvi_cipher *c, const uint8_t key[KVI_CRYPT_KEY_LEN], kvi_slice associated,
                        uint8_t *bytes, size_t len) KVI_NODISCARD;
 

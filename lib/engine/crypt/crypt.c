@@ -33,8 +33,10 @@ struct kvi_crypt {
     _Atomic(kvi_crypt *) renewed; /* the copy in use since a renewal; NULL: none */
     kvi_crypt *copies;            /* the list of all copies, which are owned */
     uint64_t plain_below, key_from;
-    uint64_t changed_at; /* first file since the last key change; key_from may be higher */
-    uint32_t count;      /* of secrets; 0: the store is plain */
+    /* Number of the first file since the last key change. key_from is higher if the store was
+     * opened with more than RENEWED_MAX secrets of the current key. */
+    uint64_t changed_at;
+    uint32_t count;                               /* of secrets; 0: the store is plain */
     file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
 };
 
@@ -233,7 +235,8 @@ static int derive(kvi_slice key, const uint8_t *keyring, keyring_work *w)
                              w->derived, sizeof w->derived);
 }
 
-/** Derives the wrapping key. Returns KV_EKEY, without a detail, if the keyring has another key. */
+/** Derives the wrapping key. Returns KV_EKEY, without setting the thread's error detail, if the
+ *  keyring was made for another key. */
 static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
 {
     int err = key.len > 0 ? derive(key, keyring, w) : KV_EKEY;
@@ -267,7 +270,8 @@ static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyr
     return end > 0 && try_key(kvi_slice_of(w->list, len), keyring, w) == KV_OK;
 }
 
-/** Returns KV_EKEY. An editor may have changed the key's file invisibly, so the detail says how. */
+/** Returns KV_EKEY. An editor may have changed the key's file invisibly, so the thread's error
+ *  detail names such a change if undoing it makes the key match. */
 static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w)
 {
     for (unsigned i = 0; i < 8; i++) {
@@ -289,8 +293,8 @@ static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w
                          key_option(&c->keys));
 }
 
-/** Loads the secrets from the decrypted list of a keyring. Returns KV_ECORRUPT, without a detail,
- *  if it is not valid. */
+/** Loads the secrets from the decrypted list of a keyring. Returns KV_ECORRUPT, without setting the
+ *  thread's error detail, if the list is not valid. */
 static int decode_list(kvi_crypt *c, keyring_work *w)
 {
     uint64_t plain_below = kvi_get_u64(w->list), previous = 0;

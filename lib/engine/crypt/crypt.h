@@ -1,17 +1,18 @@
 /*
  * The secrets of an encrypted store (format: crypt_format.h). A store that was opened without a key
- * has no kvi_crypt. A function accepts NULL for it only if its comment says so.
+ * has no kvi_crypt. A function accepts a NULL kvi_crypt only if its comment says so.
  *
  * 1. The number of a file alone decides whether it is encrypted, and by which secret. So a plain
  *    file cannot be substituted for an encrypted one.
  * 2. A key change adds a secret for all later files. So the old key, together with any earlier copy
- *    of the store, decrypts none of them.
- * 3. A keyring is encrypted once, and then copied. A log is reused only under the same keyring, so
- *    it gets the bytes that it had, and a torn write of its header cannot damage them.
+ *    of the store, decrypts none of the later files.
+ * 3. A keyring is encrypted once, and then copied. A log file is reused only under the same
+ *    keyring. So a torn write of its new header cannot damage the header's copy of the keyring,
+ *    whose bytes stay the same.
  * 4. The application's keys are borrowed until kvi_crypt_forget_keys(), and are never kept.
  * 5. A *renewal* adds a secret under the same key while the store is open (lsm/renewal.h). Unlike a
- *    key change, it marks no file for rewriting. It changes a copy of the secrets, which then
- *    replaces them atomically.
+ *    key change, it marks no file for rewriting. A renewal changes a copy of the secrets, and the
+ *    copy then replaces the original atomically.
  *
  * One thread until the keys are forgotten. Afterwards any thread may use the secrets, and one at a
  * time may renew them.
@@ -79,8 +80,9 @@ void kvi_crypt_keep(kvi_crypt *c, uint64_t file_no);
 
 /** Changes the key: adds a secret for the files from first_file on, none of which exists yet, and
  *  makes a keyring for the new key. The keyring omits the secrets that kvi_crypt_keep() has not
- *  marked, but they still decrypt in this session. Returns KV_EINVAL for a key of zeros, KV_EBUSY
- *  if the marked secrets fill the keyring, or KV_EIO. After a failure, c can only be freed. */
+ *  marked, but those secrets can still decrypt files in this session. Returns KV_EINVAL for a key
+ *  of zeros, KV_EBUSY if the marked secrets fill the keyring, or KV_EIO. After a failure, c can
+ *  only be freed. */
 int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_file) KVI_NODISCARD;
 
 /** Replaces all secrets by the first one of a new store. Fails like kvi_crypt_change(). */
@@ -89,7 +91,7 @@ int kvi_crypt_create(kvi_crypt *c, const uint8_t store_id[16]) KVI_NODISCARD;
 /** Drops the borrowed keys of the application. c may be NULL. */
 void kvi_crypt_forget_keys(kvi_crypt *c);
 
-/* --- renewing the secret (5) ---------------------------------------------------------------- */
+/* --- renewing the secret -------------------------------------------------------------------- */
 
 /** Begins a renewal: copies the secrets to *out, which c owns. The caller then calls
  *  kvi_crypt_keep() on the copy for each existing file. */
@@ -127,8 +129,8 @@ static inline bool kvi_crypt_is_old(const kvi_crypt *c, uint64_t file_no)
 }
 
 /** Returns whether the file is unencrypted, or from before the last key change. kvi_crypt_is_old()
- *  is true for more files: also for those that are rewritten only to free entries of a keyring with
- *  many renewals. c may be NULL. */
+ *  is true for these files too, and also for files that are rewritten only to free entries in a
+ *  keyring with many renewals. c may be NULL. */
 bool kvi_crypt_lacks_key(const kvi_crypt *c, uint64_t file_no);
 
 /** Returns the index of an encrypted file's secret. If that secret was dropped, returns the index

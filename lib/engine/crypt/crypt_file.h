@@ -17,8 +17,8 @@
 
 /** Replaces *file, the open table file_no, by a wrapper that owns it and decrypts or encrypts its
  *  bytes. Leaves an unencrypted table as it is, so c may be NULL. On failure closes *file, and sets
- *  it to NULL. All pointers outlive the file. A writer's file is empty, and its buffer counts for
- *  the budget. */
+ *  it to NULL. All pointers outlive the file. For a writer, *file must be empty, and the wrapper's
+ *  buffer is charged to the budget. */
 int kvi_crypt_file_reader(const kvi_crypt *c, const kvi_mem *mem, uint64_t file_no,
                           kvi_os_file **file) KVI_NODISCARD;
 int kvi_crypt_file_writer(const kvi_crypt *c, const kvi_mem *mem, kvi_budget *budget,

@@ -1,7 +1,7 @@
 /*
  * The format of an encrypted store, which is format 2 of CURRENT and of journals. Everything that
- * is not described here is as in format 1. All numbers are little-endian. The table
- * format is another number: an encrypted store may have either one.
+ * is not described here is as in format 1. All numbers are little-endian. Table formats are
+ * numbered separately, and an encrypted store may use table format 1 or 2.
  *
  *   box(key, associated data, plaintext) = ciphertext, tag [16], nonce [12]
  *
@@ -24,7 +24,7 @@
  *
  * An entry with the seed mask of its predecessor was added under the same key, to limit the
  * encryptions with one secret. Any other entry is that of a key change. The manifest always uses
- * the last used entry. The logs that it needs are not older than the last key change.
+ * the last used entry. The logs that the manifest needs are not older than the last key change.
  *
  * A wrong checksum is damage. With a right checksum, a wrong key check is a wrong key. With a right
  * key check, a wrong tag is damage.
