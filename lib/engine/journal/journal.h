@@ -10,16 +10,16 @@
  * 3. Header and name are synced before the first record is written. A new file's header is synced
  *    before its name. So a missing header, or a record after a header or under a name that is not
  *    its own, is corruption, not an interrupted creation.
- * 4. A watermark or an end marker is written only after the sync that makes it true. So it holds
- *    whenever it reaches the disk, and in every later session.
- * 5. A new session continues a journal after a session mark, where the valid records end. A crash
- *    may have left complete records after a torn one. They are bound to the seed before the mark,
- *    so they stay invalid as long as the torn record stays torn. But if the mark were lost, new
- *    bytes over parts of the torn record could complete it. So the mark is synced before anything
- *    is written after it, unless the journal was finished (kvi_journal_finish()): then no torn
- *    record exists. One case remains: a later session wrote to a finished journal, and a crash lost
- *    its mark. The records of that session could become valid only if another session drew the same
- *    random salt.
+ * 4. A watermark or an end marker is written only after the sync that makes it true. So its claim
+ *    is true whenever it reaches the disk, and stays true in every later session.
+ * 5. A new session continues a journal by writing a session mark where the valid records end. The
+ *    mark changes the checksum seed of all later records. A crash may have left complete records
+ *    after a torn one. These leftover records use the seed from before the mark, so they stay
+ *    invalid as long as the torn record stays torn. But if the mark were lost, new bytes over parts
+ *    of the torn record could complete it. So the mark is synced before anything is written after
+ *    it, unless the journal was finished (kvi_journal_finish()): then no torn record exists. One
+ *    case remains: a later session wrote to a finished journal, and a crash lost its mark. The
+ *    records of that session could become valid only if another session drew the same random salt.
  */
 #ifndef KVI_JOURNAL_JOURNAL_H
 #define KVI_JOURNAL_JOURNAL_H
@@ -51,7 +51,8 @@ typedef struct kvi_journal {
     /* For an adopted journal: where its valid records ended, and the checksum of the bytes between
      * the watermark and that offset. */
     uint64_t read_end, tail_sum;
-    uint64_t read_proved; /* for an adopted journal: the synced offset by its end markers */
+    /* For an adopted journal: the highest synced offset that its end markers name. */
+    uint64_t read_proved;
     kvi_journal_cipher cipher;
 } kvi_journal;
 
@@ -74,8 +75,9 @@ int kvi_journal_begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind k
     KVI_NODISCARD;
 
 /** Like kvi_journal_begin(), for a log. Also writes an end marker, and a note of the file's size.
- *  The file must have that size on disk before it gets its name. If syncs is set, syncs only these
- *  bytes, because in a reused file the records of earlier logs need never reach the disk. */
+ *  The file must have that size on disk before it gets its name. If `syncs` is set, syncs the bytes
+ *  that this call writes. The rest of the file is not synced, because in a reused file the records
+ *  of earlier logs need never reach the disk. */
 int kvi_journal_begin_log(kvi_journal *j, kvi_os_file *file, const uint8_t store_id[16],
                           uint64_t file_no, const kvi_crypt *crypt, uint64_t size, bool syncs)
     KVI_NODISCARD;
@@ -104,8 +106,8 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
 void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced);
 
 /** Writes len bytes of sealed records, the first at offset, and the end marker that follows them in
- *  memory. For synced, *done and the errors, see append in os/fs.h. *done reaches len only if the
- *  end marker was written, too. */
+ *  memory. The parameters `synced` and `done`, and the errors, are those of the append operation in
+ *  os/fs.h. *done reaches len only if the end marker was written, too. */
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done) KVI_NODISCARD;
 
@@ -183,12 +185,13 @@ typedef struct kvi_journal_reader {
 } kvi_journal_reader;
 
 /** Reads the header and the watermarks. If the header belongs to another journal, this journal
- *  counts as empty: the file was reused but not begun, or renamed but not synced, or the header was
- *  torn while it replaced the old one. Returns KV_ECORRUPT instead if a valid first record or
- *  watermark shows that this journal was begun, or that a later journal uses the file. Also returns
- *  KV_ECORRUPT if the header is missing or has another kind or store, or if a log is shorter than
- *  its note says, because a file has its header and its size before its name. Returns KV_EFORMAT
- *  for a newer format with a valid checksum. Copies name. crypt: as for kvi_journal_begin(). */
+ *  counts as empty. That happens if the file was reused but not begun, or renamed but not synced,
+ *  or if the new header was torn while it replaced the old one. But if a valid first record or
+ *  watermark shows that this journal was begun, or that a later journal uses the file, returns
+ *  KV_ECORRUPT. A file gets its header and its size before its name. So KV_ECORRUPT is also
+ *  returned if the header is missing or has another kind or store, or if a log is shorter than the
+ *  size in its header. Returns KV_EFORMAT for a newer format with a valid checksum. Copies name.
+ *  crypt: as for kvi_journal_begin(). */
 int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
                             const char *name, enum kvi_journal_kind kind,
                             const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
@@ -202,8 +205,9 @@ int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, 
                                      const uint8_t store_id[16], uint64_t file_no,
                                      const kvi_crypt *crypt) KVI_NODISCARD;
 
-/** Reads the note at offset at. Sets *there if it is valid and applies: the first two notes apply
- *  only to a finished journal. Otherwise *out is zeros. */
+/** Reads the note at offset at. Sets *there to whether the note is valid and applies. The first two
+ *  notes of the header apply only to a finished (cleanly closed) journal. If *there is false, *out
+ *  is zeros. */
 int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
     KVI_NODISCARD;
 
@@ -216,7 +220,7 @@ int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool 
 int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NODISCARD;
 
 /** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
- *  invalid record that was synced, or for any that is not authentic. */
+ *  invalid record that was synced, or for any encrypted record that is not authentic. */
 int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out) KVI_NODISCARD;
 
 /** Returns the number of the log that follows this one, or 0. r must have read to the end. */
@@ -247,16 +251,17 @@ void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_read
 bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end);
 
 /** Lets an adopted journal take records: writes the session mark at *end, where its valid records
- *  end, and moves *end past it. A log must have space for an end marker after it. Unless the
- *  journal was finished there,
- *  kvi_journal_rewrite_tail() must follow before anything else is written. */
+ *  end, and moves *end past it. A log must have space for an end marker after the mark. Unless the
+ *  journal was finished (closed cleanly) at *end, kvi_journal_rewrite_tail() must follow before
+ *  anything else is written. */
 int kvi_journal_resume(kvi_journal *j, uint64_t *end) KVI_NODISCARD;
 
 /** Makes an adopted journal durable up to end, the end of a record or mark: writes everything after
- *  the watermark again, and syncs. If a sync failed in the session before, the system may hold
- *  pages that are not on disk and that it considers clean: they can be read, another sync succeeds,
- *  and a power failure loses them. The system may also drop them at any time. So this returns
- *  KV_EIO if the bytes are no longer those that the reader has seen. */
+ *  the watermark again, and syncs. The rewrite is needed because a sync may have failed in the
+ *  previous session. The kernel may then hold pages that it considers clean although they are not
+ *  on disk. Such pages can be read, but a new sync skips them, and a power failure loses them. The
+ *  kernel may also drop them at any time. So this function returns KV_EIO if the bytes are no
+ *  longer those that the journal's reader has seen. */
 int kvi_journal_rewrite_tail(kvi_journal *j, const kvi_mem *mem, uint64_t end) KVI_NODISCARD;
 
 #endif

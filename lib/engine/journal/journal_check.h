@@ -60,9 +60,9 @@ static inline uint64_t kvi_journal_mark_sum(uint64_t seed, uint64_t at, const ui
     return kvi_hash64(mark, KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_mix64(seed + at));
 }
 
-/** Returns the end marker at offset at of the file. Other bytes pass for one with a chance of
- *  at / 2^67. Because of the multiplication, that also holds for a marker that is torn or has a
- *  flipped bit. */
+/** Returns the end marker at offset at of the file. Arbitrary bytes are mistaken for an end marker
+ *  with a probability of at / 2^67. The multiplication scrambles the bits, so a marker that is torn
+ *  or has a flipped bit is no more likely to be accepted. */
 static inline uint64_t kvi_journal_end_encode(uint64_t seed, uint64_t at, uint64_t distance)
 {
     return distance * UINT64_C(0x9e3779b97f4a7c15) ^ kvi_mix64(~seed + at);

@@ -17,13 +17,14 @@
  *   end marker = u64: the distance back to a synced offset, scrambled (journal_check.h)
  *
  * The checksums of slots, notes, records and marks are XXH3-64. Their seeds depend on store, kind,
- * file number and offset; that of a record also covers its length and count (journal_check.h). So
- * remains of an earlier use of the file, and data that belongs elsewhere, do not pass.
+ * file number and offset. The checksum of a record also covers its length and count
+ * (journal_check.h). So remains of an earlier use of the file, and data that belongs elsewhere, do
+ * not pass.
  *
  * A mark takes the place of a record, and says that a new session continued the journal here. Its
- * salt is random and changes the seed of everything after it, except the slots and notes. So
- * records that an earlier session left after this position, complete ones after a torn one, do not
- * pass either.
+ * salt is random and changes the seed of everything after it, except the slots and notes. An
+ * earlier session may have left complete records after a torn one, beyond the mark. With the new
+ * seed, their checksums do not match.
  *
  * The synced offset is the end of a record: everything before it was on disk when the watermark was
  * written. An invalid record at or after the newest valid watermark is a torn tail; before it, an
@@ -40,18 +41,19 @@
  * it. Only then do the first two notes count. The first note of a log has an offset, a sequence and
  * a seed: no record before the offset has a higher sequence, and the seed is that of the records
  * from there on. The first note of a manifest has the number of the newest log with data that is in
- * no table, the generation of the watermark that it was written with, and the manifest's end; with
- * another generation, it is out of date. The second note of a manifest has the store's last
- * sequence, that generation, and the number of the newest log, or 0. Release 0.1.0a writes no
- * notes.
+ * no table, the generation of the watermark that it was written with, and the manifest's end; if
+ * the newest watermark has another generation, the note is out of date. The second note of a
+ * manifest has the store's last sequence, the same watermark generation, and the number of the
+ * newest log, or 0. Release 0.1.0a writes no notes.
  *
- * The third note, the *link*, names the log that comes next, so that its loss is noticed. A log's
- * link has the number of the next log or 0, and the seed of the records at the log's end. With
- * another seed it is out of date, because a session has continued the log. A manifest's link has
- * two log numbers: if MIN_LOG is one of them, that log exists. Its third number counts as a value
- * of NEXT_FILE. The fourth note of a log has the minimum size of its file. The fourth note of a
- * manifest, the *stamp*, has the id of its file and the time of its last change before the stamp
- * (os/fs.h). Releases before 0.6.0 neither write nor read these notes.
+ * The third note, the *link*, names the log that comes next, so that the loss of that log is
+ * noticed. A log's link has the number of the next log or 0, and the seed of the records at the
+ * log's end. With another seed it is out of date, because a session has continued the log. A
+ * manifest's link has two log numbers: if MIN_LOG is one of them, that log exists. The third number
+ * of a manifest's link counts as a value of NEXT_FILE. The fourth note of a log has the minimum
+ * size of its file. The fourth note of a manifest, the *stamp*, has the id of its file and the time
+ * of its last change before the stamp (os/fs.h). Releases before 0.6.0 neither write nor read these
+ * notes.
  *
  * The long note has the store's time (manifest/time_note.h). It is written to both places, which
  * lie in different sectors. The first valid one counts. Releases before 0.6.0 ignore it.

@@ -428,8 +428,8 @@ static bool take_end(kvi_journal_reader *r, const uint8_t *bytes, uint64_t at)
 }
 
 /* Reads the end markers of a log from r->at on. A marker at r->at itself is the last one that was
- * written, so the search ends. If there is none, the write at r->at was torn or damaged, and the
- * rest of the file is searched. */
+ * written, so the search ends there. If no marker is at r->at, the write at that offset was torn or
+ * damaged, and the rest of the file is searched. */
 static int read_ends(kvi_journal_reader *r)
 {
     for (uint64_t at = r->at; at + KVI_JOURNAL_END_LEN <= r->file_size;) {
