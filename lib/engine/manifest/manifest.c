@@ -47,8 +47,9 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
-/* Writes the header's link note: the first log that must exist before the next record, the one that
- * must exist after it, and the next file number. So the note holds with or without that record. */
+/* Writes the header's link note: `before` and `after` are the oldest log that must exist before and
+ * after the manifest's next record, and next_file is the next file number. With both logs in it,
+ * the note is true whether or not that record reaches the disk. */
 static int put_link(const kvi_journal *j, uint64_t before, uint64_t after, uint64_t next_file)
 {
     return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE,
@@ -69,7 +70,8 @@ static void stamp(kvi_manifest *m)
         m->stamp = (kvi_manifest_stamp){file.id, file.changed_ns};
 }
 
-/* Stamps twice: the first write updates the file's change time, and the second records it. */
+/* Writes the stamp (the file's id and change time) twice: the first write updates the file's change
+ * time, and the second records it. */
 void kvi_manifest_put_stamp(kvi_manifest *m)
 {
     stamp(m);
@@ -253,8 +255,8 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         stamp(m);
     } else if (switching) {
         m->broken = err;
-        /* Remember the new manifest, so that the next roll deletes it. If this fails, the next open
-         * does. */
+        /* Remember the new manifest, so that the next roll deletes it. If there is no memory to
+         * remember it, the next open deletes it. */
         (void)!kvi_buf_append(&m->unsure, &manifest_no, sizeof manifest_no);
     }
     kvi_buf_deinit(&record);
@@ -359,10 +361,11 @@ int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time)
 
 /* --- between sessions --------------------------------------------------------------------- */
 
-/* Makes sure that CURRENT on disk names this manifest. A session mark or an edit proves that an
- * earlier session has done so. Otherwise CURRENT is written again: its rename may be visible
- * although the sync has failed, and another sync would not write it. If the disk is full, the
- * directory is only synced, because the store must still open. */
+/* Makes sure that CURRENT on disk names this manifest. A session mark or an edit in the manifest
+ * proves that an earlier session has made CURRENT durable. Without that proof, CURRENT is written
+ * again: its rename may be visible although the directory's sync has failed, and another sync would
+ * not write the rename. If the disk is full, the directory is only synced, because the store must
+ * still open. */
 static int confirm_current(const kvi_manifest *m, const kvi_manifest_store *store)
 {
     int err;

@@ -10,26 +10,26 @@
  * 3. A failed write or sync of an append breaks the manifest, and so does a roll that fails at its
  *    rename or later. Every further append then fails with that error. So does every roll, unless
  *    the error is KV_ENOSPC: then a roll repairs the manifest, because it writes new files.
- * 4. If the manifest is broken, its last edit may or may not be on disk, and so may the new
- *    manifest. Files that either state needs must not be deleted: neither those that the edit added
- *    nor those that it removed.
+ * 4. If the manifest is broken, its last edit, or the new manifest of a failed roll, may or may not
+ *    be on disk. Files that either state needs must not be deleted: neither those that the edit
+ *    added nor those that it removed.
  * 5. A watermark follows each edit, so that damage to an edit in force can be told from a torn
- *    edit. The watermark has a sync of its own. Otherwise a power loss could take it, and damage
- *    to the edit of a flush would drop writes whose log is already gone.
+ *    edit. The watermark has a sync of its own. Otherwise a power loss could lose the watermark,
+ *    and damage to the edit of a flush would drop writes whose log is already gone.
  * 6. Edits are written to space that the file already has: zeros, written ahead. So a full disk is
  *    noticed before an edit is begun, and breaks nothing, except on a copy-on-write file system.
  * 7. A new session continues the existing manifest. If it was finished (closed cleanly, and not
- *    written since), all of it is in force, and so is CURRENT: nothing is synced, and nothing is
- *    written before the first edit. Otherwise its last edit, its watermark, the mark after it and
- *    its entry in the directory may only be in the system's memory, and are synced before the
- *    session relies on them. If it has only its first record, CURRENT is written again, because
+ *    written since), the whole manifest and CURRENT are durable: nothing is synced, and nothing is
+ *    written before the first edit. Otherwise the manifest's last edit, its watermark, the session
+ *    mark and the directory entry may be only in the page cache, and are synced before the session
+ *    relies on them. If the manifest has only its first record, CURRENT is written again, because
  *    the sync of its rename may have failed.
  * 8. The manifest is rolled when the last table from before a key change, or from before the store
  *    was encrypted, is gone. Otherwise an attacker could cut off the later edits, and forge the
  *    tables that the earlier ones name.
  * 9. The link in the header (journal/journal_format.h) says whether the minimum log number is that
- *    of a log. It is written before an edit that changes that, and keeps the earlier number, so it
- *    holds with or without the edit.
+ *    of an existing log. The link is written before any edit that changes the answer. It has both
+ *    the old and the new log number, so it is true with or without the edit.
  * 10. After each write to the manifest, a *stamp* in its header records the file's id and change
  *     time. So a later session can tell whether the file is still the one that the store has
  *     written and synced, and which other files are newer.
@@ -85,8 +85,8 @@ typedef struct kvi_manifest_state {
     bool finished;              /* after a load: no edit was begun since a clean close */
     kvi_manifest_closed closed; /* after a load, if `finished`: the notes of that close */
     uint64_t manifest_no;       /* after a load: the file number of the manifest */
-    /* After a load: the header has a next file number, so an unknown table can prove that the
-     * manifest is an older copy (invariant 11). Releases before 0.6.0 write none. */
+    /* After a load: the header has a next file number, so a table with a higher number can prove
+     * that the manifest is an older copy (invariant 11 above). Releases before 0.6.0 write none. */
     bool has_link;
     kvi_manifest_stamp stamp; /* after a load: the stamp in the header */
     kvi_time_note time;
@@ -114,8 +114,9 @@ typedef struct kvi_manifest {
 } kvi_manifest;
 
 /** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
- *  it. Returns the errors of kvi_current_unlock(). File objects get on_obsolete and user; on
- *  failure on_obsolete was not called. Changes nothing on disk. */
+ *  it. Returns the errors of kvi_current_unlock(). The file objects of the loaded version get the
+ *  callback on_obsolete and its argument `user`. A load that fails never calls on_obsolete. Changes
+ *  nothing on disk. */
 int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_crypt *crypt,
                       kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_state *out)
     KVI_NODISCARD;
@@ -133,8 +134,8 @@ int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_
  *  A table is deleted only after the edit that removes it is in force. So if the current manifest
  *  names a table that is missing, the store did not delete it. If the directory has other tables
  *  instead, the manifest may be an older copy, restored from a backup, and opening the store with
- *  it would delete the newer tables as orphans. Otherwise the missing table is damage of its own
- *  (lsm/damage.h). */
+ *  that copy would delete the newer tables as orphans. Otherwise the missing table is damage of its
+ *  own (lsm/damage.h). */
 int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v) KVI_NODISCARD;
 
 /** Returns whether the table's file exists. */
@@ -161,10 +162,11 @@ int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store) KVI_NO
 int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no)
     KVI_NODISCARD;
 
-/** Returns whether it is time to replace the manifest by a new one. That is so if it has reached
- *  `bytes`, and more than half of it is edits or is not needed to describe v, the current version.
- *  With low_space, a smaller size is enough. Also returns true once the last table from before a
- *  key change is gone, so that no record names a table that the old key could forge. */
+/** Returns whether it is time to replace the manifest by a new one. It is time if the manifest has
+ *  reached `bytes`, and more than half of the manifest is edits or is not needed to describe v, the
+ *  current version. With low_space, a smaller size is enough. Also returns true once the last table
+ *  from before a key change is gone, so that no record names a table that the old key could
+ *  forge. */
 bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
                              bool low_space);
 
@@ -177,9 +179,9 @@ int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCAR
  *  copy. May be called before kvi_manifest_resume(). Fails like kvi_manifest_append(). */
 int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 
-/** Replaces the time note, with one sync. May be called before kvi_manifest_resume(), and a cleanly
- *  closed manifest still counts as such. After a failure the manifest stays usable, because no edit
- *  depends on this sync. */
+/** Replaces the time note, with one sync. May be called before kvi_manifest_resume(). A cleanly
+ *  closed manifest still counts as cleanly closed afterwards. After a failure the manifest stays
+ *  usable, because no edit depends on this sync. */
 int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time) KVI_NODISCARD;
 
 /** Records a clean close, so that the next session need not sync the manifest. closed: the notes

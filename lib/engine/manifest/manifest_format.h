@@ -1,7 +1,7 @@
 /*
  * The format of a manifest record's payload and of the file CURRENT. Format 1. All numbers are
  * little-endian. Format 2 is that of an encrypted store: see crypt/crypt_format.h. The table
- * format (sstable/table_format.h) is another number, which field 10 holds.
+ * format (sstable/table_format.h) is numbered separately, and is stored in field 10.
  *
  * payload = fields…, in any order, each: id u8, then
  *   1 STORE       layout u8, filter seed u64, context seed u64

@@ -5,7 +5,8 @@
  *    contents are on disk. So a crash leaves files that are recognized either by their name or by
  *    their contents (lsm/recovery/own_files.h).
  * 2. A file never replaces another one. Numbers whose name is taken are skipped. If another program
- *    takes the name meanwhile, the rename returns KV_EEXIST, and the work begins again.
+ *    takes the name meanwhile, the rename returns KV_EEXIST, and the caller starts again with
+ *    another number.
  */
 #ifndef KVI_MANIFEST_NEW_FILE_H
 #define KVI_MANIFEST_NEW_FILE_H

@@ -24,7 +24,8 @@ typedef struct kvi_time_note {
     int64_t guarded_ms;          /* latest expiry that was written while the downtime was unknown */
     int64_t skip_at_ms, skip_ms; /* from skip_at_ms on, the store's time is skip_ms later */
     uint32_t count;              /* number of offsets in use; 0: there is no note */
-    /* time_ms minus the wall clock, for the last settings of that clock. The newest is first. */
+    /* Offsets of the store's time from the wall clock (time_ms minus the wall clock), one for each
+     * of the last few times that the wall clock was set. The newest is first. */
     int64_t offsets_ms[KVI_TIME_NOTE_OFFSETS];
 } kvi_time_note;
 

@@ -28,7 +28,7 @@
 #define KVI_VERSION_FILE_NO_MAX      (UINT64_MAX >> 8) /* limit of file numbers */
 /* Limit of a table's size: no sum over a store overflows. */
 #define KVI_VERSION_FILE_BYTES_MAX   (UINT64_C(1) << 42)
-/* Limit of a table's entries, for the same reason. */
+/* Limit of a table's entries: no sum over a store overflows. */
 #define KVI_VERSION_FILE_ENTRIES_MAX (UINT64_C(1) << 42)
 
 #define KVI_VERSION_FILE_POINTS 64u
@@ -63,8 +63,8 @@ struct kvi_version_file {
      * task uses this field. */
     kvi_version_hidden hidden;
     /* No delete in the table is older than delete_seq_min, and no other entry is newer than
-     * value_seq_max. Fixed before the table is in a version. Not recorded in the manifest, so they
-     * are seq_min and seq_max after a restart. */
+     * value_seq_max. Fixed before the table is in a version. The manifest does not record these two
+     * fields, so they equal seq_min and seq_max after a restart. */
     uint64_t delete_seq_min, value_seq_max;
     /* Inputs of the compaction policy (lsm/policy/policy.h). new_keys counts the entries that are
      * known to replace no older ones. read_cost_before is the session's read cost when the table
@@ -81,7 +81,9 @@ struct kvi_version_file {
     uint8_t splits;
     bool has_compression; /* known to use this session's compression; for the compaction task */
     bool loose;           /* compressed less, so that it decodes faster; for the compaction task */
-    bool stale_at_once;   /* stale_ms had passed at its creation; for the compaction task */
+    /* The time stale_ms had already passed when the table was created. Only the compaction task
+     * uses this field. */
+    bool stale_at_once;
     /* Stored bytes of the slow-to-decode blocks that this session's readers have decompressed: see
      * kvi_sst_table_count_decoding(). */
     _Atomic uint64_t decoded;
@@ -181,7 +183,7 @@ int kvi_version_apply(kvi_version *base, const kvi_version_edit *e, kvi_version 
 void kvi_version_ref(kvi_version *v);
 void kvi_version_unref(kvi_version *v); /* NULL is allowed */
 
-/** Returns the memory of the descriptions of a level's tables. Each has two keys. */
+/** Returns the memory of a level's file objects, including the smallest and largest key of each. */
 size_t kvi_version_description_bytes(const kvi_version *v, uint32_t level);
 
 /** Returns the total file size of the version's tables. */

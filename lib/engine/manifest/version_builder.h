@@ -3,8 +3,8 @@
  * the number of edits times the number of tables. A hash table finds tables by number.
  *
  * 1. After each edit, the builder holds the same tables as a version to which the edits were
- *    applied one by one. Only the last step checks that levels are disjoint, and applies the
- *    changes of range tombstones.
+ *    applied one by one. Only kvi_version_builder_finish() checks that levels are disjoint, and
+ *    applies the changes of range tombstones.
  * 2. The builder holds references to its files.
  *
  * One thread.
