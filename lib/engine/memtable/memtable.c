@@ -166,8 +166,8 @@ void kvi_memtable_prefetch(const kvi_memtable *m, kvi_slice key, size_t value_le
         KVI_PREFETCH(m->block + at);
 }
 
-/* Allocates `bytes` of claimed space for entries, and releases the `slack` that they have claimed
- * beyond that. Returns the offset of the space. */
+/* Allocates `bytes` of claimed space for entries, and releases the `slack` bytes that the entries
+ * have claimed but do not need. Returns the offset of the space. */
 static size_t take_space(kvi_memtable *m, uint64_t bytes, uint64_t slack)
 {
     uint64_t change = bytes - (slack << USAGE_CLAIMED_SHIFT);

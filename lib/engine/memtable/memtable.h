@@ -6,8 +6,8 @@
  * 1. Entries are only added. None moves or is freed before the whole memtable is, so readers take
  *    no lock.
  * 2. Space is claimed before a write gets its sequence, so an insertion cannot fail.
- * 3. An entry is complete before the link that makes it reachable is set. Its sequence decides
- *    which readers see it, not its presence.
+ * 3. An entry is complete before the link that makes it reachable is set. Being linked does not
+ *    make an entry visible: its sequence number decides which readers see it.
  * 4. Memtables are reference-counted, and views hold references. A reader copies what it wants to
  *    keep.
  */
@@ -115,8 +115,8 @@ kvi_range_tombstones *kvi_memtable_set_ranges(kvi_memtable *m, kvi_range_tombsto
 typedef void kvi_memtable_sample_fn(void *user, uint64_t tag, size_t bytes, uint64_t weight);
 
 /** Calls fn for a sample of the keys in [from, to), with the tag of the newest entry and the length
- *  of its key and value. Each stands for `weight` keys. A small range is sampled completely. Any
- *  thread. */
+ *  of its key and value. Each sampled key stands for `weight` keys. A small range is sampled
+ *  completely. Any thread. */
 void kvi_memtable_sample(const kvi_memtable *m, kvi_slice from, kvi_slice to,
                          kvi_memtable_sample_fn *fn, void *user);
 

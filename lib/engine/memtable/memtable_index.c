@@ -5,10 +5,11 @@
  * offset of the chain's first entry (32 bits) | marks (28 bits) | length of the chain (4 bits)
  *
  * 1. A chain has at most one entry of each key: the first that was added, or either of two that
- *    were added at once. Its `newest` leads to the entry with the highest tag, and only ever moves
- *    to higher ones. Older entries follow that one in the list.
- * 2. The marks are a small Bloom filter: each key of a chain sets one bit. If its bit is not set, a
- *    key is absent, and no entry needs to be read.
+ *    were added at once. The `newest` link of that entry leads to the key's entry with the highest
+ *    tag, and only ever moves to higher tags. The key's older entries follow the newest one in the
+ *    skip list.
+ * 2. The marks are a small Bloom filter: each key of a chain sets one bit. If a key's bit is not
+ *    set, the key is absent, and no entry needs to be read.
  * 3. A chain of CHAIN_MAX keys takes no more: its length becomes CHAIN_FULL. A get that does not
  *    find a key there searches the list. So no set of keys makes a get slower than the list, and
  *    the hash needs no secret seed.

@@ -6,7 +6,8 @@
  * Why a search needs no lock: an entry and its link of a level are written before a release
  * operation publishes the entry on that level, and a search that follows a link acquires. An entry
  * found on one level is linked on all lower levels, or will be by the thread that inserts it. A
- * search that descends from it only needs the entry's own links, and these were written before.
+ * search that descends from the entry needs only the entry's own links, which were written before
+ * the entry was published.
  */
 #include "engine/memtable/memtable_node.h"
 #include "system/base/check.h"
@@ -140,8 +141,9 @@ uint32_t kvi_memtable_list_last(const kvi_memtable *m)
 
 /* --- inserting ---------------------------------------------------------------------------- */
 
-/* Finds the splice without a search, if the entry comes right after recent ones, as it does when
- * keys ascend. Every guess is verified, because other threads change `recent` too. */
+/* Finds the new entry's neighbours in the list (its splice) without a search. That works if the
+ * entry comes right after recently inserted entries, as it does when keys ascend. Every guess is
+ * verified, because other threads change `recent` too. */
 static bool guess_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
 {
     const place p = place_of(e->key, e->tag);
@@ -161,9 +163,10 @@ static bool guess_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
     return true;
 }
 
-/* A fast path for an overwrite: finds its splice from the predecessors that the key's newest entry
- * has kept. The start is verified, because entries of a key may be added out of order. Returns
- * false if the search has to begin at the head. */
+/* A fast path for an overwrite: finds the new entry's neighbours (its splice) by starting at the
+ * predecessors that are saved in the key's newest entry. That starting point is verified, because
+ * entries of a key may be added out of order. Returns false if the search has to begin at the
+ * head. */
 static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
 {
     uint32_t newest =
@@ -198,7 +201,8 @@ static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
     return kvi_shortcut(m->shortcuts, KVI_SHORTCUT_RESUME_SEARCH);
 }
 
-/* A search for a splice that pauses before each entry that it has to read. */
+/* A search for a new entry's neighbours (its splice). The search pauses before each entry that it
+ * has to read. */
 typedef struct search {
     place place;
     kvi_memtable_splice *splice;
@@ -266,8 +270,9 @@ static bool are_new_and_ascend(const kvi_memtable_insertion *all, unsigned count
     return true;
 }
 
-/* A fast path for new keys that ascend: searches only for the first. Each further key in the same
- * gap of the list follows the ones before it. Returns the number of splices that it has set. */
+/* A fast path for new keys that ascend: searches the list only for the first key. Each further key
+ * that falls into the same gap of the list is placed after the keys before it. Returns the number
+ * of entries whose neighbours (splices) are set. */
 static unsigned chain_splices(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count)
 {
     kvi_memtable_splice gap;

@@ -11,8 +11,8 @@
  * 1. Offset 0 is no entry, because the first one has links before it.
  * 2. Keys are aligned to KVI_MEMTABLE_NODE_ALIGN, so they can be compared word by word.
  * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
- * 4. The index leads to the entry of a key that was added first, and that entry leads to the newest
- *    one.
+ * 4. For each key, the index leads to the entry that was added first. That entry leads to the key's
+ *    newest entry.
  * 5. An entry that overwrites a key in the index keeps two of its predecessors in the list. The
  *    search for the key's next entry begins there, because no entry is ever removed.
  */
@@ -25,19 +25,20 @@
 #define KVI_MEMTABLE_NODE_ALIGN 8u
 
 /** Number of levels of the skip list. Half of the entries of a level are on the next one too.
- *  Compared with a quarter, that was measured as equally fast with 60,000 entries and 25 % faster
- *  with a million, because the next candidates on the level below can be prefetched. */
+ *  Promoting a half was measured against promoting a quarter: it is equally fast with 60,000
+ *  entries, and 25 % faster with a million, because the next candidates on the level below can be
+ *  prefetched. */
 #define KVI_MEMTABLE_HEIGHT_MAX 20u
 
 typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
 
-/** The level of kvi_memtable_node.start_high. One entry in 16 is higher than that, so its insertion
- *  must search from the head. */
+/** The level of kvi_memtable_node.start_high. One entry in 16 is higher than this level. The
+ *  insertion of such an entry must search from the head. */
 #define KVI_MEMTABLE_START_LEVEL 3u
 
 typedef struct kvi_memtable_node {
     union {
-        struct { /* for the index, in the entry of a key that was added first */
+        struct { /* for the index; only in the first entry that was added for a key */
             kvi_memtable_link newest; /* the entry of this key with the highest tag */
             kvi_memtable_link chain;  /* the next key in the bucket */
         };
@@ -166,8 +167,9 @@ typedef struct kvi_memtable_insertion {
     kvi_memtable_splice splice;
 } kvi_memtable_insertion;
 
-/** Finds the splices of up to KVI_MEMTABLE_ADDITIONS_MAX entries. The caller adds them in this
- *  order, because a splice may refer to an earlier one of them. */
+/** Finds the neighbours in the list (splices) of up to KVI_MEMTABLE_ADDITIONS_MAX entries. The
+ *  caller must add the entries in array order, because an entry's neighbour may be an earlier entry
+ *  of the array. */
 void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertion *all,
                                     unsigned count);
 

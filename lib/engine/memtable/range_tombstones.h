@@ -2,17 +2,17 @@
  * Range tombstones: each deletes all keys of a range in one write. A tombstone of sequence t covers
  * from <= key < to, and hides entries older than t from every reader at t or later.
  *
- * There are few of them, so they are not stored in tables. A memtable has a set of those written to
- * it (memtable.h). A version has a set of those that were flushed (manifest/version.h), and the
- * manifest records it. A tombstone is removed when it no longer hides anything
+ * There are few range tombstones, so they are not stored in tables. A memtable has a set of those
+ * written to it (memtable.h). A version has a set of those that were flushed (manifest/version.h),
+ * and the manifest records it. A tombstone is removed when it no longer hides anything
  * (lsm/background/range_reclaim.c).
  *
  * 1. A set is immutable and reference-counted; a change creates a new one.
  * 2. Its tombstones are ordered by sequence, and no two have the same.
  * 3. The bounds of all ranges (`edges`) split the keys into fragments. Within a fragment (`place`),
- *    the same tombstones apply to all keys. A segment tree over the fragments finds them (Bentley,
- *    "Solutions to Klee's rectangle problems", 1977): n tombstones take O(n log n) space, however
- *    they overlap, and a lookup takes O(log² n) steps.
+ *    the same tombstones apply to all keys. A segment tree over the fragments finds those
+ *    tombstones (Bentley, "Solutions to Klee's rectangle problems", 1977): n tombstones take O(n
+ *    log n) space, however they overlap, and a lookup takes O(log² n) steps.
  * 4. A snapshot can keep any number of tombstones in a version. So a set is a stack of runs, each
  *    with its own fragments, and a change builds only the newest runs again (Bentley and Saxe,
  *    "Decomposable searching problems", 1980). A run has at least KVI_RANGE_RUN_RATIO times as many
@@ -121,8 +121,8 @@ typedef struct kvi_range_tombstones {
 int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *base,
                                 const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
-/** Like kvi_range_tombstones_change(), which builds a single run, but shares the older runs with
- *  base and builds only the newest ones. */
+/** Like kvi_range_tombstones_change(), but shares the older runs with base, and rebuilds only the
+ *  newest runs. kvi_range_tombstones_change() rebuilds the whole set as a single run. */
 int kvi_range_tombstones_stack(const kvi_mem *mem, kvi_range_tombstones *base,
                                const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
