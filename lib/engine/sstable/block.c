@@ -68,7 +68,7 @@ int kvi_sst_block_corrupt(uint64_t file_no, uint64_t offset, enum kvi_sst_block_
 /* --- in memory ---------------------------------------------------------------------------- */
 
 /* Allocates a block with space for cap bytes of payload, charges it, and gives it one reference.
- * Returns NULL with a detail if out of memory. */
+ * If out of memory, sets the thread's error detail and returns NULL. */
 static kvi_sst_block *block_new(const kvi_sst_env *ctx, size_t cap,
                                 enum kvi_budget_consumer consumer)
 {

@@ -77,14 +77,15 @@ uint64_t kvi_sst_block_seed(uint64_t store_seed, uint64_t file_no, uint64_t offs
 uint64_t kvi_sst_block_sum(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                            enum kvi_sst_block_kind kind, kvi_slice bytes);
 
-/** Returns KV_ECORRUPT. The detail contains the file, the offset and kind of the block, and why. */
+/** Returns KV_ECORRUPT. The thread's error detail contains the file, the offset and kind of the
+ *  block, and why. */
 int kvi_sst_block_corrupt(uint64_t file_no, uint64_t offset, enum kvi_sst_block_kind kind,
                           const char *why);
 
 /** Reads, verifies and decompresses one block, and returns it with one reference for the caller.
  *  The budget counts its memory for `consumer`. If the caller knows the file's size, it must have
- *  checked that `at` lies within the file. KV_ECORRUPT: the detail names the file and the offset.
- *  Any thread. */
+ *  checked that `at` lies within the file. After KV_ECORRUPT, the thread's error detail names the
+ *  file and the offset. Any thread. */
 int kvi_sst_block_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                        kvi_sst_handle at, enum kvi_sst_block_kind kind,
                        enum kvi_budget_consumer consumer, kvi_sst_block **out) KVI_NODISCARD;
@@ -94,7 +95,8 @@ int kvi_sst_block_decode(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handl
                          enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
                          kvi_slice bytes, kvi_sst_block **out) KVI_NODISCARD;
 
-/** Creates a block with a payload of len bytes, which the caller writes before it shares it. */
+/** Creates a block with a payload of len bytes, which the caller must fill in before sharing the
+ *  block. */
 int kvi_sst_block_alloc(const kvi_sst_env *ctx, enum kvi_budget_consumer consumer, size_t len,
                         kvi_sst_block **out) KVI_NODISCARD;
 

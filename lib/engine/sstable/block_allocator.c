@@ -187,7 +187,7 @@ static bool give_run(kvi_sst_block_allocator *a, kvi_sst_chunk *c, uint32_t at, 
 
 /* --- spares: the caller holds the lock ---------------------------------------------------- */
 
-/* Returns a spare of exactly n cells, or NULL. */
+/* Returns a spare (a freed run that was kept for reuse) of exactly n cells, or NULL. */
 static uint8_t *take_spare(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk **out)
 {
     for (uint32_t i = a->spare_count; i-- > 0;) {
@@ -202,7 +202,8 @@ static uint8_t *take_spare(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk
     return NULL;
 }
 
-/* Frees the oldest spare. Returns its chunk if that is no longer needed, otherwise NULL. */
+/* Frees the oldest spare (a run that was kept for reuse). Returns the spare's chunk if the chunk is
+ * no longer needed, otherwise NULL. */
 static kvi_sst_chunk *drop_spare(kvi_sst_block_allocator *a)
 {
     spare oldest = a->spares[0];

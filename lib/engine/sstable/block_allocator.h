@@ -3,8 +3,8 @@
  * all threads allocate from the same chunks.
  *
  * The C library's allocator keeps freed memory for the thread that had allocated it, and leaves
- * holes between allocations that remain. With it, a process that read with eight threads used three
- * times the budget of its store.
+ * holes between allocations that remain. With that allocator, a process that read with eight
+ * threads used three times the budget of its store.
  *
  * 1. A chunk is an array of cells. A block gets the first run of free cells that is long enough. So
  *    blocks of all sizes share the memory, and the last chunks become empty first.

@@ -35,9 +35,9 @@ int kvi_sst_block_builder_add(kvi_sst_block_builder *b, kvi_slice key, uint64_t 
 /** Returns the length of the payload if it were finished now. */
 size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b);
 
-/** Completes the payload and returns it. It belongs to the builder and is valid until reset, which
- *  must be the next call. If there are entries, it is followed by KVI_SST_TRAILER_LEN bytes of
- *  space for a trailer. */
+/** Completes the payload and returns it. The payload belongs to the builder and is valid until the
+ *  builder is reset, which must be the next call. If there are entries, the payload is followed by
+ *  KVI_SST_TRAILER_LEN bytes of space for a trailer. */
 kvi_slice kvi_sst_block_builder_finish(kvi_sst_block_builder *b);
 
 /** Copies the finished payload raw to out, and inserts `pad` zero bytes between the slots and the

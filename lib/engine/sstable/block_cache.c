@@ -9,8 +9,9 @@
 #define BUCKETS_MIN 64u
 #define BUCKETS_MAX (UINT32_C(1) << 26)
 
-/* Limit of the evicted blocks that are not freed yet, as 1 / LEAVING_PART of the budget. Above it,
- * no block is admitted if they and the memory in use together exceed the budget. */
+/* Limit of the evicted blocks that are not freed yet, as 1 / LEAVING_PART of the budget. Above this
+ * limit, no block is admitted while the unfreed blocks and the memory in use together exceed the
+ * budget. */
 #define LEAVING_PART 16u
 
 /* The cache leaves as much of the budget free as other consumers have used at their peak. That
@@ -140,9 +141,10 @@ static void unref_retired(kvi_retired *retired)
 }
 
 /* Releases evicted blocks, which are linked by their queue links. Called without the lock. Returns
- * the number of bytes. The bytes are released from the budget immediately, and the cache's
- * references when no reader can be peeking at the blocks. Blocks that readers hold stay charged. If
- * a reader takes a reference at this very moment, unref_retired() charges the block again. */
+ * the number of bytes. The bytes are released from the budget immediately. The cache's references
+ * are dropped later, when no lock-free reader can still be using the blocks. Blocks that readers
+ * hold stay charged. If a reader takes a reference at this very moment, unref_retired() charges the
+ * block again. */
 static size_t release_all(kvi_sst_cache *c, kvi_list *gone)
 {
     size_t bytes = 0;
@@ -206,9 +208,11 @@ size_t kvi_sst_cache_reclaim(void *cache, size_t want)
     return total;
 }
 
-/* Returns by how many bytes the cache, with `more` added, exceeds the memory that other consumers
- * leave. Memtables are repeatedly freed and allocated. If the cache used their memory in between,
- * it would soon have to evict scattered blocks again, and would leave holes in memory. */
+/* Returns by how many bytes the cache would exceed its limit after adding `more` bytes. The limit
+ * is the memory that other consumers leave free. Memtables are repeatedly freed and allocated, so
+ * the memory that is reserved for them never counts as free. If the cache used that memory in
+ * between, the cache would soon have to evict scattered blocks again, and would leave holes in
+ * memory. */
 static size_t over_limit(const kvi_sst_cache *c, size_t more)
 {
     size_t held = kvi_budget_held(c->budget, KVI_BUDGET_CACHE);
@@ -235,9 +239,10 @@ static void keep_for_others(kvi_sst_cache *c, size_t bytes)
     atomic_store_explicit(&c->kept, kept, memory_order_relaxed);
 }
 
-/* Returns whether evicted blocks use too much memory. While a reader sleeps inside its epoch, no
- * block that was evicted since can be freed, although its bytes have left the budget. A block that
- * is not admitted, however, is freed immediately. */
+/* Returns whether evicted blocks that are not freed yet use too much memory, so that new blocks
+ * should not be admitted. While a reader sleeps inside its epoch, no block that was evicted since
+ * can be freed, although its bytes have left the budget. A block that is not admitted, however, is
+ * freed immediately. */
 static bool is_held_up(const kvi_sst_cache *c)
 {
     size_t leaving = atomic_load_explicit(&c->budget->leaving, memory_order_relaxed);

@@ -4,15 +4,15 @@
  *
  * 1. A block is identified by (file number, offset). File numbers are never reused. An open table
  *    has a slot for each data block or, if its index and filter are read on demand, for each piece
- *    of them. A slot points directly to the cached copy. Within an epoch, a reader may use that
- *    copy without a lock or a reference (kvi_sst_cache_peek()).
+ *    of the index and the filter. A slot points directly to the cached copy. Within an epoch, a
+ *    reader may use that copy without a lock or a reference (kvi_sst_cache_peek()).
  * 2. The cache holds one reference to each of its blocks, and a get adds one for the caller. A
- *    block that readers hold may leave the cache (kvi_sst_cache_drop_file()) and exists until they
- *    drop it.
+ *    block that readers hold may leave the cache (kvi_sst_cache_drop_file()) and exists until the
+ *    readers drop their references.
  * 3. The cache uses the memory that the rest of the budget leaves free, and releases it on demand
- *    (it is the budget's reclaimer). Blocks and the cache's own tables are charged as
+ *    (the budget calls kvi_sst_cache_reclaim()). Blocks and the cache's own tables are charged as
  *    KVI_BUDGET_CACHE. The bytes of an evicted block are released from the budget immediately,
- *    although it is freed only when no reader can be using it, usually one call later.
+ *    although the block is freed only when no reader can be using it, usually one call later.
  * 4. cache_policy.h decides which blocks are evicted, so that a scan does not displace hot blocks.
  *
  * Sharded by hash. A shard's lock is held during a lookup, but never during I/O or while a block is
@@ -36,12 +36,12 @@ int kvi_sst_cache_new(const kvi_mem *mem, kvi_budget *budget, kvi_epoch *epoch,
 void kvi_sst_cache_leave(kvi_sst_cache *c, size_t memtables, size_t margin);
 
 /** Frees the cache. Blocks that readers hold exist until the last reference is dropped. No thread
- *  may use the cache or the budget's reclaimer any more. NULL is allowed. */
+ *  may use the cache or make the budget reclaim memory from it any more. NULL is allowed. */
 void kvi_sst_cache_free(kvi_sst_cache *c);
 
 /** Returns the block that slot points to, or NULL. The caller must be within the cache's epoch. To
- *  use the block after leaving it, the caller takes a reference first. Does not count a hit; see
- *  kvi_sst_cache_count_peeks(). */
+ *  use the block after leaving the epoch, the caller takes a reference first. Does not count a hit;
+ *  see kvi_sst_cache_count_peeks(). */
 static inline kvi_sst_block *kvi_sst_cache_peek(kvi_sst_slot *slot)
 {
     kvi_sst_block *b = atomic_load(&slot->block);
@@ -75,10 +75,10 @@ bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
 bool kvi_sst_cache_wants(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, size_t len);
 
 /** Offers a block that was just read, is already charged as KVI_BUDGET_CACHE, and is in no cache.
- *  The cache first evicts blocks until the budget is met, then takes its own reference. It declines
- *  the block if that is impossible, if another thread has added the same block, or if it would have
- *  to evict others for a block without recent requests (cache_policy.h). slot is used as in
- *  kvi_sst_cache_get(). The caller holds no lock. */
+ *  The cache first evicts blocks until the budget is met, then takes its own reference. The cache
+ *  declines the block if the budget cannot be met, if another thread has added the same block, or
+ *  if it would have to evict others for a block without recent requests (cache_policy.h). slot is
+ *  used as in kvi_sst_cache_get(). The caller holds no lock. */
 void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_sst_slot *slot,
                        kvi_sst_block *block);
 
@@ -93,8 +93,8 @@ void kvi_sst_cache_drop(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
  *  unknown. */
 void kvi_sst_cache_drop_file(kvi_sst_cache *c, uint64_t file_no);
 
-/** Evicts at least `want` bytes, or as many as no reader holds. Returns the number of bytes. It is
- *  the budget's kvi_budget_reclaim_fn. */
+/** Evicts at least `want` bytes if possible, but no block that a reader holds. Returns the number
+ *  of evicted bytes. This function is the budget's kvi_budget_reclaim_fn. */
 size_t kvi_sst_cache_reclaim(void *cache, size_t want);
 
 void kvi_sst_cache_counts(const kvi_sst_cache *c, uint64_t *hits, uint64_t *misses);

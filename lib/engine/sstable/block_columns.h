@@ -19,8 +19,9 @@
  *  most KVI_SST_COLUMNS_MAX bytes. */
 size_t kvi_sst_columns_encode(kvi_slice raw, uint8_t *out);
 
-/** Restores a payload of exactly raw_len bytes. Returns false if the columns are malformed. It may
- *  read KVI_SST_COLUMNS_SLACK bytes after them. The order of the entries is not checked. */
+/** Restores a payload of exactly raw_len bytes. Returns false if the columns are malformed. May
+ *  read up to KVI_SST_COLUMNS_SLACK bytes past the end of the columns. The order of the entries is
+ *  not checked. */
 bool kvi_sst_columns_decode(kvi_slice columns, uint8_t *raw, size_t raw_len) KVI_NODISCARD;
 
 #endif

@@ -4,7 +4,7 @@
  *
  * 1. The payload is borrowed and checked during the iteration. Malformed bytes cause KV_ECORRUPT,
  *    never an out-of-bounds read or an endless loop. The caller, which knows the file, sets the
- *    detail. The order of entries is not checked.
+ *    thread's error detail. The order of entries is not checked.
  * 2. The current entry points into the payload. The cursor allocates nothing.
  */
 #ifndef KVI_SSTABLE_BLOCK_CURSOR_H

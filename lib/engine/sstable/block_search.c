@@ -3,8 +3,8 @@
  *
  * A binary search over the slots, which are plain numbers, comes first. Each slot has its key's
  * *head*: the four bytes after the block's common prefix. Then only entries with the same head as
- * the requested key are compared, usually one. So its cache lines are the only ones read besides
- * those of the slots.
+ * the requested key are compared, usually one. So a search usually reads only the cache lines of
+ * the slots and of that one entry.
  */
 #include "engine/sstable/block_search.h"
 
@@ -89,8 +89,8 @@ int kvi_sst_layout_search(const kvi_sst_layout *l, kvi_slice key, uint64_t tag,
     err = compare_at(l, low < l->count ? low : low - 1, key, tag, out, &order, &alike);
     if (err)
         return err;
-    /* The key does not share the common prefix, so heads are meaningless: the key sorts before or
-     * after all entries. */
+    /* The key does not share the common prefix, so the key bytes in the slots (heads) cannot be
+     * compared: the key sorts before or after all entries. */
     if (KVI_UNLIKELY(alike < l->skip))
         return first_entry(l, order < 0 ? l->count : 0, 0, key, tag, out);
     if (KVI_LIKELY(order >= 0)) /* entries in earlier slots have smaller heads */

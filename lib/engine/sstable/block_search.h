@@ -2,7 +2,8 @@
  * Searches an uncompressed payload without a cursor and without allocating. Pure; any thread.
  *
  * Malformed bytes cause KV_ECORRUPT, never an out-of-bounds read or an endless loop. The caller,
- * which knows the file, sets the detail. If the entries are not sorted, the result is undefined.
+ * which knows the file, sets the thread's error detail. If the entries are not sorted, the result
+ * is undefined.
  */
 #ifndef KVI_SSTABLE_BLOCK_SEARCH_H
 #define KVI_SSTABLE_BLOCK_SEARCH_H

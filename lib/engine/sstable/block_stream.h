@@ -2,9 +2,10 @@
  * Writes a data block whose last value is too large to be copied: the value is compressed, hashed
  * and written in pieces, from the caller's memory. The stored block has the usual form.
  *
- * 1. As with other blocks, it is compressed only if that saves an eighth. A trial compresses just
- *    enough of it to know that, so no byte of the file is written twice.
- * 2. The memory that it needs is a small part of the budget, whatever the size of the value.
+ * 1. As with other blocks, the block is compressed only if that saves an eighth. A trial run, which
+ *    writes nothing, compresses just enough of the block to find that out. So no byte of the file
+ *    is written twice.
+ * 2. Writing the block needs only a small part of the budget, whatever the size of the value.
  *
  * Any thread.
  */

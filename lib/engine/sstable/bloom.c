@@ -23,8 +23,8 @@ static size_t line_of(uint64_t hash, uint32_t line_count)
 }
 
 /* Derives the first probe and the distance between probes from the lower half of the hash. A probe
- * is the top 9 bits of a running 32-bit sum. So all bits of the hash contribute, which two 9-bit
- * numbers with their 2^17 patterns would not achieve. */
+ * is the top 9 bits of a running 32-bit sum. So all bits of that half contribute. A first probe and
+ * a distance of 9 bits each would give only 2^17 different patterns. */
 typedef struct probe {
     uint32_t at, distance;
 } probe;

@@ -29,7 +29,7 @@ typedef struct kvi_sst_bloom {
 } kvi_sst_bloom;
 
 /** Opens a payload, which is borrowed. KV_ECORRUPT: it is not a valid filter; the caller, which
- *  knows the file, sets the detail. */
+ *  knows the file, sets the thread's error detail. */
 int kvi_sst_bloom_open(kvi_slice payload, kvi_sst_bloom *out) KVI_NODISCARD;
 
 /** Returns the number of the line that has the bits of this hash (multiply-shift). */

@@ -74,8 +74,9 @@ static void ghost_add(kvi_sst_policy *p, uint64_t hash)
     *oldest = (kvi_sst_ghost){(uint32_t)hash, p->clock++};
 }
 
-/* Returns the block's ghost if it is recent, otherwise NULL. It is recent if no more ghosts were
- * added since than there are blocks in the shard. */
+/* Returns the block's ghost (its entry in the table of evicted or declined blocks) if the ghost is
+ * recent, otherwise NULL. A ghost is recent while the number of newer ghosts is at most the number
+ * of blocks in the shard. */
 static kvi_sst_ghost *ghost_find(kvi_sst_policy *p, uint64_t hash)
 {
     kvi_sst_ghost *set;

@@ -52,7 +52,7 @@ void kvi_sst_policy_deinit(kvi_sst_policy *p, const kvi_mem *mem);
 size_t kvi_sst_policy_resize(kvi_sst_policy *p, const kvi_mem *mem, uint32_t blocks);
 
 /** Returns whether to admit a new block although others would have to be evicted for it. If not,
- *  records its ghost. */
+ *  records the block's hash in the ghost table, so that a repeated request can be admitted. */
 bool kvi_sst_policy_should_admit(kvi_sst_policy *p, uint64_t hash);
 
 /** Adds a block. hash is that of kvi_sst_policy_hash(). */

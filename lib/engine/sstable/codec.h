@@ -46,8 +46,9 @@ typedef struct kvi_sst_sink {
 } kvi_sst_sink;
 
 /** Like kvi_sst_compress(), for the concatenation of two parts, neither of them empty. Streams
- *  them, so it needs only a small part of the budget. Passes the frame to `out` only if it sets
- *  *smaller. Also returns the errors of `out`. */
+ *  them, so it needs only a small part of the budget. The frame is passed to `out` only if
+ *  compression saves at least an eighth, which *smaller reports. Also returns the errors of
+ *  `out`. */
 int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice parts[2],
                             kvi_sst_sink out, bool *smaller) KVI_NODISCARD;
 
@@ -64,7 +65,7 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
 bool kvi_sst_has_huffman_codes(kvi_slice packed);
 
 /** Decompresses packed to exactly raw_len bytes. KV_ECORRUPT: the data is malformed or has another
- *  length; the caller, which knows the file, sets the detail. KV_ENOMEM. */
+ *  length; the caller, which knows the file, sets the thread's error detail. KV_ENOMEM. */
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 

@@ -9,12 +9,12 @@
  *    not valid. After an error the cursor is not valid, and only first, last, seek or close may
  *    follow.
  * 4. One thread at a time. close frees the cursor and everything that it holds.
- * 5. rest releases a large block while a merge does not need its source, or after the source has
- *    ended. key and tag stay valid, but value has no data. wake reads the block again and must
- *    precede next and prev. If the block has been damaged since and the cursor skips damage, wake
- *    moves to the next entry in the direction of the iteration, if there is one.
+ * 5. The operation `rest` releases a cursor's large block while a merge does not need the cursor,
+ *    or after the cursor has ended. key and tag stay valid, but value has no data. wake reads the
+ *    block again and must precede next and prev. If the block has been damaged since and the cursor
+ *    skips damage, wake moves to the next entry in the direction of the iteration, if there is one.
  * 6. rest is not a move: it never changes `valid`.
- * 7. After first, seek or next, the owner may move `block` forward itself, as long as it stays
+ * 7. After first, seek or next, the owner may move `block` forward itself, as long as `block` stays
  *    before the current entry of `second`. Only `block` then describes the current entry, and prev
  *    may not follow.
  */
@@ -36,8 +36,8 @@ struct kvi_cursor_ops {
     int (*next)(kvi_cursor *c);
     int (*prev)(kvi_cursor *c);
     void (*close)(kvi_cursor *c);
-    /* Releases the large block of a heavy cursor until wake. Both are NULL if the cursor never
-     * holds one. */
+    /* `rest` releases the large block that a KVI_CURSOR_HEAVY cursor holds, and `wake` reads the
+     * block again. Both are NULL if the cursor never holds a large block. */
     void (*rest)(kvi_cursor *c);
     int (*wake)(kvi_cursor *c, bool forward);
     /* Returns a reference to the block that contains the current entry, which stays valid until the

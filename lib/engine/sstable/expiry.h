@@ -3,13 +3,13 @@
  * no ordinary compaction reads them again. So each table records when it is worth compacting
  * because of its expired entries.
  *
- * 1. The builder determines when the table becomes stale (3) and dead (2), and records both times
- *    in the meta block. Tables written by older versions do not have this record; for them it is
- *    estimated from a sample of their data blocks.
+ * 1. The builder determines when the table becomes stale and when it becomes dead (both defined
+ *    below), and records both times in the meta block. Tables written by older versions lack these
+ *    times, which are then estimated from a sample of their data blocks.
  * 2. A table is dead once every entry is a tombstone or has expired.
  * 3. A table is stale once half of its bytes have expired. Rewriting it without them then costs at
- *    most as many bytes as it frees. If it will be dead soon after that time, it becomes stale only
- *    when it is dead.
+ *    most as many bytes as it frees. Exception: a table that will be dead soon after that time
+ *    becomes stale only when it is dead.
  *
  * One thread. Pure, except for the last function.
  */

@@ -12,10 +12,10 @@
 #include "system/base/error.h"
 #include "system/os/prefetch.h"
 
-/* While most gets find their key in a table, they do not read its filter from the disk. That read
- * would save no other, and would displace a piece of the index from the cache. A get that finds its
- * key raises the table's hits by 1, up to HITS_MAX, and any other lowers them by 2. Above
- * HITS_MOST, the filter is not read. */
+/* While most gets find their key in a table, they do not read the table's filter from the disk.
+ * Reading the filter would save no other read, and would displace a piece of the index from the
+ * cache. A get that finds its key raises the table's hits by 1, up to HITS_MAX, and any other get
+ * lowers `hits` by 2. Above HITS_MOST, the filter is not read. */
 #define HITS_MAX  16u
 #define HITS_MOST 8u
 
@@ -273,8 +273,8 @@ static void begin_io(kvi_sst_get_info *info)
         info->before_io(info);
 }
 
-/* Reads a block of a mapped table. A plain block that the cache does not want is not copied: then
- * *out stays NULL, and *raw is its verified payload in the mapping. */
+/* Reads a block of a mapped table. An uncompressed block that the cache does not want is not
+ * copied: then *out stays NULL, and *raw is its verified payload in the mapping. */
 static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_sst_block **out,
                           kvi_slice *raw)
 {
@@ -389,8 +389,9 @@ static enum kvi_sst_read filter_reading(const wanted *w, bool mostly_found)
     return reading(w->wait != KVI_SST_WAIT_ALWAYS);
 }
 
-/* Asks the filter of a table that is open in pieces. If the piece is not cached and
- * filter_reading() forbids a read, or if it is damaged, the get continues without the filter. */
+/* Asks the filter of a table whose filter is read on demand, in pieces. The get continues without
+ * the filter if the piece is damaged, or if the piece is not cached and filter_reading() forbids a
+ * read. */
 static int ask_piece(const kvi_sst_table *t, const wanted *w, bool mostly_found,
                      kvi_sst_get_info *info)
 {

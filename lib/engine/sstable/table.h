@@ -29,9 +29,10 @@ int kvi_sst_table_open(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_
  *  demand, through the cache. */
 int kvi_sst_table_open_within(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                               size_t whole_max, kvi_sst_table **out) KVI_NODISCARD;
-/** Prefetch what kvi_sst_table_open_within() will read. The first call asks for the end of the
- *  file. The second waits for the footer, and asks for the rest. It returns the stored length of
- *  the index and the filter if these are included, and otherwise 0. */
+/** These two functions prefetch what kvi_sst_table_open_within() will read.
+ *  kvi_sst_table_prefetch_tail() prefetches the end of the file. kvi_sst_table_prefetch_parts()
+ *  waits for the footer, and prefetches the other parts. It returns the stored length of the index
+ *  and the filter if it has prefetched them, and otherwise 0. */
 void kvi_sst_table_prefetch_tail(kvi_os_file *file, uint64_t file_size);
 size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                     size_t whole_max);
@@ -41,13 +42,14 @@ size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, u
 int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                const kvi_sst_built *recorded, kvi_sst_table **out) KVI_NODISCARD;
 /** Tries to map the file of a table from kvi_sst_table_open_within(), before other threads use it.
- *  From then on, single short blocks and pieces that may enter the cache are read from the mapping,
- *  unless the reader must not wait. Such a read can raise SIGBUS (os/fs.h). */
+ *  From then on, the mapping serves reads of a single short data block, or a single short piece of
+ *  the index or the filter, that may enter the cache. A reader that must not wait does not use the
+ *  mapping. A read from the mapping can raise SIGBUS (os/fs.h). */
 void kvi_sst_table_map(kvi_sst_table *t);
-/** From now on, adds to *bytes the stored length of each small data block with Huffman codes that a
- *  reader decompresses, unless it bypasses the cache. Calls decoded_often of the kvi_sst_env when
- *  *bytes reaches limit. Called before other threads use the table. *bytes must outlive the
- *  table. */
+/** Starts to measure the decompression cost of the table. Whenever a reader decompresses a small
+ *  data block with Huffman codes, the block's stored length is added to *bytes. Readers that bypass
+ *  the cache do not count. Calls decoded_often of the kvi_sst_env when *bytes reaches limit. Called
+ *  before other threads use the table. *bytes must outlive the table. */
 void kvi_sst_table_count_decoding(kvi_sst_table *t, _Atomic uint64_t *bytes, uint64_t limit);
 /** NULL is allowed. */
 void kvi_sst_table_close(kvi_sst_table *t);
@@ -65,7 +67,7 @@ static inline bool kvi_sst_is_damage(int err)
  *  internal prefix, and truncated if it is long. Bytes that are not printable appear as \\xNN. */
 const char *kvi_sst_key_text(const kvi_sst_env *ctx, kvi_slice key, char out[KVI_SST_KEY_TEXT]);
 
-/** Appends the range of affected keys to the detail of err. Returns err. */
+/** Appends the range of affected keys to the thread's error detail for err. Returns err. */
 int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice upto, int err);
 
 /** Returns the number of bytes that the table was charged for when it was opened. */
@@ -102,8 +104,8 @@ bool kvi_sst_table_has_missing_ranges(const kvi_sst_table *t);
 int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t *before,
                                 uint32_t *all) KVI_NODISCARD;
 
-/** Which parts of a table a get may wait for if they are not in memory. If it needs another part,
- *  it prefetches that and returns KVI_AGAIN. */
+/** Which parts of a table a get may wait for if they are not in memory. If the get needs a part
+ *  that it may not wait for, it prefetches the part and returns KVI_AGAIN. */
 enum kvi_sst_wait {
     KVI_SST_WAIT_ALWAYS,
     KVI_SST_WAIT_NEVER,
@@ -120,8 +122,8 @@ typedef struct kvi_sst_get_info {
     enum kvi_sst_wait missing; /* after KVI_AGAIN: the stage at which a retry makes progress */
     bool filter_asked, filter_no;
     bool peeked; /* the block was in the cache; the cache has not counted the hit yet */
-    /* Input; may be NULL. Called before the first use of the file. If it leaves the epoch, it keeps
-     * the table open and sets `outside`. */
+    /* Input; may be NULL. Called before the first use of the file. If the callback leaves the
+     * caller's epoch, the callback must keep the table open and set `outside`. */
     void (*before_io)(struct kvi_sst_get_info *self);
     bool outside; /* input: the caller is outside the epoch, so it needs a block reference */
 } kvi_sst_get_info;

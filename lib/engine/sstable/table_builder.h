@@ -41,8 +41,8 @@ int kvi_sst_builder_new(const kvi_sst_env *ctx, const kvi_sst_builder_options *o
 void kvi_sst_builder_set_time(kvi_sst_builder *b, int64_t now_ms);
 /** Marks the table as one of a series of short tables with similar data. Such a table starts no
  *  write-back before its sync. *incompressible passes the number of consecutive incompressible
- *  blocks from each table to the next. It is 0 at first, and outlives the builder. Call this before
- *  the first entry. */
+ *  blocks from each table to the next. *incompressible is 0 at first, and must outlive the builder.
+ *  Call this before the first entry. */
 void kvi_sst_builder_set_series(kvi_sst_builder *b, uint32_t *incompressible);
 /** In an uncompressed table, pads data blocks so that they end at a page boundary, if that takes
  *  little padding. A get then reads, and decrypts, one page instead of two. The table grows by an
@@ -70,9 +70,10 @@ typedef struct kvi_sst_packed {
     kvi_slice raw, frames;
 } kvi_sst_packed;
 
-/** Offers the input block of the next entry, to save compressing it again. It is borrowed until
- *  that entry is added. If the entry completes an identical block, the zstd frames are copied,
- *  unless the builder would compress better. */
+/** Offers the stored block of an input table that contains the next entry, so that the builder need
+ *  not compress the same data again. The block is borrowed until that entry is added. If the entry
+ *  completes an identical block, the zstd frames are copied, unless the builder would compress
+ *  better. */
 void kvi_sst_builder_reuse_next(kvi_sst_builder *b, kvi_sst_packed block);
 
 /** Assigns the next entry to a group, which is not 0. A data block, and an encrypted page, end
@@ -91,8 +92,8 @@ typedef struct kvi_sst_missing_range {
     uint64_t tag;
     uint64_t seq_min, seq_max; /* bounds of their sequence numbers */
     /* Payload of a filter that contains all keys of the new table, including the lost ones. Empty:
-     * there is none, and the new table gets no filter. It must be the same for all missing ranges
-     * of a table, and is borrowed until finish. */
+     * there is none, and the new table gets no filter. The filter must be the same for all missing
+     * ranges of a table, and is borrowed until finish. */
     kvi_slice filter;
 } kvi_sst_missing_range;
 

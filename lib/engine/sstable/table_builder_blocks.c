@@ -129,8 +129,9 @@ static void keep_block(kvi_sst_builder *b, kvi_slice raw)
     b->kept = true;
 }
 
-/* Decides how many of the next data blocks skip compression, by whether zstd has shrunk the block
- * at `closed`. Without zstd, its payload would have plain_len bytes. */
+/* Decides how many of the next data blocks skip compression. That depends on whether zstd has
+ * shrunk the last finished block, b->closed. plain_len is the length of that block's payload
+ * without zstd. */
 static void note_compression(kvi_sst_builder *b, size_t plain_len)
 {
     if (b->untried > 0) {

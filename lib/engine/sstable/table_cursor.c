@@ -23,7 +23,8 @@
 /* After ROW_MIN consecutive cache misses, the cursor reads ahead 1.5 times the bytes that it has
  * passed, up to ROW_AHEAD at once. It starts only while background work and iterators use less than
  * 1 / AHEAD_PART of the budget. A cursor with an upper bound wastes nothing and is soon closed. So
- * it reads ahead from its first block on, while they use less than 1 / BOUNDED_PART. */
+ * such a cursor reads ahead from its first block on, while background work and iterators use less
+ * than 1 / BOUNDED_PART of the budget. */
 #define ROW_MIN      2u
 #define ROW_AHEAD    KVI_SST_SCAN_AHEAD
 #define AHEAD_PART   32u
@@ -49,8 +50,8 @@ static table_cursor *self(kvi_cursor *c)
     return KVI_CONTAINER_OF(c, table_cursor, data.c);
 }
 
-/* If err is KV_ECORRUPT, reports the loaded block as damaged. Other errors have a detail
- * already. */
+/* If err is KV_ECORRUPT, reports the loaded block as damaged. Other errors have already set the
+ * thread's error detail. */
 static int blame_data(const table_cursor *tc, int err)
 {
     if (KVI_LIKELY(err != KV_ECORRUPT))
@@ -182,8 +183,8 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
 }
 
 /* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
- * buffer of up to twice the usual size does not count. It is sized for merges, and a cursor that
- * released it would read it again for each entry. */
+ * buffer of up to twice the usual size does not count. That size is meant for merges, and a cursor
+ * that released the buffer would have to refill it for each entry. */
 static bool is_heavy(const table_cursor *tc)
 {
     size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
@@ -206,7 +207,7 @@ static int load(table_cursor *tc)
     if (at.offset == tc->loaded.offset && at.len == tc->loaded.len)
         return KV_OK;
     unload(tc);
-    if (KVI_UNLIKELY(tc->bulk.t != tc->find.t)) /* damage has switched it to a rebuilt index */
+    if (KVI_UNLIKELY(tc->bulk.t != tc->find.t)) /* after damage, the finder uses a rebuilt index */
         kvi_sst_readahead_set_table(&tc->bulk, tc->find.t);
     if (tc->how == KVI_SST_BYPASS_CACHE) {
         tc->data.c.cached = is_cached(tc);

@@ -2,9 +2,9 @@
  * A position in the index of an open table, whole or in pieces. It gives the place of one data
  * block. Private to this folder. One thread.
  *
- * 1. A move returns KV_OK, KVI_AGAIN (only if `how` says so), or an error that was
- *    reported. After KV_OK, `valid` says whether there is such a block. A step past either end
- *    leaves the place unchanged.
+ * 1. A move returns KV_OK, KVI_AGAIN (only if `how` says so), or another error, which has been
+ *    passed to kvi_sst_table_report_damage(). After KV_OK, `valid` says whether there is such a
+ *    block. A step past either end leaves the place unchanged.
  * 2. If a piece is damaged, the move continues in the table's substitute, a second instance with a
  *    rebuilt index (table_pieces.h), and changes `t`. The blocks of the substitute may have other
  *    numbers and lengths.

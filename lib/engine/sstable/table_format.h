@@ -23,7 +23,7 @@
  *
  * Columns (table format 2): a data block with compression 2 is one zstd frame of the bytes below.
  * They decode to the payload above, without padding, and the trailer has its raw length. Neither
- * has more than 8192 bytes.
+ * the columns nor the payload have more than 8192 bytes.
  *     count u16, skip u16, the lengths of the first five columns u16, seven columns
  *
  * Each column has one item for each entry, and nothing else:
@@ -38,9 +38,10 @@
  * Before the first entry, the previous key is empty and the previous sequence number is 0. A table
  * of format 2 may also have blocks of compression 0 (none) and 1 (zstd frames of the payload).
  *
- * Index block: one entry for each data block. In sort order it is not before any entry of its
- * block, and before every entry of the next one. Its key is either the last key of the block, with
- * the tag of the last entry, or a key between that and the first key of the next block, with tag 0.
+ * Index block: one entry for each data block. An index entry sorts at or after every entry of its
+ * block, and before every entry of the next block. Its key is either the last key of the block,
+ * with the tag of the last entry, or a key between that and the first key of the next block, with
+ * tag 0.
  *     value = offset varint, stored length (including the trailer) varint
  *
  * Missing ranges: if a data block was lost to damage before this table was written, a block of kind

@@ -87,8 +87,9 @@ static uint32_t first_with_prefix(const kvi_sst_index *x)
     return x->count > 2 ? 1 : 0;
 }
 
-/* Keys are sorted, so a common prefix of two keys is common to all between them. A first key that
- * lacks it sorts before every key that has it, so it gets the least head. */
+/* Stores each key's head: its eight bytes after the common prefix. Keys are sorted, so a common
+ * prefix of two keys is common to all keys between them. If the first key lacks the prefix, it
+ * sorts before all keys that have the prefix, so it gets the least head. */
 static void fill_heads(kvi_sst_index *x)
 {
     uint64_t tag;

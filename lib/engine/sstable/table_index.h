@@ -3,11 +3,11 @@
  * that may contain it, and gives the block's location and its cached copy. It is built, and
  * completely verified, from the index block (table_format.h) when the table is opened.
  *
- * 1. In sort order, an index entry is not before any entry of its data block, and before every
- *    entry of the next one. Either its key is the block's last one and its tag that of the last
- *    entry, or its key lies between two user keys and its tag is 0, which sorts after every other
- *    tag. So the first index entry at or after (key, tag) belongs to the only block that may
- *    contain the result, even if the versions of one key fill several blocks.
+ * 1. An index entry sorts at or after every entry of its data block, and before every entry of the
+ *    next block. Either its key is the block's last one and its tag that of the last entry, or its
+ *    key lies between two user keys and its tag is 0, which sorts after every other tag. So the
+ *    first index entry at or after (key, tag) belongs to the only block that may contain the
+ *    result, even if the versions of one key fill several blocks.
  * 2. Heads: for each key, the eight bytes after the common prefix of the keys are stored as a
  *    number in an array. So a search touches few cache lines, and compares keys only if their heads
  *    are equal.
@@ -42,8 +42,8 @@ typedef struct kvi_sst_index {
 
 /** Builds the index from the uncompressed payload of an index block, which is borrowed until
  *  deinit. data_end is the file offset at which the data blocks end. KV_ECORRUPT (the caller sets
- *  the detail): entries are malformed or out of order, or the blocks do not fill the file from 0 to
- *  data_end. KV_ENOMEM. */
+ *  the thread's error detail): entries are malformed or out of order, or the blocks do not fill the
+ *  file from 0 to data_end. KV_ENOMEM. */
 int kvi_sst_index_init(kvi_sst_index *x, const kvi_sst_env *ctx, kvi_slice raw, uint64_t data_end)
     KVI_NODISCARD;
 /** Frees the index. Its slots must have been detached from the cache. A zeroed index is allowed. */

@@ -19,7 +19,8 @@ static int make_index(kvi_sst_table *t)
     return err == KV_ECORRUPT ? kvi_sst_table_bad_index(t) : err;
 }
 
-/* Frees the table, except its file and its substitute (table_pieces.h). */
+/* Frees the table, except its file and its substitute, the second instance with a rebuilt index
+ * (table_pieces.h). */
 static void release(kvi_sst_table *t)
 {
     for (uint32_t i = 0; i < t->index.count; i++) {
@@ -110,8 +111,8 @@ size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, u
 
     if (kvi_sst_table_read_footer(&t, &f) != KV_OK)
         return 0;
-    /* The stored size of filter and index. They take more in memory, so the open may still skip
-     * some that are prefetched here. */
+    /* The stored size of the filter and the index. Both are larger in memory, so the open may still
+     * decide not to load them although they are prefetched here. */
     whole = f.meta.offset - t.data_end;
     if (whole > whole_max)
         whole = 0;

@@ -6,7 +6,8 @@
  * 1. In memory, a piece of the index has the layout of an index block.
  * 2. A damaged piece loses no entry, and the table is reported. Without a piece of the filter, a
  *    get reads the index. Without a piece of the index, readers use the table's substitute: a
- *    second instance that is open like a damaged table, until the first is closed.
+ *    second instance of the table, with a rebuilt index. The substitute stays open until the table
+ *    is closed.
  */
 #ifndef KVI_SSTABLE_TABLE_PIECES_H
 #define KVI_SSTABLE_TABLE_PIECES_H
@@ -29,7 +30,8 @@ struct kvi_sst_pieces {
 
 /** Sets t->pieces from the meta block, which has directories. KV_ECORRUPT: they are malformed. */
 int kvi_sst_pieces_open(kvi_sst_table *t, const kvi_sst_parts *parts) KVI_NODISCARD;
-/** Frees t->pieces, which may be NULL. The caller has released its substitute, if there was one. */
+/** Frees t->pieces, which may be NULL. If the table had a substitute instance
+ *  (t->pieces->substitute), the caller has already released it. */
 void kvi_sst_pieces_close(kvi_sst_table *t);
 
 /** An entry of the index's directory. */

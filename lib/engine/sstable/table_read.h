@@ -22,8 +22,8 @@ enum kvi_sst_gap {
  * to verify and decompress. */
 #define KVI_SST_AT_ONCE_MAX 8192u
 
-/* Longest block or piece that is read from a mapping. If the page cache lacks them, each mapped
- * page causes its own disk request, whereas a system call reads them all at once. */
+/* Longest block or piece that is read from a mapping. With a mapping, each page that the page cache
+ * lacks causes its own disk request, whereas a system call reads all pages at once. */
 #define KVI_SST_MAPPED_MAX 16384u
 
 /* Limit of the data that one reader prefetches. Its transfer takes about as long as a seek. */
@@ -113,7 +113,8 @@ int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out) 
 bool kvi_sst_table_may_hint(const kvi_sst_table *t);
 
 /** Reads bytes from the system's page cache. That costs less than to hand the read to another
- *  thread. Returns false if they are not there, and then prefetches them if this thread may. */
+ *  thread. If the bytes are not in the page cache, returns false, and prefetches them if
+ *  kvi_sst_table_may_hint() allows it. */
 bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len);
 
 /** Returns KV_ECORRUPT or KV_EIO if the block is a gap: a range of a damaged table in which no
@@ -138,11 +139,12 @@ int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
 int kvi_sst_table_report_damage(const kvi_sst_table *t, int err);
 
 /** Like kvi_sst_table_report_damage(), for a data block that could not be read. Also adds the range
- *  of affected keys to the detail. The table is open whole, unless err does not mean damage. */
+ *  of affected keys to the thread's error detail. If err means damage, the table must have its
+ *  whole index in memory. */
 int kvi_sst_table_report_block(const kvi_sst_table *t, uint32_t block, int err);
 
-/** Return KV_ECORRUPT with a detail: the entries of the index, or of the data block at offset, are
- *  malformed. */
+/** Return KV_ECORRUPT, and set the thread's error detail to say that the entries of the index, or
+ *  of the data block at offset, are malformed. */
 int kvi_sst_table_bad_index(const kvi_sst_table *t);
 int kvi_sst_table_bad_data(const kvi_sst_table *t, uint64_t offset);
 

@@ -4,8 +4,8 @@
  *
  * 1. The buffers are charged as KVI_BUDGET_WORK while they exist.
  * 2. Returned bytes are valid until the next call.
- * 3. After the first few blocks it allocates only for a block larger than all before, or after one
- *    that was much larger.
+ * 3. After the first few blocks, the reader allocates only for a block that is larger than all
+ *    earlier ones, or to shrink a buffer after an unusually large block.
  */
 #ifndef KVI_SSTABLE_TABLE_READAHEAD_H
 #define KVI_SSTABLE_TABLE_READAHEAD_H
@@ -27,9 +27,10 @@ struct kvi_sst_readahead {
     uint64_t first_at, latest_at, prefetched_at;
 };
 
-/** Initializes the reader. `most` limits the bytes read at once, which also depend on the store's
- *  memory. Background work passes UINT32_MAX. It allocates many large buffers on different workers,
- *  so deinit returns their pages to the operating system. */
+/** Initializes the reader. `most` limits the bytes that are read at once; the store's memory budget
+ *  limits them too. Background work passes UINT32_MAX. Such work allocates many large buffers on
+ *  different worker threads, so kvi_sst_readahead_deinit() then returns the buffers' pages to the
+ *  operating system. */
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b);
 

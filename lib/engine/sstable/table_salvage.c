@@ -54,8 +54,8 @@ bool kvi_sst_table_salvage_is_lost(const kvi_sst_table_salvage *s, uint32_t bloc
     return err == KV_OK;
 }
 
-/* Returns whether the entries are sorted and lie between the fences of the previous block and of
- * this one. */
+/* Returns whether the entries are sorted and lie between the upper bounds (fences) that the index
+ * gives for the previous block and for this one. */
 static bool in_order(kvi_sst_table_salvage *s, uint32_t block)
 {
     kvi_sst_block_cursor *bc = &s->entries;

@@ -27,9 +27,9 @@ typedef struct kvi_sst_fence {
     uint64_t tag;
 } kvi_sst_fence;
 
-/** file is borrowed until close. recorded: the known number of entries, smallest and largest key.
- *  If it fails (KV_ECORRUPT, KV_EFORMAT and others), nothing can be read, and s must not be
- *  closed. */
+/** Opens a damaged table for salvage. file is borrowed until close. `recorded` has the table's
+ *  known number of entries, and its smallest and largest key. If the call fails (KV_ECORRUPT,
+ *  KV_EFORMAT and others), nothing can be read, and s must not be closed. */
 int kvi_sst_table_salvage_open(kvi_sst_table_salvage *s, const kvi_sst_env *ctx, kvi_os_file *file,
                                uint64_t file_no, const kvi_sst_built *recorded) KVI_NODISCARD;
 void kvi_sst_table_salvage_close(kvi_sst_table_salvage *s);

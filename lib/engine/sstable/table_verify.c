@@ -312,7 +312,8 @@ static int check_parts(walk *w, const kvi_sst_parts *parts)
     return err;
 }
 
-/* Checks the pieces, unless a damaged part has been counted for their bytes already. */
+/* Checks the pieces of the index and the filter. Skips the check if the index, the filter or the
+ * meta block is damaged, so that the same damage is not counted twice. */
 static int check_pieces(walk *w, const kvi_sst_parts *parts)
 {
     bool filtered = parts->filter.len > 0 && !w->t.ctx->ignore_filters;

@@ -25,17 +25,18 @@
 typedef struct kvi_sst_verify_result {
     uint64_t blocks, bytes, entries; /* totals of what was read and is intact */
     uint64_t problems;
-    char first[KVI_ERROR_DETAIL_MAX]; /* the detail of the first problem */
+    char first[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first problem */
 } kvi_sst_verify_result;
 
-/** Records err, with this thread's detail, as a problem and returns KV_OK. KV_OK, KV_ENOMEM and
- *  KV_EMFILE are returned unchanged, because they say nothing about the disk. */
+/** Records err, with the thread's error detail, as a problem and returns KV_OK. KV_OK, KV_ENOMEM
+ *  and KV_EMFILE are returned unchanged, because they say nothing about the disk. */
 int kvi_sst_verify_result_add(kvi_sst_verify_result *f, int err) KVI_NODISCARD;
 
-/** file is borrowed. recorded: the known properties of the table, without raw_bytes. Returns KV_OK
- *  even if there are problems. KV_ENOMEM, KV_EMFILE: the verification was aborted. Its memory,
- *  about as much as for an open table and a KVI_SST_BYPASS_CACHE cursor, is charged as
- *  KVI_BUDGET_TABLE and KVI_BUDGET_WORK. */
+/** Verifies a table file, and adds the totals and the problems to *out. file is borrowed.
+ *  `recorded` has the properties that the table should have; its raw_bytes is ignored. Returns
+ *  KV_OK even if there are problems. Returns KV_ENOMEM or KV_EMFILE if the verification was
+ *  aborted. A verification needs about as much memory as an open table and a KVI_SST_BYPASS_CACHE
+ *  cursor. That memory is charged as KVI_BUDGET_TABLE and KVI_BUDGET_WORK. */
 int kvi_sst_table_verify(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                          const kvi_sst_built *recorded, kvi_sst_verify_result *out) KVI_NODISCARD;
 
