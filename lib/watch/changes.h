@@ -3,7 +3,7 @@
  *
  * 1. The keys are in the order of their numbers. The owner's numbers never decrease.
  * 2. The set takes at most `limit` bytes, unless it has a single key. If a key cannot be added, the
- *    owner must make its readers list their range.
+ *    owner must make its readers scan their whole key range (a *listing*).
  * 3. A listing takes longer the more keys a reader knows. With a fixed limit, the changes during
  *    one listing could overflow the set, and so cause the next listing. So the limit grows with the
  *    known keys.

@@ -3,7 +3,7 @@
  *
  * Ranges are sorted by keyspace and key, and a prefix comes before the single key with the same
  * bytes. So the ranges that a prefix encloses directly follow it. Each range that contains a key is
- * therefore the last range at or before that key, or one of its ancestors.
+ * therefore the last range at or before that key, or a prefix that encloses this last range.
  */
 #include "watch/index.h"
 
@@ -60,7 +60,7 @@ static kvi_watch_range *innermost(kvi_watch_index *x, size_t upto, const kvi_wat
     return at;
 }
 
-/** Gives `parent` to each range that the range at index i encloses, and whose parent is `old`. */
+/** Changes the parent from `old` to `parent` in each range that the range at index i encloses. */
 static void replace_parent(kvi_watch_index *x, size_t i, const kvi_watch_range *old,
                            kvi_watch_range *parent)
 {

@@ -58,7 +58,7 @@ static int check_limit(const kvi_watch_rounds *r, size_t more)
                          (unsigned)r->known.count, r->limit);
 }
 
-/** Sets the detail for an error of the pool. */
+/** Sets the thread's error detail for an error of the pool. */
 static int pool_error(const kvi_watch_rounds *r, int err)
 {
     if (err != KV_ETOOBIG)
@@ -192,8 +192,8 @@ void kvi_watch_rounds_mark(kvi_watch_rounds *r, kvi_slice key)
     }
 }
 
-/* Requests a listing. Keeps the keys that are marked as changed, because the listing may be late,
- * or may fail. */
+/* Requests a listing, a scan of the whole watched range. Keeps the keys that are marked as changed,
+ * because the listing may be late, or may fail. */
 void kvi_watch_rounds_mark_all(kvi_watch_rounds *r)
 {
     r->list = r->prefix || r->forgets;

@@ -11,11 +11,13 @@
  *     KVI_WATCH_MISSED: _note_missed(), and report KV_EVENT_MISSED
  *     KVI_WATCH_END:    if _end(), report KV_EVENT_CURRENT
  *
- * 1. A *known* key has the version and the expiry that were reported last. An event is a difference
- *    between that and a read, so no event repeats the last one of its key.
- * 2. A round begins by taking the changed keys, the keys whose expiry is due, and the flag `list`.
- *    Keys that are marked later belong to the next round, even if this one still reads them. A
- *    driver without snapshots may add them to this round, so that they wait for no listing.
+ * 1. A *known* key has the version and the expiry that were reported last. A read causes an event
+ *    only if its result differs from the known state, so no event repeats the last event of its
+ *    key.
+ * 2. A round begins by taking the changed keys, the keys whose expiry is due, and the flag `list`,
+ *    which requests a *listing*: a scan of the whole watched range. Keys that are marked later
+ *    belong to the next round, even if this round still reads them. A driver without snapshots may
+ *    add such keys to this round, so that they need not wait for the listing.
  * 3. No possible change is forgotten. A key that cannot be marked sets `list`. Keys and listings
  *    that have failed are *held* until the driver retries them. Rounds for other keys go on
  *    meanwhile.
@@ -51,7 +53,8 @@ enum kvi_watch_step {
     KVI_WATCH_END
 };
 
-/** Its address must not change. `failing` may be read; the other fields are private. */
+/** The state of one watch. Its address must not change. `failing` may be read; the other fields are
+ *  private. */
 typedef struct kvi_watch_rounds {
     kvi_slice key; /* borrowed */
     size_t limit;  /* limit of the known keys' memory, in bytes */
@@ -117,8 +120,9 @@ bool kvi_watch_rounds_has_changes(const kvi_watch_rounds *r);
 void kvi_watch_rounds_take_changes(kvi_watch_rounds *r);
 
 /** KVI_WATCH_READ: stores the next keys to read, at most max, and returns their number. The keys
- *  are distinct, and may be noted in any order. Each is returned again, and its bytes stay valid,
- *  until it is noted or skipped, or the round fails. */
+ *  are distinct, and may be noted in any order. Later calls return a key again, and its bytes stay
+ *  valid, until the key is passed to kvi_watch_rounds_note() or kvi_watch_rounds_skip(), or the
+ *  round fails. */
 size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t max);
 
 /** Takes the result of a read that began in this round. expires_ms: when the version ends by
@@ -132,15 +136,16 @@ int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, 
  *  the error must be reported: it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_skip(kvi_watch_rounds *r, kvi_slice key);
 
-/** KVI_WATCH_LIST: takes a key that the listing has found with a value, in any order. If its
- *  version is not the known one, it is to be read. A driver whose pages have all that an event
- *  needs may call kvi_watch_rounds_note() instead. Both return the same errors. */
+/** KVI_WATCH_LIST: takes a key that the listing has found with a value, in any order. If `version`
+ *  differs from the version that was last reported, the key is queued for a read. A driver whose
+ *  pages have all that an event needs may call kvi_watch_rounds_note() instead. Both return the
+ *  same errors. */
 int kvi_watch_rounds_listed(kvi_watch_rounds *r, kvi_slice key, uint64_t version) KVI_NODISCARD;
 /** Notes that the listing must be retried, because a part of the range cannot be read. If goes_on
  *  is set, a running listing continues after that part. Returns whether the error must be reported:
  *  it is the first since the last KV_EVENT_CURRENT. */
 bool kvi_watch_rounds_skip_listing(kvi_watch_rounds *r, bool goes_on);
-/** Ends the listing. The known keys that it has not found are to be read. */
+/** Ends the listing. Known keys that the listing has not found are queued for a read. */
 void kvi_watch_rounds_end_listing(kvi_watch_rounds *r);
 
 /** KVI_WATCH_MISSED: notes that the driver reports KV_EVENT_MISSED. */
