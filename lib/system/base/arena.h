@@ -1,9 +1,11 @@
 /*
- * An arena: an allocator for the many small blocks of one request. It takes them from a region
- * inside the request's own struct, and from a parent allocator when that region is used up.
+ * An arena: an allocator for the many small blocks of one request. It takes the blocks from a
+ * region inside the request's own struct. When that region is used up, it takes them from a parent
+ * allocator.
  *
  * 1. Blocks are resized and freed like those of any kvi_mem, and all are freed before the region
- *    is. Freeing a block of the region makes its space available again only if it was the last one.
+ *    is. Freeing a block of the region makes its space available again only if the block was the
+ *    last one in the region.
  * 2. Blocks of the parent may be resized and freed through the arena, too.
  * 3. One thread at a time uses an arena, unlike other allocators.
  */

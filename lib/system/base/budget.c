@@ -10,7 +10,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* Maximum number of calls to the reclaimer: other threads may take the released bytes first. */
+/* Maximum number of times that one reservation asks the cache to evict. One time may not be enough,
+ * because other threads may take the released bytes first. */
 #define BUDGET_RECLAIM_ROUNDS 8
 
 void kvi_budget_init(kvi_budget *b, size_t limit)
@@ -70,8 +71,8 @@ void kvi_budget_make_space(kvi_budget *b, size_t bytes)
         (void)b->reclaim(b->reclaim_user, missing);
 }
 
-/* Returns the raised limit for a writer that has waited for memory in vain. The reclaimer has just
- * failed, so readers have pinned all blocks that are left in the cache. */
+/* Returns the raised limit for a writer that has waited for memory in vain. The block cache has
+ * just failed to evict enough, so readers have pinned all blocks that are left in the cache. */
 static size_t pressed_limit(const kvi_budget *b)
 {
     size_t lent = atomic_load_explicit(&b->lent, memory_order_relaxed);

@@ -1,6 +1,7 @@
 /*
  * The memory budget of a store: one limit for all its memory, and the bytes that each consumer
- * holds. Thread-safe, and lock-free except for the reclaimer.
+ * holds. Thread-safe, and lock-free except for the *reclaimer*, the callback by which the block
+ * cache evicts blocks on demand.
  *
  * 1. `used` is the sum of the bytes that all consumers hold.
  * 2. kvi_budget_reserve() never raises `used` above the limit. If space is missing, it first calls
@@ -9,8 +10,9 @@
  * 3. A consumer releases exactly the bytes that it has reserved or charged, under the same consumer
  *    id.
  * 4. Memory that is lent to callers does not block writes: after a writer has waited for memory in
- *    vain, a memtable may exceed the limit by the lent bytes and the pinned blocks. Idle iterators
- *    release their blocks only at the next flush, which needs that memtable.
+ *    vain, a memtable may exceed the limit by the lent bytes and the pinned blocks. Otherwise
+ *    writes could wait forever: idle iterators release their blocks only at the next flush, and
+ *    that flush needs the new memtable.
  * 5. The reclaimer is asked to keep `headroom` bytes free, for small allocations that are charged
  *    late or never. All other consumers may use these bytes.
  */
@@ -43,7 +45,7 @@ typedef size_t kvi_budget_reclaim_fn(void *user, size_t want);
 
 typedef struct kvi_budget {
     size_t limit;
-    size_t headroom; /* bytes that the reclaimer keeps free; set before the budget is shared */
+    size_t headroom; /* bytes that the block cache keeps free; set before the budget is shared */
     _Atomic size_t used;
     _Atomic size_t lent;  /* part of used: held by results and idle iterators */
     _Atomic bool pressed; /* a writer got no memory, so a memtable may exceed the limit */
@@ -60,18 +62,19 @@ void kvi_budget_init(kvi_budget *b, size_t limit);
 /** Sets the function that frees memory on demand. Called before other threads use the budget. */
 void kvi_budget_set_reclaim(kvi_budget *b, kvi_budget_reclaim_fn *fn, void *user);
 
-/** Returns KV_OK or KV_ENOMEM (with detail). Calls the reclaimer if space is missing. */
+/** Returns KV_OK or KV_ENOMEM (and sets the thread's error detail). Asks the block cache to evict
+ *  if space is missing. */
 int kvi_budget_reserve(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes)
     KVI_NODISCARD;
 
-/** Like kvi_budget_reserve(), but never calls the reclaimer. Returns false if the bytes do not fit.
- *  For the cache itself. */
+/** Like kvi_budget_reserve(), but never asks the block cache to evict. Returns false if the bytes
+ *  do not fit. For the cache itself. */
 bool kvi_budget_try(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes) KVI_NODISCARD;
 
 void kvi_budget_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
-/** Calls the reclaimer if these bytes do not fit. For memory that is about to be allocated, and is
- *  charged afterwards. The caller holds no lock that the reclaimer takes. */
+/** Asks the block cache to evict if these bytes do not fit. For memory that is about to be
+ *  allocated, and is charged afterwards. The caller holds no lock of the cache. */
 void kvi_budget_make_space(kvi_budget *b, size_t bytes);
 
 /** Calls kvi_budget_make_space(), then kvi_budget_charge(). */
@@ -87,8 +90,9 @@ void kvi_budget_end_lend(kvi_budget *b, size_t bytes);
 void kvi_budget_allow_lent_excess(kvi_budget *b, bool pressed);
 void kvi_budget_release(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
-/** Changes a charge for lent memory from `before` to `after` bytes. A larger charge may call the
- *  reclaimer, so the caller holds no lock that the reclaimer takes. */
+/** Changes a charge for lent memory from `before` to `after` bytes. Lent memory is memory that the
+ *  application holds. A larger charge may make the block cache evict, so the caller holds no lock
+ *  of the cache. */
 static inline void kvi_budget_charge_lent(kvi_budget *b, enum kvi_budget_consumer consumer,
                                           size_t before, size_t after)
 {

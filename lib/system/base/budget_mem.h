@@ -2,10 +2,11 @@
  * An allocator that charges its blocks to a budget, as KVI_BUDGET_WORK. It is for buffers that grow
  * inside other code, where their owner would learn the new size too late. Thread-safe.
  *
- * 1. The reclaimer makes space before a block is allocated. For a resize that is the whole new
- *    size, because the underlying allocator may hold both blocks together.
- * 2. A full budget refuses nothing.
- * 3. The caller holds no lock that the reclaimer takes.
+ * 1. Before each allocation, the block cache is asked to evict enough to make space in the budget.
+ *    A resize asks for the whole new size, not just for the increase, because the underlying
+ *    allocator may hold the old and the new memory at the same time.
+ * 2. No allocation fails because the budget is full.
+ * 3. The caller holds no lock of the block cache.
  */
 #ifndef KVI_BASE_BUDGET_MEM_H
 #define KVI_BASE_BUDGET_MEM_H

@@ -17,8 +17,8 @@
             kvi_check_failed(#expr, __FILE__, __LINE__); \
     } while (0)
 
-/** States what gcc's analyzer cannot deduce, on a path where a check would cost too much. The
- *  builds for tests check it. */
+/** States what gcc's analyzer cannot deduce, on a path where a check would cost too much. Test
+ *  builds check the expression. */
 #ifdef KVI_CHECK_LOCKS
 #define KVI_ASSUME(expr) KVI_ASSERT(expr)
 #else

@@ -21,9 +21,10 @@
  * this happens while the poller holds `polling`, so the checks of a step come after the stamping.
  * Two steps after an object was stamped, all counters of both parities have been seen at zero.
  *
- * A thread never waits for `polling`. If another thread holds it, the objects are left to that
- * thread, which may have passed them already, and so notifies the owner. The flag stays set while
- * objects are released, so a release function that retires further objects does not recurse.
+ * A thread never waits for `polling`. If another thread holds `polling`, the objects are left to
+ * that thread. That thread may be past the point where it would see them, so it asks the epoch's
+ * owner for another poll. `polling` stays set while objects are released, so a release function
+ * that retires further objects does not recurse.
  */
 #include "system/base/epoch.h"
 
@@ -121,7 +122,7 @@ static bool drained(kvi_epoch *e, uint32_t parity)
     return true;
 }
 
-/* Stamps the newly retired objects and appends them to the waiting list. */
+/* Stamps the newly retired objects with the current phase, and appends them to the waiting list. */
 static void stamp_incoming(kvi_epoch *e)
 {
     kvi_retired *thing = atomic_exchange(&e->incoming, NULL);

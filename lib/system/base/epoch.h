@@ -16,8 +16,9 @@
  * 3. Between enter and the matching leave, no object that was retired after enter is released.
  * 4. No call waits: retire and poll release the objects that are due, and the others stay until a
  *    later call.
- * 5. No object is forgotten. The reader that has delayed a poll releases the deferred objects when
- *    it leaves. If others are left that a poll would release, the epoch's owner is notified.
+ * 5. No object is forgotten. If a reader has delayed a poll, that reader releases the objects of
+ *    kvi_epoch_defer() when it leaves. If other objects are due as well, the epoch's owner is
+ *    notified, so that it polls.
  *
  * All functions except kvi_epoch_free() are thread-safe. Pointers that readers follow are loaded
  * and stored with memory_order_seq_cst.
@@ -59,9 +60,9 @@ kvi_epoch_section kvi_epoch_enter(kvi_epoch *e);
 /** Ends a read section. The caller may hold any lock except those of allocators. */
 void kvi_epoch_leave(kvi_epoch *e, kvi_epoch_section section);
 
-/** Retires an object that is already unlinked, then releases the objects that are due. These may
- *  belong to others, so the caller holds no lock that any release function takes. A release
- *  function may retire other objects. */
+/** Retires an object that is already unlinked, then releases the objects that are due. The due
+ *  objects may belong to other modules, so the caller holds no lock that any release function
+ *  takes. A release function may retire other objects. */
 void kvi_epoch_retire(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self));
 
 /** Like kvi_epoch_retire(), but releases nothing; the next poll does. For callers that hold locks.

@@ -7,7 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-/* The detail of this thread's last error. It is empty in a new thread. */
+/* The text that describes this thread's last error (the error detail). It is empty in a new
+ * thread. */
 static thread_local char detail[KVI_ERROR_DETAIL_MAX];
 
 static const char *const names[] = {

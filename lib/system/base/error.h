@@ -25,7 +25,7 @@
  *  - KVI_STALE: another write has invalidated the condition of a conditional one. */
 enum { KVI_PENDING = 1, KVI_AGAIN = 2, KVI_LEAD = 3, KVI_STALE = 4 };
 
-/** Sets the detail and returns err, so that a failure takes one line: return
+/** Sets the thread's error detail and returns err, so that a failure takes one line: return
  *  kvi_error_set(KV_EINVAL, "…"). */
 #define kvi_error_set(err, ...) (kvi_error_note(__VA_ARGS__), kvi_error_code(err))
 
@@ -38,10 +38,10 @@ static inline int kvi_error_code(int err)
     return err;
 }
 
-/** Clears the detail. */
+/** Clears the thread's error detail. */
 void kvi_error_clear(void);
 
-/** Returns the detail of the calling thread. */
+/** Returns the error detail of the calling thread. */
 const char *kvi_error_detail(void);
 
 /** Returns the text of an error code; never NULL. */

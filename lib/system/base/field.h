@@ -7,8 +7,8 @@
  * 2. A writer whose p is NULL counts, and finds every error. With p set it writes exactly the
  *    number of bytes that the same calls counted; the caller has allocated them.
  *
- * Both are inline, because each request encodes and decodes messages with them. They stay in
- * registers if they are local variables of a KVI_FLATTEN function. Pure.
+ * All functions are inline, because each request encodes and decodes messages with them. A reader
+ * and a writer stay in registers if they are local variables of a KVI_FLATTEN function. Pure.
  */
 #ifndef KVI_BASE_FIELD_H
 #define KVI_BASE_FIELD_H

@@ -15,9 +15,10 @@ uint64_t kvi_hash64(const void *data, size_t len, uint64_t seed);
 /** Computes the 128-bit XXH3 of data. out[0] is the low half. */
 void kvi_hash128(const void *data, size_t len, uint64_t seed, uint64_t out[2]);
 
-/** Must follow each call of a dispatching function of xxHash. As Debian builds them, they return
- *  without VZEROUPPER. Intel's processors then charge the thread an SSE/AVX transition penalty
- *  again and again, also in the code of the host application. */
+/** Must follow each call of a dispatching function of xxHash. Such a function selects vector
+ *  instructions at run time. In Debian's build, these functions return without VZEROUPPER. Intel's
+ *  processors then charge the thread an SSE/AVX transition penalty again and again, also in the
+ *  code of the host application. */
 void kvi_hash_clear_vectors(void);
 
 static inline uint64_t kvi_mix64(uint64_t x)

@@ -4,7 +4,8 @@
  * 1. The node at index i does not sort after its children at 2i + 1 and 2i + 2, by (key, order).
  * 2. nodes[i]->place == FIRST_PLACE + i. No two nodes have the same order: it comes from a counter
  *    that cannot wrap around in practice (2^64 pushes).
- * 3. A node is appended to the first run that it leaves sorted, and enters the array otherwise.
+ * 3. A new node is appended to the first of the sorted lists (runs) that stays sorted with it. If
+ *    there is no such list, the node enters the array.
  */
 #include "system/base/heap.h"
 
@@ -56,7 +57,8 @@ static void put_at(kvi_heap *h, size_t i, kvi_heap_node *node)
     node->place = FIRST_PLACE + i;
 }
 
-/* Moves node up from the free index i to its place. It does not sort after the children of i. */
+/* Moves node up from the free index i to its place. The node must not sort after the children of
+ * i. */
 KVI_NOINLINE static void sift_up(kvi_heap *h, size_t i, kvi_heap_node *node)
 {
     while (i > 0 && is_before(node, h->nodes[(i - 1) / 2])) {
@@ -66,7 +68,8 @@ KVI_NOINLINE static void sift_up(kvi_heap *h, size_t i, kvi_heap_node *node)
     put_at(h, i, node);
 }
 
-/* Moves node down from the free index i to its place. It does not sort before the parent of i. */
+/* Moves node down from the free index i to its place. The node must not sort before the parent of
+ * i. */
 static void sift_down(kvi_heap *h, size_t i, kvi_heap_node *node)
 {
     size_t child;

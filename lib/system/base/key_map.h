@@ -2,8 +2,9 @@
  * An ordered map from keys to values, for the reads and writes of a transaction. It is a skip list
  * (Pugh, "Skip Lists: A Probabilistic Alternative to Balanced Trees", 1990) in a pool.
  *
- * 1. A map can be a set of keys instead. Each node then is a span: the keys from its key up to its
- *    value, which is excluded. Spans neither overlap nor touch.
+ * 1. A map can be a set of keys instead. Each node then stands for a span of keys: the node's key
+ *    is the inclusive start, and the node's value is the exclusive end. Spans neither overlap nor
+ *    touch.
  * 2. A new key or value of a node takes the place of the old one if it fits. So a value that is
  *    replaced often, or a span that grows key by key, takes no more memory.
  * 3. A failed call leaves the map unchanged. No argument of a change points into the same map.

@@ -11,7 +11,8 @@
 #define SMALL_MAX ((size_t)8 << 10)   /* a larger request gets a block of its own */
 #define KEPT_MAX  ((size_t)512 << 10) /* most bytes of small blocks that an emptied pool keeps */
 
-/* An emptied pool keeps nothing while its group has used more than 1 / this of its limit. */
+/* An emptied pool keeps nothing while its group of pools uses more than 1 / KEPT_DIVISOR of the
+ * group's limit. */
 #define KEPT_DIVISOR 8u
 
 typedef struct kvi_key_block {

@@ -5,9 +5,9 @@
  *    up to a limit, so that its next use allocates nothing.
  * 2. Its blocks are charged to the budget as lent memory, because the host application decides how
  *    long they are held.
- * 3. It has a limit for the bytes of keys and values. If it belongs to a group, all bytes that it
- *    hands out are limited too, and so are the blocks of the group's pools together. Emptied pools
- *    keep only a small part of the group's limit.
+ * 3. A pool has a limit for the bytes of keys and values. A pool that belongs to a group has two
+ *    more limits: one for all bytes that the pool hands out, and one for the blocks of all pools of
+ *    the group together. Emptied pools keep only a small part of the group's limit.
  *
  * One thread at a time for each pool.
  */

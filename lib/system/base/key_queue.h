@@ -6,7 +6,7 @@
  *
  * 1. Operations that share a key run in the order in which they have entered. Others do not wait
  *    for each other, except behind an operation that shares keys with both.
- * 2. All queues have the same order, so no two operations wait for each other.
+ * 2. All queues have the same order, so operations cannot deadlock.
  * 3. A key is given by its hash. Keys with the same hash share a queue, which costs only time.
  *
  * The queues are a kvi_map from the hash to the first place. The owner synchronizes access.

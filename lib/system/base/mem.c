@@ -136,7 +136,8 @@ void kvi_mem_trim(const kvi_mem *mem)
         system_free(mem, take_large(r, 0));
 }
 
-/* Returns whether this thread has entered a recycler. No other thread stores this thread's id. */
+/* Returns whether this thread is the one that may reuse freed blocks (kvi_mem_enter()). No other
+ * thread stores this thread's id. */
 static bool recycles(const kvi_mem *mem)
 {
     return mem->recycler &&
@@ -150,7 +151,8 @@ static bool recycles_large(const kvi_mem *mem, size_t bytes)
 }
 
 /* Allocates a large block, from the recycler if it has one. Prefers the block that was freed last,
- * which is the likeliest to be in the CPU's cache. It may be half as large again as the request. */
+ * which is the likeliest to be in the CPU's cache. A reused block may be up to 1.5 times the
+ * requested size. */
 static void *alloc_large(const kvi_mem *mem, size_t bytes)
 {
     kvi_recycler *r = mem->recycler;

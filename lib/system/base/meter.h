@@ -1,17 +1,19 @@
 /*
  * A meter is an allocator that counts the memory of all its blocks, and charges it to a budget. So
- * the modules that use it need no accounts of their own, and none of them can be forgotten.
+ * the modules that use a meter need not count their own memory, and no module's memory can be
+ * overlooked.
  *
  * 1. A block is resized and freed through the meter that has allocated it.
  * 2. The budget follows the count when the owner calls kvi_meter_settle(), in steps of
  *    KVI_METER_STEP. So an allocation costs no access to the budget.
  * 3. No allocation fails because of the budget. The cache gives way instead, and the modules limit
- *    their queues themselves. The holders of the memory may be waiting for a write, so it counts as
- *    lent (budget.h) and never blocks one.
- * 4. If the allocator below has a recycler, the meter has one too, and counts the blocks that wait
- *    there. Otherwise each block has a head with its size.
- * 5. That recycler also keeps large blocks, with twice the bytes of the small ones, for as long as
- *    some are in use and the budget is not scarce.
+ *    their queues themselves. The holders of the memory may be waiting for a write, so the memory
+ *    counts as lent (budget.h) and never blocks a write.
+ * 4. If the underlying allocator keeps freed blocks for reuse (recycler.h), the meter has a
+ *    recycler too, and counts the blocks that wait there. Otherwise each block has a header with
+ *    its size.
+ * 5. The meter's recycler also keeps large blocks, up to twice its byte limit for small blocks. It
+ *    keeps them only while large blocks are in use and the budget is not scarce.
  *
  * Any thread may use `mem`. The other functions belong to one owner.
  */
@@ -43,12 +45,13 @@ void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget);
 /** Deinitializes the meter. All its blocks must have been freed. */
 void kvi_meter_deinit(kvi_meter *m);
 
-/** Frees the blocks that wait to be reused, if large ones among them are idle, or the budget is
- *  scarce. No other thread may be between kvi_mem_enter() and kvi_mem_leave(). */
+/** Frees all blocks that are kept for reuse, in two cases: the large ones have been idle for
+ *  KVI_METER_IDLE_NS, or the budget is scarce. No other thread may be between kvi_mem_enter() and
+ *  kvi_mem_leave(). */
 void kvi_meter_trim(kvi_meter *m, uint64_t now_ns);
 
-/** Charges the memory that the blocks have now. charged_elsewhere: bytes of them that their owners
- *  have charged themselves. The caller holds no lock. */
+/** Updates the budget to the current size of the meter's blocks. charged_elsewhere is the part of
+ *  that size that the blocks' owners have already charged themselves. The caller holds no lock. */
 void kvi_meter_settle(kvi_meter *m, size_t charged_elsewhere);
 
 #endif

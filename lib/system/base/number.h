@@ -33,9 +33,9 @@ static inline kvi_slice kvi_number_text(const kvi_number *n)
     return kvi_slice_of(n->text + sizeof n->text - n->len, n->len);
 }
 
-/** Adds delta to a value. value NULL: the key has none, which counts as 0. value may be the text of
- *  *sum. Returns NULL, or the error detail of KV_ERANGE in static storage; *sum is unchanged
- *  then. */
+/** Adds delta to a value. If value is NULL, the key has no value, which counts as 0. value may be
+ *  the text of *sum. Returns NULL on success. On failure returns a static text, the error detail
+ *  for KV_ERANGE, and leaves *sum unchanged. */
 const char *kvi_number_try_add(const kvi_slice *value, int64_t delta, kvi_number *sum)
     KVI_NODISCARD;
 

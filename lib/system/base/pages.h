@@ -1,8 +1,8 @@
 /*
  * Large, long-lived blocks that are freed as a whole. They are mapped directly from the operating
  * system and returned to it immediately. If the C library's allocator served them, small blocks
- * allocated in between would keep it from returning the memory, up to as much again as was in use.
- * A host application's allocator serves these blocks like any others.
+ * allocated in between would keep the allocator from returning the memory, which could double the
+ * memory use. A host application's allocator serves these blocks like any others.
  *
  * Blocks of 2 MiB or more use huge pages. The first write to each page causes a fault, which under
  * some hypervisors costs more than a put. A huge page needs one fault instead of 512.
@@ -23,8 +23,8 @@ void *kvi_pages_alloc(const kvi_mem *mem, size_t bytes, size_t cleared) KVI_NODI
 void kvi_pages_free(const kvi_mem *mem, void *ptr, size_t bytes);
 
 /** Returns the whole pages of a block of kvi_mem_alloc() to the operating system, before the block
- *  is freed. The C library would keep them for the thread that has allocated it. The contents of
- *  the block are undefined afterwards. */
+ *  is freed. The C library would keep the pages for the thread that has allocated the block. The
+ *  contents of the block are undefined afterwards. */
 void kvi_pages_discard(const kvi_mem *mem, void *ptr, size_t bytes);
 
 #endif

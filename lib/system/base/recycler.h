@@ -11,7 +11,7 @@
  *    that sizes that are no longer needed make way for those that are.
  * 4. A recycler may also keep a few large blocks, the last ones that were freed, up to
  *    large_bytes_max. The C library returns such blocks to the kernel, and each page of the next
- *    one then causes a fault, which costs several times as much as copying the page.
+ *    large block then causes a fault, which costs several times as much as copying the page.
  *
  * Only mem.c and meter.c use it, on the thread that has entered it (kvi_mem_enter()).
  */

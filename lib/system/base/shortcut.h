@@ -1,11 +1,11 @@
 /*
  * Fast paths. A fast path is a cheaper way to the result of the general code, for a usual case.
  *
- * 1. It leaves exactly the state that the general code leaves: the same messages, writes, timers
- *    and random numbers. Only the use of memory may differ.
- * 2. It asks kvi_shortcut() last, when it knows that it applies. So a test can switch it off and
- *    compare the runs of a seed, and can count how often it was taken
- *    (tests/sim/cluster/swarm/swarm.h).
+ * 1. A fast path leaves exactly the state that the general code leaves: the same messages, writes,
+ *    timers and random numbers. Only the use of memory may differ.
+ * 2. A fast path calls kvi_shortcut() as its last condition, when all others hold. So a test can
+ *    switch the fast path off and compare the runs of a seed, and can count how often the fast path
+ *    was taken (tests/sim/cluster/swarm/swarm.h).
  *
  * Thread: the simulator's. A store on a real machine has no kvi_shortcuts.
  */

@@ -1,11 +1,12 @@
 /*
- * Public structs that begin with their size (kv.h, "How structs grow"). Those of a program that was
- * compiled with an older kv.h are shorter than the library's.
+ * Public structs that begin with their size (kv.h, "How structs grow"). A program that was compiled
+ * with an older kv.h passes structs that are shorter than the library's.
  *
  *     kv_op own;
  *     op = KVI_CURRENT_STRUCT(op, &own);
  *
- * Then op has the library's size: it is the program's struct, or own with a copy of it.
+ * Afterwards op has the library's size. It points either to the program's struct, or to `own`,
+ * which then holds a copy of that struct.
  *
  *     kv_verify_report own, *r = KVI_CURRENT_STRUCT(report, &own);
  *     ... fill r ...
@@ -54,13 +55,14 @@ static inline void *kvi_struct_current(const void *given, void *own, size_t know
     return kvi_struct_copy_in(given, own, known_size);
 }
 
-/** Returns the program's struct, or own if that is an older, shorter one. given may be NULL, and is
- *  returned then. own is memory for one struct; it must live as long as the returned pointer is
- *  used. Both have the same type. */
+/** Returns a struct of the library's size for the program's struct `given`. If `given` is older and
+ *  shorter, copies it to `own` and returns `own`. Otherwise returns `given`, which may be NULL. own
+ *  is memory for one struct; it must live as long as the returned pointer is used. Both have the
+ *  same type. */
 #define KVI_CURRENT_STRUCT(given, own) kvi_struct_current(1 ? (given) : (own), (own), sizeof *(own))
 
-/** Copies the fields that the program's struct has from ours, except the size. Both may be the
- *  same, and given may be NULL. */
+/** Copies the library's struct `ours` to the program's struct `given`: only the fields that `given`
+ *  has, and not the size. Both may be the same struct, and given may be NULL. */
 static inline void kvi_struct_copy_out(void *given, const void *ours)
 {
     uint32_t size;
@@ -78,8 +80,8 @@ static inline void *kvi_struct_array_at(const void *array, size_t i)
     return (void *)((uintptr_t)array + i * *(const uint32_t *)array);
 }
 
-/** Sets the detail for a struct whose size is not known_size after KVI_CURRENT_STRUCT(). Returns
- *  KV_EINVAL. */
+/** Sets the thread's error detail for a struct whose size is not known_size after
+ *  KVI_CURRENT_STRUCT(). Returns KV_EINVAL. */
 int kvi_struct_reject(const char *name, uint32_t size, size_t known_size) KVI_NODISCARD;
 
 #endif

@@ -10,7 +10,8 @@
 #define KVI_NATIVE_KNOWS_BLOCK_BYTES  1
 #define kvi_native_block_bytes(block) _msize(block)
 
-/* As in <windows.h>, whose macros would take many names from the library. */
+/* Declared as in <windows.h>. That header is not included, because its macros would collide with
+ * many of the library's names. */
 __declspec(dllimport) unsigned long GetCurrentThreadId(void);
 
 static inline uintptr_t kvi_native_thread_id(void)
