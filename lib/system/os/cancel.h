@@ -20,10 +20,10 @@ int kvi_os_cancel_defer(void) KVI_NODISCARD;
 void kvi_os_cancel_restore(int state);
 
 /** Ends the thread if it was canceled and cancellation is not deferred. Public calls that read,
- *  write or wait begin with it; otherwise a thread that makes no other calls would never end. The
- *  caller holds no lock or other resource that would have to be released. Exceptions:
- *  kv_iter_next() and kv_iter_prev(), where it would cost too much; kv_step(), because the loop
- *  around it polls; kv_close(), because it releases resources. */
+ *  write or wait begin with this call; otherwise a thread that makes no other calls would never
+ *  end. Some public calls omit it: kv_iter_next() and kv_iter_prev(), where it would cost too much;
+ *  kv_step(), because the loop around kv_step() polls; and kv_close(), which has to release
+ *  resources. The caller holds no lock or other resource that would have to be released. */
 void kvi_os_cancel_point(void);
 
 #endif

@@ -1,10 +1,10 @@
 /*
  * A one-shot event; see the header for the contract.
  *
- * The state changes from PENDING to SET, or to ASLEEP and then SET if the waiter sleeps. If it was
- * PENDING, the setter does not access the event after the change, and the waiter may free the event
- * immediately. If it was ASLEEP, the setter still has to wake the waiter, so the waiter returns
- * only after wake().
+ * The state changes from PENDING to SET, or to ASLEEP and then SET if the waiter sleeps. If the
+ * state was PENDING, the setter does not access the event after the change, and the waiter may free
+ * the event immediately. If the state was ASLEEP, the setter still has to wake the waiter, so the
+ * waiter returns only after wake().
  */
 #include "system/os/event.h"
 

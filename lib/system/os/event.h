@@ -1,7 +1,7 @@
 /*
  * A one-shot event: one thread waits until another sets the event, with a result. It lives on the
  * waiter's stack and is used once per init. kvi_os_event_set() may run before kvi_os_event_wait().
- * After it has returned, the setter does not access the event again.
+ * After kvi_os_event_set() has returned, the setter does not access the event again.
  *
  * Costs system calls only if the waiter sleeps: one for each thread, where the system has
  * semaphores.

@@ -13,7 +13,7 @@
  *    and returns whether it did. That is how a caller that has to wait makes progress. A pool
  *    returns false, because its threads do the work. The caller holds no lock.
  * 5. linger() spins and never sleeps, because a futex wait costs several times as much as one write
- *    to the log. Executors that the host application steps, and simulated ones, do not have it.
+ *    to the log. Executors that the host application steps, and simulated ones, have no linger().
  * 6. stop() waits for running jobs and drops waiting ones without calling their fn. Jobs that a
  *    running job submits are dropped too. No other thread may submit from then on.
  * 7. A timer is a job that begins after a delay, by the executor's monotonic clock. No caller waits

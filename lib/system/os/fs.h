@@ -18,12 +18,13 @@
  *    two things: an interrupted write changes no bytes outside of its range, and a rename is kept
  *    or lost as a whole.
  * 5. Errors are KV_EIO, KV_ENOSPC, KV_ENOENT, KV_EEXIST, KV_EACCES, KV_ENOTDIR, KV_EMFILE and
- *    KV_ENOMEM, with a detail that names the file and the cause. Opening a directory by path may
- *    also return KV_EINVAL. A failed write may have written any part of the data. A create, rename,
- *    unlink or link that fails with KV_EIO may have taken effect. After a failed sync of a file or
- *    a directory it is unknown which of its changes are on disk. A later sync may succeed without
- *    writing the others, also in another thread or process, unless they are made again. Reads may
- *    return the lost data for any time, and then the old data.
+ *    KV_ENOMEM, and the thread's error detail names the file and the cause. Opening a directory by
+ *    path may also return KV_EINVAL. A failed write may have written any part of the data. A
+ *    create, rename, unlink or link that fails with KV_EIO may have taken effect. After a failed
+ *    sync of a file or a directory it is unknown which of its changes are on disk. A later sync,
+ *    even in another thread or process, may succeed without writing the missing changes, unless
+ *    these changes are made again. Reads may return the lost data for an unlimited time, and then
+ *    go back to the old data.
  * 6. Links inside a directory are not followed, except as kvi_os_fs_posix.follows_links allows.
  *    Opening a name that is not a regular file fails with KV_EIO. By default, directories are
  *    created with mode 0700, files with 0600. Descriptors close on exec.
@@ -111,8 +112,8 @@ struct kvi_os_file_ops {
     /* Writes to a log. Sets *done to the number of bytes written, counted from the start of data.
      * KV_ENOSPC: there was no disk space for the rest, and the file remains usable. synced: these
      * bytes are on disk when the call returns KV_OK, but no other bytes of the file need be, not
-     * even adjacent ones (RWF_DSYNC). Then any other error has the consequences of a failed
-     * sync, and so has KV_ENOSPC if *done is len. */
+     * even adjacent ones (RWF_DSYNC). With `synced`, every error has the consequences of a failed
+     * sync, except KV_ENOSPC with *done less than len. */
     int (*append)(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
                   size_t *done);
     /* Optional (NULL: not supported). Extends a new, empty file to len zero bytes and allocates
@@ -150,8 +151,8 @@ struct kvi_os_dir_ops {
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked
-     * meanwhile may be listed or not; only the lock excludes that. fn must not use the file system
-     * or take a lock. */
+     * meanwhile may be listed or not; only the directory's lock prevents such changes. fn must not
+     * use the file system or take a lock. */
     int (*list)(kvi_os_dir *d, kvi_os_list_fn *fn, void *user);
     /* Writes the creates, renames, unlinks and links since the last sync to disk, but neither the
      * data of files nor the directory's own name (fsync). */
@@ -186,7 +187,7 @@ struct kvi_os_dir_ops {
     /* Optional (NULL: free_space shows every limit). Sets *bytes to the size, up to `most`, that a
      * new file can have under all quotas. The result may be up to a sixteenth too low. Allocates
      * the space for a moment, in a new file `name`, which a crash may leave. KV_ENOTSUP: the file
-     * system allocates space only by writing it, which may_write forbids. KV_ENOSPC: no file can be
+     * system allocates space only by writing it, and may_write is false. KV_ENOSPC: no file can be
      * created. */
     int (*probe)(kvi_os_dir *d, const char *name, uint64_t most, bool may_write, uint64_t *bytes);
 };
@@ -272,7 +273,8 @@ void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name);
 int kvi_os_dir_sync_file(kvi_os_dir *dir, const char *name) KVI_NODISCARD;
 
 /** Calls sync_name, if the directory has it. Call it before a store is created in a directory that
- *  open_dir has not created: its creator may not have synced it. */
+ *  open_dir has not created: the program that created the directory may not have synced its
+ *  name. */
 int kvi_os_dir_sync_name(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

@@ -7,8 +7,9 @@
  *    lock. A slot is set once, from NULL, by compare-and-swap. An empty slot is a hole and reads as
  *    zeros.
  * 2. `size` is raised after the bytes have been written, so a reader sees all bytes below it.
- * 3. Chunks and tables are charged to the budget (KVI_BUDGET_FILE) before they are allocated. That
- *    may call the reclaimer, so the caller of kvi_os_mem_bytes_write() holds no lock.
+ * 3. Chunks and tables are charged to the budget (KVI_BUDGET_FILE) before they are allocated.
+ *    Charging may make the block cache evict, so the caller of kvi_os_mem_bytes_write() holds no
+ *    lock.
  *
  * Any thread may read and write concurrently. Concurrent writes never overlap, and deinit is the
  * last call.

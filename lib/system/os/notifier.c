@@ -1,7 +1,7 @@
 /*
  * A flag to wait for; see the header for the contract.
  *
- * The lock protects set, fd and tx_fd. If there is a descriptor, it is filled exactly while the
+ * The lock protects set, fd and tx_fd. If there is a descriptor, it is readable exactly while the
  * flag is set.
  */
 #include "system/os/notifier.h"

@@ -91,7 +91,8 @@ static void close_word(unsigned word, unsigned long bits, int silent)
 }
 
 /* Replaces the descriptors that the host application polls by an unbound socket, which never
- * becomes readable. A child inherits no kqueue, so the socket may get the number of one. */
+ * becomes readable. A child inherits no kqueue, so the socket may get the descriptor number of a
+ * kqueue of the parent. */
 static void silence_polled(unsigned count)
 {
     int silent = -1;

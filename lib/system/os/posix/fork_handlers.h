@@ -27,8 +27,8 @@ int kvi_os_fork_end_fd_change(int fd);
 /** Closes a descriptor that is in the table and removes it. Returns the result of close(2). */
 int kvi_os_fork_close(int fd);
 
-/** Records that fd, which is in the table, holds the lock of a store until it is closed. A child
- *  holds none. Any thread. */
+/** Records that fd, which is in the table, holds the lock of a store until it is closed. A forked
+ *  child holds no such lock. Any thread. */
 void kvi_os_fork_locked(int fd);
 
 /** Returns the lowest descriptor above `after` that kvi_os_fork_locked() has recorded, or -1. */

@@ -261,8 +261,9 @@ static bool cannot_link(int errnum)
     return errnum == EXDEV || errnum == EMLINK || kvi_os_is_refusal(errnum);
 }
 
-/* Returns whether others have the same rights to the file as to a new file of `to`. The lock file
- * shows those, because no thread can read the umask without changing it. */
+/* Returns whether other users have the same rights to the file as they would have to a new file in
+ * `to`. The lock file of `to` serves as the example of a new file, because no thread can read the
+ * umask without changing it. */
 static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_dir *to)
 {
     struct stat file, lock;
@@ -456,8 +457,8 @@ static int sync_parent(int fd, const char *path)
     return err;
 }
 
-/* Does nothing for a mount point. Its name is not a part of its file system, and its parent may be
- * on one that cannot be synced. */
+/* Does nothing for a mount point. The name of a mount point is not a part of the mounted file
+ * system, and the parent directory may be on a file system that cannot be synced. */
 static int posix_sync_name(kvi_os_dir *base)
 {
     posix_dir *d = (posix_dir *)(void *)base;
@@ -518,8 +519,8 @@ static void note_not_empty(void *user, const char *name)
     *(bool *)user = false;
 }
 
-/* Gives a directory that root has made to the owner of its parent. That user may have put another
- * directory in its place, so it must still be empty. */
+/* Gives a directory that root has made to the owner of its parent. That owner may meanwhile have
+ * put another directory in its place, so the directory is given away only if it is still empty. */
 static void give_dir(posix_dir *d)
 {
     bool empty = true;

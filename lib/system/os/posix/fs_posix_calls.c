@@ -100,7 +100,7 @@ void kvi_os_call_evict(int fd)
 #if KVI_LINUX
 
 /* Falls back to fsync() if a sandbox refuses fdatasync(). NFS and FUSE may report a lost write with
- * any errno, so an error counts as a refusal only if fdatasync(-1) fails with it, too. */
+ * any errno, so an error counts as a refusal only if fdatasync(-1) fails with the same errno. */
 int kvi_os_call_sync_data(int fd)
 {
     int errnum = fdatasync(fd) < 0 ? errno : 0;
@@ -111,8 +111,9 @@ int kvi_os_call_sync_data(int fd)
     return errnum ? -1 : 0;
 }
 
-/* f_type alone proves nothing, because 9p reports the type of its server's file system. So ext4 and
- * XFS must also have a block device, which 9p lacks, and tmpfs is recognized by its seals. */
+/* The f_type of fstatfs() alone does not identify a file system, because 9p reports the type of its
+ * server's file system. So ext4 and XFS must also have a block device, which 9p lacks, and tmpfs is
+ * recognized by its seals. */
 bool kvi_os_call_is_known_file_system(int fd)
 {
     static const uint32_t ext4 = 0xef53, xfs = 0x58465342;
@@ -133,8 +134,8 @@ bool kvi_os_call_is_known_file_system(int fd)
 #define IOCTL_REQUEST(number) ((int)(number))
 #endif
 
-/* The attributes of ioctl_iflags(2). <linux/fs.h> has them, but in the amalgamation it would make
- * fs_posix_file.c use calls that the C library may lack. */
+/* The attributes of ioctl_iflags(2). <linux/fs.h> defines them, but in the amalgamation that header
+ * would make fs_posix_file.c use calls that the C library may lack. */
 #define GET_ATTRIBUTES   IOCTL_REQUEST(_IOR('f', 1, long))
 #define SET_ATTRIBUTES   IOCTL_REQUEST(_IOW('f', 2, long))
 #define NO_COPY_ON_WRITE 0x00800000

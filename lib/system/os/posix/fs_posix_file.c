@@ -8,8 +8,8 @@
  *    in the host application's thread.
  * 3. No write exceeds the process's file size limit (RLIMIT_FSIZE), which would raise SIGXFSZ in
  *    the host application's thread. Each write reads the limit again, except an append without
- *    sync: a second system call would slow it down, so it reads the limit once for each LIMIT_STEP
- *    of a file.
+ *    sync: a second system call would slow such an append down, so the append reads the limit once
+ *    for each LIMIT_STEP of a file.
  */
 #include "system/base/posix/extensions.h"
 
@@ -248,9 +248,9 @@ static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t l
 }
 
 /* If a write with RWF_DSYNC fails, it is unknown whether the write or the sync has failed. So the
- * bytes are written again without the flag. That fails again if there is no disk space. Otherwise
- * it marks all of the bytes dirty for the sync that follows. If both attempts fail but the file has
- * the bytes, the sync has failed, and all bytes count as written. */
+ * bytes are written again without the flag. The second write fails too if there is no disk space.
+ * Otherwise the second write marks all of the bytes dirty for the sync that follows. If both
+ * attempts fail but the file has the bytes, the sync has failed, and all bytes count as written. */
 static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, size_t len,
                         bool synced, size_t *done)
 {

@@ -2,7 +2,8 @@
  * Key files on POSIX: kvi_os_key_file_ops of os/fs.h.
  *
  * 1. The open of a named pipe waits for its writer, which may be a child that is not forked yet. So
- *    a key file is opened outside of the steps of os/fork.h, which make fork() wait.
+ *    a key file is opened without kvi_os_fork_begin_fd_change(), which would make fork() wait for
+ *    the open.
  * 2. A new file is written and synced under a temporary name. It gets its own name by a call that
  *    replaces no file, because another store may already depend on that file.
  */
@@ -126,8 +127,9 @@ static int sync_path(const char *path, bool evicts)
     return errnum;
 }
 
-/* If the name from *at to end in way is a symbolic link, replaces it by its target, and sets *at to
- * the start of that. Returns false otherwise, or if the result would be too long. */
+/* If the path component way[*at, end) is a symbolic link, replaces the component in `way` by the
+ * link's target, and sets *at to the start of the target. Returns false otherwise, or if the result
+ * would be too long. */
 static bool follow_link(char way[PATH_MAX], char target[PATH_MAX], size_t *at, size_t end)
 {
     size_t rest = strlen(way + end) + 1, kept;
@@ -183,10 +185,11 @@ static int posix_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
     return errnum ? kvi_os_posix_error(errnum, "sync %s", file->label) : KV_OK;
 }
 
-/* --- creating (2) --------------------------------------------------------------------------- */
+/* --- creating ------------------------------------------------------------------------------- */
 
 /* Renames, but fails with EEXIST if `to` exists. Returns 0 or an errno, and may leave `from`. If
- * the file system has neither call for that, an empty file claims the name first. */
+ * the file system has neither a non-replacing rename nor hard links, an empty file claims the name
+ * first. */
 static int publish(const char *from, const char *to)
 {
     int rc;

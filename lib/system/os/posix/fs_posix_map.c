@@ -9,9 +9,9 @@
  * 2. No msync() is needed. Writable mappings require Linux, which tracks their dirty pages in the
  *    page cache (msync(2), NOTES), so fdatasync() writes them.
  * 3. A forked child inherits no mapping, which would keep the disk space of a deleted file.
- * 4. If addresses are scarce, nothing is mapped: they have 32 bits, or the process has a limit
- *    (RLIMIT_AS). Any allocation may need them, also one of the host application, and a mapping
- *    cannot be given back while a reader uses it.
+ * 4. Nothing is mapped if address space is scarce, that is, if addresses have 32 bits or the
+ *    process has a limit (RLIMIT_AS). Any allocation may need the address space, even one of the
+ *    host application, and a mapping cannot be given back while a reader uses it.
  */
 #include "system/base/posix/extensions.h"
 

@@ -3,8 +3,9 @@
  * root would leave files that the user of the store cannot open.
  *
  * 1. A new file gets the user and the group of its directory. If the directory is root's and not
- *    writable for all, the file gets those of the lock file.
- * 2. A new directory gets those of its parent, unless users share the parent (the sticky bit).
+ *    writable for all, the file gets the user and the group of the lock file.
+ * 2. A new directory gets the user and the group of its parent, unless users share the parent (the
+ *    sticky bit).
  * 3. Only the descriptor of a new file or directory is given away, never a name. The owner of the
  *    directory could make a name lead to another file.
  * 4. Root may be unable to give a file away, as in a container or on NFS. That is an error only if
@@ -20,8 +21,8 @@
 
 #include "system/os/posix/fs_posix_impl.h"
 
-/* Gives fd, which is `name` in dir_fd, to an owner. Returns 0 or an errno. Takes it back if root
- * lacks the capability to open the files of other users. */
+/* Gives fd, which is `name` in dir_fd, to an owner. Returns 0 or an errno. Undoes the change of
+ * owner if root lacks the capability to open the files of other users. */
 static int give(int fd, int dir_fd, const char *name, const struct stat *owner)
 {
     int rc;

@@ -1,12 +1,13 @@
 /*
  * The rule for optional system calls and flags, which kv_security(7) lists. Any thread.
  *
- * 1. After a refusal, libkv uses the substitute. Seccomp filters answer EPERM or ENOSYS, security
- *    modules EACCES, emulators EINVAL, and file systems ENOTSUP or ENOTTY. Any of them counts for
- *    any call. If it had another cause, the substitute fails too, and its error is reported.
+ * 1. If the system refuses an optional call or flag, libkv uses a substitute for it. Seccomp
+ *    filters answer EPERM or ENOSYS, security modules EACCES, emulators EINVAL, and file systems
+ *    ENOTSUP or ENOTTY. Each of these errors counts as a refusal for every call. If the error had
+ *    another cause, the substitute fails too, and its error is reported.
  * 2. Any other error is real, and is reported.
- * 3. A sync reports lost data only once, so its substitute would succeed. An error of a sync counts
- *    as a refusal only if the call cannot have run.
+ * 3. A sync reports lost data only once, so a substitute for a failed sync would succeed and hide
+ *    the loss. So an error of a sync counts as a refusal only if the call cannot have run.
  * 4. A hint, or a faster way to read, needs no test: its caller goes on after any error.
  */
 #ifndef KVI_OS_REFUSAL_H

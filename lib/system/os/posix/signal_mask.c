@@ -9,7 +9,8 @@
 #include <string.h>
 
 /* Mono is either a part of the executable, which exports its calls, or a shared library. A game
- * engine may load that with RTLD_LOCAL, which hides its symbols, so its name decides. */
+ * engine may load that library with RTLD_LOCAL, which hides its symbols. So the library is
+ * recognized by its file name. */
 static bool is_code_of_mono(const void *address)
 {
     Dl_info object, runtime;

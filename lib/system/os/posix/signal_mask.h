@@ -5,9 +5,9 @@
  * 1. The signals of a crash. If one is blocked, the kernel ends the process without running the
  *    application's handler.
  * 2. The signals by which Mono suspends and resumes threads. Once a thread has run a managed
- *    callback, each garbage collection signals it and waits for its answer. Any thread may run the
- *    log function. A signal counts only if its handler is Mono's own code, because other programs
- *    rely on their handlers never running on a thread of the library.
+ *    callback, each garbage collection signals that thread and waits for the thread's answer. Any
+ *    thread may run the log function. A signal is left unblocked only if its handler is Mono's own
+ *    code, because other programs rely on their handlers never running on a thread of the library.
  *
  * Any thread.
  */

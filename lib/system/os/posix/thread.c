@@ -41,8 +41,8 @@ static void set_own_name(const char *name)
 }
 
 /* A flush with a real-time policy would stop the application's other threads. Leaving that policy
- * needs no privilege. Some seccomp filters end the process for the call, so only a real-time thread
- * makes it. */
+ * needs no privilege. Some seccomp filters end the process for the call that changes the policy, so
+ * only a real-time thread makes that call. */
 static void leave_real_time(void)
 {
     struct sched_param usual = {0};

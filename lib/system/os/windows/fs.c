@@ -1,8 +1,9 @@
 /*
  * The file system interface on Windows: directories. See os/fs.h for the contract.
  *
- * 1. Files are named by full paths. These stay right, because the links in the directory's path are
- *    resolved once, and the directory is open without FILE_SHARE_DELETE, so it cannot be moved.
+ * 1. Files are named by full paths. These paths stay valid for two reasons. The links in the
+ *    directory's path are resolved once. The directory cannot be moved, because it is open without
+ *    FILE_SHARE_DELETE.
  * 2. On NTFS, FlushFileBuffers() on a directory writes "the directory structure" to disk ([MS-FSA],
  *    "Server Requests Flushing Cached Data"). That one call serves for sync and for sync_name.
  * 3. A new directory admits only its user, the administrators and the system, unless use_umask is
@@ -61,8 +62,8 @@ static int win_list(kvi_os_dir *base, kvi_os_list_fn *fn, void *user)
     return error ? kvi_os_win_error(error, "list %s", d->path) : KV_OK;
 }
 
-/* Opens a second handle, because the sync needs write access. The handle of d has none, because a
- * reader may lack that right. */
+/* Opens a second handle, because the sync needs write access. The directory's own handle has no
+ * write access, because a reader may lack that right. */
 static int win_dir_sync(kvi_os_dir *base)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
@@ -149,7 +150,8 @@ static DWORD create_private(const WCHAR *path)
     return error;
 }
 
-/* Replaces the full path by one without links. Some drivers cannot tell it; then the path stays. */
+/* Replaces the full path by one without links. Some drivers cannot resolve links; then the path
+ * stays unchanged. */
 static DWORD resolve_links(kvi_os_win_dir *d)
 {
     DWORD cap = GetFinalPathNameByHandleW(d->handle, NULL, 0, 0) + 1, len;

@@ -52,7 +52,7 @@ static inline OVERLAPPED kvi_os_win_at(uint64_t offset)
 
 /* fs_path.c */
 
-/** Converts an error to a KV_E code. Sets the detail to "cannot <what>: <cause>". */
+/** Converts an error to a KV_E code. Sets the thread's error detail to "cannot <what>: <cause>". */
 int kvi_os_win_error(DWORD error, const char *what, ...) KVI_PRINTF(2, 3);
 
 /** Converts a path in UTF-8 to a full one without the limit of MAX_PATH. The caller frees *out. */
@@ -79,8 +79,9 @@ extern const struct kvi_os_key_file_ops kvi_os_win_key_file_ops;
 /* fs_names.c */
 
 /** Pauses and returns true if a call that has failed because another program holds the file should
- *  be tried again. Windows also denies access to a file that is being deleted, that is mapped, or
- *  that is open and should be replaced. denied_pauses is the limit for that error. */
+ *  be tried again. A denied access is retried too, with at most denied_pauses pauses. The reason is
+ *  that Windows also denies access to a file that is being deleted, that is mapped, or that is open
+ *  and should be replaced. */
 bool kvi_os_win_pause_if_held(kvi_os_clock *clock, DWORD error, unsigned denied_pauses,
                               unsigned *pauses);
 

@@ -125,7 +125,7 @@ static int win_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
     return error ? kvi_os_win_error(error, "sync %s", file->label) : KV_OK;
 }
 
-/* --- creating (2) --------------------------------------------------------------------------- */
+/* --- creating ------------------------------------------------------------------------------- */
 
 static DWORD create_at(const WCHAR *path, const WCHAR *temporary, kvi_slice key)
 {

@@ -4,7 +4,8 @@
  *
  * 1. A lock of LockFileEx() belongs to a handle, so two stores in one process exclude each other
  *    just as two processes do. Windows releases it when the process ends.
- * 2. Such a lock also stops programs that copy the file. So it lies far past the file's end.
+ * 2. Such a lock also stops programs that copy the file. So the locked range lies far past the
+ *    file's end.
  * 3. Every holder locks the byte LOCK_AT. A writer also locks as many bytes after it as its process
  *    id says. A reader also locks the byte READERS_AT plus its process id. So others can identify
  *    the holder although nothing is written, and a full disk cannot prevent locking.
@@ -55,7 +56,8 @@ static DWORD find_writer(HANDLE h)
     return id;
 }
 
-/* Returns KV_EINUSE with a detail that names the holder of the lock file, and sets *locked_by. */
+/* Returns KV_EINUSE with an error detail that names the holder of the lock file, and sets
+ * *locked_by. */
 static int report_holder(HANDLE h, const char *dir_path, enum kvi_os_locked *locked_by)
 {
     DWORD writer = find_writer(h), self = GetCurrentProcessId();

@@ -4,11 +4,12 @@
  *
  * 1. Renames and deletes ask for POSIX semantics, which NTFS has. The name is then free at once,
  *    and other handles keep the file.
- * 2. On other file systems, a deleted file keeps its name until its last handle is closed. So it
- *    first gets a name that listings leave out. An open file cannot be replaced there, so the
- *    rename waits as in 3. It never takes two steps, because a crash could come between them.
- * 3. Virus scanners, indexers and backup programs hold files for moments. A call that they make
- *    fail is tried again, after pauses that double.
+ * 2. On other file systems, a deleted file keeps its name until its last handle is closed. So such
+ *    a file is first renamed to a name that listings leave out. An open file cannot be replaced on
+ *    those file systems, so a rename over it is retried after pauses (see 3). A replacement is
+ *    never split into two steps, because a crash could come between them.
+ * 3. Virus scanners, indexers and backup programs hold files for moments. A call that fails because
+ *    of such a program is tried again, after pauses that double.
  * 4. Symbolic links and junctions are followed only for reading (follows_links). Other reparse
  *    points, such as those of deduplicated files, are regular files.
  */

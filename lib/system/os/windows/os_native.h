@@ -1,6 +1,6 @@
 /*
  * The types of Windows that the structs of os/ contain. They are declared without <windows.h>,
- * whose macros would take many names from the library.
+ * whose macros would collide with many of the library's names.
  */
 #ifndef KVI_OS_WINDOWS_NATIVE_H
 #define KVI_OS_WINDOWS_NATIVE_H

@@ -2,8 +2,8 @@
  * A descriptor to poll on Windows; see os/pollable.h for the contract.
  *
  * Windows polls only sockets. This one is a UDP socket on the loopback interface. It is connected
- * to itself, so it receives from no other. Only the lower 32 bits of a handle are significant, so
- * it fits into an int.
+ * to itself, so it receives from no other socket. Only the lower 32 bits of a handle are
+ * significant, so the socket's handle fits into an int.
  */
 #include "system/os/pollable.h"
 
