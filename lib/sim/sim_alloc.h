@@ -8,7 +8,7 @@
  * 3. The canary of a block is checked when the block is freed.
  *
  * Any thread may allocate and free, unless one_thread is set. The settings change only while no
- * thread does. Memory comes from the plain allocator passed to init.
+ * thread allocates or frees. Memory comes from the plain allocator passed to init.
  */
 #ifndef KVI_SIM_ALLOC_H
 #define KVI_SIM_ALLOC_H

@@ -3,14 +3,15 @@
  * each. For the simulator's own files and for tests that inspect them.
  *
  * 1. Stepping a machine is an event. It is scheduled when a message has arrived, a job has finished
- *    or the next deadline is due. A job of its executor is an event too, at a random delay after
- *    the job was submitted.
+ *    or the next deadline is due. A job of the machine's executor is an event too, at a random
+ *    delay after the job was submitted.
  * 2. A machine's monotonic clock is the simulation's time, with a rate and an origin of its own.
  * 3. A paused machine runs none of its events. They run when it resumes.
- * 4. A disk may have a bandwidth and a latency. No time passes inside a job, so they delay its
- *    start: a job waits until the disk has transferred all earlier bytes, and then for the latency.
- *    If it neither reads nor syncs, the job behind it need not wait for the latency again. There is
- *    no page cache. Jobs that a blocking call runs itself do not wait.
+ * 4. A disk may have a bandwidth and a latency. No time passes inside a job, so bandwidth and
+ *    latency delay the job's start instead: a job waits until the disk has transferred all earlier
+ *    bytes, and then for the latency. If a job neither reads nor syncs, the next job need not wait
+ *    for the latency again. There is no page cache. Jobs that a blocking call runs itself do not
+ *    wait.
  */
 #ifndef KVI_SIM_CLUSTER_H
 #define KVI_SIM_CLUSTER_H
@@ -86,8 +87,8 @@ void kvi_sim_machine_schedule_events(kvi_sim_machine *m);
 void kvi_sim_machine_pause(kvi_sim_machine *m, bool paused);
 /** Stops or resumes the jobs of the machine's executor. */
 void kvi_sim_machine_pause_disk(kvi_sim_machine *m, bool paused);
-/** Sets the bandwidth and the latency of the machine's disk, which restarts keep. With a bandwidth,
- *  background work runs in slices, so that a flush or a compaction takes time. */
+/** Sets the bandwidth and the latency of the machine's disk, which stay in effect across restarts.
+ *  With a bandwidth, background work runs in slices, so that a flush or a compaction takes time. */
 void kvi_sim_machine_set_disk_speed(kvi_sim_machine *m, kvi_sim_disk_speed speed);
 /** Makes the machine's monotonic clock run faster by ppm parts per million from now on, or slower
  *  if negative. */

@@ -66,7 +66,7 @@ typedef struct kvi_sim_file_handle {
     kvi_sim_inode *node; /* holds a reference */
     bool writable;
     uint64_t map_len;   /* size of the mapping; 0: there is none */
-    uint8_t *map_bytes; /* owned; has the ranges that were asked for; NULL: none yet */
+    uint8_t *map_bytes; /* owned; only requested ranges are valid; NULL: none yet */
     uint64_t populated_at, populated_end; /* the last range that was populated without a gap */
     char name[KVI_OS_NAME_MAX + 1];       /* name at open, for error details */
 } kvi_sim_file_handle;
@@ -169,8 +169,9 @@ int kvi_sim_map_store(kvi_os_file *f, uint64_t offset, const void *data, size_t 
  *  file or directory, for the error detail. */
 int kvi_sim_fs_call(kvi_sim_fs *fs, enum kvi_sim_fs_call kind, const char *name) KVI_NODISCARD;
 
-/** Returns whether a create, rename, unlink or link takes effect, given the result of
- *  kvi_sim_fs_call() for it. One that has failed may still do so. */
+/** Returns whether a create, rename, unlink or link takes effect. `result` is what
+ *  kvi_sim_fs_call() has returned for the operation. An operation that has failed may still take
+ *  effect. */
 bool kvi_sim_takes_effect(kvi_sim_fs *fs, int result);
 
 /** Counts a mutation and calls the hook. Call this before the mutation changes anything. */

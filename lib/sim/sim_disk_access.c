@@ -63,7 +63,8 @@ int kvi_sim_fs_make_dir(kvi_sim_fs *fs, const char *path)
     return err;
 }
 
-/* Sets a name in both sets. Commits pending changes first, so that none of them reverts it. */
+/* Sets a name among both the current and the durable names. Commits the pending changes first, so
+ * that none of them can undo the new name. */
 static int set_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {
     int err = kvi_sim_dir_commit(d);

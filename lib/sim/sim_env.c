@@ -34,7 +34,7 @@ static void begin_life(kvi_sim_env *e)
     e->exec.clock = &e->os.clock;
     kvi_sim_alloc_init(&e->alloc, e->real);
     kvi_mem_init(&e->mem, &e->alloc.host);
-    e->mem.own = true; /* it has no cancellation point; `real` defers cancellation itself */
+    e->mem.own = true; /* e->alloc has no cancellation point; `real` defers cancellation itself */
     e->os.fs = kvi_sim_fs_os(e->fs);
 }
 

@@ -6,8 +6,8 @@
  * 2. help runs a job whenever one is waiting, so a caller that waits for a job always makes
  *    progress.
  * 3. Any waiting job may be chosen, even an ordinary one before an urgent one. The priorities of
- *    os/executor.h only affect latency: code whose correctness depended on them would also fail
- *    with two threads. urgent_first makes them strict.
+ *    os/executor.h only affect latency: code whose correctness depended on the priorities would
+ *    also fail with two threads. urgent_first makes the priorities strict.
  * 4. A timer that is due runs before all jobs. Nothing here advances the clock.
  *
  * One thread.

@@ -135,8 +135,9 @@ void kvi_sim_fs_clone_files(kvi_sim_fs *fs)
     }
 }
 
-/* Subtracts a page from the free space *left for each page from offset to end that a clone shares.
- * Returns the offset of the first page for which no space is left, or end. */
+/* A write to a page that is shared with a clone needs a free page. For each such page in [offset,
+ * end), subtracts one page from the free space *left. Returns the offset of the first page for
+ * which no space is left, or end. */
 static uint64_t unshare(const kvi_sim_inode *n, uint64_t offset, uint64_t end, uint64_t *left)
 {
     for (uint64_t i = offset / KVI_SIM_PAGE; i < n->count && i * KVI_SIM_PAGE < end; i++) {

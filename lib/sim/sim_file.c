@@ -45,8 +45,8 @@ static void file_prefetch(kvi_os_file *f, uint64_t offset, size_t len)
     KVI_ASSERT(len > 0); /* posix_fadvise() would read all the rest of the file */
 }
 
-/* Returns a length of up to most bytes. It is often the longest, because a write that lacks only
- * its last byte may look complete. */
+/* Returns a random length for a partial write, of up to `most` bytes. The result is often exactly
+ * `most`, because a write that lacks only its last byte may look complete. */
 static size_t draw_part(kvi_sim_rng *rng, size_t most)
 {
     uint64_t drawn = kvi_sim_rng_below(rng, (uint64_t)most + 1 + most / 3);

@@ -11,7 +11,7 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-#define LARGE_DISK (UINT64_C(1) << 40) /* the free space that is shown beside a hidden capacity */
+#define LARGE_DISK (UINT64_C(1) << 40) /* free space that is reported if the capacity is hidden */
 
 static void check_name(const char *name)
 {
@@ -392,7 +392,7 @@ static int dir_birth(kvi_os_dir *base, const char *name, uint64_t *number)
     return KV_OK;
 }
 
-/* Counts as a call for the size of a file. */
+/* For fault injection, a stat counts as a call that gets the size of a file. */
 static int dir_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
 {
     const kvi_sim_dir *d = handle_of(base)->dir;

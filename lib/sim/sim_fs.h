@@ -48,9 +48,9 @@ uint64_t kvi_sim_fs_used(const kvi_sim_fs *fs);
 /** Returns the number of files that have a name or are open. */
 uint32_t kvi_sim_fs_inodes(const kvi_sim_fs *fs);
 
-/** Clones all files, as cp(1) does on XFS. The clones have no names, and share each page that was
- *  ever written. The next write to such a page needs a free one, and deleting its file does not
- *  free it. A crash copy has no clones. */
+/** Clones all files, as cp(1) does on XFS. The clones have no names, and share with the originals
+ *  each page that was ever written. The next write to a shared page needs a free page, and deleting
+ *  the original file does not free a shared page. A crash copy has no clones. */
 void kvi_sim_fs_clone_files(kvi_sim_fs *fs);
 
 /* --- power loss ---------------------------------------------------------------------------- */
@@ -64,13 +64,13 @@ void kvi_sim_fs_set_hook(kvi_sim_fs *fs, kvi_sim_mutation_fn *fn, void *user);
 /** Determines what a power loss leaves of unsynced data, and of creates (including links), renames
  *  and unlinks whose directory was not synced.
  *
- *  In the last four variants each name change survives or is lost independently, with two
- *  exceptions. If a name still belongs to a file whose rename was lost, a later change that reuses
- *  the name is lost too. And apart from unlinks, a file is left without a name only if its create
- *  was lost. The survival rate is drawn for each file and each directory, so that "almost
- *  everything" and "almost nothing" are tested too. A file that has grown may keep its new size
- *  without the data, and then reads as zeros. With torn sectors or pages, a page that was never on
- *  disk may instead read as remains of other files, as on ext4 with data=writeback. */
+ *  In all variants except KVI_SIM_DROP and KVI_SIM_KEEP, each name change survives or is lost
+ *  independently, with two exceptions. If a name still belongs to a file whose rename was lost, a
+ *  later change that reuses the name is lost too. And apart from unlinks, a file is left without a
+ *  name only if its create was lost. The survival rate is drawn for each file and each directory,
+ *  so that "almost everything" and "almost nothing" are tested too. A file that has grown may keep
+ *  its new size without the data, and then reads as zeros. With torn sectors or pages, a page that
+ *  was never on disk may instead read as remains of other files, as on ext4 with data=writeback. */
 enum kvi_sim_crash {
     KVI_SIM_DROP,      /* no unsynced data */
     KVI_SIM_KEEP,      /* all unsynced data, as if the system had had time to write it */
@@ -217,8 +217,8 @@ int kvi_sim_fs_patch(kvi_sim_fs *fs, const char *path, const char *name, uint64_
 int kvi_sim_fs_set_bad_range(kvi_sim_fs *fs, const char *path, const char *name, uint64_t offset,
                              uint64_t len) KVI_NODISCARD;
 
-/** Truncates the file, or extends it with zeros, a second after the last change of the disk. It may
- *  be open. */
+/** Truncates the file, or extends it with zeros. The file's change time becomes one second after
+ *  the disk's last change. The file may be open. */
 int kvi_sim_fs_truncate(kvi_sim_fs *fs, const char *path, const char *name, uint64_t size)
     KVI_NODISCARD;
 

@@ -232,8 +232,9 @@ static kvi_history_text *text_of_number(kv_history *h, int64_t value)
     return text_of(h, kvi_number_text(&number));
 }
 
-/** Notes the sum of a successful addition, and the number before it. If that number would overflow,
- *  any number will do, because the search then finds no place for the addition. */
+/** Records the sum that a successful addition has returned, and computes the counter's previous
+ *  value from it. If that computation overflows, any previous value may be recorded, because the
+ *  search for a linearization then rejects the addition anyway. */
 static int note_sum(kv_history *h, kvi_history_op *op, int64_t sum)
 {
     bool possible = op->delta > 0 ? sum >= INT64_MIN + op->delta : sum <= INT64_MAX + op->delta;

@@ -1,8 +1,9 @@
 /*
  * A recorded history (kv_sim.h): operations, in the order in which they were recorded, by key.
  *
- * 1. Texts are values and contexts. Equal ones are stored once, and are compared by their digest of
- *    128 bits and their length. Only their beginning is kept, for messages.
+ * 1. A *text* is the bytes of a value or of a causal context. Equal texts are stored once, and are
+ *    compared by their digest of 128 bits and their length. Only their beginning is kept, for
+ *    messages.
  * 2. The lock protects everything while operations are recorded. kv_history_check() runs alone.
  *
  * sim_history.c records, sim_history_check.c judges, sim_history_text.c describes.
@@ -71,7 +72,8 @@ struct kv_history {
 };
 
 /** Makes kv_history_check() require what kv_consistency(7) adds to linearizability in a strong
- *  keyspace: an uncertain write takes no effect after a later write of its key has succeeded. */
+ *  keyspace: a write whose outcome is unknown cannot take effect after a later write of its key has
+ *  succeeded. */
 static inline void kvi_history_set_strong(kv_history *h)
 {
     h->strong = true;

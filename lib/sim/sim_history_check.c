@@ -1,6 +1,6 @@
 /*
  * kv_history_check(): judges each key by itself, because linearizability is local (Herlihy, Wing
- * 1990): a history is linearizable if that of each key is.
+ * 1990): a history is linearizable if the history of each key is linearizable.
  */
 #include <stdlib.h>
 
@@ -9,8 +9,8 @@
 #include "system/base/number.h"
 #include "system/base/struct_size.h"
 
-/** Limit of the steps of all searches together. A key may use half of what is left, so that one
- *  that is too difficult leaves something for the others. */
+/** Limit of the steps of all searches together. A key may use half of what is left, so that a key
+ *  that is too difficult leaves steps for the other keys. */
 #define STEPS_MAX UINT64_C(400000000)
 
 typedef struct judge {
@@ -92,7 +92,8 @@ static void set_numbers(const kvi_history_op *op, kvi_order_op *out)
     out->base = id_of(op->base);
 }
 
-/** Adds operation `number` to those of the key, unless it has neither an effect nor an answer. */
+/** Adds operation `number` to the current key's operations, unless the operation has neither an
+ *  effect nor an answer. */
 static void add(judge *j, uint32_t number)
 {
     const kvi_history_op *op = &j->h->ops[number - 1];

@@ -274,8 +274,9 @@ int kvi_sim_inode_write_durable(kvi_sim_inode *n, uint64_t offset, const void *d
     return KV_OK;
 }
 
-/* Drops the recorded writes that lie within [from, to), and gives the others the current bytes in
- * that range. Otherwise a power loss could put older bytes over synced ones. */
+/* Drops the recorded writes that lie within [from, to), and updates the other recorded writes with
+ * the current bytes where they overlap that range. Otherwise a power loss could put older bytes
+ * over synced ones. */
 static void settle_ops(kvi_sim_inode *n, uint64_t from, uint64_t to)
 {
     size_t kept = 0;

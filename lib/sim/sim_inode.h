@@ -22,7 +22,8 @@
 #include "system/base/list.h"
 
 /** Limits of the unsynced writes, and of the bytes in them, that are recorded one by one. Beyond
- *  them, a power loss keeps a subset of the changed sectors instead of the writes. */
+ *  these limits, a power loss keeps a subset of the changed sectors instead of a subset of the
+ *  writes. */
 #define KVI_SIM_OPS_MAX       1024u
 #define KVI_SIM_OPS_BYTES_MAX (4u << 20)
 
@@ -87,8 +88,8 @@ int kvi_sim_inode_sync_range(kvi_sim_inode *n, uint64_t offset, size_t len) KVI_
  *  later reads return the durable image. */
 int kvi_sim_inode_fail_sync(kvi_sim_inode *n, kvi_sim_rng *rng, bool evict) KVI_NODISCARD;
 
-/** Drops the clean pages from the page cache: reads return the durable image there. Returns
- *  the number of pages that differed from it. */
+/** Drops the clean pages from the page cache: reads of these pages then return the durable image.
+ *  Returns the number of dropped pages that differed from the durable image. */
 size_t kvi_sim_inode_evict(kvi_sim_inode *n);
 
 /** Creates a new inode with the contents that n has after a power loss now, all clean and

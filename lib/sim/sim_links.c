@@ -60,7 +60,8 @@ static bool has_queue(const kvi_sim_links *l, uint32_t from, uint32_t to)
     return l->shape.rate > 0 && !(l->shape.per_site && l->sites[from] == l->sites[to]);
 }
 
-/** Returns the link that holds the queue. A machine's link to itself holds its shared queue. */
+/** Returns the link that holds the send queue for messages from `from` to `to`. If a machine has
+ *  one queue for all peers, the machine's link to itself holds that queue. */
 static kvi_sim_link *queue_link(const kvi_sim_links *l, uint32_t from, uint32_t to)
 {
     if (l->shape.per_site) {

@@ -2,16 +2,16 @@
  * Distance and bandwidth in a simulated network. A *shape* sets both for all links. Without one,
  * links have no distance and no limit of bandwidth.
  *
- * 1. Each machine is at a site, at first one of its own. A message to another site takes far_ns
- *    longer.
+ * 1. Each machine is at a site, and initially each machine has a site of its own. A message to
+ *    another site takes far_ns longer.
  * 2. With a rate, a message waits in a queue at its sender until the messages before it have left.
  *    A full queue refuses it. An empty queue takes any message.
  * 3. An urgent message overtakes the queue and is never refused, but its bytes delay later ones.
- * 4. With a shape, the other messages from one machine to another arrive in order, as on a
+ * 4. With a shape, the non-urgent messages from one machine to another arrive in order, as on a
  *    connection. Only a fault of the network reorders them.
  * 5. With per_site, the machines of a site share one queue to each other site. Messages within a
  *    site have no queue.
- * 6. Each direction may have its own latency, and a time to set up a connection (sim_net.h, 9).
+ * 6. Each direction may have its own latency, and a time to set up a connection (see sim_net.h).
  */
 #ifndef KVI_SIM_LINKS_H
 #define KVI_SIM_LINKS_H
@@ -64,17 +64,20 @@ void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site);
 /** Sets the times of one direction. kvi_sim_links_shape() must have been called. */
 void kvi_sim_links_set_times(kvi_sim_links *l, uint32_t from, uint32_t to,
                              kvi_sim_link_times times);
-/** Returns the link if it needs a connection, or else NULL. from may be no machine. */
+/** Returns the link from `from` to `to` if it has a connection set-up time, or else NULL. `from`
+ *  may be a number that belongs to no machine. */
 kvi_sim_link *kvi_sim_links_with_setup(const kvi_sim_links *l, uint32_t from, uint32_t to);
 
 /** Returns true if the queue has no space for a message of len bytes that is not urgent. */
 bool kvi_sim_links_is_full(const kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
                            uint64_t now_ns);
-/** Queues a message, and returns its times. delay_ns: its delay on a link without a shape. */
+/** Queues a message, and returns when it leaves the sender and when it arrives. delay_ns is the
+ *  message's base delay, to which queueing, distance and the link's latency are added. */
 kvi_sim_passage kvi_sim_links_pass(kvi_sim_links *l, uint32_t from, uint32_t to, size_t len,
                                    bool urgent, uint64_t now_ns, uint64_t delay_ns);
-/** Empties the queues of a machine whose store has stopped, except those of its site, and ends the
- *  connections that it has opened. */
+/** Called when the store of machine `from` has stopped. Ends the connections that the machine has
+ *  opened, and empties its send queues. Queues that a whole site shares (per_site) are not
+ *  emptied. */
 void kvi_sim_links_clear(kvi_sim_links *l, uint32_t from);
 
 #endif

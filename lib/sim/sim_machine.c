@@ -46,7 +46,8 @@ void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
 
 #define DISK_SLICE_NS (20 * KVI_MS_NS) /* disk time for one slice of background work */
 
-/** Queues the bytes that were read or written since the last call. */
+/** Extends the disk's busy time by the transfer of the bytes that were read or written since the
+ *  last call. */
 static void charge_disk(kvi_sim_machine *m)
 {
     kvi_sim_fs_traffic traffic = kvi_sim_fs_take_traffic(m->env.fs);
@@ -139,8 +140,9 @@ uint64_t kvi_sim_machine_disk_uses(const kvi_sim_machine *m)
            c->mapped_stores - m->inspections;
 }
 
-/** Steps the store, and checks that it leaves the disk to its workers, if it has any. A callback
- *  that waits for another store runs further events, which may be jobs of this machine. */
+/** Steps the store. If the store has worker threads, checks that the step itself has not used the
+ *  disk. A callback that waits for another store runs further events, which may be jobs of this
+ *  machine. */
 static void step_store(kvi_sim_machine *m)
 {
     uint64_t uses = kvi_sim_machine_disk_uses(m), events = m->sim->world.ran;

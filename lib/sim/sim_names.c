@@ -196,9 +196,11 @@ int kvi_sim_dir_note_rename(kvi_sim_dir *d, kvi_sim_inode *node, const char *nam
     return KV_OK;
 }
 
-/* Returns whether change i cannot have survived. That is so if its name, in s, still belongs to
- * a file that an earlier change renamed: that rename was lost, and change i depends on it. A
- * file that was unlinked or replaced does not keep its name from being reused. */
+/* Returns whether change i, which gives `name` to a file, cannot have survived a power loss. s has
+ * the names that have survived so far. If an earlier change has renamed another file away from
+ * `name`, but s still has that file under `name`, then the rename was lost. Change i needs the name
+ * to be free, so change i is lost too. A file that was unlinked or replaced does not keep its name
+ * from being reused. */
 static bool taken(const kvi_sim_dir *d, size_t i, const kvi_sim_names *s, const char *name)
 {
     const kvi_sim_inode *there = kvi_sim_names_find(s, name);

@@ -121,9 +121,10 @@ static void dispatch(kvi_sim_endpoint *e, kvi_sim_parcel *p, bool urgent)
         net->watch(net->watch_user, &flight);
 }
 
-/* --- connections that take time to set up (9) --------------------------------------------- */
+/* --- connections that take time to set up ------------------------------------------------- */
 
-/** Ends a connection at the machine that has opened it, and has its transport report that. */
+/** Ends a connection at the machine that has opened it, and makes that machine's transport report
+ *  the end. */
 static void notice_arrives(kvi_sim_event *event)
 {
     kvi_sim_parcel *p = KVI_CONTAINER_OF(event, kvi_sim_parcel, event);

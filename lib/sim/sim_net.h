@@ -5,26 +5,27 @@
  *
  * 1. A sent message is copied, and may be lost, duplicated or delayed, as the seed determines. A
  *    partition is checked when the message is sent and again when it arrives.
- * 2. Messages that have arrived wait at the endpoint until its store steps. `notify` tells the code
- *    that steps it. If the store has no space for a message, that message and all later ones wait,
- *    from any sender, until a resume. A message in flight to an endpoint that stops is never
- *    delivered, even if another store listens at the same address by then.
+ * 2. Messages that have arrived wait at the endpoint until its store steps. The endpoint's `notify`
+ *    tells the code that steps the store. If the store has no space for a message, that message and
+ *    all later ones wait, from any sender, until a resume. A message in flight to an endpoint that
+ *    stops is never delivered, even if another store listens at the same address by then.
  * 3. If a store waits in a step, the simulation continues until the store has something to do.
  * 4. Senders are authenticated: the address of a message is that at which its sender listens.
  * 5. An endpoint's address changes only while no store listens at it.
  * 6. Links may have high latency and low bandwidth (sim_links.h). A send to a full queue is
  *    KV_EBUSY. If a store stops, the messages in its queues are lost.
- * 7. A client may start without listening. Its message to a machine opens a connection, if there is
- *    none. That machine can answer only to the name of the connection: the client's address, '#'
- *    and a serial number. As with TCP, a connection ends if one of the two stops, or if one of its
- *    messages is lost or meets a partition in either direction. Answers in flight are lost then.
+ * 7. A client may start without listening. The client's first message to a machine opens a
+ *    connection. That machine can answer only to the name of the connection: the client's address,
+ *    '#' and a serial number. As with TCP, a connection ends if the client or the machine stops, or
+ *    if one of its messages is lost or meets a partition in either direction. Answers in flight are
+ *    lost then.
  * 8. An endpoint with `reports` has KV_TRANSPORT_REPORTS. It reports each send on a path that is
  *    cut, or to an address at which no store listens.
  * 9. A link with a set-up time (sim_links.h) carries messages over a connection, which the first
- *    message opens. Messages wait until it is set up. They are lost if no store listens then, or if
- *    the path is cut. If the receiver stops, the connection ends when the reset has arrived. With
- *    `like_tcp`, the sender reports resets and refusals, and reports a cut path after
- *    KVI_SIM_NET_CONNECT_NS. These reports replace those of 8.
+ *    message opens. Messages wait until the connection is set up. They are lost if no store listens
+ *    then, or if the path is cut. If the receiver stops, the connection ends when the reset has
+ *    arrived. With `like_tcp`, the sender reports resets and refusals, and reports a cut path after
+ *    KVI_SIM_NET_CONNECT_NS. These reports replace those of `reports` (8).
  *
  * One thread.
  */
@@ -55,8 +56,7 @@ typedef struct kvi_sim_flight {
 } kvi_sim_flight;
 
 /** Called when a message leaves its sender, but not for a duplicate that the network makes. Must
- * not
- *  send. */
+ *  not send. */
 typedef void kvi_sim_flight_fn(void *user, const kvi_sim_flight *flight);
 
 /** The connection of one machine to the network. */

@@ -44,7 +44,8 @@ static inline bool kvi_sim_net_is_cut(const kvi_sim_net *net, unsigned from, uns
                                  !kvi_sim_routes_fits(&net->paths, from, to, len));
 }
 
-/** Returns the serial number of the connection from a client that does not listen to a machine. */
+/** Returns the serial number of the connection from `client` to the machine `to`. The client is one
+ *  that does not listen. */
 static inline uint64_t *kvi_sim_net_connection(const kvi_sim_net *net, unsigned client, unsigned to)
 {
     return &net->connections[(size_t)client * net->count + to];

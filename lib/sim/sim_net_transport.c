@@ -150,7 +150,8 @@ static bool ready(void *user)
     return kvi_sim_endpoint_ready(user);
 }
 
-/** Returns the address to which the receiver can answer. It may be in `name`. */
+/** Returns the address to which the receiver can answer. The result may point into the buffer
+ *  `name`. */
 static const char *sender_name(const kvi_sim_parcel *p, char name[NAME_SIZE])
 {
     if (!p->from_client)

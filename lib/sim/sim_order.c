@@ -16,15 +16,16 @@ struct kvi_order_event {
     uint32_t node;
 };
 
-/** Why an operation was ordered next. FORCED: no other needs to be tried. URGENT: it is the first
- *  that must end, or writes the value which that one reads. OPTIONAL: any other, tried last. */
+/** Why an operation was ordered next. FORCED: no other operation needs to be tried. URGENT: the
+ *  operation has the earliest end of all that are left, or writes the value that the operation with
+ *  the earliest end reads. OPTIONAL: any other operation; these are tried last. */
 enum choice { FORCED, URGENT, OPTIONAL };
 
 /** An ordered operation and what it replaced. */
 struct kvi_order_frame {
     uint32_t op;
     uint32_t value, version;
-    uint32_t named; /* the version that its answer's context named before */
+    uint32_t named; /* the previous version of the context in its answer */
     uint64_t fence;
     kvi_order_sum live;
     enum choice choice;
@@ -196,16 +197,16 @@ static int compare_events(const void *left, const void *right)
     return (a->node > b->node) - (a->node < b->node);
 }
 
-/** Returns whether op is an uncertain write on which no remaining answer depends. Such a write is
- *  never ordered (rule 4). */
+/** Returns whether op is a write with an unknown outcome on which no remaining answer depends. Such
+ *  a write is never ordered (rule 4). */
 static bool is_superfluous(const kvi_order *o, const kvi_order_op *op)
 {
     return op->optional && o->unconditional && o->values[op->value].gets == 0;
 }
 
-/** Builds the list of begins and ends, sorted by time. It omits the uncertain writes that no answer
- *  needs, which would stay in it to the end of the search. So the begins before the first end are
- *  only those of concurrent operations. */
+/** Builds the list of begins and ends, sorted by time. Writes with an unknown outcome that no
+ *  answer needs are omitted, because they would stay in the list until the search ends. So only
+ *  concurrent operations have their begins before the first end. */
 static void link_all(kvi_order *o)
 {
     uint32_t events = 0, last = head(o);
@@ -393,8 +394,7 @@ static bool can_come_now(const kvi_order *o, const kvi_order_op *op)
 }
 
 /** Orders all operations that change nothing and whose answers match the state (rule 1). Returns
- * the
- *  list node of the earliest end that is left, or the head. */
+ *  the list node of the earliest end that is left, or the head. */
 static uint32_t linearize_reads(kvi_order *o)
 {
     uint32_t node = o->next[head(o)];
@@ -442,8 +442,9 @@ static bool is_plain_uncertain_addition(const kvi_order_op *op)
     return op->optional && kvi_order_lacks_sum(op) && !op->condition && !op->given;
 }
 
-/** Returns whether another uncertain addition can be tried instead of operation i: it has the same
- *  effect, and was given up no later. Operation i then stays available in its place. */
+/** Returns whether another addition with an unknown outcome can be tried instead of addition i. The
+ *  other addition must have the same effect, and its `given_up` must be no later than that of i.
+ *  Trying the other addition loses nothing, because addition i stays available for later. */
 static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
 {
     const kvi_order_op *op = &o->ops[i];
@@ -468,15 +469,16 @@ static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
 static bool is_choice(kvi_order *o, uint32_t i, uint32_t barrier, enum choice choice)
 {
     const kvi_order_op *op = &o->ops[i], *first = &o->ops[barrier / 2];
-    /* An operation is urgent if it is the first that must end, or if that one is a get of its
-     * value. */
+    /* An operation is urgent if it has the earliest end, or if the operation with the earliest end
+     * is a get of its value. */
     bool urgent = op == first || (first->kind == KVI_ORDER_GET && op->value == first->value);
 
     return urgent == (choice == URGENT) && fits(o, op) && !has_substitute(o, i, barrier);
 }
 
-/** Orders an operation that leads to a new configuration. Begins at this node with the choices of
- *  this kind. An end must be left in the list. KVI_AGAIN: there is no such operation. */
+/** Orders the next operation that leads to a configuration that was not visited yet. The search for
+ *  it begins at list node `node`, with the candidates of kind `choice`. The list must still contain
+ *  the end of some operation. KVI_AGAIN: there is no such operation. */
 static int branch(kvi_order *o, uint32_t node, enum choice choice)
 {
     uint32_t barrier = find_barrier(o);

@@ -8,23 +8,27 @@
  * cache of visited configurations by Lowe ("Testing for linearizability", 2017). A configuration is
  * the set of ordered operations and the state that they leave. Its hash is the sum of one random
  * number of 128 bits for each operation, so an entry costs 16 bytes however long the history is.
- * Four rules save most of the search. None of them excludes the last possible order.
+ * Four rules save most of the search. If any valid order exists, the rules leave at least one.
  *
- * 1. An operation that changes nothing is ordered as soon as its answer is right. A get whose
- *    context is used by a write must not miss a later version with an equal value.
+ * 1. An operation that changes nothing is ordered as soon as its answer is right. Exception: if a
+ *    write uses the context that a get has returned, the get may have read a later version with an
+ *    equal value, so the get may have to wait.
  * 2. A value is not replaced while gets that return it are left, unless it will be written again.
  * 3. If no get needs the current value any more, a write comes next if all gets that return its
  *    value can follow it at once. With unique values this leaves no choice at all, as in the
  *    algorithm of Gibbons and Korach ("Testing shared memories", 1997). Rule 3 needs a history
  *    whose writes are unconditional.
- * 4. An uncertain write is ordered only if a later answer may depend on it.
+ * 4. An *uncertain* write, whose outcome is unknown, is ordered only if a later answer may depend
+ *    on it.
  *
  * An uncertain write may be fenced (`given_up`): then it precedes every successful write that began
- * after it had returned, or it never takes effect. Rule 3 takes no write that would fence it.
+ * after it had returned, or it never takes effect. Rule 3 does not choose a write that would rule
+ * out a needed uncertain write in this way.
  *
- * An addition is a write that needs a number, or no value. If its sum is known, only one number
- * fits. Otherwise it may write any number, so rules 1 and 2 expect each number to be written again.
- * Of uncertain additions that differ only in their times, the one that is fenced first is tried.
+ * An addition is a write that requires the key to have a number, or no value. If the addition's sum
+ * is known, only one previous number fits. Otherwise the addition may write any number, so rules 1
+ * and 2 expect each number to be written again. Of uncertain additions that differ only in their
+ * times, the one that is fenced first is tried.
  *
  * The state is a value, and the contexts that name this version of it. Contexts that no write uses
  * are ignored. The context of an answer without a value matches whenever the key has no value.
@@ -119,13 +123,14 @@ void kvi_order_deinit(kvi_order *o);
 
 /** Searches for an order of ops. The key has no value at first. KV_OK: there is one. KV_ECONFLICT:
  *  there is none. KV_EUNCERTAIN: not decided after about steps_max steps, or with a million visited
- *  configurations. KV_ENOMEM. Sets no detail; o->steps is the number of steps. */
+ *  configurations. KV_ENOMEM. Sets no error detail; o->steps is the number of steps. */
 int kvi_order_search(kvi_order *o, const kvi_order_op *ops, uint32_t count, uint64_t steps_max)
     KVI_NODISCARD;
 
-/** Reduces ops, which cannot be linearized, to a small subset that cannot be either, whatever the
- *  other operations did. The work is bounded, so the part may not be the smallest. KV_ENOMEM: ops
- *  are unchanged. (sim_order_shrink.c) */
+/** Shrinks ops, a history that cannot be linearized, to a small subset that shows the violation.
+ *  The subset cannot be linearized either, whatever the omitted operations did. The work is
+ *  bounded, so the subset may not be the smallest. KV_ENOMEM: ops are unchanged.
+ *  (sim_order_shrink.c) */
 int kvi_order_shrink(kvi_order *o, kvi_order_op *ops, uint32_t *count) KVI_NODISCARD;
 
 #endif

@@ -6,8 +6,8 @@
  * 2. Then parts are left out, from halves down to single operations (Zeller, Hildebrandt,
  *    "Simplifying and isolating failure-inducing input", 2002), as long as there is no order for
  *    the rest.
- * 3. A part is left out only if that removes reasons for a failure and adds none: if the whole had
- *    an order, so would the rest. So a write stays if another operation depends on it. For the same
+ * 3. Leaving out a part must never create a violation: if the whole history had a valid order, the
+ *    rest must have one too. So a write stays if another operation depends on it. For the same
  *    reason a successful write may be taken as unconditional, and an addition as a put of its sum.
  */
 #include <stdlib.h>
@@ -119,8 +119,8 @@ static void count_needs(shrinker *sh, const kvi_order_op *op)
     }
 }
 
-/** Returns whether an operation of the trial depends on operation i. Of those that answered a
- *  context, the first is enough. */
+/** Returns whether an operation of the trial set depends on operation i. If several operations have
+ *  returned the same context, only the first of them is needed. */
 static bool is_needed(const shrinker *sh, uint32_t i)
 {
     const kvi_order_op *op = &sh->ops[i];
@@ -134,9 +134,9 @@ static bool is_needed(const shrinker *sh, uint32_t i)
                                            (op->value != KVI_ORDER_ABSENT && sh->present > 0));
 }
 
-/** Counts what the answers of the trial depend on. Borrows the tables of the search, which fills
- *  them again each time. Here the `version` of a context is the operation that answered it
- *  first. */
+/** Counts what the answers of the trial depend on. The counts are kept in the tables of the search;
+ *  that is safe because each search fills them again. Here the `version` of a context is the first
+ *  operation that has returned the context. */
 static void count_all_needs(shrinker *sh)
 {
     static const kvi_order_context unused = {0, UINT32_MAX, false};

@@ -9,7 +9,8 @@
  *    If a clause runs an endpoint on a thread of its own, it joins the thread before it returns.
  *    The inbox has a lock.
  * 3. All memory that an endpoint was ever started with stays valid until all endpoints are
- *    released. So a transport that uses it too long is reported and does not crash the check.
+ *    released. So a transport that uses that memory for too long is reported and does not crash the
+ *    check.
  */
 #ifndef KVI_SIM_TRANSPORT_CHECK_H
 #define KVI_SIM_TRANSPORT_CHECK_H
@@ -130,7 +131,7 @@ void kvi_tcheck_inbox_name_of(kvi_tcheck_inbox *in, unsigned from, char *out);
 
 /* --- Helpers for clauses (sim_transport_check_util.c) ----------------------------------------- */
 
-/** Starts a clause: clears the results of earlier ones. */
+/** Starts a clause (one check): clears the results of earlier clauses. */
 void kvi_tcheck_begin(kvi_tcheck *c);
 
 /** Records why the clause fails, and returns 0. */
@@ -143,8 +144,8 @@ uint64_t kvi_tcheck_slack_ns(const kvi_tcheck *c);
 /** Starts endpoint i at address; NULL: as a client. Returns the result of the transport. */
 int kvi_tcheck_start(kvi_tcheck *c, unsigned i, const char *address) KVI_NODISCARD;
 void kvi_tcheck_stop(kvi_tcheck *c, unsigned i);
-/** Starts all stopped endpoints at their configured addresses. Returns 0 with a detail on
- *  failure. */
+/** Starts all stopped endpoints at their configured addresses. On failure returns 0, with the
+ *  reason in c->detail. */
 int kvi_tcheck_start_all(kvi_tcheck *c) KVI_NODISCARD;
 
 uint32_t kvi_tcheck_new_id(kvi_tcheck *c);
@@ -161,17 +162,17 @@ int kvi_tcheck_step(kvi_tcheck *c, unsigned i, uint64_t timeout_ns);
 void kvi_tcheck_step_all(kvi_tcheck *c, unsigned i);
 void kvi_tcheck_step_all_times(kvi_tcheck *c, unsigned i, unsigned count);
 
-/** Sends a message repeatedly until it has arrived at endpoint to. Returns 1, or 0 with a
- *  detail. */
+/** Sends a message repeatedly until it has arrived at endpoint to. Returns 1, or 0 with the reason
+ *  in c->detail. */
 int kvi_tcheck_send_until_received(kvi_tcheck *c, unsigned to, const kvi_tcheck_message *letter)
     KVI_NODISCARD;
 
 /** Like kvi_tcheck_send_until_received(), for a new message of len bytes between two endpoints. */
 int kvi_tcheck_transfer(kvi_tcheck *c, unsigned from, unsigned to, size_t len) KVI_NODISCARD;
 
-/** Returns 1 if no inbox received a damaged message; otherwise 0 with a detail. */
+/** Returns 1 if no inbox received a damaged message; otherwise 0, with the reason in c->detail. */
 int kvi_tcheck_none_damaged(kvi_tcheck *c) KVI_NODISCARD;
-/** Returns 1 if no send blocked; otherwise 0 with a detail. */
+/** Returns 1 if no send blocked; otherwise 0, with the reason in c->detail. */
 int kvi_tcheck_no_send_blocked(kvi_tcheck *c) KVI_NODISCARD;
 
 /* --- The clauses: 1: passed; 0: failed, with a detail; -1: does not apply --------------------- */

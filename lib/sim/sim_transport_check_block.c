@@ -1,7 +1,7 @@
 /*
- * The clauses about a blocking step: it ends after its timeout, at a wake, and when a message
- * arrives. See sim_transport_check.h. Time measurements are repeated, because a busy machine can
- * spoil one.
+ * The checks (clauses) of a transport's blocking step, which must end after its timeout, at a wake,
+ * and when a message arrives. See sim_transport_check.h. Time measurements are repeated, because a
+ * busy machine can spoil one.
  */
 #include "sim/sim_transport_check.h"
 
@@ -12,7 +12,8 @@
 #define TRIES      3u
 #define DELAY_NS   KVI_TCHECK_NS(30)
 
-/* Returns the timeout of a step that an event should end early, in less than half of the time. */
+/* Returns a long timeout for a step that a wake or a message should end early. Such a step passes
+ * if it takes less than half of this timeout. */
 static uint64_t long_wait_ns(const kvi_tcheck *c)
 {
     return 4 * kvi_tcheck_slack_ns(c);

@@ -1,6 +1,6 @@
 /*
- * The clauses about the lifecycle of a transport: start, flow control, stop, restart, and use by
- * several threads. See sim_transport_check.h.
+ * The checks (clauses) of the lifecycle of a transport: start, flow control, stop, restart, and use
+ * by several threads. See sim_transport_check.h.
  */
 #include "sim/sim_transport_check.h"
 
@@ -65,7 +65,7 @@ int kvi_tcheck_starting(kvi_tcheck *c)
 
 /* --- KV_EBUSY --------------------------------------------------------------------------------- */
 
-/* Sends from endpoint 0 to endpoint 1 until that has refused a message. */
+/* Sends from endpoint 0 to endpoint 1 until endpoint 1 has refused a message. */
 static int provoke_refusal(kvi_tcheck *c, uint32_t *id)
 {
     kvi_tcheck_message letter = {.from = 0, .address = c->config.addresses[1], .len = 600};
@@ -141,7 +141,7 @@ int kvi_tcheck_busy(kvi_tcheck *c)
 
 /* --- Stop ------------------------------------------------------------------------------------- */
 
-/* Returns 1 if no message was delivered after stop; otherwise 0 with a detail. */
+/* Returns 1 if no message was delivered after stop; otherwise 0, with the reason in c->detail. */
 static int none_late(kvi_tcheck *c)
 {
     for (unsigned i = 0; i < KVI_TCHECK_ENDPOINTS; i++) {

@@ -1,6 +1,6 @@
 /*
- * The clauses about messages: they arrive intact, and send neither blocks nor keeps borrowed
- * memory. See sim_transport_check.h.
+ * The checks (clauses) about messages: they arrive intact, and send neither blocks nor keeps
+ * borrowed memory. See sim_transport_check.h.
  */
 #include "sim/sim_transport_check.h"
 

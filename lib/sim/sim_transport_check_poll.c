@@ -1,5 +1,5 @@
 /*
- * The clauses about hosts that poll. Such a host steps an endpoint only if its descriptor is
+ * The checks (clauses) for hosts that poll. Such a host steps an endpoint only if its descriptor is
  * readable or its `next` deadline is due, and must miss no message. See sim_transport_check.h.
  */
 #include "sim/sim_transport_check.h"
