@@ -23,9 +23,9 @@ void kvi_api_batch_settle(kv_batch *b)
     b->charged = now;
 }
 
-/** Makes space for `more` bytes in a buffer of the batch. Spare capacity stops at `most` bytes. The
- *  block cache shrinks first, because the allocator may hold the old and the new buffer
- *  together. */
+/** Makes space for `more` bytes in a buffer of the batch. The buffer gets no spare capacity beyond
+ *  a size of `most` bytes. The block cache shrinks first, because the allocator may hold the old
+ *  and the new buffer together. */
 static int reserve(kv_batch *b, kvi_buf *buf, size_t more, size_t most)
 {
     size_t growth = buf->cap <= WARM_MAX ? buf->cap : buf->cap / 8, cap;

@@ -132,8 +132,8 @@ int kvi_api_check_key(kvi_slice key)
     return KV_OK;
 }
 
-/** Returns KV_ETOOBIG with the limit that a value exceeds. Only the simulator sets a limit below
- *  the one that follows from the budget. */
+/** Returns KV_ETOOBIG with the limit that a value exceeds. The limit follows from the memory
+ *  budget, except in the simulator, which may set a lower one. */
 KVI_COLD static int value_error(const kvi_api_store *s, size_t len)
 {
     if (len > KVI_API_VALUE_MAX)

@@ -9,8 +9,8 @@
  * 2. A context is bound to the store, the keyspace and the key by a hash seeded with the store's
  *    secret. An invented or damaged context, or that of another key, is refused with KV_EINVAL.
  * 3. In every layout, a call that fails without a version leaves the *failed context* in its
- *    result, which every write refuses. An empty one would let the next write replace any version,
- *    such as the lock of another holder.
+ *    result, which every write refuses. An empty context would let the next write replace any
+ *    version, such as the lock of another holder.
  * 4. In a KV_SERIALIZABLE cluster, a version is the position of the write in the commit log. No
  *    power failure lets a position be reused, so there is no digest. All members have the same
  *    seed.

@@ -7,7 +7,7 @@
  * 2. The cache is direct-mapped, and has no lock. A slot has the digest, and the digest XORed with
  *    a hash of the key and the sequence number. So a slot that two threads have written at once
  *    matches no lookup.
- * 3. It takes 1/2048 of the size of the memory budget, but at most 64 KiB.
+ * 3. The cache takes 1/2048 of the size of the memory budget, but at most 64 KiB.
  *
  * Any thread.
  */

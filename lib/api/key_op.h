@@ -40,9 +40,9 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
     return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
 }
 
-/** Returns true if err is the normal outcome of a read in a transaction. The result then gets no
- *  context, like any other read there, and not the context of a failed call. err is tested first,
- *  because op may be invalid after other codes. */
+/** Returns true if err is the normal outcome of a read in a transaction. Like any read in a
+ *  transaction, the result then gets no context at all, not even the one that marks a failed call.
+ *  err is tested first, because op may be invalid after other codes. */
 static inline bool kvi_api_has_read_in_txn(const kvi_api_key_op *ask, int err)
 {
     return ((err == KV_ENOTFOUND && ask->call == KV_REQUEST_GET) ||

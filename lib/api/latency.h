@@ -6,11 +6,11 @@
  *     … the request …
  *     kvi_api_latency_end(s, KVI_API_TIME_GET, begin, err);
  *
- * 1. Reading the clock twice costs a noticeable part of a fast request. So only one in
- *    KV_LATENCY_SAMPLE of these requests is timed: the gets of a standalone store and, unless its
- *    durability is KV_DISK, its puts and deletes. The choice depends on the number of requests that
- *    the thread's shard has counted, and is spread so that it does not coincide with a periodic
- *    pattern of the caller. The first request is always timed.
+ * 1. Reading the clock twice costs a noticeable part of a fast request. So of the fast requests,
+ *    only one in KV_LATENCY_SAMPLE is timed. These are the gets of a standalone store, and also its
+ *    puts and deletes unless its durability is KV_DISK. The sample is chosen by the number of
+ *    requests that the thread's shard has counted, and is spread so that it does not coincide with
+ *    a periodic pattern of the caller. The first request is always timed.
  * 2. Only successful requests are timed, including gets that find no value or siblings. Failed ones
  *    are counted by error code. Requests with invalid arguments are neither timed nor counted.
  * 3. Histograms are sharded like counters (counters.h), but over fewer shards, because a timed

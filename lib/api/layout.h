@@ -10,10 +10,12 @@
  *    inlined, and a static link leaves out those that the program does not use.
  * 3. The public call has checked the arguments of an operation.
  * 4. A KV_SERIALIZABLE member runs the standalone code on its copy of the data (serial/serial.h).
- *    No write goes to the engine there. Each becomes a request to the commit log.
- * 5. Each read of such a member has a snapshot, which the commit log takes in the read's *turn*:
- *    after the earlier calls of this node and all acknowledged writes of the others, and before
- *    this node's next write. Until then the snapshot is *reserved*.
+ *    The member does not pass writes to the engine, but turns each into a request to the commit
+ *    log.
+ * 5. Each read of a KV_SERIALIZABLE member has a snapshot, which the commit log takes in the read's
+ *    *turn*. The turn comes after this node's earlier calls and after all writes that other nodes
+ *    have acknowledged, but before this node's next write. Until its turn, the snapshot is
+ *    *reserved*.
  */
 #ifndef KVI_API_LAYOUT_H
 #define KVI_API_LAYOUT_H
@@ -45,7 +47,8 @@ typedef struct kvi_api_placed_iter_ops {
     int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
     /* Makes a submitted call fetch the next entries in its direction (page.h). */
     int (*prepare)(kvi_api_submitted *call, kvi_api_placed_iter *w);
-    /* Returns the iterator's transaction; NULL: it has none, or that has ended. May be NULL. */
+    /* Returns the iterator's transaction; NULL: it has none, or the transaction has ended. This
+     * function pointer may be NULL. */
     kv_txn *(*txn)(const kvi_api_placed_iter *w);
 } kvi_api_placed_iter_ops;
 
@@ -62,8 +65,9 @@ typedef struct kvi_api_many {
     /* Fills in *ask for request i, or returns false to skip it. ask->op may point to *op. */
     bool (*begin)(struct kvi_api_many *self, size_t i, kvi_api_key_op *ask, kv_op *op);
     /* Receives the outcome of request i; the thread's error detail is set. found is NULL for a put,
-     * and for a get whose values were discarded. Returning an error fails the whole call, and ends
-     * the calls of `end`. If `end` is NULL, the first failed request fails the whole call. */
+     * and for a get whose values were discarded. If `end` returns an error, the whole call fails,
+     * and `end` is not called again. If `end` is NULL, the first failed request fails the whole
+     * call. */
     int (*end)(struct kvi_api_many *self, size_t i, int err, const kv_result *found);
 } kvi_api_many;
 
@@ -92,8 +96,9 @@ typedef struct kvi_api_layout {
     int (*space_open)(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out);
     int (*space_drop)(kvi_api_store *s, const char *name);
     /* Calls visit for each keyspace in the order of the names, the default one first. Returns the
-     * first error. If snap is not NULL, it has been taken, and the records are read from it. In a
-     * node the call waits for the owner thread. KV_EUNAVAILABLE: the node is in no cluster yet. */
+     * first error. snap is NULL, or a snapshot that has been taken, from which the keyspace records
+     * are then read. In a node the call waits for the owner thread. KV_EUNAVAILABLE: the node is in
+     * no cluster yet. */
     int (*space_list)(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                       void *user);
     int (*watch_open)(kv_watch *w); /* watch.h */
@@ -105,8 +110,9 @@ typedef struct kvi_api_layout {
     /* Makes *turn a reference to a reserved snapshot, unless it already refers to one that has not
      * failed. Never waits. Fails with KV_ENOMEM. */
     int (*reserve_snapshot)(kvi_api_store *s, const kv_op *op, kv_snap **turn);
-    /* Waits until the snapshot *turn is taken. With a commit log, first reserves one if needed, and
-     * *turn may have a reference after a failure, too. Without a log, a NULL *turn stays NULL. */
+    /* Waits until the snapshot *turn is taken. A store with a commit log first reserves a snapshot
+     * if needed, and *turn may then hold a reference even after a failure. In other stores, a NULL
+     * *turn stays NULL. */
     int (*await_snapshot)(kvi_api_store *s, const kv_op *op, kv_snap **turn);
     /* Frees a snapshot that has lost its last reference. */
     void (*free_snapshot)(kv_snap *snap);
@@ -198,8 +204,9 @@ const kvi_api_layout *kvi_api_ordered_layout(void);
 const kvi_api_layout *kvi_api_placed_layout(void);
 const kvi_api_layout *kvi_api_client_layout(void);
 
-/** Sets s->layout for a member whose engine is open. The mode of its cluster decides or, if it has
- *  no cluster yet, the options do. Fails if the ring document cannot be read. */
+/** Sets s->layout for a member whose engine is open. The layout follows from the mode of the
+ *  member's cluster, or from the options if the member has no cluster yet. Fails if the ring
+ *  document cannot be read. */
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set) KVI_NODISCARD;
 
 /** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */

@@ -6,8 +6,9 @@
 #include "api/layout.h"
 #include "system/base/thread_id.h"
 
-/* Counts a new object of the application. A callback takes the lock for that, because it may run
- * while kv_close() checks under the same lock that the application has no object. */
+/* Counts a new object of the application. Inside a callback, the count is raised under the lock. A
+ * callback may run while kv_close() checks, under the same lock, that the application has no
+ * object. */
 static int count_for_host(kvi_api_store *s, enum kvi_api_borrow_kind kind)
 {
     bool closing;

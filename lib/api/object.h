@@ -4,8 +4,8 @@
  * 1. A request borrows its object from kv_submit() until its callback begins. Meanwhile only the
  *    runner or the node uses the object, and the application's calls with it fail.
  * 2. A batch, an iterator and a transaction that is being committed belong to one request at a
- *    time. Other requests in a transaction, including those of its iterators, share the
- *    transaction, because they run one after the other.
+ *    time. All other requests in a transaction, including those of its iterators, may borrow the
+ *    transaction at the same time, because they run one after the other.
  * 3. The application and each request hold a reference, so the application may free an object at
  *    any time. Only the application's reference makes kv_close() fail.
  * 4. The application and the requests are the object's users. A transaction ends with its last

@@ -9,13 +9,13 @@
  * range. A snapshot, a transaction and a maintenance call count as calls on all keys of the store.
  * A call may wait for more requests than these, but never for a callback.
  *
- * A standalone store runs its requests one after the other, so it decides which gets and blocking
- * calls may overtake them (ordered/overtake.c). A node runs them concurrently, so it decides which
- * must wait (cluster/jobs/order.h). In a node, blocking calls are requests too, so they wait in the
- * same way.
+ * A standalone store runs its submitted requests one after the other, and decides which gets and
+ * blocking calls may overtake that queue (ordered/overtake.c). A node runs its requests
+ * concurrently, and decides which requests must wait (cluster/jobs/order.h). In a node, blocking
+ * calls are requests too, so they wait in the same way.
  *
- * A call *follows* the requests that must take effect before it. The functions below that do so
- * block, so callbacks must not use them.
+ * A call *follows* the requests that must take effect before it. The kvi_api_follow…() functions
+ * block until those requests have run, so callbacks must not use these functions.
  */
 #ifndef KVI_API_ORDER_H
 #define KVI_API_ORDER_H

@@ -1,8 +1,9 @@
 /*
- * A page: the entries that one submitted request fetches from an iterator. They are copies in the
- * request's result, because its callback may already submit the iterator again.
+ * A page: the entries that one submitted request fetches from an iterator. The entries are copied
+ * into the request's result, because the callback may submit the iterator again while it still
+ * reads them.
  *
- * On the thread that has the request.
+ * These functions run on the thread that is executing the request.
  */
 #ifndef KVI_API_PAGE_H
 #define KVI_API_PAGE_H

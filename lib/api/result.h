@@ -2,15 +2,15 @@
  * The private part of a kv_result: the buffer for copies of small values, the pin of a large value,
  * and the bytes of the context.
  *
- * 1. It is allocated at the first use of the result, with that store's allocator, and freed by
- *    kv_result_free().
+ * 1. The private part is allocated at the first use of the result, with the allocator of the store
+ *    that is called, and freed by kv_result_free().
  * 2. The old contents are released only when the new answer is ready, because the key, value or
  *    context of the request may point into them.
  * 3. A pinned value counts as borrowed from its store, so kv_close() fails while it is held. This
  *    does not apply to the results of submitted requests, which kv_close() itself ends.
  * 4. Answers of a sharded cluster are always in the result's own memory. The result takes over the
  *    object and the context from the request, without a copy, and keeps them until the next answer.
- *    They are not charged to the memory budget and do not prevent kv_close().
+ *    These buffers are not charged to the memory budget and do not prevent kv_close().
  *
  * Used by one thread at a time, the caller's.
  */
@@ -39,9 +39,9 @@ struct kv_result_private {
     kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
 };
 
-/** Converts the result of an older program, like KVI_CURRENT_STRUCT(). A result that is too short
- *  for `held` stays unconverted, and kvi_api_result_check() refuses it, because the library could
- *  not keep its memory there. */
+/** Converts the result of an older program, like KVI_CURRENT_STRUCT(). A struct that is too short
+ *  to have the field `held` cannot point to its private part. Such a struct stays unconverted, and
+ *  kvi_api_result_check() refuses it. */
 static inline kv_result *kvi_api_result_current(kv_result *given, kv_result *own)
 {
     if (KVI_LIKELY(!given || given->size == sizeof *own) ||

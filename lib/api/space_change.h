@@ -1,7 +1,7 @@
 /*
  * The writes that create and drop a keyspace of a KV_SERIALIZABLE cluster (keyspace_format.h).
- * Their conditions make them safe whatever their caller has read, so a member can run them for a
- * client that it does not trust. Pure.
+ * The writes carry conditions that keep them safe even if the caller has read wrong data. So a
+ * member can run the writes for a client that it does not trust. Pure.
  */
 #ifndef KVI_API_SPACE_CHANGE_H
 #define KVI_API_SPACE_CHANGE_H

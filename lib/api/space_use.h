@@ -1,9 +1,10 @@
 /*
- * Which named keyspaces of a standalone store are in use, so that none of them is dropped. A write
- * after the drop would stay on the disk for ever, and no call could find it.
+ * Tracks which named keyspaces of a standalone store are in use, so that no keyspace is dropped
+ * while it is in use. A write after the drop would stay on the disk for ever, and no call could
+ * find it.
  *
- * 1. A handle is a use of its keyspace. So is each batch or submitted request with a copy of the
- *    handle, which holds a reference to the use, because the handle may be closed first.
+ * 1. A handle is a use of its keyspace. A batch or a submitted request with a copy of the handle
+ *    holds its own reference to that use, because the handle may be closed first.
  * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped
  *    at the same time.
  * 3. An application may keep thousands of handles, so a use contains its handle, and only a hash of
@@ -32,8 +33,8 @@ int kvi_api_space_handle_new(kvi_api_store *s, size_t bytes, kv **out) KVI_NODIS
 void kvi_api_space_handle_free(kv *handle, size_t bytes);
 
 /** Registers that the keyspace called name is in use or, with `drop`, is being dropped. The caller
- *  gets one reference. KV_EBUSY: it is being dropped already, or `drop` is set and it is in use.
- *  Also fails with KV_ENOMEM. */
+ *  gets one reference. KV_EBUSY: the keyspace is being dropped already, or `drop` is set and the
+ *  keyspace is in use. Also fails with KV_ENOMEM. */
 int kvi_api_space_use_begin(kvi_api_store *s, const char *name, bool drop, kvi_api_space_use **out)
     KVI_NODISCARD;
 

@@ -1,5 +1,6 @@
 /*
- * One round of a stepped store of either layout: its requests or its node, then background jobs.
+ * One round of work in a store that the application runs with kv_step(). A round runs the submitted
+ * requests of a standalone store, or steps the node of a cluster, and then runs background jobs.
  * kv_step() runs rounds, and so does a blocking call that waits for a watch. Only the application's
  * thread calls these functions.
  */

@@ -7,8 +7,8 @@
  * 2. A handle (struct kv) refers to a store and to one of its keyspaces. `root` is the handle that
  *    kv_open() returns, for the default keyspace. kv_space() makes the others.
  * 3. `live` counts the application's objects that borrow from the store. kv_close() fails while any
- *    count is not 0. Objects that only requests still use end with these requests in kv_close(), so
- *    none outlives the store.
+ *    count is not 0. If only submitted requests still use an object, kv_close() ends these requests
+ *    and frees the object, so no object outlives the store.
  * 4. A snapshot is reference-counted: by the caller that made it and by each iterator that reads
  *    it.
  */

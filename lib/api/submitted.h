@@ -2,7 +2,7 @@
  * A submitted request, from kv_submit() to the end of its callback.
  *
  * 1. A call is in flight until its callback begins. It gets its ticket, and joins the queue of the
- *    runner or the node, under one lock. So its cancellation never overtakes it.
+ *    runner or the node, under one lock. So a cancellation never arrives before its call.
  * 2. In a standalone store, a call is on runner.waiting, then with the runner, then on calls.ended.
  *    In a cluster it is with the node, and then on calls.ended. kvi_api_submitted_end() is called
  *    exactly once.
@@ -18,7 +18,7 @@
  *    and no request begins that may return a value: no get, page, event of a watch, or write with
  *    KV_RETURN_CURRENT. A standalone store still serves one watch at a time.
  * 6. Standalone: a call that has written a durable version, or read one that is not on disk yet,
- *    ends after the sync. Its result counts against that limit meanwhile.
+ *    ends after the sync. Until then, its result already counts against calls.result_space.
  */
 #ifndef KVI_API_SUBMITTED_H
 #define KVI_API_SUBMITTED_H
@@ -92,8 +92,9 @@ void kvi_api_submitted_state_init(kvi_api_store *s);
 /** Frees the state of submitted requests. All calls must have ended. */
 void kvi_api_submitted_state_deinit(kvi_api_store *s);
 
-/** Refuses a request as kvi_api_submitted_start() would, before anything is copied for it. Called
- *  only while calls.refusing is set, so that other requests take the lock only once. */
+/** Checks whether kvi_api_submitted_start() would refuse a request, before anything is copied for
+ *  the request. Called only while calls.refusing is set, so that a submission normally takes the
+ *  lock only once. */
 int kvi_api_submitted_check(kvi_api_store *s, const kv_request *request) KVI_NODISCARD;
 /** Returns whether no request is in flight. Requests of watches do not count. */
 bool kvi_api_submitted_none(kvi_api_store *s);
@@ -105,9 +106,9 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
  *  too many are in flight. KV_ECANCELED: the store is being closed. Also fails with KV_ENOMEM. */
 int kvi_api_submitted_start(kvi_api_store *s, kvi_api_submitted *call, size_t bytes,
                             uint64_t *ticket) KVI_NODISCARD;
-/** Queues a finished call for its callback. `bytes` is the size of the values in its result; a page
- *  has counted its own. `charged` says that they are charged to the budget already. The call may be
- *  freed afterwards. Any thread. */
+/** Queues a finished call for its callback. `bytes` is the size of the values in the call's result;
+ *  a page has already counted its own bytes. `charged` says that the values are charged to the
+ *  budget already. The call may be freed afterwards. Any thread. */
 void kvi_api_submitted_end(kvi_api_submitted *call, size_t bytes, bool charged);
 /** Returns the bytes that the result of a call of a standalone store adds to the limit of
  *  results. */

@@ -113,8 +113,8 @@ typedef struct kvi_api_runner {
     _Atomic uint64_t wanted; /* the least ticket that a follower waits for; UINT64_MAX: none */
     kvi_list snapshots;      /* reserved snapshots, by kv_snap.view.link; under calls.lock */
     /* overtake.c, under calls.lock: */
-    /* Gets that may overtake the queue. Those in [0] had no earlier write to wait for; those in [1]
-     * had. */
+    /* Gets that may overtake the queue. candidates[0] has the gets that had no earlier write to
+     * wait for, and candidates[1] has the others. */
     kvi_list candidates[2];
     kvi_api_write_filter writes, reads;
     kvi_os_event *try_ended; /* is set when a get has been tried in memory; NULL: no waiter */

@@ -1,8 +1,8 @@
 /*
  * The tickets of submitted requests: issues them, and finds a request by its ticket.
  *
- * 1. A ticket is in the slot that its low bits name. Numbers whose slot is taken are skipped, so no
- *    two tickets share a slot, also after the table has doubled.
+ * 1. The low bits of a ticket select its slot in the table. Numbers whose slot is taken are
+ *    skipped, so no two tickets share a slot, also after the table has doubled.
  * 2. Tickets rise. None is 0, and none is issued twice.
  * 3. At most half of the slots are taken. So on average at most one number is skipped for a ticket.
  * 4. The table never shrinks.

@@ -58,10 +58,10 @@ void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
  *  failure is KV_EIO, because other codes would imply that nothing was written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
-/** Delays an answer until the durable write that it reveals is synced. seq is from
- *  kvi_lsm_unsynced(); 0: no sync is needed. If `later` is NULL, waits for the sync, and returns
- *  err or KV_EIO. Otherwise raises *later to seq and returns err, and the caller must wait for that
- *  sync. */
+/** Delays an answer that reveals a durable write until that write is synced. err is the answer's
+ *  code. seq is from kvi_lsm_unsynced(); 0: no sync is needed. If `later` is NULL, this function
+ *  waits for the sync, and returns err or KV_EIO. Otherwise it raises *later to seq and returns
+ *  err, and the caller must wait for the sync. */
 KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int err, uint64_t seq,
                                                           uint64_t *later)
 {
@@ -72,8 +72,9 @@ KVI_NODISCARD static inline int kvi_api_answer_after_sync(kvi_api_store *s, int 
     return later || kvi_api_sync(s, seq) == KV_OK ? err : KV_EIO;
 }
 
-/** Returns kvi_lsm_unsynced() for a reader. In a KV_SERIALIZABLE member that is 0, because a
- *  majority has synced all that the copy shows. */
+/** Returns the sequence number up to which a reader must sync before it answers, like
+ *  kvi_lsm_unsynced(). A KV_SERIALIZABLE member returns 0, because a majority has already synced
+ *  every write in the member's copy. */
 static inline uint64_t kvi_api_unsynced(kvi_api_store *s, uint64_t from, uint64_t to)
 {
     return KVI_UNLIKELY(s->traits.shows_only_synced) ? 0 : kvi_lsm_unsynced(s->lsm, from, to);

@@ -14,7 +14,8 @@
  * 2. A watch has one reader at a time: kv_watch_next(), or a request until its callback begins.
  * 3. A callback that begins after kv_watch_close() gets KV_ECANCELED, even if it had an event.
  * 4. A request may wait for ever, so it does not count towards the limits of submitted requests,
- *    and is not timed. Neither a watch nor its request is a use of the keyspace (space_use.h).
+ *    and is not timed. Neither a watch nor its request keeps the keyspace from being dropped
+ *    (space_use.h).
  */
 #ifndef KVI_API_WATCH_H
 #define KVI_API_WATCH_H
@@ -33,8 +34,8 @@ typedef struct kvi_api_watch_ops {
     /* Makes the result of an ended request, and passes it to kvi_api_watch_call_back(). On the
      * delivering thread. */
     void (*deliver)(kvi_api_submitted *call);
-    /* May be NULL. kv_watch_close() calls it after it has canceled the request: on any thread, also
-     * in a callback, so it must not wait. The store is still open. */
+    /* May be NULL. kv_watch_close() calls this function after canceling the request. The function
+     * may run on any thread, also in a callback, so it must not wait. The store is still open. */
     void (*close)(kv_watch *w);
     /* Frees `side` after the last reference. On any thread; the node may have ended. */
     void (*free)(kv_watch *w);

@@ -54,8 +54,8 @@ int kvi_api_watch_check_unused(const kv_watch *w)
     return KV_OK;
 }
 
-/** Creates a call that kvi_api_submitted_free() can free. Its result has no memory yet, because it
- *  may wait for long. */
+/** Creates a call that kvi_api_submitted_free() can free. No memory is allocated for the result
+ *  yet, because the request may wait for a long time. */
 static int call_new(kv_watch *w, kvi_api_submitted **out)
 {
     kvi_api_store *s = w->space.store;

@@ -32,7 +32,8 @@ typedef struct kvi_api_watches {
     _Atomic int outage;       /* KV_OK, or why no watch may read; may be read without the lock */
     char outage_detail[KVI_ERROR_DETAIL_MAX];
     /* These fields belong to watch_snapshot.h, and are under calls.lock. */
-    /* Idle snapshots: since the last run of `revoke`, and since before it. */
+    /* The snapshots of watches that wait for their reader. Those in `paused` have become idle since
+     * the last run of the task `revoke`; those in `overdue` were idle before that run. */
     kvi_list paused, overdue;
     bool revoking; /* `revoke` will run */
     kvi_lsm_task_group tasks;

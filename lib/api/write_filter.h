@@ -1,14 +1,15 @@
 /*
  * Finds the last submitted write to a key, which a later call on that key must wait for. A second
- * instance does the same for reads. The filter works like a Bloom filter whose slots hold tickets
- * instead of bits, so nothing has to be removed when a write has run.
+ * filter finds the last submitted read of a key. The filter works like a Bloom filter whose slots
+ * hold tickets instead of bits, so nothing has to be removed when a write has run.
  *
  * 1. An answer is never below the ticket of the last write that may change the key. A collision
  *    only raises it.
  * 2. A slot has the low bits of a ticket, and stands for the newest ticket with these bits.
  * 3. A deleted range counts as a write of all keys that begin with the common prefix of its bounds.
  *
- * Keys are physical. The filter of the reads treats them as writes. The owner synchronizes access.
+ * Keys are physical. The filter for reads uses the same functions, so there "write" means a read.
+ * The owner synchronizes access.
  */
 #ifndef KVI_API_WRITE_FILTER_H
 #define KVI_API_WRITE_FILTER_H

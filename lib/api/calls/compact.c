@@ -65,7 +65,7 @@ static int compact(compaction *c, kvi_lsm_bounds keys)
 
 static int compact_range(compaction *c, const kv *db, const kv_range *range)
 {
-    kv space = *db; /* a handle of a sharded cluster has no key prefix */
+    kv space = *db; /* a copy that gets the key prefix, which handles of a sharded cluster lack */
     kvi_api_bounds b;
     int err;
 

@@ -104,8 +104,8 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 typedef struct moment {
     kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
     uint64_t seq;
-    /* Is read before the view, which therefore has every renewal of a time to live up to this
-     * time. */
+    /* The time by which expiry is judged. The clock is read before the view is taken, so the view
+     * has every renewal of a time to live up to this time. */
     int64_t now_ms;
 } moment;
 

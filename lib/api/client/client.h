@@ -1,8 +1,8 @@
 /*
  * The layout of a client (KV_CLIENT). It passes each call on data to the placed layout or, in a
  * KV_SERIALIZABLE cluster, to its channel (cluster/channel/channel.h). Through the channel, a
- * member reads and commits for the client (serial/serve.h). The standalone code for transactions,
- * keyspaces, dumps and watches runs here, above those calls.
+ * member reads and commits for the client (serial/serve.h). The client runs the standalone code for
+ * transactions, keyspaces, dumps and watches on top of these calls to the member.
  *
  *     client_layout.c  the table of the layout, and the mode
  *     client_held.c    the work that waits for the mode
@@ -16,9 +16,9 @@
  *     client_watch.h   watches
  *
  * 1. The *mode* says whether the cluster is KV_SERIALIZABLE. It is unknown until the options or the
- *    first ring document tell it, and never changes afterwards. Meanwhile, blocking calls wait for
- *    it, and the owner thread *holds* the other calls in their order. Batches, iterators and
- *    watches that are created meanwhile work in either mode.
+ *    first ring document tell it, and never changes afterwards. While the mode is unknown, blocking
+ *    calls wait, and the owner thread *holds* the other calls in their order. Batches, iterators
+ *    and watches that are created in that time work in either mode.
  * 2. Handles have no key prefix, as in a sharded cluster. kvi_api_prefixed() adds the prefix that
  *    the members use.
  * 3. A snapshot is taken by the first call that reads it, which saves a round trip. If no read is
@@ -64,8 +64,8 @@ static inline kvi_api_client *kvi_api_client_of(const kvi_api_store *s)
 typedef struct kvi_api_held {
     kvi_list link;
     uint64_t end_ns;
-    /* Continues the work. err is set, with its detail, after a timeout or if the store is
-     * closing. */
+    /* Continues the work. err and the thread's error detail are set after a timeout or if the store
+     * is closing. */
     void (*go)(struct kvi_api_held *self, int err);
 } kvi_api_held;
 
@@ -73,8 +73,8 @@ typedef struct kvi_api_held {
 void kvi_api_client_hold(kvi_api_client *c, kvi_api_held *held, uint64_t timeout_ns);
 /** Returns what is left of the timeout of work that was held, at least a millisecond. */
 uint64_t kvi_api_held_time_left(const kvi_api_client *c, const kvi_api_held *held);
-/** Continues the held work whose timeout has passed. Continues all of it once the ring is known, or
- *  the client has stopped or is out of its cluster. On the owner thread. */
+/** Continues the held work whose timeout has passed. Continues all held work once the ring is
+ *  known, the client has stopped, or the client is out of its cluster. On the owner thread. */
 void kvi_api_client_release_held(kvi_api_client *c);
 /** Implements kvi_api_layout.await_mode. */
 int kvi_api_client_await_mode(kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
@@ -154,8 +154,8 @@ kvi_api_client_snap *kvi_api_client_snap_new(kvi_api_store *s, uint8_t keep, boo
 void kvi_api_client_snap_reserve(kvi_api_client_snap *snap);
 /** Asks the member to take a snapshot unless that was done, and waits until it is taken. */
 int kvi_api_client_snap_await(kvi_api_client_snap *snap) KVI_NODISCARD;
-/** Gives *out the snapshot of a transaction, which gets a new one if it has none. Fails with
- *  KV_ENOMEM. */
+/** Sets *out to the snapshot of a transaction. Creates that snapshot if the transaction has none.
+ *  Fails with KV_ENOMEM. */
 int kvi_api_client_txn_snap(kv_txn *t, kvi_api_client_snap **out) KVI_NODISCARD;
 /** Implements kvi_api_layout.free_snapshot. */
 void kvi_api_client_snap_free(kv_snap *snap);
@@ -229,7 +229,7 @@ typedef struct kvi_api_client_task {
 int kvi_api_client_task_add(kvi_api_submitted *call, enum kvi_api_client_mode mode) KVI_NODISCARD;
 /** Sends the task's call to the member. In `done`, f->user is the task. */
 void kvi_api_client_task_fetch(kvi_api_client_task *t, void (*done)(kvi_api_fetch *f, int err));
-/** Ends the call of a task with err and this thread's detail. */
+/** Ends the call of a task with err and this thread's error detail. */
 void kvi_api_client_task_end(kvi_api_client_task *t, int err);
 
 /* These implement kvi_api_layout. */

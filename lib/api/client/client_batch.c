@@ -2,8 +2,8 @@
  * The batches (api/batch.h) and range deletes of a client.
  *
  * A batch may be filled before the client knows the mode of its cluster. So its entries always have
- * the form for a sharded cluster (placed_batch.c). At the commit, a sharded cluster checks their
- * hash tags, and a KV_SERIALIZABLE one adds the key prefixes.
+ * the form for a sharded cluster (placed_batch.c). At the commit, the client checks the hash tags
+ * of the entries if the cluster is sharded, or adds the key prefixes if it is KV_SERIALIZABLE.
  */
 #include "api/batch.h"
 #include "api/client/client.h"

@@ -127,8 +127,8 @@ static int adopt_first_page(kvi_api_cursor *c)
         c->adopts = false;
         return KV_OK;
     }
-    /* The member may have released the snapshot, so the page cannot be fetched again. A failure
-     * therefore puts it back. */
+    /* The member may have released the snapshot, so the page cannot be fetched again. So after a
+     * failure, the page is given back to `snap`. */
     kvi_buf_swap(&c->page, &snap->page);
     err = adopt_page(c, &snap->asked, false, snap->more);
     if (err)

@@ -326,7 +326,8 @@ static void reservation_arrived(kvi_post *post, kvi_node *n)
     kvi_api_client_snap *snap = KVI_CONTAINER_OF(post, kvi_api_client_snap, post);
 
     (void)n;
-    /* Otherwise its user has freed it. */
+    /* If only this post still has a reference, the snapshot's user has freed it, and the member
+     * need not take it. */
     if (snap->state == KVI_API_SNAP_NEW && snap->snap.refs > 1)
         begin_reservation(snap);
     kvi_api_snap_unref(&snap->snap);
@@ -351,9 +352,9 @@ int kvi_api_client_snap_await(kvi_api_client_snap *snap)
     return kvi_api_fetch_run(&f);
 }
 
-/* Only queues the release, because waking the owner thread would cost more than keeping the
- * snapshot. The next call to the member carries the release, or else the client's tick does, which
- * runs each second. */
+/* Only queues the release of the member's snapshot, because waking the owner thread would cost more
+ * than keeping the snapshot a little longer. The release is sent with the next call to the member,
+ * or at the latest by the client's tick, which runs each second. */
 void kvi_api_client_snap_free(kv_snap *snap)
 {
     kvi_api_client_snap *own = kvi_api_client_snap_of(snap);

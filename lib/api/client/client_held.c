@@ -55,7 +55,8 @@ void kvi_api_client_release_held(kvi_api_client *c)
             continue;
         }
         kvi_list_remove(&held->link);
-        kvi_service_due(&c->service, 0); /* the modules need another tick for this work */
+        /* The node's modules must tick again to process the resumed work. */
+        kvi_service_due(&c->service, 0);
         held->go(held, c->knows_ring ? KV_OK : no_ring_error(c));
         l = c->held.next;
     }

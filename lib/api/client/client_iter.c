@@ -1,7 +1,8 @@
 /*
  * The iterators of a client. In a KV_SERIALIZABLE cluster, an iterator is a cursor
- * (client_cursor.h), which a transaction merges with its writes. In a sharded cluster it is one of
- * placed_iter.c. An iterator that is opened before the mode is known has both.
+ * (client_cursor.h), which a transaction merges with its writes. In a sharded cluster, it is an
+ * iterator of placed_iter.c. An iterator that is opened before the mode of the cluster is known has
+ * the state for both kinds.
  */
 #include "api/check.h"
 #include "api/client/client_cursor.h"
@@ -137,9 +138,9 @@ static void client_iter_close(kvi_api_placed_iter *w)
     kvi_mem_free(it->space.store->env.mem, it);
 }
 
-/** Decides whether a range is valid, given its outcome in a sharded cluster. A range that is
- *  invalid there may be valid in a KV_SERIALIZABLE one. In that case, waits until the mode is
- *  known, and updates *mode. */
+/** Decides whether a range is valid. placed_err is the result of checking it by the rules of a
+ *  sharded cluster. If these rules refuse a range that a KV_SERIALIZABLE cluster may accept, waits
+ *  until the mode of the cluster is known, and updates *mode. */
 static int judge_range(kvi_api_store *s, int placed_err, enum kvi_api_client_mode *mode)
 {
     char detail[KVI_ERROR_DETAIL_MAX];
@@ -296,8 +297,8 @@ static int client_iter_move(kvi_api_placed_iter *w, bool reverse, kv_entry *entr
 
 /* --- submitted pages -------------------------------------------------------------------------- */
 
-/** The argument of the moves of kvi_api_page_fill(). It keeps the code of the last move, which that
- *  function hides if the page has entries. */
+/** The argument of the moves of kvi_api_page_fill(). The struct keeps the code of the last move,
+ *  because kvi_api_page_fill() does not return that code if the page has entries. */
 typedef struct page_move {
     client_iter *it;
     bool reverse;

@@ -9,7 +9,8 @@
 
 static void become_serial(kvi_api_store *s, uint64_t ttl_ms)
 {
-    /* Giving the engine a time makes it leave times to live to the commit log. */
+    /* Once the engine has been given a time, it turns each time to live into a relative expiry
+     * (kvi_lsm_expiry_after()), which the commit log resolves at the commit. */
     kvi_lsm_give_time(s->lsm, 1, 0);
     s->client_state.ttl_ms = ttl_ms;
     s->client_state.mode = KVI_API_MODE_SERIAL;

@@ -218,10 +218,10 @@ static int run_in_mode(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/** Tries a call as in a sharded cluster while the mode is unknown, because that code waits for the
- *  cluster and logs the wait with KV_LOG_REQUESTS. Does not try while submitted requests wait for
- *  the mode, because the call would overtake them. KVI_AGAIN: the call has had no effect, and must
- *  wait for the mode. */
+/** While the mode of the cluster is unknown, tries a call with the code for sharded clusters. That
+ *  code waits for the cluster, and logs the wait if KV_LOG_REQUESTS is set. Does not try while
+ *  submitted requests wait for the mode, because the call would overtake them. KVI_AGAIN: the call
+ *  has had no effect, and must wait for the mode. */
 static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     int err;

@@ -33,7 +33,8 @@ static void task_fetched(kvi_api_fetch *f, int err)
 {
     kvi_api_client_task *t = f->user;
 
-    /* A transaction reads the durability reached from call->op, and a batch from the request. */
+    /* The durability that the write has reached is stored twice, because a transaction reads it
+     * from call->op, and a batch from the request. */
     if (!err && kvi_api_has_object(t->call))
         t->call->op.durability = t->call->placed.request.reached = t->work.durability;
     kvi_api_client_task_end(t, err);
@@ -132,7 +133,8 @@ static void cancel_task(kvi_api_submitted *call)
         kvi_list_remove(&t->held.link);
         kvi_api_client_task_end(t, kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()"));
     } else if (!txn || !t->work.fetch.takes || t->link.next == &txn->tasks) {
-        /* Not if later requests need the snapshot that it takes. */
+        /* The fetch can be canceled, because it does not take a snapshot that later requests of its
+         * transaction need. */
         kvi_api_fetch_cancel(&t->work.fetch);
     }
 }

@@ -386,8 +386,9 @@ int kvi_api_client_watch_open(kv_watch *w)
     if (err || mode == KVI_API_MODE_PLAIN)
         return err;
     w->ops = &ops;
-    /* A watch with KV_WATCH_CHANGES does not list its range first, so it waits until the member
-     * collects its changes. If that fails, its first round reports that it has missed some. */
+    /* A watch with KV_WATCH_CHANGES does not list its range first, so the open waits until the
+     * member has begun to collect the changed keys. If that subscription fails, the watch's first
+     * round reports that changes were missed. */
     if ((w->flags & KV_WATCH_CHANGES) && !uses_placed(w) && need_side(w) == KV_OK) {
         side_of(w)->has_missed = false;
         if (wait_as_reader(w, 0, true, &unused) != KV_ENOTFOUND)

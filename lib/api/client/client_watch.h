@@ -4,15 +4,17 @@
  *     client_watch.c        its calls and requests, and the timers of all watches
  *     client_watch_round.c  drives its rounds (watch/rounds.h) by fetches
  *
- * 1. The member collects the changed keys (serial/serve_watch.c), and says when it has some. A
- *    round takes these keys together with a snapshot, and reads them from it.
+ * 1. The member collects the changed keys (serial/serve_watch.c), and notifies the client when
+ *    there are any. A round fetches these keys together with a snapshot, and reads their values
+ *    from that snapshot.
  * 2. The client remembers the keys that it has reported. So after a failover the watch lists its
  *    range at the new member, and reports only the differences.
- * 3. A watch works only while it has a reader. One whose reader stays away gives up its snapshot.
+ * 3. A watch works only while it has a reader. A watch that has had no reader for a while gives up
+ *    its snapshot.
  * 4. A member that reports no changes cannot be told from one that is cut off. So a client with
- *    watches makes one read each second. If that fails, so do the watches.
- * 5. A watch that is opened before the mode is known starts as one of a sharded cluster. It gets
- *    this state in addition if the mode turns out to be KV_SERIALIZABLE.
+ *    watches makes one read each second. If that read fails, the watches fail too.
+ * 5. A watch that is opened before the mode is known starts as a watch of a sharded cluster. It
+ *    also gets the state in this file if the mode turns out to be KV_SERIALIZABLE.
  *
  * The state belongs to the owner thread.
  */
@@ -100,9 +102,10 @@ static inline void kvi_api_client_watch_wake(kvi_api_client_watch *w)
 int kvi_api_client_watch_read(kvi_api_client_watch *w) KVI_NODISCARD;
 /** Returns when a watch has work even if the member reports no change; UINT64_MAX: never. */
 uint64_t kvi_api_client_watch_due_ns(const kvi_api_client_watch *w);
-/** Ends the round, if one runs, with err and this thread's detail. No fetch may run. */
+/** Ends the round, if one runs, with err and this thread's error detail. No fetch may run. */
 void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err);
-/** Leaves the rest of the round to the next one, and releases its snapshot. No fetch may run. */
+/** Abandons the round, and releases its snapshot. The next round reads the remaining keys. No fetch
+ *  may run. */
 void kvi_api_client_watch_put_back(kvi_api_client_watch *w);
 /** Ends the subscription, if there is one. */
 void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w);

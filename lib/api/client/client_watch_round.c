@@ -53,7 +53,7 @@ void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w)
     w->subscription = NULL;
 }
 
-/** Keeps an error, with this thread's detail, for the reader. */
+/** Keeps an error, with this thread's error detail, for the reader. */
 static void keep_error(kvi_api_client_watch *w, int err)
 {
     const kvi_mem *mem = w->space.store->env.mem;
@@ -63,8 +63,8 @@ static void keep_error(kvi_api_client_watch *w, int err)
     w->err = err;
 }
 
-/* Only the first error of a series is reported. After it, the next call retries at once; after
- * later ones, the watch pauses. */
+/* Only the first of several consecutive errors is reported, and the next call then retries at once.
+ * After each further error, the watch pauses before it retries. */
 void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err)
 {
     bool is_first = kvi_watch_rounds_fail(&w->rounds);

@@ -78,7 +78,7 @@ int kvi_dump_begin(kvi_dump_stream *s)
     uint8_t preamble[KVI_DUMP_PREAMBLE_LEN];
     int err = begin_chunk(s);
 
-    /* The NUL is overwritten by the format. */
+    /* The text's terminating NUL is copied too, and then overwritten by the format version. */
     memcpy(preamble, KVI_DUMP_TEXT, sizeof KVI_DUMP_TEXT);
     kvi_put_u32(preamble + KVI_DUMP_TEXT_LEN, KVI_DUMP_FORMAT);
     return err ? err : put_out(s, preamble, sizeof preamble);

@@ -41,9 +41,9 @@ typedef struct kvi_dump_entry {
 void kvi_dump_stream_init(kvi_dump_stream *s, const kvi_mem *mem, kvi_budget *budget, void *user);
 void kvi_dump_stream_deinit(kvi_dump_stream *s);
 
-/** Returns the error for the application's callback `what`, which has returned err. Keeps a detail
- *  that the callback has set with kv_fail(), so the caller must clear the detail before the
- *  callback. */
+/** Returns the error for the application's callback `what`, which has returned err. Keeps the
+ *  thread's error detail if the callback has set one with kv_fail(). So the caller must clear the
+ *  error detail before it runs the callback. */
 int kvi_dump_callback_error(const kvi_dump_stream *s, const char *what, int err) KVI_NODISCARD;
 
 /* --- writing ------------------------------------------------------------------------------ */
@@ -61,14 +61,14 @@ int kvi_dump_end_chunk(kvi_dump_stream *s, enum kvi_dump_kind kind) KVI_NODISCAR
 
 /** Reads the preamble. KV_ECORRUPT: not a dump; KV_EFORMAT: from a newer version. */
 int kvi_dump_open(kvi_dump_stream *s) KVI_NODISCARD;
-/** Reads and verifies the next chunk. payload is valid until the next call. KV_ECORRUPT;
- *  KV_ETOOBIG: the chunk needs more than half of the budget. */
+/** Reads and verifies the next chunk. payload is valid until the next call. Fails with KV_ECORRUPT,
+ *  or with KV_ETOOBIG if the chunk needs more than half of the budget. */
 int kvi_dump_next(kvi_dump_stream *s, uint32_t *kind, kvi_slice *payload) KVI_NODISCARD;
 /** Removes the first entry from payload and returns it. KV_ENOTFOUND: payload is empty. */
 int kvi_dump_next_entry(const kvi_dump_stream *s, kvi_slice *payload, kvi_dump_entry *out)
     KVI_NODISCARD;
-/** Decodes the payload of a KVI_DUMP_SPACE. KV_ECORRUPT, also if the name, with its terminator, has
- *  more than name_size bytes. */
+/** Decodes the payload of a KVI_DUMP_SPACE. Fails with KV_ECORRUPT if the payload is invalid, or if
+ *  the name with its terminator has more than name_size bytes. */
 int kvi_dump_decode_space(const kvi_dump_stream *s, kvi_slice payload, kv_policy *policy,
                           char *name, size_t name_size) KVI_NODISCARD;
 /** Returns KV_ECORRUPT for the chunk that was read last. */

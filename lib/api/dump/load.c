@@ -8,8 +8,10 @@
  *    chunk are written as concurrent puts.
  * 3. A keyspace that exists keeps its policy, and a policy that differs from the dump's never ends
  *    a load early. Each entry has its own expiry, so only siblings depend on the policy. A strong
- *    keyspace cannot hold them: such keys are skipped, and the load fails at its end.
- * 4. kv_load_missing() passes the entries to load_missing.h, except siblings that it has to write.
+ *    keyspace cannot hold siblings, so keys with siblings are skipped there, and the load fails at
+ *    its end.
+ * 4. kv_load_missing() leaves the entries to load_missing.h. Only the siblings of a missing key are
+ *    written in this file.
  */
 #include <inttypes.h>
 #include <stdio.h>

@@ -5,10 +5,11 @@
  * 1. A standalone store writes the missing keys at once, under a read set (lsm/read/read_set.h) of
  *    only these keys. So writes to keys that exist cause no retry.
  * 2. A cluster reads the keys, and then puts the missing ones. In a strong keyspace the puts have
- *    KV_IF_ABSENT. In others they have the context of the get, so a value that the get has not seen
- *    stays as a sibling.
- * 3. With KV_LAST_WRITE_WINS the put would replace such a value, so the get asks all primary
- *    replicas. No request can protect a value that is written between the get and the put.
+ *    KV_IF_ABSENT. In other keyspaces the puts have the context of the get, so a value that the get
+ *    has not seen stays as a sibling.
+ * 3. With KV_LAST_WRITE_WINS the put would replace a value that the get has not seen, so the get
+ *    asks all primary replicas. No request can protect a value that is written between the get and
+ *    the put.
  * 4. A key differs if its set of values does. Expiry times are not compared, because a load into a
  *    cluster shifts them by the duration of its put.
  * 5. The store's values may be far larger than the dump's. The gets of a window keep only as many
@@ -31,8 +32,9 @@ typedef struct kvi_load_missing {
     const char *name;          /* name of the current keyspace */
     const kv_policy *policy;   /* policy of the current keyspace */
     uint64_t written, kept, differing;
-    /* Standalone: all keys that were written or kept are durable after a sync up to here. A key may
-     * be kept because an earlier load has written it, and has failed before its sync. */
+    /* Standalone: a sync up to this sequence number makes all written and all kept keys durable.
+     * Kept keys count too, because an earlier load may have written them and then failed before its
+     * sync. */
     uint64_t last_seq;
 } kvi_load_missing;
 
@@ -40,8 +42,9 @@ typedef struct kvi_load_missing {
 int kvi_load_missing_entries(kvi_load_missing *m, const kvi_dump_entry *entries, size_t count)
     KVI_NODISCARD;
 
-/** Reads the key of count siblings into `found`. If it has a value, counts and reports it, and sets
- *  *kept. Otherwise the caller writes the siblings with the context of `found`. */
+/** Gets the key of the dump's `count` siblings from the store, into `found`. If the store has a
+ *  value for the key, counts and reports the key, and sets *kept. Otherwise the caller writes the
+ *  siblings with the context of `found`. */
 int kvi_load_missing_find(kvi_load_missing *m, const kvi_dump_entry *siblings, size_t count,
                           kv_result *found, bool *kept) KVI_NODISCARD;
 

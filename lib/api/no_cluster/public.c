@@ -1,7 +1,7 @@
 /*
- * The public calls of clusters and transports, in a build without them. The library exports the
- * same symbols as the whole one, so a program links with both. A refused call reads no argument
- * and changes no output. Any thread.
+ * The public calls of clusters and transports, in a build without them. This build exports the same
+ * symbols as the full library, so a program links with either. A refused call reads no argument and
+ * changes no output. Any thread.
  */
 #include <kv.h>
 

@@ -1,10 +1,10 @@
 /*
  * Runs one submitted request of a standalone store, on the thread that has taken it.
  *
- * Requests run one after the other, with two exceptions. After each request that was slow, the
- * runner prefetches what the following ones will read, so their disk reads overlap. And while the
- * first request waits, later gets that memory can answer overtake it. Such a get returns what it
- * would have returned without overtaking.
+ * Requests run one after the other, with two exceptions. First, after a slow request the runner
+ * prefetches what the following requests will read, so that their disk reads overlap. Second, while
+ * the first request waits, later gets that memory can answer overtake it. Such a get returns what
+ * it would have returned without overtaking.
  */
 #ifndef KVI_API_EXECUTE_H
 #define KVI_API_EXECUTE_H
@@ -57,8 +57,9 @@ static inline bool kvi_api_is_plain_get(const kvi_api_submitted *call)
     return call->ask.call == KV_REQUEST_GET && !call->op.txn;
 }
 
-/** Returns whether the call may write to the engine. A write that has a snapshot does not: it has
- *  failed with a conflict, and only reads the value for KV_RETURN_CURRENT. */
+/** Returns whether the call may write to the engine. A write request that has a snapshot no longer
+ *  writes. It has already failed with a conflict, and only reads the value for
+ *  KV_RETURN_CURRENT. */
 static inline bool kvi_api_is_write(const kvi_api_submitted *call)
 {
     return call->ask.call != KV_REQUEST_GET && !kvi_api_is_page(call->ask.call) && !call->op.txn &&
@@ -82,8 +83,9 @@ static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_api_submitted *call
     return call;
 }
 
-/** Runs the call except for its sync, which it asks for in ordered.sync_seq. later is NULL unless
- *  the call writes. `later` and the return value are as in kvi_api_ordered_write(). */
+/** Runs the call, but does not wait for a sync. If the call needs one, call->ordered.sync_seq
+ *  receives the sequence number to sync. later is NULL unless the call writes. `later` and the
+ *  return value are as in kvi_api_ordered_write(). */
 KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                                 kvi_api_deferred_write *later)
 {
@@ -98,8 +100,8 @@ KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                &call->ordered.sync_seq);
 }
 
-/** Counts and ends a call that has run, and is on no list: at once, or after the sync that it asks
- *  for. Batches, iterators and transactions count their own calls. */
+/** Counts and ends a call that has run and is on no list. A call that needs a sync ends only after
+ *  that sync. Batches, iterators and transactions count their own calls. */
 static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
 {
     kvi_api_store *s = call->space.store;

@@ -6,12 +6,13 @@
  * checks the condition, and writes under the precondition. If another write to the key intervened,
  * the engine returns KVI_STALE and all steps are repeated. An *update*, which is an addition or a
  * touch, does the same, and derives its entry from the value that it has read. The precondition of
- * a touch also ends when that value expires, so that a write stall cannot bring it back.
+ * a touch also ends when that value expires, so that a touch that a write stall has delayed cannot
+ * revive an expired value.
  *
  * A durable update is readable before its sync, like a submitted write. Otherwise the next update
  * of the key would wait for that sync, and no two could share one. But only writes may use an
- * unsynced version at once. A call that has read one answers after the sync. If that call writes,
- * its own write is durable, too.
+ * unsynced version at once. A call that has read an unsynced version answers only after the sync.
+ * If such a call also writes, its own write is durable, too.
  */
 #include "api/check.h"
 #include "api/dropped.h"
@@ -212,8 +213,8 @@ static void release_touched(update *u)
 }
 
 /** Reads the key, and checks the preconditions d. If u is not NULL, sets the entry of that update.
- *  If `current` is not NULL, it receives the value that was read after KV_ECONFLICT. Otherwise it
- *  keeps its contents, which may be the value to write. */
+ *  After KV_ECONFLICT, `current` receives the value that was read, unless it is NULL. After any
+ *  other outcome, `current` keeps its contents, which may be the value to write. */
 static int examine(kv *db, kvi_slice key, demand *d, update *u, kv_result *current)
 {
     kvi_api_version now = NO_VERSION;

@@ -3,12 +3,13 @@
  * recorded in the store itself (keyspace_format.h).
  *
  * 1. A record is written once and never changes. It is written atomically with the id counter by
- *    one conditional write, as durably as the store can. A drop deletes it in the same way,
+ *    one conditional write, as durably as the store can. A drop deletes the record in the same way,
  *    together with the keys.
  * 2. A keyspace is used only after its record is readable. The log preserves the order of writes,
  *    so after a crash no entry of a keyspace exists without its record.
  * 3. A KV_SERIALIZABLE member reads the records from a snapshot of the commit log, and writes them
- *    through that log. Other members repair damaged records, so it keeps no second copy of them.
+ *    through that log. The member keeps no second copy of the records, because other members repair
+ *    damaged ones.
  *
  * Any thread.
  */
@@ -91,8 +92,8 @@ static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t 
     return err;
 }
 
-/** Returns whether the store's records have copies. If that of the default keyspace has one, all
- *  have. */
+/** Returns whether the store's records have copies. If the record of the default keyspace has a
+ *  copy, all records have one. */
 static bool has_copies(kvi_api_store *s)
 {
     uint8_t value[KVI_KEYSPACE_RECORD_LEN];
@@ -114,14 +115,15 @@ static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t l
     int copy = read_one(s, key, true, other, len, &copy_lost, &copy_seq);
     int err = read_one(s, key, false, out, len, &lost, &own_seq);
 
-    /* One write stores both, and the copy has the next sequence number. */
+    /* One write stores the record and its copy, and gives the copy the next sequence number. So the
+     * record is outdated only if the copy is newer than that. */
     if (!lost && (copy || copy_seq <= own_seq + 1))
         return err;
     if (!copy)
         memcpy(out, other, len);
     if (!copy || (copy == KV_ENOTFOUND && has_copies(s)))
         return copy;
-    /* Read it again to set the error detail. */
+    /* Read the record again to set the error detail. */
     return read_one(s, key, false, out, len, &lost, &own_seq);
 }
 
@@ -185,14 +187,15 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     if (err && err != KV_ENOTFOUND)
         return err;
     *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    /* A member's copy is never salvaged in part, so its counter is current. It has whole commits,
-     * or is transferred again. */
+    /* The counter of a KV_SERIALIZABLE member is always current, because the member's data is never
+     * salvaged in part. That data consists of whole commits, or else is transferred again. */
     if (s->traits.copies_log)
         return KV_OK;
     err = last_used(s, &last);
     if (!err && last >= *next)
         *next = last + 1;
-    /* Damage was found, so no salvage has run and the counter is current. */
+    /* If the search has met damage, no salvage has run, because a salvage removes damage. The
+     * counter is then current. */
     return kvi_sst_is_damage(err) ? KV_OK : err;
 }
 
@@ -324,9 +327,9 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     else if ((err = kvi_api_space_check_limit(s, out->id)) != KV_OK)
         return err;
     out->ttl_ms = kvi_api_space_ttl(policy);
-    /* Write no record for the default keyspace if the store is read-only, or if its record is
-     * damaged and the application has not passed the policy. A read-only store may have no such
-     * record because it crashed before the record was written. */
+    /* Write no record for the default keyspace in two cases: the store is read-only, or the record
+     * is damaged and the application has not passed the policy. A read-only store may lack the
+     * record after a crash before the record was written. */
     if (s->read_only || (lost && !policy))
         return KV_OK;
     if (s->traits.copies_log)
@@ -335,7 +338,7 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
 }
 
 /** Waits until the records can be read at *seq. *snap gets a reference or stays NULL. The caller
- *  passes it to end_reading(), also after a failure. */
+ *  passes *snap to end_reading(), also after a failure. */
 static int begin_reading(kvi_api_store *s, kv_snap **snap, uint64_t *seq)
 {
     int err = s->layout->await_snapshot(s, NULL, snap);

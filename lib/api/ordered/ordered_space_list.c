@@ -25,7 +25,8 @@ static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
 {
     uint8_t from[KVI_API_PREFIX_MAX + 2] = {0}, to[KVI_API_PREFIX_MAX + 1];
     size_t len = kvi_api_put_prefix(s, from, space);
-    /* The zero after the letter leaves out the default keyspace, whose name is empty. */
+    /* The key of a record is a letter followed by the keyspace's name. The lower bound has a 0 byte
+     * after that letter, which leaves out the default keyspace, whose name is empty. */
     const kvi_lsm_bounds named = {{from, len + 2}, {to, len + 1}};
 
     memcpy(to, from, len);
@@ -59,8 +60,8 @@ static int visit_one(kvi_api_space_visit_fn *visit, void *user, kvi_slice name,
     return visit(user, &info);
 }
 
-/* A salvage may have lost a record or its copy, so the list has the names of both. Each is then
- * read as kv_space() reads it. */
+/* A salvage may have lost a keyspace's record or the copy of that record. So the list merges the
+ * names in the records with those in the copies. Each name is then looked up as in kv_space(). */
 int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                                void *user)
 {

@@ -61,16 +61,16 @@ static bool sleep_on_feed(kvi_api_store *s, kvi_api_ordered_watch *ow, uint64_t 
 }
 
 /** Lets a blocking call in a stepped store wait. Runs requests and jobs for a moment, or sleeps for
- *  at most wait_ns until there are some. Leaves callbacks to kv_step(). Does not sleep if f, which
- *  may be NULL, has changes to take. Returns the time slept if the sleep ran out, and otherwise
- *  0. */
+ *  at most wait_ns until there are some. Leaves callbacks to kv_step(). Does not sleep if f is not
+ *  NULL and its feed has changed keys that f has not taken yet. Returns the time slept if the sleep
+ *  timed out, and otherwise 0. */
 static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint64_t wait_ns)
 {
     uint64_t slept_ns = 0;
     int64_t due_ns;
 
-    /* Queued reads cannot run, because undelivered results are at their limit. The watch may wait
-     * for a write behind them, so run the writes. */
+    /* Queued reads cannot run, because undelivered results are at their limit. The watch may be
+     * waiting for a write that is queued behind these reads, so run the writes. */
     if (kvi_api_results_are_full(s)) {
         kvi_api_step_round_once(s, kvi_api_step_quantum_end(s, KVI_API_NO_DEADLINE));
         kvi_api_follow(s, KVI_API_READS);

@@ -11,18 +11,21 @@
  *    iterator in between.
  * 2. A round reads one snapshot, and judges expiry by the time at which it took the snapshot. So a
  *    slow application gets no expiry event for a value that was renewed in time.
- * 3. A request without an event is *parked* at its feed, and in watches.expiries if a known key
- *    expires. A write or the timer moves it to watches.ready. If its watch cannot read, it waits on
+ * 3. A request without an event is *parked* at its feed (watch_feed.h), and also in
+ *    watches.expiries if a key that the watch knows has an expiry. A write or the expiry timer
+ *    moves the request to watches.ready. If the watch cannot read, the request waits on
  *    watches.retrying instead.
  * 4. A request is *served* from when the runner takes it until it is parked again or delivered.
- *    While undelivered results are at their limit (submitted.h), only one is served at a time.
+ *    While undelivered results are at their limit (submitted.h), only one request is served at a
+ *    time.
  * 5. In a store with workers, the stepping thread (step_worker.c) serves watches.ready from memory,
  *    even while a worker runs other requests. It moves a request that may need the disk to
  *    watches.cold, which only the worker serves.
  * 6. No event is reported before the durable writes in the round's snapshot are on disk, unless
  *    their sync has failed.
  * 7. A KV_SERIALIZABLE member watches its copy. While a transfer refills the copy, a watch waits as
- *    if it could not read, but reports no error of its own. It then lists its keys again.
+ *    if it could not read, but reports no error of its own. After the transfer, the watch lists its
+ *    keys again.
  * 8. During an *outage*, a KV_SERIALIZABLE member cannot tell whether its copy is current
  *    (serial/serial_watch.c). No round begins then, and each watch fails as if it could not read.
  */

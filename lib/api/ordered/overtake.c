@@ -8,8 +8,8 @@
  *    their order, and a crash leaves a prefix of them.
  * 2. A submitted get outside a transaction is a *candidate* from its submission until its first try
  *    in memory. It may be tried once the earlier writes that may change its key have run.
- * 3. A candidate keeps its place in the queue during the try, and the runner does not pass it. So
- *    the get sees no later write.
+ * 3. A candidate keeps its place in the queue during the try, and the runner starts no request
+ *    behind it. So the get sees no later write.
  *
  * The stepping thread and the job (step_worker.c) try candidates, also at the same time.
  */

@@ -4,7 +4,8 @@
 #include "api/ordered/execute.h"
 
 /* A get may need a filter, an index and a data block in turn, in several tables. Without
- * kvi_os_file_ops.read_cached it never learns that they have arrived, so the tries are limited. */
+ * kvi_os_file_ops.read_cached, the get never learns that these blocks have arrived, so the
+ * prefetches for one call are limited. */
 #define PREFETCHES_MAX 16u
 #define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX /* limit of the calls prefetched at a time */
 
@@ -22,8 +23,9 @@ bool kvi_api_prefetch(kvi_api_submitted *call)
                             snap ? snap->view.seq : KVI_LSM_SEQ_LATEST);
 }
 
-/** Marks the calls to prefetch for as running, so that no thread cancels them. Returns their
- *  number. With workers, it leaves out the gets that the stepping thread may yet answer. */
+/** Selects the calls whose data will be prefetched, and marks them as running, so that no thread
+ *  cancels them. Returns their number. In a store with workers, leaves out the gets that the
+ *  stepping thread may still answer from memory. */
 static size_t hold_calls(kvi_api_store *s, kvi_api_submitted **calls)
 {
     size_t count = 0, seen = 0;

@@ -2,12 +2,13 @@
  * Deletes a short range key by key.
  *
  * A few range tombstones cost little, and need no read. But each read searches them, 64 of them
- * force a flush, and only rewrites of the tables remove them. So once a store has many, a range is
- * read first. If it has few keys, one write deletes these, on the condition that the range has not
- * changed (read_set.h). Readers and recovery cannot tell that from a range tombstone.
+ * force a flush, and only rewrites of the tables remove them. So once a store has many range
+ * tombstones, a range delete first reads its range. If the range has few keys, one write deletes
+ * these keys, on the condition that the range has not changed (read_set.h). For readers and for
+ * recovery, that write has the same effect as a range tombstone.
  *
- * The read is bounded, whatever the range holds. If it gives up or fails, or the range has changed,
- * the caller writes the range tombstone.
+ * The read is bounded, whatever the range holds. If the read gives up or fails, or the range has
+ * changed, the caller writes the range tombstone.
  */
 #include "api/check.h"
 #include "api/ordered/ordered.h"

@@ -17,9 +17,9 @@ static void submit_job(kvi_api_store *s)
     s->env.exec->ops->submit(s->env.exec, &s->runner.syncs.job);
 }
 
-/* KVI_LEAD means that another thread's sync began too early, so this job must sync itself. It is
- * submitted again from here, and not by the owner of the runner, because blocking calls may be
- * waiting for it. */
+/* KVI_LEAD means that another thread's sync began too early to cover the requests, so the sync job
+ * must sync the log itself. The job is submitted again from here, and not by the owner of the
+ * runner, because blocking calls may be waiting for that sync. */
 static void sync_ended(kvi_lsm_waiter *waiter, int result)
 {
     kvi_api_deferred_wait *end = KVI_CONTAINER_OF(waiter, kvi_api_deferred_wait, waiter);

@@ -1,19 +1,21 @@
 /*
  * Decides which thread runs the requests and watches of a standalone store. The *stepping thread*
  * is the application's in a stepped store, and otherwise the store's own (runner.c). Without
- * workers, or without a disk, it runs everything. Otherwise it must not wait for the disk:
+ * workers, or without a disk, the stepping thread runs everything. Otherwise that thread must not
+ * wait for the disk:
  *
- * 1. Like a node (cluster/storage/storage.h), it tries gets and the events of watches in memory,
- *    and leaves the rest to an urgent job. The application's thread leaves all writes to the job,
- *    because an append to the log blocks on a busy disk. The store's own thread leaves only those
- *    that need a cold read or meet a sync.
+ * 1. Like a node (cluster/storage/storage.h), the stepping thread tries gets and the events of
+ *    watches in memory, and leaves the rest to an urgent job. The application's thread leaves all
+ *    writes to the job, because an append to the log blocks on a busy disk. The store's own thread
+ *    leaves only the writes that need a read from the disk, or that coincide with a sync.
  * 2. One thread at a time *owns* the runner (step_runner.c), so requests keep their order. The job
  *    goes on until nothing is ready, however seldom the application steps.
  * 3. The job never waits for another job, because there may be only one worker.
- * 4. A blocking call that must follow a request (api/order.h) is a *follower*. It cannot rely on
- *    the stepping thread, which may be its own, or in a callback that waits for it. So it becomes
- *    the owner and runs the requests itself. If another thread owns the runner, it waits for that
- *    one, which stops when it has run the request.
+ * 4. A blocking call that must follow a request (api/order.h) is a *follower*. A follower cannot
+ *    rely on the stepping thread, which may be the follower's own thread, or may be in a callback
+ *    that waits for the follower. So the follower becomes the owner and runs the requests itself.
+ *    If another thread owns the runner, the follower waits, and that owner stops once it has run
+ *    the awaited request.
  */
 #include "api/ordered/execute.h"
 #include "api/ordered/ordered_watch.h"

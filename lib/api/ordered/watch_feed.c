@@ -52,8 +52,8 @@ static void forget_up_to(kvi_api_feed *feed, uint64_t seq)
     kvi_watch_changes_drop(&feed->changes, seq);
 }
 
-/** Records a changed key. If the feed is full, forgets the oldest keys. Records nothing if all
- *  followers have missed keys anyway, and must list the range. */
+/** Records a changed key. If the feed is full, forgets the oldest keys. Records nothing if every
+ *  follower has already missed keys, because each must then list its whole range anyway. */
 static void record_key(kvi_api_feed *feed, kvi_slice key, uint64_t seq)
 {
     while (feed->lost <= seen_by(feed->followers.prev)) {

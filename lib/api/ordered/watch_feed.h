@@ -4,11 +4,11 @@
  *
  * 1. A write costs a lookup in the index for each key, and a constant for each feed that has the
  *    key. The number of followers does not matter, except for threads that the write wakes.
- * 2. A follower takes its changes and a snapshot in one step. So it has exactly the keys that
- *    differ between its previous snapshot and the new one.
+ * 2. A follower takes its changes and a snapshot in one step. So the follower gets exactly the keys
+ *    that differ between its previous snapshot and the new one.
  * 3. No writer waits for a follower. A feed that is full, or has no memory, forgets its oldest
- *    keys. A deleted range makes it forget all. A follower that has missed a key must list its
- *    whole range.
+ *    keys. A range delete makes the feed forget all its keys. A follower that has missed a key must
+ *    list its whole range.
  * 4. No wakeup is lost: a waiter sets `awaited` and then reads `last`; a writer sets `last` and
  *    then reads `awaited`.
  * 5. A store without feeds has no observer.

@@ -113,8 +113,8 @@ static int end_round(kvi_api_ordered_watch *ow, kv_result *result)
     return KV_ENOTFOUND;
 }
 
-/** Drops the snapshot if the round has read all its keys. Otherwise pauses it, so that it can be
- *  revoked if the reader stays away. */
+/** Drops the snapshot if the round has read all its keys. Otherwise pauses the snapshot, so that it
+ *  can be revoked if the application stops reading the watch. */
 static void leave_snapshot(kvi_api_ordered_watch *ow)
 {
     enum kvi_watch_step step = kvi_watch_rounds_step(&ow->rounds);
@@ -126,7 +126,8 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
-    ow->checks_space = false; /* the check needs the snapshot, and no key is left to read */
+    /* The check that the keyspace still exists needs the snapshot, and no key is left to read. */
+    ow->checks_space = false;
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
 

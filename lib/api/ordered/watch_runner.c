@@ -135,7 +135,8 @@ static kvi_api_submitted *take_ready(kvi_api_store *s, kvi_list *queue)
     return call;
 }
 
-/** Makes a request wait for whatever gives its watch more work. Requires calls.lock. */
+/** Makes a request wait until its watch has work again: until a write, an expiry or a retry.
+ *  Requires calls.lock. */
 static void park(kvi_api_watches *ws, kvi_api_submitted *call)
 {
     kvi_api_ordered_watch *ow = side_of(call);

@@ -3,11 +3,12 @@
  * waits for the application after each event. A snapshot keeps garbage on the disk, so an
  * application that stops reading its watch could eventually fill the disk.
  *
- * 1. While its round waits, a snapshot is *paused*. A background task revokes it if the pause lasts
- *    between one and two KVI_API_WATCH_PAUSE_NS. The watch then begins a new round.
+ * 1. While its round waits, a snapshot is *paused*. A background task revokes a snapshot that stays
+ *    paused, after one to two periods of KVI_API_WATCH_PAUSE_NS. The watch then begins a new round.
  * 2. The task runs only while snapshots are paused.
  *
- * One thread at a time for each holder. The caller holds no lock.
+ * The *holder* is the watch's pointer to its snapshot. One thread at a time uses each holder. The
+ * caller holds no lock.
  */
 #ifndef KVI_API_WATCH_SNAPSHOT_H
 #define KVI_API_WATCH_SNAPSHOT_H
@@ -31,7 +32,8 @@ int kvi_api_watch_snapshot_new(kvi_api_store *s, kvi_api_watch_snapshot **holder
 /** Drops a snapshot that is not paused. NULL is allowed. */
 void kvi_api_watch_snapshot_drop(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
 
-/** Lets the background task revoke the snapshot. Do not read the holder until it is resumed. */
+/** Lets the background task revoke the snapshot. The caller must not read its pointer to the
+ *  snapshot before kvi_api_watch_snapshot_resume(), because a revocation clears that pointer. */
 void kvi_api_watch_snapshot_pause(kvi_api_store *s, kvi_api_watch_snapshot *snapshot);
 /** Ends the pause. Returns false if the snapshot was revoked. */
 bool kvi_api_watch_snapshot_resume(kvi_api_store *s, kvi_api_watch_snapshot **holder);

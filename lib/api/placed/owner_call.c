@@ -1,16 +1,17 @@
 /*
  * Synchronous calls on the owner thread; see placed.h for the contract.
  *
- * In a stepped store only the calling thread makes progress. It runs the executor's jobs if there
- * are no workers, and steps the node, which sleeps only if neither has work. Submitting a job wakes
- * the node, so no job waits while the node sleeps.
+ * In a stepped store only the calling thread makes progress. That thread steps the node, and also
+ * runs the executor's jobs if there are no workers. The node sleeps only if neither it nor the
+ * executor has work. Submitting a job wakes the node, so no job waits while the node sleeps.
  */
 #include "api/placed/placed.h"
 
 static void sleep_or_step(kvi_api_store *s, uint64_t wait_ns)
 {
     if (wait_ns > 0 && s->idle) {
-        /* As in a real wait, work that only kv_step() does is ignored. -1 becomes no limit. */
+        /* The simulated wait ends at the node's deadline. Like a real wait, it ignores work that
+         * only kv_step() does. The cast turns a deadline of -1 into no limit. */
         s->idle(s->idle_user, kvi_min_u64(wait_ns, (uint64_t)kvi_node_deadline(s->node)));
         wait_ns = 0;
     }

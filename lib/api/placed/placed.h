@@ -8,8 +8,8 @@
  * converts the coordinator's answer to a kv_result.
  *
  * The owner thread is the node's own thread. In a stepped store it is the calling thread, so
- * waiting means stepping the node. The same holds while a call has borrowed a client's node
- * (cluster/node/loan.h).
+ * waiting means stepping the node. The calling thread is also the owner thread while its call has
+ * borrowed a client's node (cluster/node/loan.h).
  */
 #ifndef KVI_API_PLACED_H
 #define KVI_API_PLACED_H
@@ -38,8 +38,8 @@ void kvi_api_owner_call_end(kvi_api_owner_call *t);
 
 /* --- requests and their answers (placed_request.c) -------------------------------------------- */
 
-/** Initializes a request from ask, whose bytes it borrows. result, which has been prepared or is
- *  NULL, will receive the answer. Allocates nothing. */
+/** Initializes a request from ask. The request borrows the bytes of ask. result will receive the
+ *  answer; it has been prepared, or is NULL. Allocates nothing. */
 void kvi_api_request_init(kvi_request *q, const kv *db, const kvi_api_key_op *ask,
                           const kv_result *result);
 /** Like kvi_api_request_init(), if *q was zeroed as a part of another struct. */
@@ -75,8 +75,8 @@ static inline void kvi_api_answer_deinit(kvi_api_answer *a)
     kvi_buf_deinit(&a->merged);
 }
 
-/** Adds to *a the values of an object in the answer to q that have not expired. They point into
- *  `encoded`. */
+/** Adds the unexpired values of `encoded`, an object in the answer to q, to *a. The added values
+ *  point into `encoded`. */
 int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi_slice encoded,
                            kvi_api_answer *a) KVI_NODISCARD;
 
@@ -94,8 +94,8 @@ int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_reque
 int kvi_api_placed_fill_result(const kv *db, const kvi_api_key_op *ask, kvi_request *q,
                                kv_result *result) KVI_NODISCARD;
 
-/** Returns the code of an ended request that is not a get and has no siblings, with this thread's
- *  detail set. */
+/** Returns the code of an ended request, and sets this thread's error detail. The request is not a
+ *  get, and has no siblings. */
 int kvi_api_request_code(const kvi_request *q) KVI_NODISCARD;
 
 /** Fills in how many replicas a write has reached, whether it succeeded or not. result may be
@@ -129,8 +129,8 @@ static inline void kvi_api_placed_set_begin(kvi_api_submitted *call,
 /** Starts a submitted call: passes placed.request to the coordinator. The call ends with that
  *  request. */
 void kvi_api_placed_begin(kvi_post *post, kvi_node *n);
-/** Ends a call that is not at the coordinator with err and this thread's detail. On the owner
- *  thread. */
+/** Ends a call with err and this thread's error detail. The call must not be running at the
+ *  coordinator. On the owner thread. */
 void kvi_api_placed_end(kvi_api_submitted *call, int err);
 /** Resumes the requests that wait because undelivered results had reached their memory limit. Runs
  *  on the thread that delivers the results. */
@@ -168,14 +168,15 @@ kvi_ring_policy kvi_api_policy_convert(const kv_policy *policy);
 void kvi_api_policy_warn(const kvi_os_env *env, const char *name, const kvi_ring_policy *policy,
                          unsigned nodes);
 
-/** Logs the policy that a changed keyspace has, if the program has passed another one. */
+/** For a keyspace whose policy was changed: logs the current policy if the program has passed a
+ *  different one. */
 void kvi_api_policy_log_ignored(const kvi_os_env *env, const char *name,
                                 const kvi_ring_policy *wanted, const kvi_ring_policy *policy);
 
 /* --- other calls ------------------------------------------------------------------------------ */
 
-/** members.c: Fills up to `capacity` members as kv_members() does, and returns the number of all.
- *  Runs on the owner thread. */
+/** members.c: Fills up to `capacity` members as kv_members() does, and returns the total number of
+ *  members. Runs on the owner thread. */
 size_t kvi_api_members_list(const kvi_node *n, kv_member *out, size_t capacity);
 
 /* placed_space.c: see layout.h. */

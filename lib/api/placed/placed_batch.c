@@ -2,8 +2,8 @@
  * The batches (api/batch.h) and range deletes of a cluster, each of which is one request.
  *
  * All keys of a batch have the same hash tag, and so the same replicas. A range delete is not
- * atomic, so it has a batch of its own, with two entries. Both have its prefix as the key. Their
- * values are `from` and `to`.
+ * atomic, so it has a batch of its own, with two entries. Both entries have the range's prefix as
+ * their key. Their values are `from` and `to`.
  */
 #include "api/batch.h"
 #include "api/placed/placed.h"
@@ -187,7 +187,7 @@ static void batch_done(kvi_request *q)
 }
 
 /** Checks that all keyspaces of the batch have the same number of replicas, so that the same nodes
- *  store all of it. On the owner thread, which knows the ring. */
+ *  store the whole batch. On the owner thread, which knows the ring. */
 static int check_spaces(const kvi_node *n, const kvi_request *q)
 {
     char one[KVI_KEY_TEXT_MAX], other[KVI_KEY_TEXT_MAX];

@@ -68,9 +68,9 @@ static bool window_refill(window *w, kvi_request *q)
     return window_take(w, q);
 }
 
-/* The requests of a blocking call, on the caller's stack. The caller posts owner_call to begin the
- * requests of `due`, and gets those that have ended in `handed`. It repeats that until none is
- * left. */
+/* The requests of a blocking call, on the caller's stack. The caller posts owner_call, which begins
+ * the requests in `due`, and then receives the ended requests in `handed`. The caller repeats this
+ * until no request is left. */
 typedef struct waited {
     kvi_api_owner_call owner_call;
     const window *window; /* NULL for a single request */
@@ -130,9 +130,9 @@ static void waited_begin(kvi_post *post, kvi_node *n)
     hand_over(w);
 }
 
-/* Subtracts the time that q has waited behind the call's other requests from its timeout. If that
- * is at least half of the timeout, fails q as admission would (jobs/admission.h), and returns
- * false. */
+/* Reduces the timeout of q by waited_ns, the time that q has waited behind the call's other
+ * requests. If q has waited for at least half of its timeout, fails q as admission control would
+ * (jobs/admission.h), and returns false. */
 static bool is_in_time(kvi_request *q, uint64_t waited_ns)
 {
     if (waited_ns < q->timeout_ns / 2) {

@@ -35,9 +35,9 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
 
     if (err)
         return err;
-    /* A read-only session is invisible to other nodes, and stores no records. If the directory is a
-     * copy that waits to join, it takes the id of its original, as with KV_RESTORED, because its
-     * ring document lists that id. */
+    /* A read-only session is invisible to other nodes, and stores no records. The directory may be
+     * a copy of another node's directory that waits to join. The session then takes the id of that
+     * original node, as with KV_RESTORED, because the copied ring document lists that id. */
     if (s->read_only)
         return kvi_directory_check(s->lsm, &s->env, &(kvi_directory_options){.restored = true},
                                    &c->identity, &c->directory);
@@ -50,8 +50,9 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
-/** Finds out whether the salvage of this open has dropped data, which changes kvi_lsm_copy(). Runs
- *  before identify() records the new number. */
+/** Finds out whether a salvage during this open has dropped data. Such a salvage changes the number
+ *  that kvi_lsm_copy() returns, so this function must run before identify() records the new
+ *  number. */
 static int find_salvaged(kvi_api_store *s, bool *salvaged)
 {
     uint64_t numbers[2] = {0, 0};
@@ -151,9 +152,9 @@ static kvi_node_config config_of(kvi_api_store *s, const kvi_api_settings *set,
     return c;
 }
 
-/** Checks the policy of the default keyspace in the ring document, if there is one: it must be the
- *  policy that the application asks for, if it asks for any. The node does not run yet, so this
- *  thread may read its ring. */
+/** If the application asks for a policy and the node has a ring document, checks that the default
+ *  keyspace has that policy in the document. The node does not run yet, so this thread may read its
+ *  ring. */
 static int check_policy(const kvi_api_store *s, const kvi_api_settings *set,
                         const kvi_ring_policy *wanted)
 {

@@ -3,8 +3,9 @@
  * the contract.
  *
  * The old contents of the result may include the key or value of the request, and the merge
- * callback receives the key. So the result first only points to its new contents, and takes them
- * over at the end. A submitted request outlives its result, which therefore takes over nothing.
+ * callback receives the key. So the old contents are kept until the end: the result first only
+ * points to its new contents, and then takes over their buffers. The result of a submitted request
+ * takes over no buffers, because the request outlives the result.
  */
 #include "api/placed/placed.h"
 #include "api/result.h"
@@ -309,8 +310,8 @@ int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_reque
     return err;
 }
 
-/** Makes the result own the values that it shows, by swapping buffers with *a and *q. These then
- *  free the result's old buffers. */
+/** Makes the result own the values that it shows, by swapping buffers with *a and *q. The result's
+ *  old buffers are then freed together with *a and *q. */
 static void keep_values(kvi_request *q, kvi_api_answer *a, kv_result *result)
 {
     struct kv_result_private *held = result->held;

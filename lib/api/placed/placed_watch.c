@@ -3,8 +3,9 @@
  * runs on the owner thread (coordinator/watch/watch.h), and each call passes it a kvi_watch_wait to
  * receive the next event.
  *
- * The owner thread copies an event into the buffers of the wait. The calling or delivering thread
- * only merges its siblings, which cannot fail. So no event is lost between the two.
+ * The owner thread copies an event into the buffers of the wait. The thread that receives the event
+ * only merges the event's siblings, which cannot fail. So no event is lost on its way between the
+ * two threads.
  */
 #include <stdio.h>
 

@@ -14,8 +14,8 @@
  *    which api/order.h requires. So no call overtakes another, and no blocking call has to run
  *    submitted requests.
  * 2. A submitted write ends on the owner thread. A submitted read is *parked* at its reserved
- *    snapshot, and then passes to the runner, which never writes here. The requests of a
- *    transaction are parked behind its first read, so that they keep their order.
+ *    snapshot, and then passes to the runner, which runs only reads in this layout. The requests of
+ *    a transaction are parked behind its first read, so that they keep their order.
  * 3. The owner thread is also the runner's stepping thread (ordered/step_worker.c).
  */
 #ifndef KVI_API_SERIAL_H

@@ -150,8 +150,9 @@ static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     return err;
 }
 
-/* The runner's job must end before the node is closed, because it wakes the node. Closing the node
- * ends the calls of the commit log, some of which pass to the runner. So the runner closes last. */
+/* The runner's job must end before the node is closed, because the job wakes the node. But the
+ * runner itself is closed after the node, because closing the node ends the calls of the commit
+ * log, and some of these calls then pass to the runner. */
 static void serial_close(kvi_api_store *s)
 {
     kvi_node_stop(s->node);

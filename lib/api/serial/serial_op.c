@@ -280,8 +280,9 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
     kvi_commit_log_cancel_due(kvi_node_commit_log(n));
 }
 
-/* A write may end and be freed as soon as the lock is released. So one post of the store serves all
- * cancellations, and the node is woken under the lock. */
+/* A submitted write may end and be freed as soon as calls.lock is released. So the cancellation is
+ * not posted through the call's own memory. One post in the store serves all cancellations, and the
+ * node is woken under the lock. */
 bool kvi_api_serial_cancel_begin(kvi_api_submitted *call)
 {
     kvi_api_store *s = call->space.store;

@@ -10,8 +10,8 @@
 #include "system/base/bytes.h"
 #include "system/base/number.h"
 
-/* A request checks once that each of its keyspaces exists. It remembers this many, and repeats the
- * check if it alternates between more. */
+/* A request checks once that each of its keyspaces exists. The request remembers this many checked
+ * keyspaces, and repeats checks if its writes alternate between more. */
 #define SPACES_REMEMBERED 16u
 
 void kvi_api_commit_init(kvi_api_commit *c, kvi_api_store *s, const kv_op *op)

@@ -2,8 +2,8 @@
  * The snapshots that the commit log takes, and the calls that wait for them; see serial.h for the
  * contract.
  *
- * Reads share a reserved snapshot until the owner thread begins its call, or a write is posted. So
- * the snapshot is always taken after each of these reads has begun.
+ * Reads share a reserved snapshot until the owner thread asks the commit log to take it, or until a
+ * write is posted to the node. So the snapshot is always taken after each of these reads has begun.
  */
 #include <stdio.h>
 
@@ -163,7 +163,7 @@ static bool is_usable(const kv_snap *snap)
     return snap && turn_of(snap)->state != TURN_FAILED;
 }
 
-/** Makes *held refer to t. The old reference is NULL or to a failed snapshot, so nothing has to be
+/** Makes *held refer to t. *held was NULL or referred to a failed snapshot, so nothing has to be
  *  dropped in the engine. */
 static void replace(kv_snap **held, turn *t)
 {
@@ -247,8 +247,9 @@ static void refusal_arrived(kvi_post *post, kvi_node *n)
     kvi_api_execute_end(call, kvi_error_set(call->ordered.err, "%s", call->ordered.detail));
 }
 
-/** Has the owner thread end a call with err and this thread's detail, because ending a call takes
- *  calls.lock, which the caller holds. Returns like kvi_node_post_locked(). */
+/** Has the owner thread end a call with err and this thread's error detail. The caller cannot end
+ *  the call itself, because that takes calls.lock, which the caller already holds. Returns like
+ *  kvi_node_post_locked(). */
 static bool refuse(kvi_api_store *s, kvi_api_submitted *call, int err)
 {
     call->state = KVI_API_SUBMITTED_RUNNING;

@@ -2,9 +2,9 @@
  * Tells the watches of a member when it is cut off; see serial.h for the contract.
  *
  * A watch reads the copy as it is, and a copy that gets no commits looks like an idle one. So while
- * a store has watches, it makes a *probe* each second: a read of the log whose view nobody uses.
- * From a probe that fails until one that succeeds, the watches report its error (ordered_watch.h).
- * All of them share the probe, so its cost does not grow with their number.
+ * a store has watches, it makes a *probe* each second: a read through the commit log whose result
+ * nobody uses. After a probe has failed, the watches report its error until a later probe succeeds
+ * (ordered_watch.h). All watches share the probe, so its cost does not grow with their number.
  */
 #include "api/ordered/ordered_watch.h"
 #include "api/serial/serial.h"

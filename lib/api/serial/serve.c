@@ -13,7 +13,7 @@ static kvi_api_served *api_served_of(kvi_served *call)
     return KVI_CONTAINER_OF(call, kvi_api_served, base);
 }
 
-/** Records the outcome of a call with this thread's detail. */
+/** Records the outcome of a call with this thread's error detail. */
 static void set_outcome(kvi_api_served *c, int err)
 {
     c->call.err = err;
@@ -87,8 +87,8 @@ static int find_view(const kvi_api_served *c, kvi_commit_view **view)
 
 /* --- the operations of writes ----------------------------------------------------------------- */
 
-/** Returns the key of the fence of a client's channel. Once that key exists, late writes of the
- *  channel are refused (channel.h). */
+/** Returns the key that fences off a client's channel. Once that key exists, writes that arrive
+ *  late through the channel are refused (channel.h). */
 static kvi_slice fence_key(uint8_t key[KVI_API_OWN_KEY_MAX], uint64_t client, uint64_t channel)
 {
     uint8_t name[sizeof client + sizeof channel];

@@ -6,12 +6,13 @@
  *     serve_read.c   reads the copy for its answer
  *     serve_watch.c  collects the changed keys for a client's watch
  *
- * 1. A call keeps its snapshot until it is acknowledged, and not the bytes of its answer. A resend
- *    reads them again. So a slow or vanished client holds little memory.
+ * 1. A call keeps its snapshot until it is acknowledged, and not the bytes of its answer. To resend
+ *    the answer, the member reads it again from the snapshot. So a slow or vanished client holds
+ *    little memory.
  * 2. The owner thread answers from memory, and leaves the disk to jobs. No answer is read while
  *    earlier ones wait for the link to its client.
- * 3. A GET also returns the position of its snapshot in the log, as its first number. A CREATE has
- *    the counter of ids that its client has read in `limit` (space_change.h).
+ * 3. A GET also returns the position of its snapshot in the log, as its first number. In a CREATE,
+ *    the field `limit` carries the keyspace id counter that the client has read (space_change.h).
  *
  * Runs on the owner thread.
  */

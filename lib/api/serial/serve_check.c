@@ -1,8 +1,9 @@
 /*
  * Checks the calls of clients; see serve.h for the contract.
  *
- * A client may read any key of the copy. It may write only the keys of keyspaces, and not their
- * records, whose changes are calls of their own.
+ * A client may read any key of the copy. It may write only user keys within keyspaces. It may not
+ * write the records that describe keyspaces, which only the calls to create and drop a keyspace
+ * change.
  */
 #include "api/serial/serve.h"
 #include "cluster/commits/commit_format.h"

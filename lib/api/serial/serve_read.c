@@ -175,7 +175,8 @@ static kvi_wire_channel_answer outcome_of(const kvi_api_served *c)
     return a;
 }
 
-/** Sends an answer whose read has returned err, with this thread's detail. body may be NULL. */
+/** Sends an answer whose read has returned err, with this thread's error detail. body may be
+ *  NULL. */
 static void send_read(kvi_api_served *c, kvi_wire_channel_answer *a, int err, const kvi_buf *body)
 {
     kvi_served *call = &c->base;
@@ -189,7 +190,8 @@ static void send_read(kvi_api_served *c, kvi_wire_channel_answer *a, int err, co
         a->body = kvi_buf_slice(body);
     }
     /* A snapshot that is only needed for further pages is released if there are none. Only the
-     * first answer decides this, because the client may get any of the resent ones. */
+     * first answer decides on the release, because all resent answers must agree: the client may
+     * get any of them. */
     if (c->kept && !c->was_read && !a->err && !a->more && call->m.keep == KVI_WIRE_KEEP_IF_MORE) {
         kvi_server_release_handle(call->server, call->channel, call->m.id);
         c->kept = false;

@@ -11,7 +11,8 @@
 #include "cluster/commits/commit_format.h"
 #include "system/base/retry.h"
 
-/* With more changed keys, the client lists its range. */
+/* Limit of the changed keys in one answer. If they take more bytes, the client lists its whole
+ * range instead. */
 #define CHANGED_BYTES_MAX ((size_t)256 << 10)
 
 static const kvi_backoff remind_backoff = {200 * KVI_MS_NS, 3 * KVI_SECOND_NS, false};

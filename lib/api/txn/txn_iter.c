@@ -1,16 +1,18 @@
 /*
  * The iterator of a transaction; see the header for the contract.
  *
- * A move alternates between two kinds of stretches, until one has a value: keys that the snapshot
- * answers for, and a key or a range that the transaction has written or passed before. The position
- * is a key, so writes between two moves need not be told to the iterator.
+ * A move alternates between two kinds of key ranges until it finds a value. One kind is read from
+ * the snapshot. The other kind needs no such read, because the transaction has written those keys,
+ * or an earlier move has found them empty. The position is a key, so the iterator need not be told
+ * of writes between two moves.
  */
 #include "api/txn/txn_iter.h"
 
 #include "api/txn_state.h"
 #include "system/base/error.h"
 
-/* A move over this many key ranges without a value is cached in `passed`. */
+/* If a move skips this many key ranges without finding a value, the skipped span is cached in
+ * kv_txn.passed, so that later moves can jump over it. */
 #define REMEMBER_AFTER 16u
 
 enum place { PLACE_FRESH, PLACE_BEFORE, PLACE_ON };
@@ -38,8 +40,8 @@ static bool is_below(kvi_slice a, kvi_slice b)
     return kvi_slice_cmp(a, b) < 0;
 }
 
-/** Returns the key in `at` or `spare`. The buffer has an additional 0 byte, with which it is the
- *  next greater key. */
+/** Returns the key in `at` or `spare`. The buffer holds the key followed by a 0 byte, so the whole
+ *  buffer is the next greater key. */
 static kvi_slice key_in(const kvi_buf *b)
 {
     return kvi_slice_of(b->data, b->len - 1);
@@ -206,8 +208,8 @@ static int read_stretch(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum hea
 
 /* --- moving ------------------------------------------------------------------------------- */
 
-/** Returns an entry that the transaction has written. It is copied, because the transaction may
- *  replace it while it is lent. */
+/** Returns an entry that the transaction has written. The entry is copied, because the transaction
+ *  may overwrite the key while the application still uses the entry. */
 static int read_own(kvi_api_txn_iter *it, const kvi_key_node *own, kvi_lsm_entry *out)
 {
     int err = set_spare(it, own->key);
@@ -333,8 +335,8 @@ static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
     return err ? err : KVI_AGAIN;
 }
 
-/** Finds the next entry from `at`. Caches the skipped range in `passed` if it took many steps, or
- *  if that only extends a cached span. */
+/** Finds the next entry from `at`. Caches the skipped range in `passed` if the search took many
+ *  steps, or if the range only extends a span that is cached already. */
 static int find_entry(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool up, kvi_slice at,
                       kvi_lsm_entry *out)
 {

@@ -1,10 +1,12 @@
 /*
- * The iterator of a transaction (txn_state.h): it merges the transaction's writes with an iterator
- * of the engine over the snapshot, and adds what it passes to the read set.
+ * The iterator of a transaction (txn_state.h): it merges the transaction's writes with an engine
+ * iterator over the snapshot, and adds the key ranges that it moves over to the transaction's read
+ * set.
  *
  * 1. Each move sees the writes that the transaction has made by then.
- * 2. A move reads the keys from its start up to the entry that it returns, except those that the
- *    transaction has written. What the engine's iterator has read beyond that does not count.
+ * 2. The keys from the start of a move up to the returned entry count as read, except those that
+ *    the transaction has written. Keys that the engine's iterator has read beyond that entry do not
+ *    count.
  * 3. A failed move leaves the position unchanged.
  * 4. After the transaction has ended, moves and seeks fail. The last entry stays valid.
  *
@@ -37,8 +39,9 @@ typedef struct kvi_api_walk {
     int (*seek)(void *self, kvi_slice key);
 } kvi_api_walk;
 
-/** Move and seek like the functions of kvi_api_walk. If walk->move returns KVI_AGAIN, so does the
- *  move, and its next attempt continues after the keys that were skipped. */
+/** These two functions move and seek like those of kvi_api_walk. If walk->move returns KVI_AGAIN,
+ *  the move returns KVI_AGAIN too, and its next attempt continues after the keys that were
+ *  skipped. */
 int kvi_api_txn_iter_move(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool reverse,
                           kvi_lsm_entry *out) KVI_NODISCARD;
 int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key) KVI_NODISCARD;

@@ -187,8 +187,9 @@ static int record(kv_txn *t, const kv *db, kvi_slice key, kvi_slice value, int64
     return KV_OK;
 }
 
-/** Returns the expiry of a value that is put now; 0: it has none. The time to live counts from this
- *  call, whereas the commit log would count a time to live from the commit. */
+/** Returns the expiry of a value that is put now; 0: it has none. The time to live must count from
+ *  this call. So the expiry is computed here, and not by the commit log, which would count from the
+ *  commit. */
 static int64_t new_expiry(const kv *db, const kv_op *op)
 {
     kvi_api_store *s = db->store;
@@ -309,7 +310,7 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
     int err;
 
     if (kvi_slice_eq(b->from, b->to)) {
-        t->failed = false; /* the transaction is in use again, although it records nothing */
+        t->failed = false; /* even an empty range delete allows a commit again after a failed one */
         return KV_OK;
     }
     if (t->ranges == KV_BATCH_RANGES_MAX)

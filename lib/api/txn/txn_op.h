@@ -12,8 +12,9 @@
 int kvi_api_txn_run(kv *db, const kvi_api_key_op *ask, kv_result *result, uint64_t *sync_seq)
     KVI_NODISCARD;
 
-/** Returns whether a call in a transaction needs the snapshot: to read its physical key, or because
- *  it is the first read. A client must then set kv_txn.fetched before it runs the call. */
+/** Returns whether a call in a transaction needs the snapshot, either because the call reads the
+ *  physical key `key` from it, or because the call is the transaction's first read. A client must
+ *  then set kv_txn.fetched before it runs the call. */
 bool kvi_api_txn_reads_snapshot(const kvi_api_key_op *ask, kvi_slice key);
 
 /** Deletes a range of db; NULL: all its keys. */
@@ -29,7 +30,7 @@ void kvi_api_txn_end_read(kv_txn *t, kvi_lsm_read *read);
 
 /** Prepares a blocking call that may read in an idle transaction. Before the first read, waits for
  *  the earlier requests that the snapshot must include (api/order.h). Only a KV_SERIALIZABLE member
- *  can fail here, or uses op, which may be NULL. */
+ *  uses op, which may be NULL, and only there can this function fail. */
 int kvi_api_txn_follow(kv_txn *t, const kv_op *op) KVI_NODISCARD;
 
 #endif

@@ -1,8 +1,8 @@
 /*
  * A checkup: a copy of the ring document, and the status of every member (remote/remote.h).
  *
- * It waits for a ring document, copies it and the list of members, and asks them in groups. Runs in
- * the caller's thread, and blocks it.
+ * A checkup waits for a ring document, and copies the document and the list of members. It then
+ * asks the members for their status, in groups. Runs in the caller's thread, and blocks it.
  */
 #ifndef KVI_API_CHECKUP_H
 #define KVI_API_CHECKUP_H

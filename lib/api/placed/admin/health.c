@@ -132,7 +132,7 @@ static void judge_cluster(kvi_checkup *c)
 }
 
 /** Measures each copy of a commit log against the last commit that any member knows of, because a
- *  member that is cut off does not know what it lacks. */
+ *  member that is cut off does not know which commits it lacks. */
 static void measure_lag(kvi_checkup *c)
 {
     uint64_t last = 0;

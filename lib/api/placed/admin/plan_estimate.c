@@ -1,9 +1,10 @@
 /*
  * Estimates what a plan moves; see the header for the contract.
  *
- * Tokens are uniformly distributed, so the partitions of one keyspace have similar sizes. Those of
- * different keyspaces do not, but keyspaces with the same number of replicas are placed on the same
- * nodes and move together. A change of n moves only its own keyspaces, which count as average ones.
+ * Tokens are uniformly distributed, so the partitions of one keyspace have similar sizes.
+ * Partitions of different keyspaces differ in size, but keyspaces with the same number of replicas
+ * are placed on the same nodes and move together. A change of n moves only the keyspaces that it
+ * changes, and these are assumed to be of average size.
  */
 #include "api/placed/admin/plan_estimate.h"
 
@@ -14,8 +15,8 @@
 #include "system/base/struct_size.h"
 
 /* Bytes that one node receives in a second on a local network, without kv_options.transfer_rate. A
- * join reaches about that if all its nodes share two cores (kv_bench --moving), and a link of
- * 1 Gbit/s carries it. */
+ * join reaches about this rate if all nodes share two cores (kv_bench --moving), and a link of 1
+ * Gbit/s can carry this rate. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
 /* A search for the number of replicas of a keyspace. */
@@ -109,7 +110,8 @@ static void find_full_node(kv_plan *plan, const kvi_checkup *c, const kvi_ring_m
         for (uint32_t k = 0; m->answered && k < count; k++)
             partitions += moves[k].to == m->node ? moves[k].partitions : 0;
         bytes = share(partitions, kvi_ring_replicas(c->ring), stored);
-        /* The reserve of a small store grows with its data. */
+        /* Add the disk space that the member keeps in reserve. In a small store, that reserve grows
+         * with the data. */
         bytes +=
             kvi_min_u64(c->statuses[i].numbers[KVI_WIRE_STATUS_DISK_RESERVE] + bytes, reserve_max);
         if (partitions > 0 && bytes > m->disk_left && bytes - m->disk_left > plan->missing_bytes) {

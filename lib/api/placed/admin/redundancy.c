@@ -63,7 +63,8 @@ static int assume_abort(kvi_checkup *c, const kv_plan *plan)
     return KV_OK;
 }
 
-/** Replaces c->ring, which has a plan, by the document that the survivors would make. */
+/** Replaces c->ring, which has a running plan, by the ring document that the members who are not
+ *  lost would make. */
 static int assume_new_cluster(kvi_checkup *c, const kv_plan *plan)
 {
     uint64_t lost[KVI_RING_STEPS_MAX];
@@ -166,10 +167,10 @@ static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, ui
     return all;
 }
 
-/** Returns true if the keyspace with this index had n replicas at the time of the last loss that a
- *  member reports for n. Only a keyspace whose policy was changed can have had another n. Returns
- *  false if the answer is unknown, because the member's report refers to a ring document with other
- *  indexes. */
+/** A member's status reports, for each n, the last time that all replicas of some partitions were
+ *  lost. Returns true if the keyspace with this index had n replicas at the time of that loss. Only
+ *  a keyspace whose policy was changed can have had another n. Also returns false if the answer is
+ *  unknown, because the status refers to a ring document with other keyspace indexes. */
 static bool had_n(const kvi_ring *ring, const uint64_t *status, size_t index, unsigned n)
 {
     uint32_t count;

@@ -3,10 +3,10 @@
  *
  * 1. A replica is a primary that is not lost. Fallback replicas and orphaned data do not count.
  * 2. A plan copies a partition to all its new primaries if one of the old ones is left. A lost
- *    member that keeps its weight can be a new primary, and stores nothing.
- * 3. A plan in progress may not have copied anything before reads cut over to the new owners. Until
- *    then, the lower count of the old and the new ring applies. But a new owner that does not
- *    answer does not lower the number of running replicas.
+ *    member that keeps its weight can still be chosen as a new primary, although it stores nothing.
+ * 3. Until reads cut over to the new owners, a running plan may have copied nothing yet. So until
+ *    then, a partition counts with the old ring or the new ring, whichever gives fewer replicas.
+ *    But a new owner that does not answer does not lower the number of running replicas.
  * 4. A loss may abort the plan (ring/loss.h). If no majority of the voters is left, the plan
  *    removes the lost members instead.
  *

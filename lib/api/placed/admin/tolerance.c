@@ -121,8 +121,8 @@ static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint
     return r;
 }
 
-/* Returns whether a replica has not been away lately. A member with a broken link does not qualify,
- * because it is suspected again and again. */
+/* Returns true unless the replica's member has been unreachable recently. A member with a broken
+ * link does not qualify, because it is suspected again and again. */
 static bool is_current(const kvi_member_statuses *all, const kvi_member_status *s)
 {
     return !s->numbers[KVI_WIRE_STATUS_WAS_AWAY] &&
@@ -167,8 +167,9 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
     return need.majority > 0 ? least(surplus, voters - need.majority) : surplus;
 }
 
-/** Returns the smallest number of spare replicas in any partition of one document, as an origin
- *  sees them, but at most `surplus`. Stops at the first negative number. */
+/** Returns the smallest number of spare replicas in any partition of the ring `document`, for
+ *  requests that the member `origin` sends. The result is at most `surplus`. Stops at the first
+ *  negative number. */
 static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
                       const kvi_member_statuses *all, const kvi_member_status *origin, int surplus)
 {

@@ -1,21 +1,22 @@
 /*
  * How many more members may stop before requests fail: kv_health.tolerated_failures.
  *
- * The result is the least surplus of usable replicas, over all partitions, all keyspaces, and all
- * members that run as the origin of the request. A replica is usable if it runs, its disk does not
- * hang, and neither it nor the origin reports the other as unreached.
+ * The surplus is the number of usable replicas beyond those that a request needs. The result is the
+ * least surplus over all partitions, all keyspaces, and all origins. An origin is a running member
+ * that sends the request. A replica is usable if it runs, its disk does not hang, and neither it
+ * nor the origin reports the other as unreached.
  *
- * 1. A get needs r primaries. A fallback replica's "not found" does not count. If a primary and w
- *    nodes in all are missing, the get also needs a primary that was not away lately
- *    (jobs/certainty.h).
+ * 1. A get needs r primaries. A fallback replica's "not found" does not count. If at least w nodes
+ *    are missing, and a primary is among them, the get also needs a primary that has not been
+ *    unreachable recently (jobs/certainty.h).
  * 2. A put needs w nodes that accept writes. A fallback replica counts for a primary that does not.
  * 3. In a strong keyspace, gets and puts need a majority of primaries that accept writes.
- * 4. While the ring changes, puts need their quorum in both the old and the new ring. A primary of
- *    the other ring is no fallback replica, and uses one up if it is away. A leaving node is no
- *    fallback replica either.
+ * 4. While the ring changes, puts need their quorum in both the old and the new ring. A node that
+ *    is a primary only in the other ring is no fallback replica. If that node is unreachable, it
+ *    needs a fallback replica itself. A leaving node is no fallback replica either.
  * 5. A member that cannot store the current ring document keeps an older one. The replicas of
- *    strong keyspaces refuse its requests. If it has started with the older one, all its requests
- *    fail.
+ *    strong keyspaces refuse its requests. If the member was started with the older document, all
+ *    its requests fail.
  * 6. A KV_SERIALIZABLE cluster is like a strong keyspace whose keys are all in the first partition.
  *    A member whose copy does not serve is not usable.
  *
@@ -44,8 +45,8 @@ typedef struct kvi_member_statuses {
 /** Returns the index of a node in `all`, or all->count if the node is no member. */
 size_t kvi_api_status_index(const kvi_member_statuses *all, uint64_t node);
 
-/** Returns the index of a member that runs, and that the i-th one reports as unreached; all->count:
- *  there is none. */
+/** Returns the index of a running member that member i reports as unreached; all->count: there is
+ *  none. */
 size_t kvi_api_first_unreached(const kvi_member_statuses *all, size_t i);
 
 /** Returns the least surplus of usable replicas, or -1 if requests fail already. */
