@@ -6,7 +6,7 @@
 #include "system/base/bytes.h"
 
 /* A request must name a key of which the old owner is a primary. The search for such a key tries at
- * most this many. */
+ * most this many keys. */
 #define KEYS_MAX (UINT32_C(1) << 18)
 
 static const kvi_backoff RESEND = {.first_ns = KVI_DONOR_FLOORS_PAUSE_NS,
@@ -74,10 +74,10 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
     e->ops->send(e, node, &m);
 }
 
-/* Checks whether enough old owners of a partition have answered. All that were not declared lost
- * are enough. Unless this node was restored, trusted ones that overlap every majority are enough,
- * too. If answers are missing, sets f->silent, and asks the silent owners unless `asked` is
- * NULL. */
+/* Checks whether enough old owners of a partition have answered. Answers from all owners that were
+ * not declared lost are enough. Unless this node was restored, answers from owners in f->trusted
+ * are also enough, if these owners overlap every majority. If answers are missing, sets f->silent,
+ * and asks the silent owners unless `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {

@@ -2,24 +2,25 @@
  * Lets a new owner of partitions keep the Paxos promises of their old owners, the donors.
  *
  * A new owner copies the stored registers of its donors (replica/register_copy.h), but not the
- * promises that the donors have only in memory. So it asks each old owner for its floor, the least
- * ballot that it accepts, and raises its own floor above all promises that the owner may have given
- * (replica/acceptor/ballot_floor.h).
+ * promises that the donors have only in memory. A node's *floor* is the least ballot that the node
+ * accepts. The new owner asks each old owner for its floor, and then raises its own floor above all
+ * promises that the old owner may have given (replica/acceptor/ballot_floor.h).
  *
  * 1. The node asks only after all members have adopted the plan. So each later promise is given by
  *    a majority of the new owners, too.
  * 2. The request is a read of any register that the old owner votes on, because every answer has
  *    the floor.
- * 3. For each partition, the node waits for all old owners that are not lost. It stops earlier if
- *    those that have answered with valid votes (strong/electorate.h) overlap every majority. So
- *    each promise of a majority is inherited. The plan thus also waits for absent owners that may
- *    be the only ones to know a decision.
+ * 3. For each partition, the node waits for all old owners that are not lost. The node stops
+ *    waiting earlier if the owners that have answered with valid votes (strong/electorate.h)
+ *    overlap every majority. So each promise of a majority is inherited. The plan thus also waits
+ *    for absent owners that may be the only ones to know a decision.
  * 4. The plan waits until the raised floor is durable. After a restart the node asks again.
- * 5. A restored node has forgotten its own promises (repair/restored.h). It inherits those of the
- *    other owners of its partitions, by a second kvi_donor_floors. It waits for all that are not
- *    lost, as its comparison of the registers does.
- * 6. If the replica count n changes, the voters that stay inherit, too. A new majority may consist
- *    of them alone, and need not overlap the old majority that has given a promise.
+ * 5. A restored node has forgotten its own promises (repair/restored.h). It uses a second
+ *    kvi_donor_floors to inherit the promises of the other owners of its partitions. It waits for
+ *    all owners that are not lost, as it does when it compares the registers.
+ * 6. If the replica count n changes, the voters that stay also inherit the promises of the old
+ *    owners. A new majority may consist of them alone, and need not overlap the old majority that
+ *    has given a promise.
  *
  * Only replication uses this module. It runs on the node's owner thread.
  */

@@ -7,15 +7,16 @@
  * 2. A partition is complete when this node durably has all data of each old owner that was neither
  *    declared lost nor replaced while absent. So each acknowledged write is on at least as many new
  *    owners as it was on old ones. If this node cannot reach an old owner, another one relays the
- *    comparison (relay.h). A replaced owner is awaited if all other old owners are lost; otherwise
- *    reads would find the partition empty. A sole owner is marked as replaced only if a copy of its
- *    directory takes its place (decisions/missed.c).
- * 3. There are two passes, each with many donors at once. The first one copies each partition from
- *    one donor, so that it crosses the network once; that is only an optimization. The second one
- *    compares with all donors. An incomplete exchange is repeated for its unfinished partitions.
+ *    comparison (relay.h). If all other old owners are lost, this node does wait for a replaced
+ *    owner, because reads would otherwise find the partition empty. A sole owner is marked as
+ *    replaced only if a copy of its directory takes its place (decisions/missed.c).
+ * 3. There are two passes, each with many donors at once. The first pass is only an optimization.
+ *    It copies each partition from one donor, so that the data crosses the network once. The second
+ *    pass compares with all donors. An incomplete exchange is repeated for its unfinished
+ *    partitions.
  * 4. After a crash, or for a new plan, this node starts from the beginning. That is cheap, because
- *    the Merkle trees show which data it already has. It waits only briefly for a tree that is not
- *    built yet, because there may be no memory to build it.
+ *    the Merkle trees show which data it already has. The node waits only briefly for a tree that
+ *    is not built yet, because there may be no memory to build that tree.
  * 5. The progress is not stored, because it follows from the ring.
  * 6. If the policy of a keyspace changes, a primary that stays also compares with the old owners,
  *    because it may have missed a write (ring/policy.h, 2).

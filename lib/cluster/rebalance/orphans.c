@@ -280,11 +280,11 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
            !takes_over(s, partition, placement, owner);
 }
 
-/* Returns true if this node need not wait for `node`, which was declared lost or was replaced while
- * absent. If `node` owns partitions of the batch (`owns`), only a leaving node skips it. Any other
- * node keeps the data until `node` returns or is replaced. If `node` owns none, it is always
- * skipped, because it must adopt the newest ring before its messages are accepted again
- * (decisions/missed.c). */
+/* Returns true if this node need not wait for `node`, which must have been declared lost, or
+ * replaced while absent. If `node` owns partitions of the batch (`owns`), this node skips it only
+ * when leaving the ring, and otherwise keeps the data until `node` returns or is replaced. If
+ * `node` owns no partition of the batch, it is always skipped, because it must adopt the newest
+ * ring before its messages are accepted again (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
 {
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
@@ -357,8 +357,8 @@ static bool is_small(const kvi_orphans *s, uint32_t space_id)
            space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
 }
 
-/* Gives an exchange the ranges that its peer must get. Until all members have confirmed the ring,
- * it pushes no ranges, and the exchange only checks the peer's epoch. */
+/* Gives an exchange the ranges that its peer must get. Until all members have confirmed that they
+ * have this ring, no ranges are given, and the exchange only checks the peer's epoch. */
 static int push(kvi_exchange *x)
 {
     const kvi_orphans *s = x->user;
@@ -446,8 +446,8 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
-/* On a leaving node, compares the incomplete partitions again if the last attempt has completed
- * some others. Otherwise ends the batch. */
+/* Ends the batch, with one exception. If this node is leaving, and the last attempt has completed
+ * only some of the partitions, compares the incomplete ones again. */
 static void end_or_repeat(kvi_orphans *s)
 {
     uint32_t before = s->batch.count;

@@ -1,24 +1,26 @@
 /*
  * Orphaned data: objects that this node stores although the ring assigns their partitions to other
- * nodes. This node had them before the ring changed, kept them for a node that is no member any
- * more, or got them from a late message.
+ * nodes. This node stored these objects before the ring changed, kept them for a node that is no
+ * longer a member, or received them in a late message.
  *
  * 1. Orphaned data is deleted only when every owner has it, and every member has adopted this ring,
- *    except those declared lost or replaced while absent. For that, this node compares with each
- *    owner after the adoption, and the owner durably acknowledges the objects that it lacked. So
- *    data stays while its owner is absent. Nothing is deleted while a plan is in progress. This
- *    node asks each member for its ring; if the ring was split, it waits for
- *    kvi_cluster.adopted_by_all instead.
+ *    except members that were declared lost or were replaced while absent. To ensure that an owner
+ *    has the data, this node compares with that owner after the adoption, and the owner durably
+ *    acknowledges the objects that it lacked. So data stays while its owner is absent. Nothing is
+ *    deleted while a plan is in progress. To learn of the adoption, this node asks each member for
+ *    its ring. If the ring's partitions were split, this node waits for kvi_cluster.adopted_by_all
+ *    instead.
  * 2. A batch of partitions (orphan_batch.h) is compared with all their owners at once. Then each
  *    partition is deleted as a whole, or stays until the next scan.
  * 3. Nothing is remembered. Scans of the ranges that the ring assigns to other nodes find the data,
  *    also after a restart. An empty range costs one read, or none if the summary of its keyspace
  *    (antientropy/trees.h) shows that it is empty.
- * 4. If a plan leaves no partition to this node, it sends the future owners all objects that they
- *    lack before the plan cuts over (ring/ring.h), and deletes nothing. A new owner of one of this
- *    node's partitions is skipped, because it fetches the data itself (incoming.h). After a refusal
- *    the node repeats only the incomplete partitions. Repeating all might never finish, because its
- *    outdated versions differ, and are sent, in every comparison.
+ * 4. If a plan leaves no partition to this node, the node deletes nothing. Before the plan cuts
+ *    over (ring/ring.h), the node sends the future owners all objects that they lack. A new owner
+ *    of one of this node's partitions is skipped, because it fetches the data itself (incoming.h).
+ *    After a refusal the node repeats only the incomplete partitions. Repeating all partitions
+ *    might never finish, because every comparison finds this node's outdated versions different,
+ *    and sends them again.
  *
  * The comparisons are exchanges (antientropy/exchange.h) that only send. Copies that this node
  * keeps as a fallback replica are compared like all others. But a partition stays while this node
@@ -43,9 +45,9 @@
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
 #define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* pause after a failure or while blocked */
 
-/** Returns how soon a scan starts after orphaned data was written. It starts early after a plan:
- *  such data is then a write that was sent under the previous ring, and the ring change is not over
- *  until it is deleted. */
+/** Returns how soon a scan starts after orphaned data was written. The scan starts early after a
+ *  plan. New orphaned data then comes from a write that was sent under the previous ring, and the
+ *  ring change is not over until that data is deleted. */
 static inline uint64_t kvi_orphans_arrival_ns(const kvi_cluster *c)
 {
     return c->plan_ns != 0 && c->now_ns - c->plan_ns < KVI_ORPHANS_PERIOD_NS

@@ -1,9 +1,9 @@
 /*
  * Deletes what this node has stored of dropped keyspaces: their objects and their saved Merkle
- * trees. Their hints are deleted instead of delivered (handoff/delivery.c).
+ * trees. The hints of dropped keyspaces are deleted instead of delivered (handoff/delivery.c).
  *
  * The ring document does not list dropped keyspaces; their ids are the gaps between the listed
- * ones. A pass looks into each gap, and deletes it as one range if it has a key.
+ * ones. A pass looks into each gap, and deletes the gap's whole key range if it finds a key there.
  *
  * 1. A pass runs in each session, so a crash or an absence during the drop leaves nothing behind.
  * 2. Updates refuse to write to a dropped keyspace (replica/update.h). An update that was decided

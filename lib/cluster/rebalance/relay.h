@@ -4,13 +4,14 @@
  * compare with the unreached one.
  *
  * 1. The request (COMPARE) names the epoch of the plan. All members have adopted the plan by then,
- *    so each new write also goes to the new owners. The asked owner answers (COMPARED) when it has
- *    all earlier writes of the unreached owner.
+ *    so each new write also goes to the new owners. The asked owner answers (COMPARED) once it has
+ *    fetched all earlier writes of the unreached owner.
  * 2. So the new owner has everything once it has compared with the asked owner after that answer.
  * 3. For an owner that no node reaches, the plan waits.
- * 4. The new owner must still compare with the asked owner, or with one that covers it by a later
- *    relay. So an answer from owner A cancels earlier answers that cover A. Otherwise two owners
- *    could each count as covered by the other, and the new owner would compare with neither.
+ * 4. Owner A *covers* owner B once A has fetched the data of B. The new owner must still compare
+ *    with A, or with an owner that covers A by a later relay. So an answer from A cancels earlier
+ *    answers that cover A. Otherwise two owners could each count as covered by the other, and the
+ *    new owner would compare with neither.
  *
  * incoming.c and the node use this module. It runs on the node's owner thread.
  */

@@ -5,9 +5,10 @@
  *
  * 1. Each old owner of a partition counts an equal share of what the new owners fetch. So the sum
  *    over all members is the size of the plan, before any data has moved.
- * 2. A tree that was saved by the last session knows only its number of keys. Its bytes are
- *    estimated from newly built trees of the keyspace. If there are none, some are built. Until
- *    then the result is partial, unless that keyspace has only a tiny part of all keys.
+ * 2. A tree that was saved by the last session knows only its number of keys. The bytes of such a
+ *    tree are estimated from newly built trees of the keyspace. If there are no new trees, some are
+ *    built. Until they are ready, the result is partial, unless that keyspace has only a tiny part
+ *    of all keys.
  * 3. A partition without a tree counts like the mean of the others. A keyspace that has only a
  *    summary in place of trees (antientropy/trees.h) counts as evenly spread over its partitions.
  * 4. A keyspace with a summary adds to `gained` only on a joining node, where all data is gained.
@@ -30,9 +31,10 @@ typedef struct kvi_volume {
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
-    /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. Their sizes
-     * also include the objects that arrive during the plan. So it is recomputed only when
-     * `summarized_for` changes, which is a hash of the plan and these keyspaces. */
+    /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. The sizes of
+     * these keyspaces also include the objects that arrive during the plan. So `summarized` is
+     * recomputed only when `summarized_for` changes, which is a hash of the plan and of these
+     * keyspaces. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
