@@ -2,11 +2,11 @@
  * The rule of ownership: which partitions move when a member joins, leaves or changes its weight.
  *
  * First, the number of partitions that each member gives or gets is determined, by load relative to
- * weight. Then the partitions are chosen by strain: a penalty for a partition whose owner, or its
- * owner's zone, has another one fewer than `spread` places away. The nearer, the higher the strain.
- * With no strain, any `spread` consecutive partitions have different owners, so each member holds n
- * replicas (kv_policy.n) for each partition that it owns. Zones leave some imbalance, which
- * balance.c reduces.
+ * weight. Then the partitions are chosen by their *strain*. Strain is a penalty that a partition
+ * gets if its owner, or its owner's zone, has another partition fewer than `spread` places away on
+ * the ring. The nearer that other partition is, the higher the strain. With no strain, any `spread`
+ * consecutive partitions have different owners, so each member holds n replicas (kv_policy.n) for
+ * each partition that it owns. Zones leave some imbalance, which balance.c reduces.
  *
  * 1. Only as many partitions move as must: the share of a new member, or the partitions of a
  *    leaving one.
@@ -167,8 +167,9 @@ static int strain(const plan *p, uint32_t at, uint16_t member)
 /* --- choosing partitions --------------------------------------------------------------------- */
 
 /* Moves `count` partitions to taker, p->moves[i] of them from member i. The moves that lower the
- * penalty strain() most go first. Each pass makes those that change it by at most `level`. A move
- * can only make later ones worse, so one pass for each value of `level` is enough. */
+ * penalty strain() most go first. Each pass makes the moves that change the penalty by at most
+ * `level`. A move can only raise the penalty of later moves, so one pass for each value of `level`
+ * is enough. */
 static void take(plan *p, uint16_t taker, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;

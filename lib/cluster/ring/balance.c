@@ -63,8 +63,8 @@ static uint32_t count_walk(evening *e, uint32_t from, int sign)
 }
 
 /* Calls count_walk() for each partition whose clockwise search for primaries passes `at`. Steps
- * backwards from `at`, and stops at the first search that ends before `at`, because all earlier
- * ones do so too. */
+ * backwards from `at`, and stops at the first search that ends before `at`, because the searches of
+ * all earlier partitions then also end before `at`. */
 static void count_walks_by(evening *e, uint32_t at, int sign)
 {
     for (uint32_t i = 0; i < e->walk_max; i++)

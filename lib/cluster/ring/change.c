@@ -166,9 +166,9 @@ static bool same_member(const kvi_ring_member *a, const kvi_ring_member *b)
            strcmp(a->address, b->address) == 0;
 }
 
-/* Makes a document of the next epoch in which the member at index `at` is removed (drop), `put` is
- * inserted there (unless NULL), or both. The partitions of a removed member go to `put`, or else
- * become unowned. All others keep their owners. */
+/* Makes a document of the next epoch with an edited list of members. With `drop`, the member at
+ * index `at` is removed. If `put` is not NULL, it is inserted at that index. The partitions of a
+ * removed member go to `put`, or else become unowned. All others keep their owners. */
 static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_member *put,
                   kvi_ring **out)
 {
@@ -242,8 +242,8 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
-/* Refuses to leave the ring without a member that has weight. Lost and missed members do not
- * count. */
+/* Refuses to leave the ring without a member that has weight. Members that are lost, or were given
+ * up while absent (`missed`), do not count. */
 static int check_last(const kvi_ring *ring, const kvi_ring_member *member)
 {
     if (member->weight == 0 || member->lost || kvi_ring_eligible_voters(ring) > 1)

@@ -1,8 +1,11 @@
 /*
- * Makes the delta between two documents (delta_format.h); see ring.h for the contract.
+ * Makes the delta (delta_format.h) that turns one ring document, the base, into a new one; see
+ * ring.h for the contract.
  *
- * The new document and its target are each compared with a source: the base or its target,
- * whichever they were made from. Members are matched by their node ids.
+ * A document with a plan in progress contains a second document, the plan's target. The new
+ * document and its target are encoded separately, each as the difference to a *source*. The source
+ * is either the base or the base's target, whichever the encoded part was made from. Members are
+ * matched by their node ids.
  */
 #include <string.h>
 

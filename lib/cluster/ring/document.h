@@ -45,9 +45,10 @@ typedef struct kvi_ring_member {
     const char *zone, *address;
     uint16_t wanted; /* the weight that a later plan should give the member; 0: none */
     bool lost; /* the member is gone for good; nodes neither wait for it nor accept its messages */
-    /* True if the member was absent when it was replaced, or when its join was abandoned, and may
-     * return. Its disk may have the only copy of a write, so tombstone collection waits for it.
-     * Plans do not wait for it, and it has no vote. Never set together with `lost`. */
+    /* True if the member was replaced, or its join was abandoned, while it was absent. The member
+     * may still return. Its disk may have the only copy of a write, so tombstone collection waits
+     * for it. Plans do not wait for the member, and it has no vote. Never set together with
+     * `lost`. */
     bool missed;
 } kvi_ring_member;
 

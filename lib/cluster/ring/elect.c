@@ -2,9 +2,9 @@
  * Chooses the voters, which decide on the next document. They follow from the members by rule; see
  * ring.h.
  *
- * A voter remains one as long as it has weight and is neither lost nor missed, so that a change
- * replaces as few voters as possible. The voters are spread evenly over the zones, as far as the
- * members allow, so that the failure of one zone should leave a majority.
+ * A voter remains one as long as it has weight and is neither lost nor marked as absent (`missed`),
+ * so that a change replaces as few voters as possible. The voters are spread evenly over the zones,
+ * as far as the members allow, so that the failure of one zone should leave a majority.
  *
  * kvi_ring_elect() only adds and drops voters. Its result must be the same in all releases, because
  * nodes compute some documents independently, without a vote (force_new.c). Improvements therefore
@@ -53,8 +53,9 @@ static uint32_t beside(const kvi_ring *ring, uint32_t member)
     return count;
 }
 
-/* Returns the number of members that may vote and will stay after the plan. If there are none,
- * leaving members may vote too. The function then sets *any, and counts those. */
+/* Returns the number of members that may vote and will stay after the plan. If there is no such
+ * member, leaving members may vote too. The function then sets *any, and counts the leaving members
+ * that may vote. */
 static uint32_t count_able(const kvi_ring *ring, bool *any)
 {
     uint32_t count = 0;

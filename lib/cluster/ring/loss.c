@@ -129,8 +129,8 @@ int kvi_ring_lose(const kvi_ring *ring, uint64_t node_id, kvi_ring **out)
     err = kvi_ring_abandon(ring, as_before, NULL, &aborted);
     if (err)
         return err;
-    /* Undo the abort's new epoch, so that one document has both the abort and the loss. Otherwise
-     * reads could cut over between the two. */
+    /* Undo the abort's new epoch, so that one document both aborts the plan and marks the member as
+     * lost. With two documents, reads could cut over to the new owners in between. */
     aborted->head.epoch = ring->head.epoch;
     err = kvi_ring_mark_lost(aborted, node_id, out);
     kvi_ring_free(aborted);

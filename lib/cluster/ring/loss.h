@@ -2,9 +2,9 @@
  * Plans and lost members. A plan "gives keys to a lost member" if it moves them from a live owner
  * to a lost one, or if all their new owners are lost. Such a plan is refused.
  *
- * 1. Declaring a member lost aborts a plan whose reads have not cut over (turned), if the member is
- *    joining by that plan, or if the plan now gives keys to a lost member. Other plans go on
- *    without the member.
+ * 1. Declaring a member lost may abort a plan whose reads have not cut over to the new owners
+ *    (turned) yet. The plan is aborted if the member is joining by that plan, or if the plan now
+ *    gives keys to a lost member. Other plans go on without the member.
  * 2. As an exception, the plan goes on if a majority of some key's old owners is lost, because a
  *    new owner may then have the only copy of a write.
  * 3. One document has both the loss and the abort, so the plan cannot turn in between. It is an

@@ -205,9 +205,10 @@ int kvi_ring_commit(const kvi_ring *ring, kvi_ring **out)
     return kvi_ring_copy(ring->target, ring->head.epoch + 1, out);
 }
 
-/* Undoes the effects of an aborted plan, whose target is `user`, on a member. Clears the weight
- * that it requests, which would start the same plan again. If the member still owns partitions,
- * clears `missed`, because it is no longer being replaced. */
+/* Undoes the effects of an aborted plan on a member. `user` is the plan's target. If the plan was
+ * to change the member's weight, clears the requested weight, which would start the same plan
+ * again. If the member still owns partitions, clears `missed`, because the member is no longer
+ * being replaced. */
 static void stop_waiting(kvi_ring_member *member, const void *user)
 {
     const kvi_ring_member *planned = kvi_ring_member_of(user, member->node_id);

@@ -161,8 +161,9 @@ static bool same_lists(const kvi_ring *a, const kvi_ring *b)
     return true;
 }
 
-/* Returns true if all voters of ring remain members in target and are not missed there. These
- * voters decide on the document that follows ring, so they must receive it. */
+/* Returns true if all voters of ring remain members in target and are not marked as absent
+ * (`missed`) there. These voters decide on the document that follows ring, so they must receive
+ * it. */
 static bool voters_stay(const kvi_ring *ring, const kvi_ring *target)
 {
     for (uint32_t i = 0; i < ring->head.voter_count; i++)

@@ -7,17 +7,17 @@
  * 2. Every new primary compares its data with every old primary. That includes a node that stays a
  *    primary: it may have missed a write, and the new r need not overlap the old w.
  * 3. Such a plan changes no members, and all keyspaces that it changes have the same old n and the
- *    same new n. So they have one placement, KVI_RING_CHANGING. Only kvi_ring_force_new() lets it
- *    remove lost members, too.
+ *    same new n. So these keyspaces have one placement, KVI_RING_CHANGING. Only
+ *    kvi_ring_force_new() lets such a plan remove lost members, too.
  * 4. A change of ttl_ms needs no plan, only a new document. While a single member has all data, no
  *    policy change needs a plan.
  * 5. Once its policy has changed, a keyspace is marked `changed` for good. Programs that still pass
  *    its old policy or quorums are then accepted.
- * 6. In a policy that a program passes, an n of 0 stands for the n of the keyspace. A new keyspace
- *    then gets that of the default keyspace, and a new default keyspace KVI_RING_N_DEFAULT. No
- *    other field depends on another keyspace.
- * 7. KV_SERIALIZABLE is a mode of the default keyspace only, which is then the only one of the
- *    document. Its ttl_ms is fixed, because each member takes it from its own options.
+ * 6. In a policy that a program passes, an n of 0 stands for the n of the keyspace. With an n of 0,
+ *    a new named keyspace gets the n of the default keyspace, and a new default keyspace gets
+ *    KVI_RING_N_DEFAULT. No other field depends on another keyspace.
+ * 7. KV_SERIALIZABLE is a mode of the default keyspace only, and the document then has no other
+ *    keyspace. Its ttl_ms is fixed, because each member takes it from its own options.
  *
  * These functions are pure, and run on any thread.
  */
@@ -102,8 +102,8 @@ typedef struct kvi_ring_differences {
 kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
                                                  const kvi_ring_policy *requested);
 
-/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). wanted may have an n of 0. The detail has
- *  the fields that cause the conflict, and says how to change them. */
+/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). wanted may have an n of 0. The error
+ *  detail has the fields that cause the conflict, and says how to change them. */
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted) KVI_NODISCARD;
 
@@ -130,9 +130,9 @@ int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_p
     KVI_NODISCARD;
 
 /** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no
- *  such keyspace. KV_EINVAL: the steps change members, mode or conflict, or name keyspaces that
- *  differ in their old or new n, or the members could not serve the new policy. KV_EBUSY: a plan is
- *  in progress. */
+ *  such keyspace. KV_EINVAL has three causes: the steps change members, mode or conflict; they name
+ *  keyspaces that differ in their old or new n; or the members could not serve the new policy.
+ *  KV_EBUSY: a plan is in progress. */
 int kvi_ring_apply_policies(const kvi_ring *ring, const kvi_ring_step *steps, uint32_t count,
                             kvi_ring **out) KVI_NODISCARD;
 

@@ -1,9 +1,10 @@
 /*
  * Bounded preference lists: which nodes may store the keys of a partition at all.
  *
- * A ring that was never split has few members, and any of them may keep a write for its primaries.
- * In a ring that was split, only the KVI_PREFERENCE_MAX nodes of the partition's preference list
- * may. Tombstone collection then need not wait for the other members (tombstones/holders.h).
+ * A ring that was never split has few members, and any member may store a write as a fallback
+ * replica for the key's primaries. In a ring that was split, only the KVI_PREFERENCE_MAX nodes of
+ * the partition's preference list may store it. Tombstone collection then need not wait for the
+ * other members (tombstones/holders.h).
  *
  * 1. The list is the same for all keyspaces. For every n it begins with the n primaries; the other
  *    nodes are the fallback replicas.

@@ -19,13 +19,13 @@
  *
  * Strings contain no 0 byte. A member has weight if and only if it owns a partition. Each document
  * has exactly one encoding: in the lowest format that can represent it, so that an older library
- * can read every document that it can understand. Format 3 is needed while a member is missed.
- * Format 4 is needed for a strong keyspace, which an older library would serve as an AP one. Format
- * 5 is needed after a split: the upper bits of the `bits` byte count the splits, and the owners are
- * ordered by place (kvi_ring_place()). Format 6 is needed once a policy has changed, here or in the
- * target: the top bit of the keyspace's mode is then set. Format 7 is needed if the default
- * keyspace has the mode KV_SERIALIZABLE; there is then no other keyspace. Every later format will
- * begin with magic and format and end with the checksum.
+ * can read every document that it can understand. Format 3 is needed while a member is marked
+ * `missed`, that is, was given up while absent. Format 4 is needed for a strong keyspace, which an
+ * older library would serve as an AP one. Format 5 is needed after a split: the upper bits of the
+ * `bits` byte count the splits, and the owners are ordered by place (kvi_ring_place()). Format 6 is
+ * needed once a policy has changed, here or in the target: the top bit of the keyspace's mode is
+ * then set. Format 7 is needed if the default keyspace has the mode KV_SERIALIZABLE; there is then
+ * no other keyspace. Every later format will begin with magic and format and end with the checksum.
  */
 #ifndef KVI_RING_RING_FORMAT_H
 #define KVI_RING_RING_FORMAT_H

@@ -51,9 +51,9 @@ int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
                        void (*alter)(kvi_ring_member *member, const void *user), const void *user,
                        kvi_ring **out) KVI_NODISCARD;
 
-/** Carries the plan of `ring` over to `made`, the result of a change during that plan. `target`
- *  becomes the target of `made`; if it is NULL, a copy of the old target does. `err` is the result
- *  of making `target`, and is returned if it is an error. Takes over made and target, also on
+/** Carries the plan of `ring` over to `made`, the result of a change during that plan. `made` gets
+ *  `target` as its target, or a copy of the old target if `target` is NULL. `err` is the result of
+ *  making `target`, and is returned if it is an error. Takes over made and target, also on
  *  failure. */
 int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
                            kvi_ring **out) KVI_NODISCARD;
@@ -64,8 +64,8 @@ int kvi_ring_check_idle(const kvi_ring *ring) KVI_NODISCARD;
 /** Returns why target cannot be the target of ring; NULL: it can. */
 const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target);
 
-/** Returns the number of members that may vote: they have weight and are neither lost nor missed.
- *  Each document has at least one. */
+/** Returns the number of members that may vote: they have weight, and were neither declared lost
+ *  nor given up while absent (`missed`). Each document has at least one. */
 uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 
 uint32_t kvi_ring_format(const kvi_ring *ring);

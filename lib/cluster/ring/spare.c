@@ -1,7 +1,7 @@
 /*
- * Makes the target of a sparing join; see the header for the contract. The newcomers first take
- * partitions that are far enough apart. Then they give back each partition whose move would add a
- * replica to an existing member.
+ * Makes the target of a sparing join, which adds no data to existing members; see the header for
+ * the contract. The newcomers first take partitions that are far enough apart. Then they give back
+ * each partition whose move would add a replica to an existing member.
  *
  * The ring and the target of a join have the same members, so their indexes are the same.
  */
