@@ -96,8 +96,8 @@ KVI_WIRE_CODEC kvi_wire_code_head_answer(kvi_wire_io io, kvi_wire_head_answer *m
 
 typedef struct kvi_wire_submit {
     uint64_t id;
-    /* Id of the sender's previous request, which the log must have committed last, so that requests
-     * run once and in order. */
+    /* Id of the sender's previous request. That must be the sender's last request that the log has
+     * committed, so that requests run once and in order. */
     uint64_t after;
     bool replaces;      /* the sender's messages with lower ids no longer matter */
     kvi_slice requests; /* the encoded requests, in the order in which they must commit */

@@ -73,9 +73,9 @@ typedef struct kvi_wire_watermark {
  *  sender remembers it (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
-    /* The node whose watermark `yours` is. That is normally the receiver. It is another node if the
-     * receiver is a new member that inherits the watermark, or has taken over that node's
-     * address. */
+    /* The node whose watermark `yours` is. That node is normally the receiver. It is another node
+     * in two cases: the receiver is a new member that inherits the watermark, or the receiver has
+     * taken over the other node's address. */
     uint64_t to;
     kvi_wire_watermark yours;
     bool ask; /* requests the same message from the receiver */

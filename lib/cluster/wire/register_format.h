@@ -98,8 +98,9 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 typedef struct kvi_wire_register_answer {
     uint64_t id;
     int32_t err; /* if not 0, there is no vote, and the fields after `floor` are 0 */
-    /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, it is instead an upper
-     *  bound of the ballot counters of the key's removed versions (replica/acceptor/removals.h). */
+    /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, the field instead holds an
+     *  upper bound for the ballot counters of the versions of this key that the replica has removed
+     *  (replica/acceptor/removals.h). */
     uint64_t epoch;
     uint32_t floor;   /* the highest minimum ballot of any replica that the sender knows of */
     uint64_t counter; /* the counter of the ballot that the replica has voted on */

@@ -8,7 +8,8 @@
 
 #include "cluster/wire/codec.h"
 
-/* The longest name of a client at its gateway. That of a TCP connection over IPv6 has 74 bytes. */
+/* The longest name of a client at its gateway. The name of a TCP connection over IPv6 has 74
+ * bytes. */
 #define KVI_WIRE_RELAY_NAME_MAX     90u
 /* The most bytes that relaying adds to an envelope between members: the header, the message's
  * length and kind, the client's name, and the short fields. */

@@ -82,12 +82,13 @@ enum {
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
     /* The number of dropped keyspaces plus 1, or 0 if the bitmap LOSS_EXCEPTIONS is empty. That
-     * bitmap uses the keyspaces' indexes in the ring document, which a drop changes. So it is valid
-     * only for a reader that knows the same number of drops. */
+     * bitmap uses the keyspaces' indexes in the ring document, and dropping a keyspace changes
+     * these indexes. So the bitmap is valid only for a reader that knows the same number of
+     * drops. */
     KVI_WIRE_STATUS_DROPPED,
-    /* A bitmap of the keyspaces that a loss of all replicas has not affected, but that the mask
-     * LOSSES_SPARED cannot show as spared. Each shares its bit in that mask with an affected
-     * keyspace. */
+    /* A bitmap of further keyspaces that a loss of all replicas has spared. The mask LOSSES_SPARED
+     * cannot show these keyspaces, because each shares its bit in that mask with a keyspace that
+     * the loss has affected. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
     /* The first KVI_WIRE_TOO_OLD_MAX members that the node refuses as too old, then zeros. */
     KVI_WIRE_STATUS_TOO_OLD = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8,

@@ -136,9 +136,9 @@ KVI_WIRE_CODEC kvi_wire_code_change_answer(kvi_wire_io io, kvi_wire_change_answe
     return NULL;
 }
 
-/** A voter sends this to each other voter to agree on the ring document of an epoch (paxos/). It
- *  asks the receiver to promise that it accepts no lower ballot, or to accept a document at this
- *  ballot. The ballot is (counter, sender). */
+/** A voter sends this to each other voter to agree on the ring document of an epoch (paxos/). The
+ *  message asks the receiver either to promise to accept no lower ballot, or to accept a document
+ *  at this ballot. The ballot is (counter, sender). */
 typedef struct kvi_wire_propose {
     uint64_t epoch;
     bool accept;

@@ -104,8 +104,8 @@ KVI_WIRE_CODEC kvi_wire_code_generations(kvi_wire_io io, kvi_wire_generations *m
                : NULL;
 }
 
-/** Tells which members may still hold keys of partitions whose preference lists do not name them
- *  (tombstones/holders.h). The receiver answers with its own knowledge. */
+/** Tells which members may still hold keys of a partition although they are no longer in its
+ *  preference list (tombstones/holders.h). The receiver answers with its own knowledge. */
 typedef struct kvi_wire_holders {
     uint64_t epoch; /* epoch of the ring document that the indexes below refer to */
     bool answer;

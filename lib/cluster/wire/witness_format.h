@@ -43,8 +43,9 @@ KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
     return m->witness_count > 0 ? "a write that was taken over has witnesses" : why;
 }
 
-/** The answer of a witness, which is a replica to which release 0.5.0 offers a version before it
- *  stores it. The answer is about one write, or about all writes of an offer. */
+/** The answer of a witness, which is a replica to which a coordinator of release 0.5.0 offers a
+ *  version before storing that version. The answer is about one write, or about all writes of an
+ *  offer. */
 enum kvi_wire_verdict {
     KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
     KVI_WIRE_VERDICT_NEVER = 2, /* the witness does not hold the version, and never will take it */
