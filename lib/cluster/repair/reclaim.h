@@ -1,14 +1,14 @@
 /*
  * Makes the engine free the disk space of values that were deleted or have expired. By itself the
- * engine collects only garbage in tables, and only from half a memtable of garbage upward
+ * engine collects only garbage in tables, and only once the garbage amounts to half a memtable
  * (lsm/garbage.h). So without further writes such a value could stay in the log or in a table for
  * ever.
  *
  * 1. The node adds up the bytes that its updates have freed, and reports the sum to the engine
  *    (kvi_lsm_reclaim()), which may then rewrite all its tables.
  * 2. If deletions have paused, the engine rewrites once 1 / KVI_RECLAIM_PART of the store is freed.
- *    While deletions continue, the usual compactions do most of the work, so it rewrites only when
- *    the freed bytes reach the size of the store.
+ *    While deletions continue, the usual compactions do most of the work, so the engine rewrites
+ *    only when the freed bytes reach the size of the store.
  * 3. After such a pass the node pauses, so that it rewrites at most KVI_RECLAIM_RATE on average.
  *
  * All functions run on the node's owner thread.

@@ -116,9 +116,9 @@ static int decide(kvi_update *u)
     unsigned merged = 0;
     int err;
 
-    /* Write only an object that the damage has made unreadable. Anti-entropy repairs a readable
-     * one, and a missing one may have been deleted. Skip partitions that this node must not
-     * store. */
+    /* Write only an object that the damage has made unreadable. A readable object is left to
+     * anti-entropy, and a missing object may have been deleted on purpose. Skip partitions that
+     * this node must not store. */
     if (!item->lost || !kvi_placement_allows(u->owner, u->token))
         return KV_OK;
     err = kvi_object_merge(&item->object, &p->theirs, &merged);
@@ -306,8 +306,8 @@ static void page_done(kvi_request *request)
     fit = kvi_min_size(f->budget / KVI_REFETCH_BUDGET_DIVISOR / COPIES / f->largest,
                        allowed_bytes(f, s->token, SIZE_MAX) / (f->usual + 1));
     f->pages_max = (uint32_t)kvi_min_size(f->pages_max + 1, kvi_max_size(fit, 1));
-    /* This scan is run like a client's request, after which the node does not recompute its timers.
-     * But the repair's deadline may have changed. */
+    /* The repair's deadline may have changed. The timers must be invalidated here, because this
+     * scan runs like a client's request, and the node does not recompute its timers after those. */
     kvi_timers_invalidate(f->replica->cluster);
     kvi_wire_items_begin(&s->it,
                          (kvi_wire_items){request->entry_count, kvi_buf_slice(&request->entries)});

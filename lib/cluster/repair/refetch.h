@@ -6,16 +6,17 @@
  *
  *   a page from all other replicas -> its objects, several at once -> the next page …
  *
- * 1. A page has keys of one partition, so it has one generation (replica/stored/generations.h). If
- *    that is below this node's, the node sends its generation to the replicas, and requests the
- *    page again.
+ * 1. A page has keys of one partition, so it has one tombstone generation
+ *    (replica/stored/generations.h). If that generation is below this node's, the node sends its
+ *    generation to the replicas, and requests the page again.
  * 2. The pages in memory take about a sixteenth of the budget. A page may exceed its size by one
  *    object. So few pages are requested at first, and the largest one so far limits their number.
  * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate
  *    limit when it is requested, so that no burst of them exceeds the rate.
- * 4. The first failure ends all slices, and the next pass begins anew. So a page waits long for a
- *    replica that is reachable: one with a slow disk pauses between pages (storage/scan.c), and may
- *    have those of all slices in its queue. An unreachable one must not delay the other tables.
+ * 4. The first failure ends all slices, and the next pass begins anew. So the request for a page
+ *    has a long timeout if the replica is reachable. A replica with a slow disk pauses between
+ *    pages (storage/scan.c), and may have the requests of all slices in its queue. For an
+ *    unreachable replica the timeout is short, so that the repair of other tables is not delayed.
  * 5. Nothing is synced here.
  *
  * Runs on the node's owner thread.

@@ -67,7 +67,8 @@ static void compared(kvi_repair *repair)
 }
 
 /* Ends the repair that copies registers from the other replicas. Copying only saves Paxos rounds in
- * the comparison that follows, so it is repeated only if it timed out while making progress. */
+ * the comparison that follows, so copying is repeated only if it timed out while making
+ * progress. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);

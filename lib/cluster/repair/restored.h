@@ -4,22 +4,24 @@
  * a crash (identity/lineage.h).
  *
  * 1. Until the node has compared its data with all other replicas, its votes are marked as
- *    restored. They count only where all replicas of a key vote, because then one of them knows the
- *    newest version (strong/electorate.h). So if all nodes were restored from backups of different
- *    moments, all clients see the same version of each key. The node's answers to iterators over
- *    strong keyspaces are marked too, because it may lack keys.
+ *    restored. Such votes count only if all replicas of a key vote, because one of the replicas
+ *    then knows the newest version (strong/electorate.h). So if all nodes were restored from
+ *    backups of different moments, all clients see the same version of each key. The node's answers
+ *    to iterators over strong keyspaces are marked too, because it may lack keys.
  * 2. A first repair (antientropy/repair.c) copies the newer registers of the other replicas
- *    (replica/register_copy.h). A second one is the comparison. If the replicas of a register still
- *    differ, also in a promise, a version is decided again. After that any majority knows it, and
- *    has promised its ballot. So the votes of this node count again. The comparison does not see
- *    promises that are only in memory. The node therefore asks the replicas for their floors of
- *    ballots first, and raises its own above these promises (rebalance/donor_floors.h).
+ *    (replica/register_copy.h). A second repair then compares the registers. If the replicas of a
+ *    register still differ, even if only in a promise, Paxos decides a version again. After that,
+ *    any majority knows the version, and has promised its ballot. So the votes of this node count
+ *    again. The comparison does not see promises that are only in memory. The node therefore asks
+ *    the replicas first for their ballot floors, the least ballots that they accept, and raises its
+ *    own floor above these promises (rebalance/donor_floors.h).
  * 3. An unreachable replica delays the comparison until it returns, or is declared lost. A record
  *    marks the node as restored, so the mark survives a restart.
- * 4. A request may still count a vote from before the crash of a node without a log, and get the
- *    other votes only after the comparison. So such a node first waits KVI_RESTORED_UNLOGGED_NS,
- *    until the requests with the default timeout have ended. Longer ones start again when their
- *    proposer learns of the restart (strong/strong.h).
+ * 4. A node without a log may have voted just before its crash. A request may still count that
+ *    vote, and get the other votes only after the comparison. So before it compares, such a node
+ *    waits KVI_RESTORED_UNLOGGED_NS, until the requests with the default timeout have ended.
+ *    Requests with longer timeouts start again when their proposer learns of the restart
+ *    (strong/strong.h).
  *
  * Runs on the node's owner thread.
  */

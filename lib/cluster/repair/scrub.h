@@ -1,11 +1,12 @@
 /*
  * Scrubbing: a node that has peers reads all its tables, slowly and again and again. So damage is
  * found while other replicas still have the lost data (table_repair.h), also in data that no client
- * reads. The scan budget sets its rate and its period (port/scan_budget.h).
+ * reads. The scan budget sets the rate and the period of scrubbing (port/scan_budget.h).
  *
- * 1. A session may be shorter than a pass. So a record (identity/record.h) has the position of the
- *    scrubber, and those of the scans that build and verify Merkle trees. The next session
- *    continues there. Any position is safe, so a record that cannot be read or written is ignored.
+ * 1. A session may be shorter than a pass. So a record (identity/record.h) stores the position of
+ *    the scrubber, and the positions of the scans that build and verify Merkle trees. The next
+ *    session continues there. Any position is safe, so a record that cannot be read or written is
+ *    ignored.
  * 2. The record is written at a close, and in between after pauses that double from a minute up to
  *    an hour. The pauses are long, because each write also makes the engine sample its tables.
  * 3. The record is written only if it has changed. A complete scan has the position zero, so a node

@@ -64,8 +64,8 @@ static void end_table(kvi_table_repair *r)
 }
 
 /* Makes this node write each key under a new version vector actor, so that no dot is issued twice.
- * It may have issued dots for lost objects that no other replica stores, and a version with such a
- * dot may still arrive. */
+ * For the lost objects, this node may have issued dots that no other replica stores, and a version
+ * with such a dot may still arrive. */
 static void raise_births(kvi_cluster *c)
 {
     for (uint32_t i = 0; i < KVI_MIN_BIRTHS; i++)
@@ -323,8 +323,9 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
-    /* Make the next repair begin a new generation (table_repair_registers.h). Registers voted on
-     * since the previous generation began need a Paxos round each, and may be many by now. */
+    /* Make the next repair begin a new generation (table_repair_registers.h). Otherwise each
+     * register that this node has voted on since the previous generation began would need a Paxos
+     * round, and there may be many such registers by now. */
     r->renewed = 0;
 }
 

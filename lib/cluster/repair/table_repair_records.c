@@ -1,8 +1,8 @@
 /*
  * Writes the node's own records (identity/record.h) again, because the disk may have lost some. No
- * other node has them, but this one still knows their contents. It writes them in one batch, except
- * those that identity/record.h exempts. If a newer version of a record is being written already, it
- * writes that version.
+ * other node has these records, but this node still has their contents in memory. The records are
+ * written in one batch, except those that identity/record.h exempts. If a newer version of a record
+ * is being written already, the batch has that version.
  */
 #include "cluster/repair/table_repair.h"
 
