@@ -198,8 +198,9 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
     if (!p || p->owner->node != from)
         return;
     stop_waiting(p);
-    /* An answer with KV_MEMORY suffices, because an owner without a write-ahead log can give no
-     * more. The owner's error code is not passed on, because it says nothing about this node. */
+    /* An acknowledgement with the durability KV_MEMORY suffices, because an owner without a
+     * write-ahead log cannot store more durably. The owner's error code is not passed on, because
+     * it says nothing about this node. */
     if (m->err == KV_EBUSY)
         end(p, KVI_DELIVERY_BUSY);
     else if (m->err || (m->durability != KV_DISK && m->durability != KV_MEMORY) ||

@@ -3,16 +3,16 @@
  * those nodes, the hints' *owners*, are reachable again. See handoff.c for the steps.
  *
  * 1. A delivered hint is deleted only once its owner has stored the object durably, and only if the
- *    local object is unchanged. The object is deleted with its last hint if this node is not a
- *    replica of it. The object of a discarded hint stays until rebalance/orphans.h finds it. A hint
- *    is discarded if it is too old, if its owner has left the ring, or if the owner may no longer
- *    store the key (ring/preference.h).
+ *    local object is unchanged. If this node is not a replica of the key, the object is deleted
+ *    together with its last hint. The object of a discarded hint stays until rebalance/orphans.h
+ *    finds it. A hint is discarded if it is too old, if its owner has left the ring, or if the
+ *    owner may no longer store the key (ring/preference.h).
  * 2. Delivery to an owner has no more bytes in flight than the link needs, and yields to requests
  *    (port/background.h).
  * 3. A *window* limits the number of hints in flight to an owner. The window grows by an eighth in
- *    each round trip. It exceeds its initial size only for a distant owner, as far as the link and
- *    the memory budget allow. Each failed delivery reduces it by one. It falls below its initial
- *    size only if the owner is busy, as with a slow disk.
+ *    each round trip. The window exceeds its initial size only for a distant owner, as far as the
+ *    link and the memory budget allow. Each failed delivery reduces the window by one. The window
+ *    falls below its initial size only if the owner is busy, as with a slow disk.
  *
  * The functions never block, and run on the node's owner thread.
  */
