@@ -6,10 +6,10 @@
  *
  *     context = version u8, version vector (object_format.h), two hashes u64 little-endian
  *
- * Each hash is the XXH3-64 of all bytes before it. Its seed is the XXH3-64 of the physical key,
- * which in turn is seeded with one half of the cluster's secret. That protects against accidents
- * and against clients that do not know the secret, but it is not a cryptographic MAC. The context
- * of a last-write-wins object contains the object's only dot.
+ * Each hash is the XXH3-64 of all bytes before it. The seed of each hash is the XXH3-64 of the
+ * physical key, computed with one half of the cluster's secret as its seed. That protects against
+ * accidents and against clients that do not know the secret, but it is not a cryptographic MAC. The
+ * context of a last-write-wins object contains the object's only dot.
  *
  * The functions do no I/O, but may allocate memory. The coordinator uses them.
  */
@@ -32,7 +32,7 @@ int kvi_context_seal(const kvi_vv *seen, const uint64_t secret[2], kvi_slice key
     KVI_NODISCARD;
 
 /** Verifies context and decodes it to seen. KV_EINVAL: it is damaged, or belongs to another key or
- *  cluster; the detail says so. KV_ENOMEM. On failure seen is unchanged. */
+ *  cluster; the error detail says so. KV_ENOMEM. On failure seen is unchanged. */
 int kvi_context_open(kvi_slice context, const uint64_t secret[2], kvi_slice key, kvi_vv *seen)
     KVI_NODISCARD;
 

@@ -1,10 +1,10 @@
 /*
  * Merges two objects; see object.h for the contract.
  *
- * A sibling survives if both objects have it, or if one has it and the other has not seen its dot.
- * If the other object has seen the dot but does not have the sibling, the version was replaced
- * there. Before anything is changed, one pass over the siblings of both objects determines the
- * number of survivors and the bits of enum kvi_object_merged.
+ * A sibling survives if both objects have it, or if only one object has it and the other object has
+ * not seen its dot. If the other object has seen the dot but does not have the sibling, the version
+ * was replaced there. Before anything is changed, one pass over the siblings of both objects
+ * determines the number of survivors and the bits of enum kvi_object_merged.
  */
 #include "cluster/vclock/object.h"
 #include "cluster/vclock/object_impl.h"

@@ -102,8 +102,8 @@ static inline bool kvi_object_empty(const kvi_object *o)
 
 /* --- bytes ------------------------------------------------------------------------------------ */
 
-/** Decodes an object. encoded must live as long as o refers to its values. KV_ECORRUPT (the detail
- *  gives the reason), KV_ENOMEM. */
+/** Decodes an object. encoded must live as long as o refers to its values. KV_ECORRUPT (the error
+ *  detail gives the reason), KV_ENOMEM. */
 int kvi_object_decode(kvi_object *o, kvi_slice encoded) KVI_NODISCARD;
 
 /** Appends the canonical encoding. KV_ENOMEM: out is unchanged. */
@@ -137,8 +137,8 @@ enum kvi_object_merged {
 
 /** Merges `from` into `into`, which then contains everything that both knew. Commutative,
  *  associative and idempotent. `into` afterwards also refers to values of `from`. *out: enum
- *  kvi_object_merged. KV_ECORRUPT: only one of them is last-write-wins, or a dot has two different
- *  contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
+ *  kvi_object_merged. KV_ECORRUPT: only one of the two objects is last-write-wins, or a dot has two
+ *  different contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
 int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KVI_NODISCARD;
 
 /** Returns true if `from` supersedes `into`: its version vector covers that of `into`, and all its
@@ -172,9 +172,9 @@ uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 void kvi_object_prune_actors(kvi_object *o);
 
 /** Removes the values that have expired by until_ms and had a time to live of at most lifetime_ms.
- *  Returns true if there was one. In a merge the result beats the old object but loses to whatever
- *  beats the old object. The result does not depend on the local clock, so all replicas compute the
- *  same one.
+ *  Returns true if it has removed a value. In a merge, the stripped object wins over the original
+ *  object, but loses to every object that wins over the original. The result does not depend on the
+ *  local clock, so all replicas compute the same object.
  *
  *  With version vectors the sibling is dropped, and `seen` still covers it, so the object may have
  *  no sibling left. A last-write-wins value becomes a tombstone dated at the expiry. Its dot is the

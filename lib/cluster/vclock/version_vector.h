@@ -4,8 +4,8 @@
  * An actor is a writer of a key: one session of one node, or a part of it (kvi_actor). A dot
  * identifies one write: the actor that issued it, and a counter that increases with each write
  * of this actor. A version vector (kvi_vv) is a set of dots. For each of its actors it contains
- * all dots up to some counter, so it describes which writes have been seen. It covers a dot that it
- * contains.
+ * all dots up to some counter, so it describes which writes have been seen. A version vector
+ * *covers* the dots that it contains.
  *
  * 1. Entries are sorted by actor, without duplicates. No counter is 0. There are at most
  *    KVI_VV_ACTORS_MAX.
@@ -26,9 +26,9 @@
 #define KVI_VV_ACTORS_MAX 4096u
 
 /** A writer of a key: a node's session id, and a number (`birth`) that this session assigns. The
- *  node takes a new number when it first writes an object in a session, and again if the object may
- *  have lost the node's earlier actor. No actor is reused after a crash, a restored disk or a
- *  collected tombstone. */
+ *  node takes a new number when it first writes an object in a session. It takes another number if
+ *  its earlier actor may have vanished from the object's version vector. So no actor is reused
+ *  after a crash, a restored disk or a collected tombstone. */
 typedef struct kvi_actor {
     uint64_t session_id, birth;
 } kvi_actor;
