@@ -24,7 +24,7 @@ void kvi_storage_job_expect(kvi_storage *s, kvi_storage_job *job, void (*run)(kv
     job->run = run;
     job->back = back;
     kvi_list_init(&job->link);
-    /* Urgent, because a request waits for it. */
+    /* The job is urgent, because a request waits for it. */
     job->job = (kvi_os_job){.fn = job_run, .user = job, .urgent = true};
     s->jobs++;
 }

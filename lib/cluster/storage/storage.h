@@ -1,7 +1,8 @@
 /*
  * Implements the storage requests of port/effects.h over the engine. A request completes at once if
  * no disk access is needed. Otherwise it is a job of the executor. In both cases
- * kvi_storage_complete() calls its `done`. The node's main loop calls that until nothing is left.
+ * kvi_storage_complete() calls the request's `done`. The node's main loop calls
+ * kvi_storage_complete() until nothing is left.
  *
  * 1. Writes go to the engine in the order of their requests. Those that wait at the same time form
  *    a group, which is one write of the engine. While the engine stalls a write, the writes after
@@ -15,10 +16,10 @@
  * 5. While the engine throttles writers, a timer *holds* each group for its delay; no thread
  *    sleeps. Only the part of a delay beyond one second counts as a wait for the disk.
  * 6. A repair asks for hundreds of pages at once. Only a few are submitted to the executor at a
- *    time, so that flushes and compactions do not queue behind them all. While the engine throttles
- *    writers or a sync has waited for half a second, and for six seconds afterwards, pages run one
- *    at a time, with pauses. That includes the pages of hinted handoff. None of this applies to
- *    scans with `visit` or `background`.
+ *    time, so that flushes and compactions do not queue behind them all. Pages run one at a time,
+ *    with pauses, while the engine throttles writers or a sync has waited for half a second. This
+ *    slow pace lasts for another six seconds afterwards. The pages of hinted handoff are slowed
+ *    too. None of these limits applies to scans with `visit` or `background`.
  * 7. An append to the log blocks on a busy disk. With `offloads`, the owner thread is the host's
  *    event loop, which must not block. Jobs then pass the groups to the engine, prefetch blocks,
  *    and measure the free disk space while it is low.
@@ -107,8 +108,9 @@ void kvi_storage_deinit(kvi_storage *s);
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
 void kvi_storage_write(kvi_storage *s, kvi_store_write *w);
 void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
-/** Like kvi_storage_sync(), but does not raise synced_seq, the node's watermark. It syncs the
- *  stored record of watermarks (identity/watermarks.h). Only one such request may be pending. */
+/** Like kvi_storage_sync(), but does not raise synced_seq, the node's watermark. The node uses this
+ *  function to sync its stored record of watermarks (identity/watermarks.h). Only one such request
+ *  may be pending. */
 void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
 void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
