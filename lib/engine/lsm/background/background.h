@@ -23,13 +23,14 @@ void kvi_lsm_flush_abandon(kvi_lsm *l);
 void kvi_lsm_compact_run(void *lsm);
 
 /** Sets *out to the next compaction of v, or its level to KVI_LSM_PICK_NONE. Sets *request to the
- *  kv_compact() request that it is a step of, or to NULL. Returns KV_ENOSPC or KV_ECORRUPT if
- *  writers are stalled, and no compaction can help. */
+ *  kv_compact() request to which this compaction belongs, or to NULL. Returns KV_ENOSPC or
+ *  KV_ECORRUPT if writers are stalled, and no compaction can help. */
 int kvi_lsm_compact_choose(kvi_lsm *l, const kvi_version *v,
                            const struct kvi_lsm_retention *retention, struct kvi_lsm_pick *out,
                            struct kvi_lsm_request **request) KVI_NODISCARD;
-/** Does the compactions that a closing session must not leave to the next. `begun` says that one
- *  was running at the close, which the last flushes may have abandoned. No task runs. */
+/** Does the compactions that a closing session must not leave to the next. `begun` says that a
+ *  compaction was running when the close began; the final flushes may have abandoned it since. No
+ *  task runs. */
 void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun);
 /** Abandons the compaction in progress and deletes its files. Nothing else runs. */
 void kvi_lsm_compact_abandon(kvi_lsm *l);

@@ -6,9 +6,9 @@
  * 1. Input is read in bulk, and every block is checked. The merge must return as many entries as
  *    the manifest says the input has.
  * 2. All entries of a key go to one table.
- * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between.
- *    If the executor asks for slices (os/executor.h), a step is one
- *    slice, and the beginning, the end of each table and the installation are steps of their own.
+ * 3. A step ends after STEP_BYTES, so that a single worker thread can run flushes in between. If
+ *    the executor asks for slices (os/executor.h), a step is one slice. Beginning the compaction,
+ *    finishing each table and installing the result are then separate steps.
  * 4. Nothing takes effect before the last output is synced and the edit is in the manifest. A
  *    failed compaction leaves no trace.
  */
@@ -51,8 +51,8 @@ int kvi_lsm_compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out) KVI_NO
 /** Does one step. Sets *done if the compaction is installed. */
 int kvi_lsm_compaction_continue(struct kvi_lsm_compaction *c, bool *done) KVI_NODISCARD;
 /** Reports to the write throttling how fast level 0 is compacted. `done` is the merged share of the
- *  input, out of KVI_LSM_THROTTLE_TABLE_PARTS. The full value means that the input tables are
- *  gone. */
+ *  input, out of KVI_LSM_THROTTLE_TABLE_PARTS. KVI_LSM_THROTTLE_TABLE_PARTS itself means that the
+ *  input tables are gone. */
 void kvi_lsm_compaction_report(struct kvi_lsm_compaction *c, uint64_t done);
 /** Frees c, which may be NULL, and deletes the tables that it has not installed. */
 void kvi_lsm_compaction_free(struct kvi_lsm_compaction *c);

@@ -2,13 +2,14 @@
  * The compaction task: runs one compaction at a time (compact.h), and handles its failure. Between
  * compactions it handles damaged tables, and removes those that are deleted or expired as a whole.
  *
- * 1. While level 0 stalls writers, a compaction begins or fails. Otherwise the writers would be
- *    woken, and ask for it again, without end. It may wait for a running flush (disk_space.h, 8).
+ * 1. While level 0 stalls writers, the task must either begin a compaction or report a failure.
+ *    Otherwise the writers would be woken, and request the task again, without end. The task may
+ *    first wait for a running flush (disk_space.h, 8).
  * 2. A close abandons the running compaction. The exception is a session that has flushed writes,
- *    and in which compactions have been due ever since the open. It completes one compaction, and
- *    goes on while level 0 would stall writers. Otherwise short sessions would begin the same work
- *    for ever. A session that lacks disk space, or has tables without the newest secret, completes
- *    one even without writes.
+ *    and in which compactions have been due ever since the open. Such a session completes one
+ *    compaction at its close, and goes on while level 0 would stall writers. Otherwise short
+ *    sessions would begin the same work for ever. A session that lacks disk space, or has tables
+ *    without the newest secret, completes one compaction even without writes.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/background/compact.h"
@@ -168,8 +169,8 @@ void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
     bool due = l->conversion.overdue || lacks_files ||
                (owes && (begun || atomic_load(&l->level0_count) >= l->shape.level0_compact));
 
-    /* If files are scarce, the last flush has taken one, which a compaction must free again
-     * (disk_space.h, 15). */
+    /* If the disk limits the number of files, the last flush has used up a file, so a compaction
+     * must free one again (disk_space.h, 15). */
     l->caught_up &= !lacks_files;
     if (l->caught_up || l->read_only || l->ephemeral)
         return;

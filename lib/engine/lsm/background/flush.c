@@ -9,8 +9,9 @@
  * 4. If the executor asks for slices (os/executor.h), a flush takes many runs of its task.
  * 5. If tables have been read, the new blocks also go into the block cache, while the budget has
  *    free space. A store that is only written to spends neither time nor memory on that.
- * 6. Compression must not slow down a burst of writes. So it pauses while writers wait for the
- *    flush, or are about to. On a slow disk it goes on, because fewer bytes take less time there.
+ * 6. Compression must not slow down a burst of writes. So compression pauses while writers wait for
+ *    the flush, or are about to. On a slow disk compression goes on, because writing fewer bytes
+ *    saves time there.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/background/overwrites.h"
@@ -22,14 +23,14 @@
 #include "system/base/hash.h"
 
 #define PACE_BYTES     (64u << 10) /* bytes between two checks whether writers wait for the flush */
-/* If writers had to wait for the previous flush, and fill 1 / this of a memtable during the present
- * one, their burst counts as going on. */
+/* A burst of writes counts as continuing if writers had to wait for the previous flush, and fill 1
+ * / this of a memtable during the present flush. */
 #define BURST_PART     4u
-/* Compression never pauses for entries of fewer bytes, because it keeps up with the puts of
- * those. */
+/* Compression never pauses for entries smaller than this many bytes, because it is fast enough to
+ * keep up with puts of such entries. */
 #define SMALL_ENTRY    64u
-/* A disk that writes fewer bytes per second is slow. There, the fastest compression takes less time
- * than writing the bytes that it saves. */
+/* A disk is slow if it writes fewer than this many bytes per second. On a slow disk, the fastest
+ * compression takes less time than writing the bytes that it saves. */
 #define SLOW_DISK_RATE (128u << 20)
 
 static bool overlaps_any_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest)
@@ -202,8 +203,8 @@ struct kvi_lsm_flushing {
     bool shrunk; /* kvi_lsm_log_shrink() was called for this flush */
 };
 
-/** Returns the oldest immutable memtable that is ready to be flushed, or NULL. The view holds it,
- *  and only the flush removes it. */
+/** Returns the oldest immutable memtable that is ready to be flushed, or NULL. The memtable needs
+ *  no reference: the view holds one, and only the flush removes it from the view. */
 static kvi_memtable *oldest_full(kvi_lsm *l, uint64_t *last_seq, kvi_version **version)
 {
     kvi_memtable *m = NULL;
@@ -299,8 +300,8 @@ static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
     return r;
 }
 
-/** Decides whether the disk is slow, from the ns that it took to finish a table of this size, which
- *  is mostly its sync. */
+/** Decides whether the disk is slow. `ns` is the time that finishing a table of `bytes` took, most
+ *  of which is the table's sync. */
 static void note_sync(kvi_lsm *l, uint64_t bytes, uint64_t ns)
 {
     l->throttle.disk_is_slow =

@@ -3,8 +3,9 @@
  *
  *   begin -> (flush -> begin) -> look up the keys -> write tables -> install
  *
- * A flush comes first if no sequence number was flushed yet, or if a range tombstone in a memtable
- * would hide a key. After that flush the entries are at least as new as the tombstone.
+ * The ingested entries get the last flushed sequence number. So a flush comes first if nothing was
+ * flushed yet, or if a range tombstone in a memtable would hide one of the keys. After that flush
+ * the entries are at least as new as the tombstone.
  */
 #include "engine/lsm/background/ingest.h"
 
@@ -140,8 +141,8 @@ static int check_space(const ingestion *g)
                          (unsigned long long)bytes);
 }
 
-/* Marks the entries that no range tombstone would hide as to be taken. Returns whether that is all
- * of them. */
+/* Sets `taken` for each entry that no range tombstone would hide. Returns whether all entries are
+ * taken. */
 static bool choose_visible(ingestion *g)
 {
     kvi_lsm_range_filter ranges;
@@ -187,8 +188,9 @@ static int begin_look_up(ingestion *g)
 
 /* --- looking up the keys ------------------------------------------------------------------ */
 
-/* Leaves out the keys that the store has an entry of. The cursor moves only if it is below a key,
- * so a range in which the store has nothing costs one seek. */
+/* Excludes from the ingestion each key for which the store already has an entry. The cursor moves
+ * only when it is below the key to check, so a range in which the store has nothing costs one
+ * seek. */
 static int look_up_some(ingestion *g)
 {
     uint64_t most = kvi_lsm_slice(g->lsm, UINT64_MAX), work = 0;

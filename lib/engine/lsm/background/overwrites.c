@@ -70,8 +70,8 @@ uint64_t kvi_lsm_overwrites_new_keys(kvi_lsm_overwrites *g, kvi_lsm *l, const kv
     uint32_t sampled = g->count, lookups = count_overlapping(beneath, f), absent;
     size_t keys_len = lookups > 0 ? f->smallest.len + f->largest.len : 0;
 
-    /* Skips the lookups if there are too many, or if keys are long. Each open table holds its first
-     * and last key, so long keys would exceed the budget. */
+    /* Skips the lookups if too many tables would have to be opened, or if keys are long. Each open
+     * table holds its first and last key, so long keys would exceed the budget. */
     if (lookups > KVI_LSM_OVERWRITES_TABLES ||
         keys_len > l->shape.description_bytes / KVI_LSM_OVERWRITES_TABLES)
         g->count = 0;

@@ -1,10 +1,11 @@
 /*
  * Estimates how many entries of a new table replace older ones in the tables under it. About as
- * many entries are garbage, which a compaction of both would free. A sample of the table's keys is
- * looked up in the Bloom filters of those tables. That avoids merges that would free nothing, in a
- * small store or one whose keys arrive in order. A table that overlaps many others is too small to
- * matter beside them, and all its entries count as replacements. So do those of a table with very
- * long keys, if it overlaps any.
+ * many older entries are garbage, which a compaction would free. For the estimate, a sample of the
+ * new table's keys is looked up in the Bloom filters of the older tables. The estimate avoids
+ * merges that would free nothing, in a small store or one whose keys arrive in order. In two cases
+ * all entries count as replacements, without a lookup. One is a table that overlaps many others,
+ * and so is too small to matter beside them. The other is a table with very long keys that overlaps
+ * any table.
  *
  * 1. The sample is chosen by hash: at most KVI_LSM_OVERWRITES_SAMPLE keys, independent of their
  *    order.

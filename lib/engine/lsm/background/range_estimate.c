@@ -10,8 +10,8 @@
 #define LOOKUP_BYTES  (4u << 10)
 #define COMPARE_BYTES 8u
 
-/** Returns a bit for each of the table's evenly spread sample points whose block ends within the
- *  range. */
+/** Returns a mask with one bit for each of the table's evenly spread sample points. A bit is set if
+ *  the block at that point ends within the range. */
 static uint64_t points_within(const kvi_sst_table *table, const kvi_version_file *f,
                               const kvi_range_tombstone *range)
 {

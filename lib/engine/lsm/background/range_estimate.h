@@ -3,9 +3,9 @@
  * judge a rewrite (policy.h). The result is in kvi_version_file.hidden.
  *
  * 1. A table has KVI_VERSION_FILE_POINTS points, spread evenly over its blocks. A tombstone marks
- *    those in its range. So overlapping tombstones count once.
+ *    the points in its range. So overlapping tombstones count once.
  * 2. Each tombstone is compared with each table once in a session. If they overlap, that costs two
- *    lookups in the index. If it would mark another point, it also costs the read of a data block.
+ *    lookups in the index. If the tombstone would mark a new point, a data block is read as well.
  * 3. A table that cannot be read now counts as live. Sampling finds its garbage later, and also
  *    large values among small ones (garbage.h). No result of a read depends on the estimate.
  *

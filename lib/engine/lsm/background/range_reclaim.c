@@ -3,25 +3,26 @@
  * needed. Runs in the compaction task, between compactions.
  *
  * - A table with no entry that any reader can see is removed without being read.
- * - Other tables lose their hidden entries in their next compaction (policy.h). Then they have no
- *   entry that a tombstone up to kvi_version_file.cleared_seq hides.
+ * - Other tables lose their hidden entries in their next compaction (policy.h). Such a table is
+ *   then *cleared*: no tombstone with a sequence up to its kvi_version_file.cleared_seq hides any
+ *   of its entries.
  * - A tombstone is removed when no table has entries that it may hide: each table that overlaps its
- *   range is newer, or was cleared up to it. It is also removed when a newer tombstone covers its
- *   range and no snapshot is between the two. Data that is not in tables yet is newer than the
- *   tombstones that were flushed.
+ *   range is newer than the tombstone, or was cleared up to the tombstone's sequence. A tombstone
+ *   is also removed when a newer tombstone covers its range and no snapshot is between the two.
+ *   Data that is not in tables yet is newer than the tombstones that were flushed.
  * - A memtable with tombstones that hide whole tables is flushed, even if it is not full, so that
  *   the tables can be removed.
  *
- * Data that a snapshot still sees is kept until the snapshot is dropped, and so are its tombstones.
- * There may be any number of these, so they are checked only each time that their number has
- * doubled.
+ * Data that a snapshot still sees is kept until the snapshot is dropped, and so are the tombstones
+ * over that data. Snapshots can keep any number of tombstones, so these are checked only each time
+ * that their number has doubled.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/policy/retention.h"
 #include "system/base/check.h"
 
-/* As long as there are no more range tombstones than this many memtables hold, all are checked each
- * time. */
+/* Every run checks all range tombstones while their number is at most this many times the limit of
+ * one memtable. */
 #define FEW_MEMTABLES 4u
 
 /* The range tombstones and the snapshots, which together decide whether entries are hidden. */
@@ -146,9 +147,10 @@ static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
     return false;
 }
 
-/* Returns whether a newer tombstone covers the range of this one, and hides its entries from every
- * reader. A snapshot between the two would still need this one. Snapshots can keep any number of
- * tombstones, so this looks only at those that contain the beginning of the range. */
+/* Returns whether a newer tombstone covers all of `range`, and hides the same entries from every
+ * reader. A snapshot between the two tombstones would still need `range`. Snapshots can keep any
+ * number of tombstones, so the search is limited to tombstones that contain the first key of
+ * `range`. */
 static bool is_covered(const reclaim_scan *t, const kvi_range_tombstone *range)
 {
     const kvi_range_tombstones *s = t->version->ranges;
