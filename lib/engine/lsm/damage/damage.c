@@ -8,8 +8,8 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/* Time until a table is checked again: one that the disk failed to read, and one whose file is
- * missing or incomplete. */
+/* Time until a table is checked again: RETRY_NS if the disk failed to read it, and
+ * RETRY_INCOMPLETE_NS if its file is missing or incomplete. */
 #define RETRY_NS            KVI_MINUTE_NS
 #define RETRY_INCOMPLETE_NS (100 * KVI_MS_NS)
 /* Time until a repaired table checks again whether older snapshots still need it. */
@@ -52,8 +52,8 @@ static void recount(kvi_lsm_damage *d)
 }
 
 /** Finds the listed table with the lowest number above `after`. If `lost` is set, only tables with
- *  missing ranges that await their repair count. Otherwise only the others do, which need work by
- *  the compaction task. */
+ *  missing ranges that await their repair count. If it is not set, only the other tables count,
+ *  which need work by the compaction task. */
 static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *out)
 {
     bool any = false;
@@ -72,7 +72,8 @@ static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *
     return any;
 }
 
-/** Replaces a table in the list by another one in this state, or removes it if other is 0. */
+/** Replaces `table` in the list by the table `other`, in `state`. If other is 0, only removes
+ *  it. */
 static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
                    enum kvi_lsm_damage_state state)
 {
@@ -128,8 +129,8 @@ bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f)
     kvi_os_mutex_lock(&d->lock);
     listed = find(d, f->number) != NULL;
     kvi_os_mutex_unlock(&d->lock);
-    /* The flags cover tables that have left the list: a quarantine sets them before it removes the
-     * table from it. */
+    /* The flags `kept` and `incomplete` cover tables that have left the list, because a quarantine
+     * sets them before it takes the table off the list. */
     return listed || atomic_load(&f->kept) || atomic_load(&f->incomplete);
 }
 
@@ -149,7 +150,8 @@ static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
 }
 
 /** Records that handling a table failed, for lack of space or memory, or because of the disk.
- *  Compactions avoid the table, and the first run after wait_ns tries again. */
+ *  Compactions then avoid the table, and the first run of the compaction task after wait_ns tries
+ *  again. */
 static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err, uint64_t wait_ns)
 {
     kvi_lsm_damaged *x;
@@ -230,8 +232,9 @@ static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
     return kvi_os_mono_ns(l->env.clock) < x->retry_ns;
 }
 
-/** Returns whether a repaired table must stay for a snapshot, which would otherwise find its lost
- *  keys absent. Updates the time of the next attempt, also in *x. */
+/** Returns whether a repaired table must stay for a snapshot from before the repair, to which the
+ *  table's lost keys would otherwise seem absent. Updates the time of the next attempt, also in
+ *  *x. */
 static bool stays_for_snapshot(kvi_lsm *l, kvi_lsm_damaged *x)
 {
     kvi_lsm_damaged *listed;

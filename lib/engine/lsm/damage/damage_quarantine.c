@@ -1,9 +1,10 @@
 /*
  * Quarantines a damaged table; see damage.h.
  *
- * The keys before the first damaged block, those up to the last one, and those after it go to three
- * tables of the same level. So the table with missing ranges is small, and blocks few compactions.
- * All versions of a key go to the same table.
+ * The table is split into three tables of the same level: the keys before the first damaged block,
+ * the keys from the first to the last damaged block, and the keys after them. Only the middle table
+ * has missing ranges. So that table is small, and blocks few compactions. All versions of a key go
+ * to the same table.
  */
 #include "engine/lsm/damage.h"
 #include "engine/lsm/engine.h"
@@ -28,8 +29,9 @@ typedef struct quarantine {
     uint64_t incomplete; /* number of the table with missing ranges; 0: not written yet */
 } quarantine;
 
-/* Returns whether a block whose read has failed with err counts as lost. A corrupt one does. After
- * an I/O error it does only in a cluster node that can write, at the second check (damage.h, 5). */
+/* Returns whether a block whose read has failed with err counts as lost. A corrupt block is always
+ * lost. A block with an I/O error is lost only in a cluster node that can write, and only at the
+ * second check (damage.h, 5). */
 static bool is_lost(const quarantine *a, int err)
 {
     kvi_lsm *l = a->w->l;
@@ -57,8 +59,8 @@ static int find_damage(quarantine *a)
     return KV_OK;
 }
 
-/* Chooses the key range of the table with missing ranges. A key with versions that may be damaged
- * belongs to it, with all of its versions. */
+/* Chooses the key range of the table with missing ranges. If any version of a key may be damaged,
+ * all versions of that key go to this table. */
 static void choose_range(quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
@@ -85,7 +87,7 @@ static int close_output(quarantine *a)
     return kvi_version_edit_add(&a->edit, a->w->level, f);
 }
 
-/* Makes the output the table for this part of the keys, and finishes that of the previous part. */
+/* Finishes the table of the previous part of the keys, and opens the output table for `part`. */
 static int enter(quarantine *a, enum part part)
 {
     int err = KV_OK;
@@ -239,8 +241,8 @@ static bool is_quarantined(const quarantine *a)
            kvi_slice_cmp(a->to, f->largest) >= 0;
 }
 
-/* Returns a table that has turned out to be intact to normal use. If it could not be read before,
- * syncs it first, because someone may have put the file back without a sync. */
+/* Puts a table back into normal use after it has turned out to be intact. If the table could not be
+ * read before, syncs its file first, because someone may have put the file back without a sync. */
 static int use_again(const kvi_lsm_damage_work *w)
 {
     kvi_file_name name;

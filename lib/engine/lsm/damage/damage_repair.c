@@ -3,10 +3,10 @@
  * replicas; see damage.h.
  *
  * The readable entries of the table are copied. A get of a key in a missing range stops there with
- * an error, unless the key has a newer version. A key that still has none is on no other replica:
- * it was deleted, or the lost version was never acknowledged. Older versions of the key, in this
- * table or beneath, must not reappear. So a delete hides them. Its sequence is above those of the
- * older versions, and not above that of the lost one.
+ * an error, unless the key has a newer version. A key that has no newer version after the repair is
+ * on no other replica: it was deleted, or the lost version was never acknowledged. Older versions
+ * of the key, in this table or beneath, must not reappear. So a delete is written to hide them. The
+ * sequence of that delete is above those of the older versions, and not above that of the lost one.
  */
 #include "engine/lsm/damage.h"
 #include "engine/lsm/engine.h"
@@ -115,9 +115,10 @@ static bool is_on_key(const ending *e, const kvi_cursor *c)
     return c->valid && kvi_slice_eq(c->key, kvi_buf_slice(&e->key));
 }
 
-/* Sets *hidden if the key's newest version may have been lost. That is so if the damaged table may
- * have had a version newer than all readable ones in it and beneath it, and no newer table has the
- * key. Sets *seq to the sequence of the delete that replaces the lost version. */
+/* Sets *hidden if the key's newest version may have been lost. Two conditions must hold for that.
+ * The damaged table may have had a version that is newer than all readable versions in and beneath
+ * the table, and no newer table has the key. Sets *seq to the sequence of the delete that replaces
+ * the lost version. */
 static int is_hidden(ending *e, uint64_t *seq, bool *hidden)
 {
     const kvi_version_file *f = e->w->f;
