@@ -32,8 +32,8 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
     kvi_lsm_task_request(&l->clean_task);
 }
 
-/** Removes the table's blocks from the cache. If the table is open, it knows where they are. A
- *  reference is needed for that, because other threads may be closing it. */
+/** Removes the table's blocks from the cache. An open table knows where its cached blocks are.
+ *  Asking it needs a reference, because other threads may be closing the table. */
 static void uncache(kvi_lsm *l, kvi_version_file *f)
 {
     kvi_lsm_table *t;
@@ -128,8 +128,8 @@ void kvi_lsm_clean_request(void *lsm)
 {
     kvi_lsm *l = lsm;
 
-    /* A thread that waits for a descriptor may be the only worker, so it must poll the epoch
-     * itself. */
+    /* Wakes the threads that wait for a file descriptor, so that they poll the epoch themselves.
+     * Such a thread may be the only worker, and then the clean task cannot run. */
     kvi_lsm_tables_wake(&l->tables);
     if (!l->read_only)
         kvi_lsm_task_request(&l->clean_task);

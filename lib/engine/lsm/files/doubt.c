@@ -28,9 +28,10 @@ int kvi_lsm_doubt_check_log(kvi_lsm *l)
     return kvi_error_set(KV_ENOSPC, "cannot write the log: the disk was full; try again");
 }
 
-/** Does the next step away from a log whose contents on disk are unknown: switches to a new
- *  segment, has the memtable flushed, and then records the new first log in the manifest. If no
- *  segment is ready, the doubt lasts until the next writer has waited for one. */
+/** Does the next step to replace a log whose contents on disk are unknown. The steps are: switch to
+ *  a new segment, have the memtable flushed, and record the new first segment in the manifest. If
+ *  no segment is ready, the replacement is delayed until the next writer has waited for a
+ *  segment. */
 static int leave_log(kvi_lsm *l)
 {
     bool has_new_segment, flushed;

@@ -50,8 +50,8 @@ static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t
 }
 
 /** Sets *own if the table has a footer or an encrypted page. Failing that, looks for a data block,
- *  because a damaged table may have no footer, and neither has one that libkv 0.1.0 was writing at
- *  a crash. */
+ *  because two kinds of tables may lack a footer: a damaged one, and one that libkv 0.1.0 was
+ *  writing at a crash. */
 static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t number, uint64_t size,
                        bool *own)
 {

@@ -1,6 +1,6 @@
 /*
- * Finds out from its contents whether libkv has written a file. The file may be damaged or
- * incomplete, so one intact sign is enough. Changes nothing on disk. Any thread.
+ * Examines the contents of a file to find out whether libkv has written it. The file may be damaged
+ * or incomplete, so one intact sign is enough. Changes nothing on disk. Any thread.
  */
 #ifndef KVI_LSM_FILE_PROOF_H
 #define KVI_LSM_FILE_PROOF_H
@@ -27,8 +27,8 @@ int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *ow
 int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
                                bool *own) KVI_NODISCARD;
 
-/** Sets *own to whether the log has a valid watermark or first record, although its header is lost.
- *  It may read much of the file. */
+/** Sets *own to whether the log whose header is lost still has a valid first record or watermark
+ *  (the record of its synced length). May read much of the file. */
 int kvi_lsm_file_prove_headless(const kvi_lsm_prover *p, uint64_t log, bool *own) KVI_NODISCARD;
 
 /** Returns KV_ECORRUPT if the file of a table is missing, or is what an unfinished copy leaves: it

@@ -3,8 +3,8 @@
  *
  * 1. All memory for the change is allocated before the manifest is written. From then on only the
  *    disk can fail.
- * 2. Removed files are marked for deletion only after that, and deleted when the last version that
- *    contains them is freed.
+ * 2. Removed files are marked for deletion only after the manifest is written, and deleted when the
+ *    last version that contains them is freed.
  * 3. The manifest is *rolled*, or rewritten as a new file, when it has grown, or when the state has
  *    shrunk. A failed roll does no harm: the old manifest stays in use. A manifest that is damaged
  *    or in doubt (doubt.h) is rolled before the next edit.
@@ -199,8 +199,9 @@ int kvi_lsm_manifest_reserve(kvi_lsm *l)
     return r;
 }
 
-/** Appends the edit that leads to version. If the edit may or may not be on disk, keeps its tables.
- *  Requires `manifest_lock`. */
+/** Appends the edit that leads to `version` to the manifest. If a failure leaves it unknown whether
+ *  the edit is on disk, keeps the tables of `version` from being deleted. Requires
+ *  `manifest_lock`. */
 static int record(kvi_lsm *l, const kvi_version_edit *edit, kvi_version *version)
 {
     int r = kvi_lsm_disk_space_claim_manifest(l);

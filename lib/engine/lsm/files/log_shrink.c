@@ -46,8 +46,8 @@ static uint64_t contents_bytes(const kvi_lsm *l)
     return bytes;
 }
 
-/** Returns the size limit of a segment. If the store has become idle, that is `factor` times its
- *  data, and otherwise there is none. */
+/** Returns the size limit of a segment. If the store has become idle, the limit is `factor` times
+ *  the size of its data. Otherwise there is no limit. */
 static uint64_t rested_max(const kvi_lsm *l, unsigned factor)
 {
     uint64_t bytes = factor * l->log_rest.contents;
@@ -90,8 +90,8 @@ static bool can_shrink(const kvi_lsm *l, uint64_t last_seq)
            log_bytes(l) + list_bytes(&l->spare) > idle_bytes(l);
 }
 
-/** Makes the prepared segment spare. The next one is requested when half of the space that is left
- *  in the newest is used. */
+/** Makes the prepared segment spare. Another segment is requested once half of the remaining space
+ *  in the newest segment is used. */
 static void postpone_next(kvi_lsm *l, kvi_lsm_segment *newest)
 {
     if (newest && !newest->full && newest->journal.salt == 0)
@@ -180,8 +180,8 @@ void kvi_lsm_log_has_grown(kvi_lsm *l)
 }
 
 /** Notes that the store has become idle. Returns whether its log is too large for its data, and
- *  should shrink. Returns false on a full disk, where the waiting puts shrink it instead. Requires
- *  `write_lock`. */
+ *  should shrink. Returns false on a full disk, where the waiting puts shrink the log instead.
+ *  Requires `write_lock`. */
 static bool begin_rest(kvi_lsm *l)
 {
     kvi_lsm_segment *s = kvi_lsm_segment_newest(l);

@@ -10,25 +10,26 @@
 #include "system/base/check.h"
 
 #define COUNT_STEP          (64u << 10)
-/* A block grows at most by this factor if it is rewritten without Huffman codes, because those take
- * at least a bit per byte. */
+/* A block grows at most by this factor if it is rewritten without Huffman codes, because a Huffman
+ * code takes at least a bit per byte. */
 #define GROWTH_MAX          8u
-/* Blocks may have half the size while the store is smaller than this many memory budgets. That
- * doubles the memory of the indexes. */
+/* Data blocks may have half the usual size while the store is smaller than this many times the
+ * memory budget. The limit exists because halved blocks double the memory of the indexes. */
 #define HALF_BLOCKS_BUDGETS 16u
 #define FLUSH_LEVEL_MAX     3 /* flushes avoid higher zstd levels, which are slower than a writer */
-/* Only tables with this zstd level are rewritten for faster reads. A program that sets a higher one
- * prefers size to speed. */
+/* Tables are rewritten for faster reads only at this zstd level. A program that sets a higher level
+ * prefers small files to speed. */
 #define LOOSEN_LEVEL        1
 /* A store in memory compresses new tables once its files take 1 / PLAIN_PART of the budget. Below
- * that, the cache has space for a second copy of them. From 1 / FULL_PART on, it also compresses
- * the existing tables. */
+ * that size, the block cache has space for a second copy of the tables. From 1 / FULL_PART on, the
+ * store also compresses its existing tables. */
 #define PLAIN_PART          3u
 #define FULL_PART           2u
 
 /* Groups of entries that must not share a block or page: the store's own records, and their second
- * copies (keyspace.h, 4). The copies are also kept apart from the filter. If both were lost, a get
- * of a record in an older table could fail for the record and for its copy. */
+ * copies (keyspace.h, 4). The copies are also kept apart from the table's filter. If the copies and
+ * the filter were lost together, a get could fail for both a record and its copy, even if the
+ * record is in an older table. */
 enum { RECORDS = 1, COPIES };
 
 /** Counts the growth of the file to `size`, including data that is not written yet, as used disk
@@ -58,10 +59,10 @@ static bool has_space_for_speed(const kvi_lsm *l)
 }
 
 /** Returns the size of data blocks. A get that misses the cache decompresses a whole block. So
- *  compressed blocks have half the size if each put needs a get, too, and in a store that prefers
- *  speed to size. A table that is only rewritten for faster reads keeps the size: the allocator
- *  would not reuse the memory of the cache's old blocks for smaller ones, and the process would
- *  exceed its budget. */
+ *  compressed blocks have half the usual size in two cases: if each put needs a get, and if the
+ *  store prefers speed to size. But a table that is only rewritten for faster reads keeps the usual
+ *  block size. With smaller blocks, the allocator would not reuse the memory of the cache's old
+ *  blocks, and the process would exceed its budget. */
 static uint32_t block_bytes(const kvi_lsm *l, int compression)
 {
     bool for_speed = l->traits.reads_before_puts || l->compression == KV_COMPRESS_FAST;
@@ -122,7 +123,7 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
 }
 
 /** Returns whether the disk has so much space that the running compaction may write more than it
- *  reads. The reserve does not cover that. */
+ *  reads. The reserved disk space does not cover such growth. */
 static bool may_grow(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *d = &l->disk_space;

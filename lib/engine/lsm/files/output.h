@@ -34,8 +34,9 @@ typedef struct kvi_lsm_output {
 /** Begins a table for a level. */
 int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
-/** Like kvi_lsm_output_open(), for a compaction's table above older data, which will be rewritten.
- *  While there is ample disk space, it gets KV_COMPRESS_FAST in place of a zstd level. */
+/** Like kvi_lsm_output_open(), for a compaction's output that lies above older data, and so will be
+ *  rewritten later. While there is ample disk space, the table gets KV_COMPRESS_FAST in place of a
+ *  zstd level. */
 int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
 
 /** Like kvi_lsm_output_open(), for a *loose* table, which is larger but faster to read. It gets

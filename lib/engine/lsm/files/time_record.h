@@ -1,6 +1,6 @@
 /*
- * Records the store's time (store_time.h) in the manifest: as a *note*, in the background when one
- * is due, and at the close. Each new manifest has a note, too.
+ * Saves the store's time (store_time.h) in the manifest, in a record called a *note*. A note is
+ * written in the background when one is due, at the close, and into each new manifest.
  *
  * A failure does not break the engine, and is only logged: all edits of the manifest were synced
  * before, and the store also opens with an older note. The caller holds no lock.
