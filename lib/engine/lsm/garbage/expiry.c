@@ -16,8 +16,8 @@ static bool is_usable(const kvi_version_file *f)
 }
 
 /* Reads two facts that the manifest does not record: when a table expires, and whether it was
- * compressed less for faster reads (`loose`). Returns KV_EMFILE and KV_ENOMEM, so that the caller
- * tries again later. A table that cannot be read never expires: damage.h handles it. */
+ * compressed less for faster reads (`loose`). Fails only with KV_EMFILE or KV_ENOMEM, after which
+ * the caller tries again later. A table that cannot be read never expires: damage.h handles it. */
 static int learn(kvi_lsm *l, kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -140,7 +140,7 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
         learn_some(l, v);
     find_times(v, kvi_lsm_now_ms(l), &last_ms, &next_ms);
     /* This must precede remove_dead(), because a snapshot that keeps a table may end right after
-     * that has seen it. */
+     * remove_dead() has seen the snapshot. */
     kvi_lsm_garbage_watch_expiry(&l->garbage, last_ms);
     err = last_ms > 0 ? remove_dead(l, v) : KV_OK;
     atomic_store(&l->expiry_next_ms, next_ms);

@@ -12,16 +12,16 @@
 #define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* longest pause between samplings, as in a busy store */
 
 /* A collection begins when garbage is 1 / *_PART of all bytes: in an idle store, after many
- * deletes, in a busy store, and on a full disk. It compacts the tables that have at least half of
- * that share. */
+ * deletes, in a busy store, and on a full disk. The collection compacts each table whose share of
+ * garbage is at least half of that threshold. */
 #define IDLE_PART      4u
 #define DELETING_PART  3u
 #define BUSY_PART      2u
 #define LOW_SPACE_PART 8u
 
 /* The sizes of the first and second sampling, and their errors. A sampling with n points errs by
- * less than 1 / sqrt(n) in 19 of 20 cases. If the first one ends that close to the threshold, the
- * second one decides. */
+ * less than 1 / sqrt(n) in 19 of 20 cases. If the result of the first sampling is within its error
+ * of the threshold, the second sampling decides. */
 #define FIRST_POINTS  64u
 #define FIRST_ERROR   8u /* error of the first sampling, in points */
 #define SECOND_POINTS 512u
@@ -49,8 +49,8 @@ static uint64_t now_ns(const kvi_lsm *l)
 }
 
 /** Returns the bytes of garbage below which no collection begins. A collection flushes the
- *  memtable, so without this a small store that is overwritten would be rewritten after every few
- *  writes. */
+ *  memtable, so without this minimum, a small store whose keys are overwritten would be rewritten
+ *  after every few writes. */
 static uint64_t least_bytes(const kvi_lsm *l, bool busy)
 {
     return busy ? 2 * (uint64_t)l->shape.memtable_bytes : l->shape.memtable_bytes / 2;
@@ -108,8 +108,8 @@ static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
 }
 
 /** Returns whether the tables have many new deletes since deletes last caused a sampling, and notes
- *  them as seen. A sampling is needed then, because the policy cannot tell how large the deleted
- *  values are. */
+ *  these deletes as seen. Many new deletes call for a sampling, because the compaction policy
+ *  cannot tell how large the deleted values are. */
 static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
 {
     uint64_t deletes = 0, entries = 0;
@@ -203,8 +203,8 @@ static void begin_collection(kvi_lsm *l)
     g->phase = KVI_LSM_GARBAGE_FLUSHING;
 }
 
-/** Returns the time at which so many more of the sampled entries have expired that the garbage may
- *  reach `enough` points. Returns 0 if there is no such time. */
+/** Returns the earliest time at which expiry may raise the number of sample points that are garbage
+ *  to `enough`. Returns 0 if there is no such time. */
 static int64_t expiry_of(const kvi_lsm_sampling *s, uint32_t enough, uint32_t error)
 {
     uint32_t more = error / 2; /* at least this many, so that the next sampling sees a difference */
@@ -274,8 +274,9 @@ static bool begin_reported(kvi_lsm *l)
     return true;
 }
 
-/** Begins the search for tables with garbage once v includes the collection's flush. If the flush
- *  fails, begins without it at flush_until_ns. */
+/** Waits for the flush with which a garbage collection starts. Once v includes that flush, begins
+ *  the search for tables with garbage. If the flush fails, the search begins anyway at
+ *  flush_until_ns. */
 static void await_flush(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -364,8 +365,8 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
         end_collection(l, v);
         return KV_OK;
     }
-    /* A new table begins a new sampling, also if a compaction has removed the table being
-     * sampled. */
+    /* Each table gets a sampling of its own. The table also changes if a compaction has removed the
+     * one that was being sampled. */
     if (f->number != c->next_file)
         kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     c->next_file = f->number;

@@ -111,8 +111,8 @@ static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
     return KV_OK;
 }
 
-/** Sets e->garbage if a memtable, a range tombstone or a table above `own` hides the entry, which
- *  is from `own`. */
+/** Sets e->garbage if newer data hides the entry e of the table `own`: a memtable, a range
+ *  tombstone, or a table above `own`. */
 static int judge_by_newer(kvi_lsm *l, const kvi_version_file *own, sample *e)
 {
     kvi_epoch_section section = kvi_epoch_enter(l->epoch);

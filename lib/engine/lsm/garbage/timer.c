@@ -1,9 +1,9 @@
 /*
  * The timer of the compaction task (task.h), for work that becomes due with time alone. It is set
  * only while a sampling is due (garbage.h), values will expire (expiry.h), the log has segments to
- * free (log_shrink.h), tables await their conversion (conversion.h), or the store's time must be
- * recorded (store_time.h). So a store that has none of this work never wakes up. triggers.c sets
- * the timer after a write or the end of a snapshot.
+ * free (log_shrink.h), tables await their rewrite for a new secret (conversion.h), or the store's
+ * time must be recorded (store_time.h). So a store that has none of this work never wakes up.
+ * triggers.c sets the timer after a write or the end of a snapshot.
  */
 #include "engine/lsm/engine.h"
 #include "engine/lsm/files/time_record.h"
@@ -12,7 +12,8 @@
  * store's time does not. */
 #define SLEEP_MAX_NS (600 * KVI_SECOND_NS)
 
-/** Returns the delay until a time of the store; 0 and KVI_SST_EXPIRY_NEVER stand for none. */
+/** Returns the delay until the store's time reaches at_ms. An at_ms of 0 or KVI_SST_EXPIRY_NEVER
+ *  means that nothing is due. */
 static uint64_t delay_until(kvi_lsm *l, int64_t at_ms)
 {
     if (at_ms == 0 || at_ms == KVI_SST_EXPIRY_NEVER)
