@@ -8,15 +8,15 @@
  * 3. CURRENT is written last, when everything else, including its name, is on disk
  *    (kvi_manifest_roll()). Before that the directory has no store; after it, a complete one.
  * 4. The new directory is locked meanwhile, like that of an open store.
- * 5. The copy of a placed store is marked as a copy, with a number of its own, because the node
- *    identity in it belongs to the original directory (identity/record.h).
+ * 5. The copy of a cluster node's store is marked as a copy, with a number of its own, because the
+ *    node identity in it belongs to the original directory (identity/record.h).
  * 6. A store that is open read-only cannot flush. Its logs are included, and the copy replays them.
- *    They are copied, not linked, because the next session writes to them.
+ *    The logs are copied, not linked, because the next session writes to them.
  * 7. Each table of the copy is opened, which shows whether it is truncated or has missing ranges.
- *    Its data is read only if the store has met damage there. The copy of a damaged store is
- *    completed, because a failing disk may allow no later one, and the result is KV_ECORRUPT.
+ *    The table's data is read only if the store has met damage there. Damage does not stop the
+ *    copy, because a failing disk may allow no later attempt, but the result is then KV_ECORRUPT.
  * 8. No file is taken that is unencrypted or has an earlier key (conversion.h). The caller must
- *    have such tables rewritten first. If one is left, nothing is created.
+ *    have such tables rewritten first. If such a table is left, nothing is created.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -119,7 +119,8 @@ static int open_dir(checkpoint *c)
         do
             err = kvi_os_dir_sync_name(c->to);
         while (again(c, err));
-    return err ? err : check_empty(c); /* again: another process may have used it before the lock */
+    /* Checks again, because another process may have used the directory before it was locked. */
+    return err ? err : check_empty(c);
 }
 
 /* --- tables ------------------------------------------------------------------------------- */
@@ -312,8 +313,8 @@ static int copy_log(checkpoint *c, const char *name)
     return err;
 }
 
-/* Reads a log of the copy as recovery would. Advances *seq, the last write that the copy has so
- * far, and *named, the number of the log that has to come next, or 0. */
+/* Reads a log of the copy as recovery would. Advances *seq to the last write that the copy has so
+ * far. Sets *named to the number of the log that has to come next, or to 0. */
 static int check_log(const checkpoint *c, const char *name, uint64_t *seq, uint64_t *named)
 {
     kvi_journal_reader reader;

@@ -1,17 +1,17 @@
 /*
  * Estimates the keys and bytes in a range (kvi_lsm_estimate()).
  *
- * 1. The range is split at the bounds of range tombstones. Within a part, data that is older than
- *    its newest tombstone does not count.
- * 2. Memtables are sampled. A table counts by the share of its blocks that the part covers. If
- *    those are few, their entries are counted instead.
- * 3. Each delete cancels one older put. A delete in a memtable may have replaced its put there
- *    already. So these deletes cancel only as many puts as older data has.
+ * 1. The range is split at the bounds of range tombstones. In each resulting part, data does not
+ *    count if it is older than the newest tombstone over that part.
+ * 2. Memtables are sampled. A table counts by the share of its blocks that the part covers. If the
+ *    part covers few blocks, their entries are counted instead.
+ * 3. Each delete cancels one older put. But a delete in a memtable may have replaced its put in the
+ *    same memtable already. So such deletes cancel at most as many puts as the older data has.
  */
 #include "engine/lsm/engine.h"
 
-/* If a range has fewer blocks, its entries are counted, because an estimate by blocks is wrong by
- * up to one block. */
+/* If a range has fewer blocks than this, its entries are counted, because an estimate by blocks is
+ * wrong by up to one block. */
 #define BLOCKS_COUNTED 16u
 #define SETS           (KVI_LSM_FULL_MAX + 2)
 
@@ -72,8 +72,8 @@ static int add_table(kvi_lsm *l, part *p, kvi_version_file *f)
     err = kvi_sst_table_blocks_before(t->table, p->from, &first, &all);
     if (!err)
         err = kvi_sst_table_blocks_before(t->table, p->to, &end, &all);
-    /* Counts the entries if there are few blocks. That includes end < first: the second call may
-     * have found damage, and numbered the blocks differently. */
+    /* Counts the entries if there are few blocks. That includes the case end < first: the second of
+     * the two block lookups may have found damage, and numbered the blocks differently. */
     if (!err && end < first + BLOCKS_COUNTED)
         err = add_entries(p, f, t->table);
     else if (!err)

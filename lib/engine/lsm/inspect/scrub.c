@@ -48,7 +48,7 @@ static int check_parts(kvi_lsm *l, const kvi_version_file *f)
 }
 
 /** Starts or continues a pass, and opens all small tables. Tables with missing ranges are small,
- *  and are recognized when they are opened. So after a restart they are known early. */
+ *  and opening one reveals its missing ranges. So the store learns of them soon after a restart. */
 static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
 {
     kvi_version *v = kvi_lsm_version_current(l);

@@ -62,8 +62,8 @@ static position position_of(const kvi_lsm *l)
 }
 
 /* Checks CURRENT and the manifest as the next session will find them. Returns KVI_AGAIN if a write
- * may have made them look damaged. Requires `manifest_lock`. If `unlocks` is set, releases it while
- * reading. */
+ * may have made them look damaged. Requires `manifest_lock`. If `unlocks` is set, releases the lock
+ * while reading. */
 static int check_manifest(verify *v, bool unlocks)
 {
     kvi_lsm *l = v->l;
@@ -87,7 +87,7 @@ static int check_manifest(verify *v, bool unlocks)
                             KVI_FILE_NAME_CURRENT);
     if (err)
         return err == KV_ECORRUPT && changed ? KVI_AGAIN : err;
-    /* If the manifest was written meanwhile, it may have any state from that of v->version on. A
+    /* If the manifest was written meanwhile, it may describe v->version or any later version. A
      * broken manifest may or may not have the last edit (manifest/manifest.h, 4). */
     matches =
         after.broken || l->ephemeral ||
