@@ -1,6 +1,6 @@
 /*
- * Deleted runs; see the header for the contract. They are in a list by their first keys, and in a
- * treap for searches (Seidel, Aragon, "Randomized Search Trees", 1996).
+ * Runs of deleted keys; see the header for the contract. The runs are in a list that is sorted by
+ * their first keys, and in a treap for searches (Seidel, Aragon, "Randomized Search Trees", 1996).
  */
 #include "engine/lsm/iter/deleted_runs.h"
 
@@ -18,8 +18,8 @@
 #define SPLITS_MAX     1024u
 #define VICTIM_STRIDE  32u /* the next run to evict is at most this far from the last one */
 
-/** A key, truncated to key_max bytes, which is the size of `bytes`. Truncation can only lower a
- *  key. */
+/** A key, truncated to the size of the buffer `bytes`, which is key_max. A truncated key never
+ *  sorts above the original. */
 typedef struct run_key {
     uint8_t *bytes;
     size_t len;
@@ -305,7 +305,8 @@ static void add_after(runs *t, run *before, kvi_slice from)
         limit_at(before, from);
 }
 
-/** Moves the end of r to `to`. No key below that is visible from this sequence and time on. */
+/** Moves the end of r to `to`. No key of the run below `to` is visible from the sequence seq and
+ *  the time expired_ms on. */
 static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
 {
     set_key(r, &r->to, to);

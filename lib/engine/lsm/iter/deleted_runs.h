@@ -3,21 +3,23 @@
  * iterators skip them with one seek, in either direction. Otherwise the reader of a queue or stack
  * would pass all tombstones before the first item, each time, until a compaction removes them.
  *
- * 1. No key of a run is visible at the run's sequence or at a later one, from the run's time on. A
- *    put into a run shortens it when the put is reserved, which is before any reader can see it.
+ * 1. Each run has a sequence and a time. No key of the run is visible to a reader that is at or
+ *    after both. A put into a run shortens the run when the put is reserved, which is before any
+ *    reader can see the put.
  * 2. An iterator knows only its own sequence. So it may extend a run only up to the first key that
  *    a newer put has written. For that, a run notes the lowest key that was put after its last
  *    extension.
  * 3. A run grows upwards. To grow downwards, another one is created below it, and they join.
- * 4. Runs are only in memory, and may be forgotten at any time. They take a part of the budget, or
- *    the space of one run. Beyond that, random ones are evicted. Until there is a run, they cost
- *    each write one memory load.
- * 5. The part of a run above a put becomes another run, so that an urgent item does not make the
- *    reader pass the other items' tombstones again. Each report of a reader allows only a few such
- *    splits, so writes that fill a deleted range again cause few.
+ * 4. Runs are only in memory, and may be forgotten at any time. Their memory is limited to a part
+ *    of the budget, or to the space of one run if that is more. Beyond the limit, random runs are
+ *    evicted. Until the first run exists, each write pays only one memory load.
+ * 5. A put into a run splits it: the part above the put's key becomes another run. So an item that
+ *    is put at the front of a queue does not make the reader pass the other items' tombstones
+ *    again. Each time that an iterator reports deleted keys, only a few more splits are allowed. So
+ *    writes that fill a deleted range again cause few splits.
  *
- * `write_lock` protects the runs. Iterators take it only after several deleted keys in a row. They
- * never wait for it: while a writer has it, they go on without the runs.
+ * `write_lock` protects the runs. Iterators take it only after several deleted keys in a row.
+ * Iterators never wait for the lock: while a writer holds it, they go on without the runs.
  */
 #ifndef KVI_LSM_DELETED_RUNS_H
 #define KVI_LSM_DELETED_RUNS_H

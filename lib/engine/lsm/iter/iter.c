@@ -1,10 +1,11 @@
 /*
  * The moves of an iterator, which reduce entries of all sequences to those visible at one sequence.
  *
- * Moving forward, the entries of a key come newest first. The first one that is not too new
- * decides, and the others of the key are skipped. The entry is lent directly from the cursor.
- * Moving backward, they come oldest first, and the last one that is not too new decides. By the
- * time that is known, the cursor has moved on, so key and value are saved.
+ * Moving forward, the entries of a key come newest first. The first entry at or below the
+ * iterator's sequence decides whether the key is visible, and the key's other entries are skipped.
+ * The entry is lent directly from the cursor. Moving backward, the entries come oldest first, and
+ * the last one at or below that sequence decides. By the time that is known, the cursor has moved
+ * on, so key and value are saved.
  *
  * Entries written meanwhile may appear under the cursor at any time. They are newer than the
  * iterator, and are skipped like others that are too new.
@@ -158,8 +159,8 @@ static inline void stretch_begin(kvi_lsm_iter *it)
 }
 
 /** Counts it->key as deleted, and now and then looks for a known run of deleted keys around it. If
- *  there is one, replaces it->key by its far end, and returns true: the caller moves the cursor
- *  there. */
+ *  there is one, replaces it->key by the far end of that run, and returns true: the caller moves
+ *  the cursor there. */
 static bool stretch_add(kvi_lsm_iter *it, bool down)
 {
     kvi_lsm_iter_stretch *s = &it->stretch;
@@ -191,8 +192,8 @@ static inline void stretch_end(kvi_lsm_iter *it, bool down)
 
 /* --- forward ------------------------------------------------------------------------------ */
 
-/* Skips the current entry by one step. After PASSED_MAX such steps, seeks to (it->key, tag)
- * instead. */
+/* Moves the cursor past the current entry. After PASSED_MAX such steps, seeks to (it->key, tag)
+ * instead of stepping. */
 static int pass(kvi_lsm_iter *it, uint64_t tag, unsigned *passed)
 {
     if (++*passed < PASSED_MAX)
@@ -509,7 +510,8 @@ static int prev_entry(kvi_lsm_iter *it, kvi_lsm_entry *out)
     KVI_ASSERT(it->place == ITER_ON_SAVED);
     if (KVI_UNLIKELY(it->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX ||
                      (it->c->valid && it->c->value.len > KVI_LSM_ITER_VALUE_KEPT_MAX)))
-        kvi_lsm_iter_drop_cursor(it); /* it holds another large value in memory, or soon will */
+        /* The cursor holds another large value in memory, or soon will. */
+        kvi_lsm_iter_drop_cursor(it);
     if (out)
         *out = (kvi_lsm_entry){
             kvi_buf_slice(&it->key),

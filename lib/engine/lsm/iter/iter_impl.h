@@ -60,11 +60,11 @@ struct kvi_lsm_iter {
     _Atomic bool asked; /* another thread has asked the iterator to release its view */
     uint64_t asked_by;  /* the request that has set `asked`; requires `snapshot_lock` */
     kvi_list link;      /* in kvi_lsm.iters */
-    /* The iterator's own snapshot, which keeps the entries at `seq` in later views. It is not on
-     * the engine's list if the caller has a snapshot at that sequence. */
+    /* The iterator's own snapshot, which keeps the entries at `seq` in later views. If the caller
+     * already has a snapshot at that sequence, `own` is not put on the engine's list. */
     kvi_lsm_snapshot own;
-    /* A reference to the block of the entry last returned, if the value is large or the view was
-     * taken away; or NULL. */
+    /* A reference to the block of the entry that was last returned, or NULL. The reference is held
+     * if the value is large, or if another thread has taken away the view. */
     kvi_sst_block *lent;
     enum kvi_sst_scan how;   /* how `c` reads tables */
     bool lazy;               /* `c` is not opened before the first move */
@@ -100,8 +100,9 @@ static inline kvi_slice kvi_lsm_iter_key(const kvi_lsm_iter *it)
     return it->span.block ? it->span.block->c.key : it->c->key;
 }
 
-/** Adds one seek to the read cost. Also lowers the memtable's cost, because a flush would make each
- *  seek search one more table. So a memtable that scans rarely meet is not flushed early. */
+/** Adds one seek to the read cost. Also lowers the cost that counts towards an early flush of the
+ *  memtable, because after a flush each seek would search one more table. So a memtable that scans
+ *  rarely meet is not flushed early. */
 static inline void kvi_lsm_iter_count_seek(kvi_lsm_iter *it)
 {
     it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
@@ -181,8 +182,8 @@ static inline void kvi_lsm_iter_leave(kvi_lsm_iter *it)
     atomic_store_explicit(&it->busy, false, memory_order_release);
 }
 
-/** Prevents other threads from taking the view and the cursor until the call ends. They may have
- *  been taken already. Called after kvi_lsm_iter_enter(). */
+/** Prevents other threads from taking the view and the cursor until the call ends. The view and the
+ *  cursor may be gone already. Called after kvi_lsm_iter_enter(). */
 static inline void kvi_lsm_iter_claim(kvi_lsm_iter *it)
 {
     if (KVI_UNLIKELY(atomic_load_explicit(&it->asked, memory_order_acquire)))

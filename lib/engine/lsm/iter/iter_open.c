@@ -4,14 +4,14 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/check.h"
 
-/* A renewed iterator charges its accumulated read cost (read_cost.c) only if it is at least this
- * many bytes, because all threads share the counter. */
+/* A renewed iterator charges its accumulated read cost (read_cost.c) only once the cost is at least
+ * this many bytes, because all threads share the counter. */
 #define LOST_PAID ((uint64_t)64 << 10)
 
 /* Returns the current view with a reference. If *seq is KVI_LSM_SEQ_LATEST, adds `own` to the list
  * of snapshots and sets *seq to its sequence. Otherwise the caller keeps a snapshot at *seq, and
- * `own` is not on the list. The view is loaded after the sequence, so that it has all writes up to
- * that (view.h, 2). */
+ * `own` is not on the list. The view is loaded after the sequence, so that the view has all writes
+ * up to that sequence (view.h, 2). */
 static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
 {
     kvi_epoch_section section;
@@ -39,8 +39,8 @@ static void unlist(kvi_lsm *l, kvi_lsm_snapshot *s)
     kvi_os_mutex_unlock(&l->snapshot_lock);
 }
 
-/* Removes `to` from the list. If `from` is on it, `to` then replaces `from`, at the same
- * sequence and time. Requires `snapshot_lock`. */
+/* Removes the snapshot `to` from the engine's list. If `from` is on the list, `to` then takes its
+ * place, at the same sequence and time. Requires `snapshot_lock`. */
 static void relist(kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
 {
     if (!kvi_list_empty(&to->link))
@@ -164,8 +164,9 @@ int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter *
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
-    /* If there is an immutable memtable, a flush is requested already. Readers must not retry it if
-     * it fails. */
+    /* Charges the memtable's cost, which may request a flush, only if there is no immutable
+     * memtable. Otherwise a flush is requested already, and readers must not retry a flush that
+     * fails. */
     if (it->lost_memtable > 0 && it->how != KVI_SST_ONE_PASS && it->view &&
         it->view->imm_count == 0)
         kvi_lsm_read_cost_charge_memtable(it->l, (uint64_t)it->lost_memtable);

@@ -2,20 +2,21 @@
  * Makes idle iterators release memtables, and tables that were compacted. An iterator is opened
  * over a view (view.h), and would otherwise keep all of it until it is closed.
  *
- * 1. When the view is replaced, all iterators are asked to release theirs. An iterator in use does
- *    so at its next move. From an idle one, the thread that replaced the view takes it.
+ * 1. When the view is replaced, all iterators are asked to release their views. An iterator in use
+ *    does so at its next move. An idle iterator's view is taken away by the thread that replaced
+ *    the view.
  * 2. The next move opens a cursor over the current view, at the iterator's own sequence. Flushes
- *    and compactions keep what it sees, because that sequence is on the list of snapshots, or the
- *    caller's snapshot is.
+ *    and compactions keep what the iterator sees, because a snapshot at that sequence is on the
+ *    engine's list: the iterator's own, or the caller's.
  * 3. A lent entry stays valid: the iterator keeps the one block that contains it.
- * 4. A move sets `busy`, then reads `asked`. Here, `asked` is set for all iterators, then `busy` is
- *    read. Both sides need a memory barrier in between. Moves are frequent and new views are rare,
- *    so this file has the costly side (os/thread.h). If the kernel refuses the barrier, nothing is
- *    taken from idle iterators.
- * 5. A flush and a compaction may be here at once. A thread's barrier covers only an `asked` that
- *    was set before it. If the iterator has cleared the flag since, and the other thread has set it
- *    again, `busy` may be stale. So requests are numbered, and a thread leaves an iterator to the
- *    later request that has set its flag.
+ * 4. A move sets `busy`, then reads `asked`. The thread that takes views sets `asked` for all
+ *    iterators, then reads `busy`. Both sides need a memory barrier in between. Moves are frequent
+ *    and new views are rare, so the thread that takes views executes the costly half of the barrier
+ *    (os/thread.h). If the kernel refuses the barrier, nothing is taken from idle iterators.
+ * 5. A flush and a compaction may take views at the same time. A thread's barrier covers only an
+ *    `asked` that was set before the barrier. If the iterator has cleared `asked` since, and the
+ *    other thread has set it again, the first thread may read a stale `busy`. So requests are
+ *    numbered, and a thread skips each iterator whose `asked` was set by a later request.
  */
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/check.h"

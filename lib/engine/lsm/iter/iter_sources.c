@@ -39,9 +39,9 @@ static bool within(const sources *s, const kvi_version_file *f)
            (s->to.len == 0 || kvi_slice_cmp(f->smallest, s->to) < 0);
 }
 
-/* Completes the next source, which is a cursor over these files. A one-pass scan is told its upper
- * bound: it is usually short and has several sources, each of which would otherwise read far past
- * the end. */
+/* Completes the next source, which is a cursor over these files. In a one-pass scan, the cursor
+ * gets the scan's upper bound. Such a scan is usually short and has several sources, each of which
+ * would otherwise read ahead far past the bound. */
 static int add_tables(sources *s, kvi_version_file *const *files, uint32_t count)
 {
     int err;

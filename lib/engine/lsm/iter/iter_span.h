@@ -7,9 +7,10 @@
  * (sstable/cursor.h, invariant 7).
  *
  * 1. A step returns only a visible value that has no expiry time, is not large, and has another key
- *    than the entry before it. At any other entry it changes nothing, and the general move of
+ *    than the entry before it. At any other entry the step changes nothing, and the general move of
  *    iter.c continues.
- * 2. `span` is valid only at ITER_ON_ENTRY. Each general move that ends there sets it.
+ * 2. `span` is valid only at ITER_ON_ENTRY. Each general move that ends at ITER_ON_ENTRY sets
+ *    `span`.
  * 3. Entries that writers add to a memtable meanwhile are too new, so they do not end a span.
  *
  * Inline, because scans spend most of their time here. Called by iter.c, on the iterator's thread.
@@ -20,8 +21,8 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/shortcut.h"
 
-/** Ends the span before key, which is not below the current entry. So a key without the block's
- *  common prefix is above the whole block, and changes nothing. */
+/** Ends the span before `key`. `key` is never below the current entry. So if it lacks the block's
+ *  common prefix, it is above the whole block, and the span stays unchanged. */
 static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
 {
     size_t skip = s->block->layout.skip;
@@ -31,8 +32,8 @@ static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
 }
 
 /** Finds the following entries of the block that kvi_lsm_span_step() may return, after a move of
- *  iter.c has returned an entry. That move must have checked the entry against the range filter,
- *  which positions each part of the filter at the entry's key. */
+ *  iter.c has returned an entry. That move must have checked the entry against the range tombstones
+ *  (it->filter), because the check positions each part of the filter at the entry's key. */
 static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
 {
     kvi_sst_block_cursor *b = it->c->block;
