@@ -12,7 +12,7 @@
 #define FIRST_PAUSE_NS KVI_SECOND_NS
 
 /* The pauses between attempts while disk space or damage prevents a rewrite. They are long, because
- * that may last for ever, and an idle device should rarely wake. */
+ * the obstacle may last for ever, and an idle device should rarely wake. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
                                            .max_ns = 360 * KVI_SECOND_NS};
 

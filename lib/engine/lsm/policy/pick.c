@@ -169,8 +169,9 @@ static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
     pick->cover = cover;
 }
 
-/** Picks a step that takes one of these tables out of its level. If missing ranges prevent that,
- *  the tables under them go first, so that the damaged table can move. */
+/** Picks a step that takes one of these tables out of its level. If a damaged table with missing
+ *  ranges in the next level prevents that, picks a step for the blocking tables of that level
+ *  instead, so that the damaged table can move down. */
 static bool clear_way(const kvi_version *v, const kvi_lsm_pick_limits *limits, uint32_t level,
                       kvi_lsm_run run, kvi_lsm_pick *out)
 {

@@ -6,8 +6,10 @@
  * 1. Tables go down only with all tables that they overlap on their way.
  * 2. The output goes to the deepest level that is free under the input.
  * 3. No compaction reads a table with missing ranges (damage.h). Such a table is only moved. A
- *    table above it is split at its edges, so that it blocks only its own keys.
- * 4. Each part of a divided pick moves entries down, or splits a table. So repeated picks end.
+ *    table above the damaged one is split at the damaged table's first and last key, so that only
+ *    this key range is blocked.
+ * 4. Each part of a divided pick moves entries down, or splits a table. So repeating the pick
+ *    cannot go on for ever.
  * 5. Each part of a split table takes disk space of its own. On a small disk, the parts take half
  *    of the space at most, and are split again when their turn comes.
  */
@@ -84,16 +86,16 @@ bool kvi_lsm_pick_move(const kvi_version *v, kvi_lsm_pick *out);
  *  not be divided. */
 bool kvi_lsm_pick_fits(const kvi_lsm_pick *pick, const kvi_lsm_pick_limits *limits);
 
-/** Replaces a compaction that exceeds the limits by its first part. That is one with fewer tables
- *  or fewer levels, the split of its table, or a compaction that clears the way for level 0.
- *  Returns false, and leaves *pick undefined, if disk space or tables with missing ranges allow
- *  none of these. */
+/** Replaces a compaction that exceeds the limits by its first part. The first part is one of these:
+ *  a compaction with fewer tables or fewer levels, a split of the input table, or a compaction that
+ *  clears the way for level 0. Returns false, and leaves *pick undefined, if disk space or tables
+ *  with missing ranges allow none of these. */
 bool kvi_lsm_pick_divide(const kvi_version *v, const kvi_lsm_pick_limits *limits,
                          kvi_lsm_pick *pick);
 
 /** Returns the deepest level from 1 on in which no table overlaps these keys, or KVI_LSM_PICK_NONE.
- *  Skips busy_level, to which a compaction is writing. For an ingested table, whose keys are in no
- *  other table (ingest.h). */
+ *  Skips busy_level, to which a compaction is writing. This finds the level for an ingested table,
+ *  whose keys are in no other table (ingest.h). */
 uint32_t kvi_lsm_pick_free_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest,
                                  uint32_t busy_level);
 

@@ -10,7 +10,7 @@
 #include "system/base/check.h"
 
 /* A merge is due if it writes at most this many bytes for each 100 that it adds to an older run.
- * Two equal runs would need 200, so they are not merged. */
+ * Merging two equal runs writes 200 bytes per 100 added, so they are not merged. */
 #define MERGE_PERCENT      150u
 #define READ_REWRITES      32u /* a merge for readers may write this many bytes per merged byte */
 #define DELETE_REWRITES    8u  /* bytes that may be written per deleted byte */
@@ -19,8 +19,8 @@
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
 #define LOW_SPACE_WEIGHT   4u  /* raises the worth of freeing space on a full disk */
-/* On a full small disk, divides the worth of a split, so that the parts of earlier splits are
- * merged first. */
+/* On a small disk that is full, the worth of splitting a table is divided by this, so that the
+ * parts of earlier splits are merged first. */
 #define SPLIT_PENALTY      1024
 /* Overwritten entries are ignored while they total less than 1 / this of a memtable. Otherwise a
  * small store would be rewritten with every flush. */
@@ -45,12 +45,13 @@ typedef struct search {
 /** Sums over the tables of a candidate. */
 typedef struct tally {
     uint64_t bytes, entries, largest_run, newest_value;
-    /* The bytes that the merge adds to an older run: between levels, and within level 0. Each run
-     * counts by its size, or by that of all runs above it if that is less. */
+    /* The bytes that the merge adds to an older run: `merged` between levels, and `merged_level0`
+     * within level 0. Each run contributes its own size or the total size of the runs above it,
+     * whichever is less. */
     uint64_t merged, merged_level0;
     uint64_t written; /* like `bytes`, without the entries below level 0 that overwrite nothing */
-    /* Like `merged`, with less weight for runs that expire soon. merged_written counts the upper
-     * runs only by `written`, which leaves out ingested ones. */
+    /* Both fields are like `merged`, but give less weight to runs that expire soon. In addition,
+     * merged_written measures the upper runs by `written`, and so leaves out ingested runs. */
     uint64_t merged_living, merged_written;
     double life_ms;           /* longest time until one of the candidate's tables expires, or 0 */
     double weight;            /* weight of the candidate's oldest run: see weigh_by_life() */
@@ -70,8 +71,9 @@ static uint64_t replacing_bytes(const kvi_version_file *f)
     return f->new_keys < f->entries ? f->size - f->size / f->entries * f->new_keys : 0;
 }
 
-/** Returns the time until all of the table has expired or, if some entries never do, until half of
- *  it has. Returns 0 if that time has passed or never comes. */
+/** Returns the time until the whole table has expired. If some of its entries never expire, returns
+ *  the time until half of the table has expired. Returns 0 if that time has passed or never
+ *  comes. */
 static double life_ms(const search *s, const kvi_version_file *f)
 {
     int64_t end_ms = atomic_load(&f->dead_ms), now_ms = s->p->readers->now_ms;
@@ -81,9 +83,10 @@ static double life_ms(const search *s, const kvi_version_file *f)
     return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
 }
 
-/* Returns whether half of the table has expired for the snapshots. Usually only those that see all
- * of the table count, because the others may keep few of its values. But if a rewrite has left the
- * table half expired, all count, so that the next rewrite waits for their end. */
+/* Returns whether half of the table has expired, even for the snapshots. Usually only snapshots
+ * that see the whole table count, because older ones may keep few of its values. But if the table
+ * was already half expired when a rewrite created it, every snapshot that sees any of it counts.
+ * The next rewrite then waits until these snapshots have ended. */
 static bool is_half_expired(const search *s, const kvi_version_file *f)
 {
     int64_t stale_ms = atomic_load(&f->stale_ms);
@@ -93,9 +96,9 @@ static bool is_half_expired(const search *s, const kvi_version_file *f)
 }
 
 /** Sets t->weight, which scales the gain of merging this run with the newer ones. An expired table
- *  is dropped without a merge. So merging it gains only until it expires, and afterwards the output
- *  carries its entries as garbage. A table's weight is the cube of its remaining life divided by
- *  that of the output (COMPACTION.md). */
+ *  is dropped without a merge. So the gain of merging a table lasts only until the table expires,
+ *  and afterwards the output carries its entries as garbage. A table's weight is (its remaining
+ *  life / the output's remaining life) cubed (COMPACTION.md). */
 static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
 {
     double lost = 0;
@@ -114,8 +117,8 @@ static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
         lost > 0 ? 1 - (lost - lost / WEIGHT_LEAST_PART) / (double)kvi_lsm_run_bytes(run) : 1;
 }
 
-/** Adds what compacting f gains to t. `upper` says that the candidate has an older run than that of
- *  f. */
+/** Adds the gains of compacting f to t. `upper` says that the candidate also includes a run that is
+ *  older than f's run. */
 static void count_gains(const search *s, uint32_t level, const kvi_version_file *f, bool upper,
                         tally *t)
 {
@@ -203,7 +206,7 @@ static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tall
 }
 
 /** Returns what the candidate's runs have cost readers, if that pays for the merge. Otherwise
- *  returns 0, and lowers s->read_due to the read cost at which it will. */
+ *  returns 0, and lowers s->read_due to the read cost at which the merge will pay. */
 static double read_gain(search *s, const tally *t)
 {
     double lacking = (double)t->bytes - t->read_cost;
@@ -215,9 +218,9 @@ static double read_gain(search *s, const tally *t)
     return lacking > 0 ? 0 : t->read_cost;
 }
 
-/** Returns whether a candidate that reaches the oldest data may free any space. Deletes free none
- *  while a snapshot is older than all of them, and sees every value. Overwrites count while the
- *  upper levels together exceed TIGHT_PERCENT of the last one. */
+/** Returns whether a candidate that reaches the oldest data may free any space. Deletes free no
+ *  space while there is a snapshot that is older than all the deletes and sees every value.
+ *  Overwrites count while the upper levels together exceed TIGHT_PERCENT of the last level. */
 static bool may_free(const search *s, const tally *t)
 {
     uint64_t last = s->v->level[KVI_LSM_LAST_LEVEL].bytes;
@@ -243,9 +246,9 @@ static void offer(search *s, kvi_lsm_pick pick, double worth)
     s->worth = worth;
 }
 
-/** Offers a candidate when nothing else fits on a full disk. It may take the space that is reserved
- *  for other work. If that is too little, its output is estimated as if each of its deletes dropped
- *  an entry. */
+/** Offers a candidate when nothing else fits on a full disk. The compaction may take the space that
+ *  is reserved for other work. If even that space is too small, the size of the output is estimated
+ *  as if each delete dropped an entry. */
 static void offer_as_last_resort(search *s, const kvi_lsm_pick *pick, const tally *t)
 {
     uint64_t kept = t->entries - kvi_min_u64(2 * t->deletes, t->entries);
@@ -348,8 +351,8 @@ static void move_level0(search *s)
 }
 
 /** Judges the candidates of level 0. Small tables are merged within level 0, because in a level of
- *  their own they would soon force a merge of large runs. They go down only if that leaves one run,
- *  or if they cannot be merged. */
+ *  their own they would soon force a merge of large runs. Small tables move to a deeper level only
+ *  if that leaves a single run, or if they cannot be merged within level 0. */
 static void judge_level0(search *s)
 {
     const kvi_lsm_run all = kvi_lsm_run_of(s->v, 0);
@@ -381,7 +384,7 @@ static void offer_join(search *s, uint32_t level)
         offer(s, pick, pick.run[level].count);
 }
 
-/** Returns the gain of the entries that range tombstones hide, for each byte of the table. */
+/** Returns the gain, per byte of the table, of dropping the entries that range tombstones hide. */
 static double hidden_worth(const kvi_version_file *f)
 {
     uint32_t count = 0;
@@ -391,9 +394,9 @@ static double hidden_worth(const kvi_version_file *f)
     return (double)(count * DELETE_REWRITES) / KVI_VERSION_FILE_POINTS;
 }
 
-/** Judges the rewrite of each table that range tombstones overlap. These apply to every level, so a
- *  merge would gain no more than a rewrite. If `too_many` is set, the gain is the number of
- *  tombstones, not the space. */
+/** Judges the rewrite of each table that range tombstones overlap. Range tombstones apply to every
+ *  level, so a merge with deeper tables would gain no more than a rewrite in place. If `too_many`
+ *  is set, the gain is the number of tombstones, not the space. */
 static void judge_ranges(search *s, bool too_many)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -441,8 +444,9 @@ static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_
         }
 }
 
-/** Picks the oldest table that is due to be encrypted with the newest secret. The rewrite must fit
- *  beyond the reserve, because a checkpoint may keep the old file, so that it frees nothing. */
+/** Picks the oldest table that is due to be encrypted with the newest secret. The new table must
+ *  fit into the disk space beyond the reserve, because a checkpoint may keep the old file, and then
+ *  the rewrite frees nothing. */
 static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     uint64_t below = p->convert_below;

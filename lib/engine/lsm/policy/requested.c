@@ -112,8 +112,8 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     kvi_lsm_pick step;
 
     /* A table of the last level is done if it was written or checked since the request began. That
-     * includes one that the policy has rewritten for faster reads (`loose`). Otherwise the two
-     * could undo each other's work without end. */
+     * includes a table that the policy has rewritten for faster reads (`loose`). Otherwise the
+     * request and the policy could undo each other's compression without end. */
     if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file &&
         ((*f)->has_compression || (*f)->loose || !r->waiter))
         return false;
@@ -154,8 +154,8 @@ static void pick_join(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_vers
     }
 }
 
-/** Returns whether the request must rewrite f because it lacks the newest secret. That holds even
- *  if a damaged table blocks its way down. */
+/** Returns whether the request must rewrite f because it lacks the newest secret. The rewrite is
+ *  needed even if a damaged table keeps f from moving to a deeper level. */
 static bool needs_secret(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version_file *f)
 {
     return kvi_crypt_is_old(l->store.crypt, f->number) &&
@@ -251,8 +251,8 @@ kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
 
     *out = (kvi_lsm_pick){.level = KVI_LSM_PICK_NONE};
     while ((r = first_request(l)) != NULL) {
-        /* The request is not admitted yet. kvi_lsm_request_step() runs the task once more for
-         * it. */
+        /* The request arrived after kvi_lsm_requested_admit() ran. kvi_lsm_request_step() makes the
+         * compaction task run once more, and that run handles the request. */
         if (r->first_file == 0)
             return NULL;
         kvi_lsm_request_pick(l, r, v, limits, out);

@@ -6,25 +6,25 @@
  *
  * 1. The caller asks for one compaction at a time. So it can report progress or stop in between,
  *    and the engine knows a request only while its caller waits.
- * 2. A request has no position: each step looks at the current version. It ends although writes go
- *    on, because each step moves old entries down, or splits a table before such a step, or joins
- *    tables, or checks an old one.
+ * 2. A request has no position: each step looks at the current version. The request ends even while
+ *    writes go on, because each step makes progress. A step moves old entries down, splits a table
+ *    for such a move, joins tables, or checks an old table.
  * 3. Requested and other compactions take turns, so writers do not wait for the whole request.
  * 4. Tables with missing ranges (damage.h) stay, and so do the tables that they block.
  * 5. The caller flushes first, which wakes the compaction task. Until the first step has ended, the
- *    task begins only work that writers need. Otherwise it would often free the garbage itself, and
- *    the caller would report that nothing was freed.
- * 6. A request with a caller also applies the compression of this session. No table records its
- *    setting, so a dry run (output.h) measures the size that it would have. The table is rewritten
- *    if its size would change, or if it has too many keys to be built within the budget. A table
- *    that the policy has rewritten for faster reads (COMPACTION.md) since the first step stays as
- *    it is.
+ *    task begins only work that writers need. Otherwise the task would often free the garbage
+ *    itself, and the caller would report that nothing was freed.
+ * 6. A request with a caller also applies the compression of this session. Tables do not record
+ *    their compression setting, so a dry run (output.h) measures the size that a table would have
+ *    after a rewrite. The table is rewritten if its size would change, or if it has too many keys
+ *    to be built within the budget. A table that the policy has rewritten for faster reads
+ *    (COMPACTION.md) since the first step stays as it is.
  * 7. A request also rewrites each table of an encrypted store that lacks the newest secret. If a
- *    damaged table blocks its way down (4), it is rewritten within its level. A table with missing
- *    ranges is rewritten by its quarantine.
- * 8. A request ends when the deletions of the tables with an old secret are durable, and fails if
- *    one of them fails. It waits only a few seconds, because a checkpoint or an iterator may keep a
- *    table for any time.
+ *    damaged table keeps such a table from moving down (4), the table is rewritten within its
+ *    level. A table with missing ranges is rewritten by its quarantine.
+ * 8. A request ends when the deletions of the tables with an old secret are durable, and fails if a
+ *    deletion fails. It waits only a few seconds for the deletions, because a checkpoint or an
+ *    iterator may keep a table for any time.
  *
  * Any thread. The store is not closed while a caller waits.
  */
@@ -54,9 +54,9 @@ typedef struct kvi_lsm_request {
     uint32_t polls;     /* how often the request has checked that replaced tables are deleted */
 } kvi_lsm_request;
 
-/** Between these calls, compactions run only if writers need them. The caller of kv_compact() holds
- *  them back from before its flush until its first step has ended, so that it can report the freed
- *  space itself. */
+/** Between these calls, compactions run only if writers need them. kv_compact() holds other
+ *  compactions back from before its flush until its first step has ended. Otherwise they might free
+ *  space that kv_compact() should report as freed. */
 void kvi_lsm_request_hold(kvi_lsm *l);
 void kvi_lsm_request_release(kvi_lsm *l);
 
@@ -72,13 +72,13 @@ int kvi_lsm_request_step(kvi_lsm *l, kvi_lsm_request *r, kvi_lsm_waiter *waiter)
 uint64_t kvi_lsm_request_first_file(kvi_lsm *l);
 
 /** Sets `first_file` of the requests that have just arrived. Called before the version and the
- *  snapshots for the next compaction are read, so that these are at least as new as the
- *  requests. */
+ *  snapshots for the next compaction are read, so that the version and the snapshots are at least
+ *  as new as the requests. */
 void kvi_lsm_requested_admit(kvi_lsm *l);
 
 /** Sets *out to the next step of a waiting request, and returns that request. Returns NULL, and no
- *  compaction in *out, if no request has a step. Wakes the callers of the requests that have none
- *  left. */
+ *  compaction in *out, if no request has a step. Wakes the callers of the requests that have no
+ *  step left. */
 kvi_lsm_request *kvi_lsm_requested_pick(kvi_lsm *l, const kvi_version *v,
                                         const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out);
 
@@ -91,7 +91,7 @@ void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_
 /** Wakes the caller after its step was installed. */
 void kvi_lsm_requested_done(kvi_lsm *l, kvi_lsm_request *r, uint64_t read, uint64_t written);
 
-/** Makes all waiting callers fail with err and this thread's detail. */
+/** Makes all waiting callers fail with err and this thread's error detail. */
 void kvi_lsm_requested_fail(kvi_lsm *l, int err);
 
 #endif

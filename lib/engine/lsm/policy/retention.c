@@ -8,9 +8,9 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Replaces each snapshot's time by the minimum of it and all that follow. The times need not
- *  ascend: a snapshot of kvi_lsm_snapshot_take_at() may be later than one with a higher
- *  sequence. */
+/** Lowers each snapshot's time to the earliest time among that snapshot and the following ones. The
+ *  times need not ascend with the sequences: a snapshot of kvi_lsm_snapshot_take_at() may have a
+ *  later time than a snapshot with a higher sequence. */
 static void lower_times(kvi_buf *times)
 {
     int64_t earliest = INT64_MAX, ms;
@@ -118,8 +118,8 @@ uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq
 
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min)
 {
-    /* The table was not cleared for range tombstones newer than its oldest snapshot, which may
-     * still see what they hide. */
+    /* The result is capped at the oldest snapshot that sees the table. That snapshot may still see
+     * entries that newer range tombstones hide, so those entries were kept. */
     return s->ranges ? kvi_min_u64(first_seeing(s, seq_min), kvi_range_tombstones_last(s->ranges))
                      : 0;
 }
@@ -166,8 +166,8 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
     *keep = !hidden;
     if (hidden || !deletes(s, *tag, *value))
         return KV_OK;
-    /* A delete can go only if no snapshot is older, and nothing lies beneath. Otherwise it must
-     * hide the older entry that is kept. */
+    /* A delete can go only if no snapshot is older, and nothing lies beneath. Otherwise the delete
+     * is needed to hide an older entry that is kept. */
     if (seq <= snapshot_at(s, 0) && !s->beneath(s->user, key)) {
         *keep = false;
         return KV_OK;

@@ -23,8 +23,8 @@ typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 
 typedef struct kvi_lsm_retention {
     kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
-    /* One int64_t for each of `snapshots` but the last: the earliest time of that snapshot and the
-     * later ones. */
+    /* One int64_t for each element of `snapshots` except the last. It is the earliest time among
+     * that snapshot and all following ones. */
     kvi_buf times;
     uint64_t kept_from; /* every sequence from this one on counts as a snapshot */
     int64_t now_ms;
@@ -61,9 +61,9 @@ uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_
 int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, kvi_slice *value,
                             bool *keep) KVI_NODISCARD;
 
-/** Returns the time by which a value with a sequence of at least seq must have expired to be
- *  removed. That is the earliest time of the snapshots at or above seq, or the present if there are
- *  none. */
+/** Returns the cutoff time for values with a sequence of at least seq: such a value may be removed
+ *  if it has expired by that time. The cutoff is the earliest time of the snapshots at or above
+ *  seq, or the present if there are none. */
 int64_t kvi_lsm_retention_time(const kvi_lsm_retention *s, uint64_t seq);
 
 #endif

@@ -115,9 +115,9 @@ static bool may_join(const kvi_version_file *first, const kvi_version_file *f, u
            kvi_keyspace_is_copy(f->largest) == kvi_keyspace_is_copy(first->smallest);
 }
 
-/* Returns the longest run at the beginning of `among` that may be joined into one table: it is
- * within `aim`, and no table has more than two thirds of its bytes. The run is empty if there is
- * none. */
+/* Returns the longest run of tables at the beginning of `among` that may be joined into one table.
+ * The run's total size must be within `aim`, and no single table may have more than two thirds of
+ * the run's bytes. The run is empty if there is none. */
 static kvi_lsm_run gather(kvi_lsm_run among, uint32_t level, kvi_lsm_table_size aim)
 {
     kvi_lsm_run run = {among.files, 0};

@@ -7,20 +7,20 @@
  * 2. No level aims below shape.table_bytes.
  * 3. Tables grow only while the disk has space for many of them. The reserve grows with the
  *    largest table (disk_space.h). `spare` is the space beyond the reserve; 0: tables do not grow.
- * 4. Keys that arrive in order are never merged, so their tables stay small. A join makes one table
- *    of neighbours, if none has more than two thirds of their bytes. So a table grows by half each
- *    time that it is rewritten.
- * 5. The description of a table has two keys and is always in memory. With long keys, or in a very
- *    large store, the tables of every level are made so large that descriptions take half of
- *    shape.description_bytes.
+ * 4. Keys that arrive in order are never merged, so their tables stay small. A *join* merges
+ *    neighbouring tables into one, if none of them has more than two thirds of their total bytes.
+ *    So a table grows by at least half each time that it is rewritten.
+ * 5. The *description* of a table, its metadata with its first and last key, is always in memory.
+ *    With long keys, or in a very large store, the tables of every level are made so large that
+ *    descriptions take half of shape.description_bytes.
  * 6. All tables of level 0 are read at once, and each needs buffers for several keys. So level 0 is
  *    full when its descriptions take a quarter of shape.description_bytes.
- * 7. If key lengths differ widely, a split can raise the target size that descriptions need (5),
- *    and a join lower it again. So data that was split twice is not joined before it is merged, or
- *    the two would never end. The last level is exempt, because no data is under it that would
- *    cause a split.
- * 8. Each table takes whole blocks of the disk. So tiny ones are joined, however few they are, such
- *    as those of keys in order of which most have expired.
+ * 7. If key lengths differ widely, splitting a table can raise the target size that keeps the
+ *    descriptions within their memory (5), and a join can lower that size again. So data that was
+ *    split twice is not joined before it is merged. Otherwise splits and joins could alternate for
+ *    ever. The last level is exempt, because no data is under it that would cause a split.
+ * 8. Each table takes whole blocks of the disk. So tiny tables are joined, however few they are.
+ *    Such tables arise, for example, if keys arrive in order and most of them expire.
  */
 #ifndef KVI_LSM_TABLE_SIZE_H
 #define KVI_LSM_TABLE_SIZE_H
@@ -48,11 +48,11 @@ uint64_t kvi_lsm_step_bytes(const kvi_version *v, const kvi_lsm_sizes *shape, ui
 bool kvi_lsm_descriptions_fill_level0(const kvi_version *v, const kvi_lsm_sizes *shape);
 
 /** Returns whether small tables should be joined: there are twice as many as the store aims at,
- *  their metadata takes too much memory, or tiny ones waste disk blocks. Level 0 does not count, or
- *  a few small flushes would cause joins of old data. */
+ *  their metadata takes too much memory, or tiny ones waste disk blocks. Level 0 does not count,
+ *  because otherwise a few small flushes would cause joins of old data. */
 bool kvi_lsm_tables_are_many(const kvi_version *v, const kvi_lsm_sizes *shape);
 
-/** Picks a join, which merges adjacent small tables of a level from 1 on into one. Chooses the one
+/** Picks a join, which merges adjacent small tables of a level from 1 on into one. Chooses the join
  *  that writes the fewest bytes for each table that it saves. Returns false if there is none. */
 bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
                        const kvi_lsm_pick_limits *limits, uint32_t level, kvi_lsm_run among,
@@ -62,9 +62,10 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
  *  within its level. */
 uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick);
 
-/** Returns the number of tables up to which joins pause. Called after a join in v has written
- *  several tables instead of one, because their index was too large. No version records that, so
- *  the same join would be picked again. */
+/** Returns the number of tables that the store must exceed before joins resume. Called after a join
+ *  in v has written several tables instead of one, because a single index would have been too
+ *  large. No version records that outcome, so without a pause the same join would be picked
+ *  again. */
 uint32_t kvi_lsm_join_postponed(const kvi_version *v);
 
 #endif
