@@ -4,11 +4,11 @@
  * manifest/version.h).
  *
  * 1. A get runs within an epoch, except while it uses a file (read.h). A pinned value, which
- *    outlives the call, is referenced within it.
- * 2. It takes no lock. If memory has the answer and the value is small, it allocates nothing except
- *    to grow the caller's buffer.
- * 3. A pinned value is never in a memtable, because it would keep the whole memtable in memory.
- *    Nor is it in a mapping, which ends when its table is closed.
+ *    outlives the call, gets its reference within the epoch.
+ * 2. A get takes no lock. If memory has the answer and the value is small, it allocates nothing
+ *    except to grow the caller's buffer.
+ * 3. A pinned value is never in a memtable, because it would keep the whole memtable in memory. Nor
+ *    is a pinned value in a memory mapping, which ends when its table is closed.
  */
 #include "engine/lsm/read/read.h"
 
@@ -205,8 +205,9 @@ static int own_value(const kvi_lsm *l, hit *h)
     return err;
 }
 
-/* Searches all tables for the newest remaining entry. For a salvaged version whose levels are out
- * of order or have damaged tables (salvage.h), so that any table may have it. */
+/* Searches all tables for the newest remaining entry. This is for a salvaged version whose levels
+ * are out of order or have damaged tables (salvage.h), where any table may have the newest
+ * entry. */
 static int search_unordered(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
@@ -250,8 +251,8 @@ static void count_refusals(kvi_lsm *l, kvi_lsm_reads *reads, uint64_t n)
     }
 }
 
-/* Adds up the counters on a cache line that usually only this thread writes, so that gets share no
- * written cache line. */
+/* Adds the lookup's counters to the statistics of the epoch slot `slot`. Usually only this thread
+ * writes that cache line, so gets do not contend for it. */
 static void count(const lookup *k, uint32_t slot)
 {
     kvi_lsm_reads *reads = &k->l->reads[slot];
@@ -403,7 +404,7 @@ int kvi_lsm_get_from(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g, k
 }
 
 /* Returns the sequence at which the get reads. Must be called after the view was loaded, so that
- * the view lacks no entry that is visible at it (view.h, 2). */
+ * the view lacks no entry that is visible at that sequence (view.h, 2). */
 static uint64_t reader_seq(kvi_lsm *l, const kvi_lsm_get *g)
 {
     return g->seq == KVI_LSM_SEQ_LATEST ? atomic_load(&l->published) : g->seq;

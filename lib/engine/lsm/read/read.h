@@ -3,8 +3,8 @@
  *
  * 1. A reader whose keys are in memory stays within one epoch, and takes no reference.
  * 2. A reader leaves the epoch while it uses a file, because nothing that is retired can be freed
- *    while it is inside. It takes references to what it may still read: the version, the table, and
- *    the view only if it has further keys to look up in the memtables.
+ *    while the reader is inside. Before it leaves, the reader takes references to the version and
+ *    the table. It references the view only if it has further keys to look up in the memtables.
  */
 #ifndef KVI_LSM_READ_H
 #define KVI_LSM_READ_H
@@ -15,8 +15,8 @@ typedef struct kvi_lsm_reader {
     kvi_epoch_section section;
     kvi_lsm_view *view; /* NULL once the reader has left its epoch, unless keeps_view is set */
     bool keeps_view;
-    /* NULL until the reader first leaves its epoch, and then holds a reference. Only then are
-     * `table` and `deleted` valid. */
+    /* NULL until the reader first leaves its epoch; from then on it holds a reference. `table` and
+     * `deleted` are valid only while this is not NULL. */
     kvi_version *version;
     kvi_lsm_table *table; /* the last table whose file the reader has used, or NULL */
     /* If `view` is NULL: sequence of the newest range tombstone that covers the reader's key; 0:

@@ -16,7 +16,8 @@
 
 #include "engine/lsm/read/read.h"
 
-/* A get that takes longer has gone to the disk. This is three times a read from the page cache. */
+/* A get that takes longer than this has gone to the disk. The value is three times the duration of
+ * a read from the page cache. */
 #define SLOW_NS (30 * KVI_US_NS)
 
 #define EPOCH_READS   64u  /* limit of the reads within one epoch */

@@ -4,17 +4,19 @@
  * Robinson, "On Optimistic Methods for Concurrency Control", 1981). That takes three steps:
  *
  * 1. An observer (observer.h) is registered. It marks the set stale if a write that is published
- *    from then on meets the set: it puts or deletes one of the keys, also by a range.
+ *    from then on *meets* the set, which means that the write puts or deletes one of the set's
+ *    keys. A range delete counts, too.
  * 2. Without a lock, the current state is compared with the snapshot. That covers the writes that
  *    were published before step 1.
  * 3. Under `write_lock` the write is reserved, unless the set is stale, a write that is reserved
- *    but not published meets it, or a value that was read has expired.
+ *    but not published meets the set, or a value that was read has expired.
  *
  * So every write with a lower sequence has been checked, and no writer waits for a comparison. A
  * write that meets the set may fail, or change nothing. Hence only step 2 finds conflicts, and a
  * refusal in step 3 means that all steps are repeated.
  *
- * One thread at a time. Keys are not added between kvi_lsm_read_set_check() and the clearing.
+ * One thread at a time. Keys are not added between kvi_lsm_read_set_check() and
+ * kvi_lsm_read_set_clear().
  */
 #ifndef KVI_LSM_READ_SET_H
 #define KVI_LSM_READ_SET_H
@@ -28,8 +30,8 @@
 /** A read set. Its address must not change. */
 typedef struct kvi_lsm_read_set {
     /* A snapshot for the set to use instead of taking its own, or NULL. The owner may set this
-     * while the set has none. The snapshot must be taken before the first read, and must last until
-     * the set is cleared. */
+     * while the set has no snapshot yet. The snapshot must be taken before the first read, and must
+     * last until the set is cleared. */
     const kvi_lsm_snapshot *borrowed;
     /* private to the engine */
     kvi_lsm *lsm;
@@ -58,15 +60,15 @@ static inline uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r)
     return kvi_lsm_read_set_snapshot(r)->seq;
 }
 
-/** Add a key, or the range from <= key < to, to the set, for a read from its snapshot. from must be
- *  below to. Both fail like kvi_key_pool_take(). */
+/** These two functions add a key, or the range from <= key < to, to the set, for a read from its
+ *  snapshot. from must be below to. Both fail like kvi_key_pool_take(). */
 int kvi_lsm_read_set_add_key(kvi_lsm_read_set *r, kvi_slice key) KVI_NODISCARD;
 int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 /** Adds the expiry of a value that was read; 0: it has none. */
 void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 
-/** Reads a key from the snapshot like kvi_lsm_get_value(), at the snapshot's time, and adds it. If
- *  copy is NULL, a small value is valid until the next call on the set. */
+/** Reads a key from the snapshot like kvi_lsm_get_value(), at the snapshot's time, and adds the key
+ *  to the set. If copy is NULL, a small value is valid until the next call on the set. */
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;
 
@@ -74,9 +76,9 @@ int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_
  *  kvi_lsm_write_ops() checks. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
-/** After KVI_STALE, returns the sequence of the unpublished write that touches the set, or 0 if
- *  there was another reason. Until that write has ended (kvi_lsm_await_write()), another attempt
- *  would be refused again. */
+/** After KVI_STALE, returns the sequence of the unpublished write that touches the set, or 0 if the
+ *  commit was refused for another reason. Until that write has ended (kvi_lsm_await_write()),
+ *  another attempt would be refused again. */
 static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
 {
     return r->awaited;
