@@ -10,8 +10,8 @@
 /* Makes the file PLACE and its name durable, because the birth time that the caller saves must not
  * outlive the file. An existing file is opened only for reading: an overlay file system copies a
  * file that is opened for writing, and the copy has another birth time. If the sync of the name
- * fails, a later sync may not write it either. So the file is deleted, which is safe because its
- * birth time was not saved yet. */
+ * fails, a later sync may not write the name either. So after that failure the file is deleted,
+ * which is safe because its birth time was not saved yet. */
 static int make_durable(kvi_lsm *l, enum kvi_os_open how)
 {
     /* The file has no number, but kvi_lsm_dir_sync() needs one. */

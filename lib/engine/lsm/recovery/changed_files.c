@@ -23,8 +23,8 @@ static int stat_file(const kvi_lsm *l, const kvi_dir_entry *f, kvi_os_entry *out
 }
 
 /** Finds out whether other programs have changed or hard-linked CURRENT, the manifest or a log.
- *  Raises *newest_ns to the change times of the logs. A manifest older than its stamp is unchanged,
- *  because a power loss can cause that. */
+ *  Raises *newest_ns to the change times of the logs. A manifest whose change time is earlier than
+ *  the time stamp in it counts as unchanged, because a power loss can cause such a change time. */
 static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
                             const kvi_dir_listing *files, uint64_t *newest_ns)
 {

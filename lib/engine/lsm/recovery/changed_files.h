@@ -2,8 +2,9 @@
  * Finds out what other programs have done to a store's files since its last session.
  *
  * 1. The manifest and the logs are written in place. If one has a hard link, as after `cp -al`,
- *    recovery writes the log to tables and begins a new manifest. Then it only unlinks the shared
- *    files, so the other directory stays as it is. Tables never change, and may stay shared.
+ *    recovery writes the log to tables and begins a new manifest. Recovery never writes to the
+ *    shared files, but only unlinks them, so the other directory stays unchanged. Tables never
+ *    change, and may stay shared.
  * 2. Tools such as cp and tar sync nothing. A file that has changed after the time that is stamped
  *    in the manifest (manifest/manifest.h, 10) may be such a copy, and is synced before the store
  *    relies on it. If the manifest itself or CURRENT has changed, the directory counts as *copied*,
@@ -15,7 +16,7 @@
  *    writing with a table that is missing or incomplete. The exception is a cluster node that was
  *    not copied, because it gets the data from replicas (damage.h).
  * 5. A copy may also deliver files that the store does not need, such as an empty log. So after a
- *    change of the directory, the store skips the file numbers that they can have.
+ *    change of the directory, the store skips the file numbers that such files can have.
  *
  * One thread, while the store is being opened.
  */

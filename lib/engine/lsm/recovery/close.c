@@ -4,10 +4,11 @@
  * files that the next session does not need.
  *
  * The contents of the manifest and of the log are also in memory. So if another program has taken
- * one of these files away, or the manifest was found damaged, they are written to new files.
+ * one of these files away, or the manifest was found damaged, the close writes these contents to
+ * new files.
  *
  * Each later open would replay the writes that are only in the log, and a read-only one could never
- * flush them. So the close flushes them, unless they are few.
+ * flush them. So the close flushes these writes, unless they are few.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
@@ -17,8 +18,8 @@
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
-/* A close flushes a memtable with more bytes than this. Fewer are not worth the syncs of a
- * flush. */
+/* A close flushes a memtable with more bytes than this. A smaller memtable is not worth the syncs
+ * of a flush. */
 #define REPLAY_MAX ((size_t)256 << 10)
 
 static void deinit_state(kvi_lsm *l)
@@ -148,7 +149,8 @@ static int give_up_log(kvi_lsm *l)
 }
 
 /** Returns whether the next open would replay much of the log, and a flush can prevent that.
- *  Returns false if the write rate is limited, because a flush in a close cannot keep to it. */
+ *  Returns false if the write rate is limited, because a flush in a close cannot keep to that
+ *  limit. */
 static bool leaves_long_replay(kvi_lsm *l)
 {
     return l->room.followed && l->rate_limit.rate == 0 &&
@@ -184,8 +186,8 @@ static int settle(kvi_lsm *l)
         kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
                    kvi_log_text("step", "keep other programs away from the store's *.log files"));
     else if (!l->manifest.damaged)
-        /* If the manifest was overwritten, a log may have been, too. So only an intact one allows
-         * relying on the log. */
+        /* The close relies on the log only if the manifest is intact, because whatever has
+         * overwritten the manifest may have overwritten a log, too. */
         return sync_writes(l);
     r = l->manifest.damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
     if (r == KV_OK)
@@ -195,7 +197,8 @@ static int settle(kvi_lsm *l)
     return r;
 }
 
-/** Deletes the files that would not outlast the close, so that the ballast can take their space. */
+/** Deletes the files that the next session does not need, so that the ballast (the filler files
+ *  that hold reserved disk space) can take their space. */
 static void delete_leftovers(kvi_lsm *l)
 {
     kvi_lsm_compact_abandon(l);

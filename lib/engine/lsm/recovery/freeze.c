@@ -76,8 +76,8 @@ static int copy_whole(freezer *z, const kvi_dir_entry *f)
 }
 
 /** Lowers *end to the end of the records and their end marker. Later bytes are unused, or the
- *  writer is changing them. Leaves *end unchanged if the log seems damaged, or if a writer has
- *  encrypted the store meanwhile, because recovery judges that. */
+ *  writer is changing them. If the log seems damaged, or a writer has encrypted the store
+ *  meanwhile, leaves *end unchanged, so that recovery can judge the whole file. */
 static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64_t *end)
 {
     kvi_journal_reader reader;
@@ -100,7 +100,8 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
 }
 
 /** A log's header names the next log. Removes that link from the copied header if the next log
- *  exists but was not copied, so that recovery does not miss it (freeze.h, 7). */
+ *  exists but was not copied, so that recovery does not report the next log as missing (freeze.h,
+ *  7). */
 static void cut_link(freezer *z)
 {
     uint8_t *link = z->header + KVI_JOURNAL_LINK_NOTE;
@@ -113,8 +114,8 @@ static void cut_link(freezer *z)
         memset(link, 0, KVI_JOURNAL_NOTE_LEN);
 }
 
-/** Completes the copy of a log. Leaves the log out if its file has got another header meanwhile: it
- *  was then either flushed, or begun after the listing. */
+/** Completes the copy of a log. Leaves the log out if its header has changed meanwhile. Such a log
+ *  was either flushed, or begun after the directory was listed. */
 static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
@@ -132,7 +133,8 @@ static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, u
 }
 
 /** Copies a log. A file that only has the name of a log is not copied, because it may belong to
- *  another program and have any size. Recovery judges it (own_files.h). */
+ *  another program and have any size. Recovery decides whether such a file is the store's
+ *  (own_files.h). */
 static int take_log(freezer *z, const kvi_dir_entry *f)
 {
     kvi_os_entry entry;
@@ -267,8 +269,8 @@ static int copy_header(freezer *z, const kvi_dir_entry *f)
     return err;
 }
 
-/** Adds the listed files that the state does not name, but that may show it to be outdated
- *  (freeze.h, 9). */
+/** Adds the listed files that the copied manifest does not name, but that may show that manifest to
+ *  be outdated (freeze.h, 9). */
 static int take_newer_files(freezer *z, const kvi_dir_listing *before)
 {
     kvi_os_dir *live = z->dir->live;

@@ -72,8 +72,8 @@ static void held_prefetch(kvi_os_file *file, uint64_t offset, size_t len)
         held->ops->prefetch(held, offset, len);
 }
 
-/* Does nothing: kvi_lsm_frozen_dir_hold() has mapped the file already, because other threads may be
- * using it by now. */
+/* Does nothing: kvi_lsm_frozen_dir_hold() has mapped the file already. Mapping it here would be
+ * unsafe, because other threads may be using the file by now. */
 static void held_map(kvi_os_file *file)
 {
     (void)file;

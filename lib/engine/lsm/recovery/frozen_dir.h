@@ -4,11 +4,11 @@
  *
  * 1. A file is a copy in memory, a held descriptor, or a name that is passed on to the live
  *    directory. No other name exists. The id and the time of a file are those of its live name.
- * 2. It has no call that changes or locks anything. It has no link either, because the live name of
- *    a table may be gone. So a checkpoint copies from the descriptors.
- * 3. Its files must be closed before it.
+ * 2. The directory has no call that changes or locks anything. It cannot make hard links either,
+ *    because the live name of a table may be gone. So a checkpoint copies from the descriptors.
+ * 3. All files must be closed before the directory is closed.
  *
- * One thread fills it, while none of its files is open. Afterwards any thread may read.
+ * One thread fills the directory, while none of its files is open. Afterwards any thread may read.
  */
 #ifndef KVI_LSM_FROZEN_DIR_H
 #define KVI_LSM_FROZEN_DIR_H

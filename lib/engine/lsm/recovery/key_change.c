@@ -42,8 +42,8 @@ static bool may_be_journal(const kvi_dir_entry *f)
            f->kind == KVI_FILE_NAME_IS_NEW;
 }
 
-/** Counts the bytes of the files that lack the newest secret, for a read-only store. It deletes no
- *  orphan, so all such files count, whether or not they are in use. */
+/** Counts the bytes of the files that lack the newest secret, for a read-only store. Such a store
+ *  deletes no orphan, so all such files count, whether or not they are in use. */
 static void count_old_files(kvi_lsm *l, const kvi_dir_listing *files)
 {
     bool all = kvi_crypt_needs_change(l->store.crypt);

@@ -10,10 +10,12 @@
  *    only the new key does.
  * 2. No old log is continued or reused, because its header has the old keyring, and its tail has
  *    old records.
- * 3. A session cannot see whether an earlier one has completed the last two steps. So each one that
- *    asks for a change repeats them, and fails if they fail.
- * 4. If the tables need all entries of the keyring, a session with the old key comes first. It
- *    rewrites the tables of the secret with the fewest bytes, which frees that entry.
+ * 3. A session cannot see whether an earlier one has completed the last two steps. So each session
+ *    that asks for a key change repeats the deletions and the directory sync, and fails if they
+ *    fail.
+ * 4. If every entry of the keyring is still needed by some table, the store is first opened with
+ *    the old key. That session rewrites the tables of the secret that covers the fewest bytes,
+ *    which frees the entry of that secret.
  *
  * One thread, while the store is being opened.
  */

@@ -15,8 +15,8 @@
 
 #define RECEIPT_PREFIX "KEY-SYNCED-"
 #define RECEIPT_DIGITS 16u
-/* Limit of the receipts that are deleted. Repeated copies into one directory may have collected
- * many. */
+/* Limit of the receipts (files that record the sync of a key file) that are deleted. Repeated
+ * copies into one directory may have collected many. */
 #define RECEIPTS_MAX   4096u
 #define NEW_KEY_BYTES  ((size_t)32)
 

@@ -7,10 +7,10 @@
  * 2. The *receipt* is an empty file in the store's directory, which records that a key file was
  *    synced. Its name is a hash of that file's path and stamp (os/fs.h). A session that finds the
  *    receipt of its key file syncs nothing, unless it creates the store or may change its key. A
- *    lost receipt costs only another sync, so it is never synced itself.
- * 3. A missing key file is created only if the directory has no store, and no files of one. It is
- *    never replaced or deleted, because another store may use it, too. Of two processes that create
- *    it at once, both use the file of the first.
+ *    lost receipt costs only another sync, so receipts are never synced.
+ * 3. A missing key file is created only if the directory has no store, and no files of one. A key
+ *    file is never replaced or deleted, because another store may use it, too. Of two processes
+ *    that create it at once, both use the file of the first.
  * 4. A read-only session syncs nothing when it opens. If it has found no receipt, it syncs its key
  *    files before it makes a checkpoint.
  * 5. A pipe is read once, and is not synced.

@@ -90,7 +90,7 @@ static int read_records(kvi_lsm *l, const char *name, uint64_t number, kvi_os_fi
 }
 
 /* Reads a log into *out. If only synced records count, reads it twice, because the end marker that
- * shows which were synced comes after them. */
+ * shows which records were synced comes after these records. */
 static int read_log(kvi_lsm *l, const char *name, uint64_t number, kvi_os_file *file, contents *out)
 {
     uint64_t synced = out->synced_only ? 0 : UINT64_MAX;
@@ -140,7 +140,7 @@ int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
 }
 
 /* A table with missing ranges has the same sequence range as the damaged table that it has replaced
- * (damage.h, 1), so that range identifies f. */
+ * (damage.h, 1), so comparing sequence ranges shows whether f is that damaged table. */
 bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f)
 {
     contents orphan = {.seq = 0}, placeholder = {.seq = 0};

@@ -108,9 +108,10 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 }
 
 /** Examines a file that is named like a needed log, but has no valid header. Adds it to the store's
- *  files, notes it as ambiguous, or ignores it as another program's. A log consists of whole pages,
- *  and keeps its size if it is overwritten. A symbolic link to such a file makes the open fail: a
- *  writer that ignored it would lose writes that readers still see. */
+ *  files, notes it as ambiguous, or ignores it as another program's. The size helps to decide,
+ *  because a log consists of whole pages, and keeps its size if it is overwritten. A symbolic link
+ *  to a file of such a size makes the open fail, because a writer that ignored the link would lose
+ *  writes that readers still see. */
 static int examine_log(classifier *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;

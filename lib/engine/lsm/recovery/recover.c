@@ -50,7 +50,7 @@ static int link_segment(kvi_lsm_segment *s, uint64_t next_log)
 }
 
 /** Makes the replayed log durable, so that what readers see now also exists after the next crash.
- *  Each segment from that of the last record on may have a torn tail. */
+ *  The segment with the last record, and each later segment, may have a torn tail. */
 static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
 {
     KVI_LIST_EACH(n, &replay->segments) {
@@ -74,8 +74,9 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-/* Overwrites the first record of a log, so that it is empty. Syncs the whole file: it may be an
- * unsynced copy, which a power loss would leave without its header, like a destroyed log. */
+/* Overwrites the first record of a log, so that it is empty. Syncs the whole file, because it may
+ * be an unsynced copy. A power loss could leave such a copy without its header, and it would then
+ * look like a destroyed log. */
 static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 {
     static const uint8_t no_record[KVI_JOURNAL_RECORD_HEADER];
@@ -96,8 +97,8 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 
 /** Empties the logs after the last used one on disk, before new records reuse their sequence
  *  numbers. These are the logs after a gap, and those that look empty, perhaps only in the page
- *  cache. Deleting them is not enough: if the directory sync is missed, no later session can see
- *  that it must repeat it. */
+ *  cache. Deleting these logs is not enough: if the directory is not synced afterwards, no later
+ *  session can tell that this sync is still needed. */
 static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
 {
     int r = KV_OK;
@@ -244,8 +245,9 @@ static bool is_orphan(const kvi_dir_entry *f, const kvi_buf *referred)
 }
 
 /** Returns whether the unreferenced f is a lost table that was put back after a quarantine or a
- *  salvage, and so must not be deleted. Renames it over its NAME.damaged file. If too little is
- *  left of that file to prove that it is the store's, both stay as they are. */
+ *  salvage, and so must not be deleted. Renames such a table over its NAME.damaged file. But if too
+ *  little is left of NAME.damaged to prove that it belongs to the store, both files stay as they
+ *  are. */
 static bool keep_missed_table(kvi_lsm *l, const kvi_dir_listing *files, const kvi_dir_entry *f,
                               const char *name)
 {
@@ -332,8 +334,8 @@ static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *
            replay->last_log == state->closed.newest_log && !replay->last_log_continued;
 }
 
-/** Checks that no write is missing, in case a file that only looks like a log (own_files.h, 3) is a
- *  destroyed one. */
+/** Checks that no write is missing, for a directory with a file that is named like a log but has no
+ *  valid header (own_files.h, 3). That file may be a destroyed log. */
 static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
                            const kvi_lsm_replay *replay)
 {
@@ -395,8 +397,8 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
 }
 
 /** Checks that the logs which the last close has recorded exist. A manifest from before release
- *  0.6.0 records no other logs. And the newest log that it records may since have been deleted in
- *  favour of an earlier one, so any needed log will do in its place. */
+ *  0.6.0 records no logs besides those. The newest log that such a manifest records may since have
+ *  been deleted in favour of an earlier one, so any needed log is accepted in its place. */
 static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_dir_entry log = {state->closed.newest_log, KVI_FILE_NAME_IS_LOG};
@@ -418,8 +420,8 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
 static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
-    /* New files must get numbers of the newest secret. A salvage may have found a keyring, but no
-     * file with that secret. */
+    /* New files must get numbers in the range of the newest secret. The highest existing number may
+     * be lower, because a salvage may have found a keyring, but no file with that secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
     int r = l->salvage.guessed ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
 
@@ -453,7 +455,7 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
 }
 
 /** Loads the manifest, and lists the store's files. A salvage must not pass over a table that it
- *  fails to read, because it may need one that the manifest does not name. */
+ *  fails to read, because the salvage may need a table that the manifest does not name. */
 static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
     kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},

@@ -3,9 +3,9 @@
  *
  * 1. Of the files in use, CURRENT is deleted first, and durably. So no crash leaves a store that
  *    opens with a part of its data.
- * 2. The lock file is deleted last. So it shows that the remaining files are those of a store, and
- *    not copies of some.
- * 3. Only the store's own files are deleted (own_files.h). Ambiguous ones stay.
+ * 2. The lock file is deleted last. So after a crash, the lock file shows that the remaining files
+ *    belong to a store, and are not stray copies of store files.
+ * 3. Only the store's own files are deleted (own_files.h). Files whose owner is uncertain stay.
  */
 #include <stdio.h>
 #include <string.h>
@@ -116,7 +116,8 @@ static int unlink_kept_journal(const kvi_lsm_prover *p, const kvi_dir_entry *f)
 }
 
 /* Deletes the damaged logs and manifests that a salvage has kept, which no listing of the store
- * includes. Recognizing them may need the store's id in CURRENT, so they are deleted before it. */
+ * includes. Recognizing them may need the store's id in CURRENT, so they are deleted before
+ * CURRENT. */
 static int unlink_kept_journals(kvi_os_dir *dir, const kvi_mem *mem)
 {
     kept_journals kept = {.err = KV_OK};
@@ -162,9 +163,9 @@ static int unlink_all(kvi_os_dir *dir, const kvi_dir_listing *l)
     return err ? err : unlink_if_empty(dir, KVI_FILE_NAME_LOCK);
 }
 
-/* Removes the store from an open directory. Checks that there is one before it locks, because
- * locking creates a file. Lists the files again afterwards, because another process may have used
- * the store meanwhile. */
+/* Removes the store from an open directory. Checks that there is a store before it locks the
+ * directory, because locking creates a file. Lists the files again afterwards, because another
+ * process may have used the store meanwhile. */
 static int remove_in(kvi_os_dir *dir, const kvi_mem *mem, const char *path)
 {
     enum kvi_os_locked locked_by = KVI_OS_LOCKED_BY_OTHER;

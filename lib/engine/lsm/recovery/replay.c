@@ -27,8 +27,9 @@ static bool compaction_is_behind(const kvi_lsm_replay *r)
     return r->version->level[0].count >= r->lsm->shape.level0_compact;
 }
 
-/** Returns the size of the first memtable. It is full-sized if compaction is behind, because small
- *  tables would make that worse. The log then grows instead. */
+/** Returns the size of the first memtable. The first memtable is usually small. But if compaction
+ *  is behind, it has the full size, because flushing small tables would add to the backlog. The log
+ *  then grows instead. */
 static size_t first_bytes(const kvi_lsm_replay *r)
 {
     const kvi_lsm_sizes *shape = &r->lsm->shape;
@@ -111,8 +112,8 @@ static int spill(kvi_lsm_replay *r)
     atomic_store(&l->published, r->last_seq); /* retention.h takes this for the newest sequence */
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     /* Records the file numbers in the manifest before a table gets writes that may be unsynced. A
-     * salvage skips that, because it is repeated after a crash. So does a hard-linked manifest,
-     * which must not change. */
+     * salvage skips this step, because it is repeated after a crash. The step is also skipped if
+     * the manifest is hard-linked, because such a file must not change. */
     if (result == KV_OK && r->last_seq > r->closed_seq && !l->salvage.begun && !l->changes.shared)
         result = kvi_manifest_reserve(&l->manifest,
                                       atomic_load(&l->next_file) + KVI_LSM_LOG_DISTANCE_MAX);
@@ -343,8 +344,8 @@ static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, u
                                                          l->store.id, number, l->store.crypt);
 }
 
-/** Reports a log that a file has named but that is missing, unless records in a later log show that
- *  nothing is lost. A salvage only records the loss. */
+/** Fails if the manifest or a log links to a log that is missing, unless records in a later log
+ *  show that nothing is lost. A salvage only records the loss. */
 static int check_missing(kvi_lsm_replay *r)
 {
     uint64_t missing = r->missing;
@@ -474,8 +475,9 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     if (result == KV_ENOTFOUND)
         result = KV_OK;
     used = reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named;
-    /* Ignores the link of a log below the named one: an earlier recovery may have emptied that log,
-     * and deleted the one that it names. */
+    /* r->named is the log that is expected next. The link of a log with a lower number is ignored,
+     * because an earlier recovery may have emptied that log, and deleted the log that the link
+     * points to. */
     if (number >= r->named)
         r->named = used ? kvi_journal_reader_next_log(&reader) : 0;
     if (!*end && used)
@@ -486,8 +488,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > usable_size(&reader);
     if (records && !*end)
         r->last_with_records = number;
-    /* An empty log is dropped, because its name may not be on disk, unless it was closed cleanly or
-     * another file names it. */
+    /* An empty log is kept only if it was closed cleanly or another file names it. Otherwise its
+     * name may not be on disk, so it is dropped. */
     kept = result == KV_OK && !*end && (records || reader.finished || named) && !l->read_only;
     if (kept)
         result = keep_segment(r, &reader, records);

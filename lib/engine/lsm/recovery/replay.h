@@ -8,16 +8,17 @@
  *    known to be synced, is corruption, because older segments were synced first.
  * 3. A full memtable becomes immutable and is flushed in the background, like any other. The first
  *    memtable is small. So opening a store with a short log does not need the memory of a large
- *    one, and a log that grows from session to session is flushed before it is long. Only if too
- *    many memtables are full is the oldest written to a table, to which nothing refers yet.
- *    Otherwise the replay changes nothing on disk.
+ *    memtable, and a log that grows from session to session is flushed before it is long. If too
+ *    many memtables are full, the replay writes the oldest to a table, to which no manifest refers
+ *    yet. Otherwise the replay changes nothing on disk.
  * 4. A read-only replay writes nothing. It sizes each memtable as a writer does: the usual size, or
- *    that of a larger write. So the log of a writable store fits into the same budget. It may keep
- *    more memtables than a writer, for the log of a larger budget. The last memtable is empty if
- *    the budget has space for it.
+ *    that of a larger write. So the log of a writable store fits into the same budget. The replay
+ *    may keep more memtables than a writer, to hold a log that was written with a larger budget.
+ *    The last memtable is empty if the budget has space for it.
  * 5. The log is continued in the newest segment that has a record, was closed cleanly, or is named
- *    by another file (log_segment.c, 7), because the name of that one is on disk. A named segment
- *    that is missing is corruption, unless a later one continues the sequence without a gap.
+ *    by another file (log_segment.c, 7), because the name of such a segment is known to be on disk.
+ *    A named segment that is missing is corruption, unless a later one continues the sequence
+ *    without a gap.
  * 6. If a record does not fit into the budget, the rest of the log is only measured, so that the
  *    error can name a budget that is enough for all of it.
  */
@@ -51,7 +52,7 @@ typedef struct kvi_lsm_replay {
     uint64_t last_used;
     uint64_t last_log;          /* number of the newest log that was read; 0: none */
     uint64_t last_with_records; /* like last_log, among the logs with a record before any gap */
-    /* A session may have written to `last_log`, or to a later log, since that was closed
+    /* A session may have written to `last_log`, or to a later log, since `last_log` was closed
      * cleanly. */
     bool last_log_continued;
     /* Memtable bytes that must be in memory at once: those of the largest record or, in a read-only
@@ -61,15 +62,16 @@ typedef struct kvi_lsm_replay {
     bool exceeds_budget; /* a record does not fit, so the rest of the log is only measured */
 } kvi_lsm_replay;
 
-/** Prepares the replay of the logs among files that the manifest's state needs. files outlives r.
- *  References the version. */
+/** Prepares the replay of those logs in `files` that the manifest's state needs. `files` must
+ *  outlive r. Takes a reference to the state's version. */
 int kvi_lsm_replay_init(kvi_lsm_replay *r, kvi_lsm *l, const kvi_dir_listing *files,
                         const kvi_manifest_state *state) KVI_NODISCARD;
 void kvi_lsm_replay_deinit(kvi_lsm_replay *r);
 int kvi_lsm_replay_run(kvi_lsm_replay *r) KVI_NODISCARD;
 
 /** Writes everything that was replayed to tables, to which nothing refers yet, so that no log is
- *  needed any more. For a salvage, a key change, or shared files. */
+ *  needed any more. Used for a salvage, for a key change, and if the store's files are
+ *  hard-linked. */
 int kvi_lsm_replay_flush(kvi_lsm_replay *r) KVI_NODISCARD;
 
 #endif

@@ -3,15 +3,16 @@
  *
  * A write is *unknown* if it is neither flushed according to the manifest, nor in a log that the
  * manifest needs. Comparing with the last recovered sequence is not enough, because a salvage
- * continues after a gap. A table that a crash left of a flush or of a salvage has no unknown write.
+ * continues after a gap. A table that is left over from a crashed flush or salvage has no unknown
+ * write.
  *
  * 1. If a newer table or log has an unknown write, the manifest is an older copy. Then all tables
  *    are merged, as without a manifest. A manifest with a higher number is not preferred: it may be
  *    from the directory over which a newer backup was copied.
- * 2. The replay then skips the records before the newest entry of any table. Their logs are kept,
- *    because the tables that have these writes may be missing.
+ * 2. The replay then skips the records before the newest entry of any table. The logs of the
+ *    skipped records are kept, because the tables that have these writes may be missing.
  * 3. Any other file with an unknown write may have writes that the store has dropped after a crash.
- *    So it is not used, but a salvage keeps it.
+ *    So a salvage does not use such a file, but keeps it.
  */
 #include "engine/crypt/crypt_file.h"
 #include "engine/lsm/engine.h"
@@ -210,8 +211,8 @@ static int describe(const kvi_dir_entry *f, kvi_file_name name)
     return kvi_error_set(KV_ECORRUPT, "%s has later writes than the manifest", name);
 }
 
-/** Sets *newer to a file with later writes, which shows that the manifest is an older copy, if
- *  there is one. Lowers *min_log to the first log with such writes. */
+/** Looks for a file whose later writes show that the manifest is an older copy, and sets *newer to
+ *  that file. Lowers *min_log to the first log with such writes. */
 static int find_newer(const survey *s, const kvi_dir_listing *files,
                       const kvi_manifest_state *state, kvi_dir_entry *newer, uint64_t *min_log)
 {
@@ -231,8 +232,8 @@ static int find_newer(const survey *s, const kvi_dir_listing *files,
     return r;
 }
 
-/** Marks the logs to be kept whose records the replay from this state skips, because the tables
- *  with these writes may be missing. */
+/** Marks a log to be kept if the replay from this state skips its records, because the tables with
+ *  these writes may be missing. */
 static int keep_skipped_logs(const survey *s, const kvi_manifest_state *state)
 {
     const run *runs = runs_begin(s);

@@ -1,24 +1,26 @@
 /*
  * Reconstructs the contents of the manifest from other files; see salvage.h.
  *
- * 1. The checksums of all files depend on the store's identity. It is in CURRENT and in the header
- *    of each log and manifest. Without one of these, nothing can be read. CURRENT counts as
- *    missing if no journal has its identity, and two agree on another.
+ * 1. The checksums of all files depend on the store's identity. The identity is in CURRENT and in
+ *    the header of each log and manifest. Without one of these files, nothing can be read. CURRENT
+ *    counts as missing if no log or manifest has the identity in CURRENT, and two of them agree on
+ *    another identity.
  * 2. The newest manifest is as good as the one that CURRENT named, if it is intact and all of its
  *    tables exist, and no other file has later writes (salvage_newer.c).
  * 3. Otherwise each table that can be opened belongs to the store. Some may have been compacted but
  *    not deleted yet, or may be incomplete. Merging them by sequence does no harm, except that a
  *    deleted key may reappear if its delete was compacted away.
- * 4. Range tombstones are only in the manifest. Those that can still be read apply, because they
- *    hide only older entries.
+ * 4. Range tombstones are only in the manifest. The tombstones that can still be read are applied,
+ *    because they hide only older entries.
  * 5. The keyring is that of the newest file that has one, because CURRENT may be an older copy. The
- *    key is checked against it before any other file is judged. A CURRENT with an older keyring
- *    counts as missing.
+ *    key is checked against that keyring before any other file is judged. A CURRENT with an older
+ *    keyring counts as missing.
  * 6. Anyone can forge an unencrypted table, and the holder of an old key can forge a table from
- *    before the key change. So a table that no manifest names needs KV_ENCRYPT_EXISTING if it is
- *    unencrypted, and that flag or old_store_key if it has an old secret.
- * 7. The table format is the highest that the manifest or a table has. So a salvage never takes a
- *    store away from the releases that could read it.
+ *    before the key change. So if no manifest names a table, the options must allow it. An
+ *    unencrypted table needs KV_ENCRYPT_EXISTING, and a table with an old secret needs that flag or
+ *    old_store_key.
+ * 7. The table format is the highest that the manifest or a table has. So every release that could
+ *    read the store can still read it after the salvage.
  */
 #include "engine/journal/journal_check.h"
 #include "engine/lsm/engine.h"
@@ -105,8 +107,8 @@ static int check_current(const kvi_lsm *l, const kvi_dir_listing *files, bool *f
 }
 
 /** Unlocks the newest intact keyring in the header of a log or manifest, because CURRENT may be an
- *  older copy. `newest` is the manifest number in CURRENT, whose keyring is unlocked already, or
- *  0. */
+ *  older copy. If the keyring of CURRENT is unlocked already, `newest` is the manifest number in
+ *  CURRENT. Otherwise it is 0. */
 static int find_keyring(kvi_lsm *l, const kvi_dir_listing *files, uint64_t newest)
 {
     /* If no keyring is found, the store is unencrypted. */
@@ -185,12 +187,12 @@ static int read_manifest(kvi_lsm *l, uint64_t number, kvi_manifest_state *out, k
 
 /**
  * Reads the manifest that CURRENT named or, if that fails, the newest one that can be read at least
- * in part. Returns KV_ENOTFOUND if there is none. Sets *whole if it is as good as the one that
- * CURRENT named.
+ * in part. Returns KV_ENOTFOUND if there is none. Sets *whole if the manifest that was read is as
+ * good as the one that CURRENT named.
  *
  * A manifest that is newer than the one CURRENT names is from an unfinished salvage, and is not
- * trusted. It does not know which tables were removed before, and these may have data that was
- * deleted since.
+ * trusted. Such a manifest does not record which tables were removed earlier, and those tables may
+ * have data that was deleted since.
  */
 static int read_manifests(kvi_lsm *l, const kvi_dir_listing *files, uint64_t named,
                           kvi_manifest_state *out, kvi_buf *removed, bool *whole)
@@ -335,9 +337,9 @@ static bool is_removed(const kvi_buf *removed, uint64_t table)
     return false;
 }
 
-/** Appends the descriptions of all tables that can be opened, and that no manifest has removed, to
- *  `files`, with a reference each. `known` is a manifest's version that may describe some of them,
- *  or NULL. */
+/** Appends a referenced description to `files` for each table that can be opened, unless a manifest
+ *  has removed that table. `known` is a manifest's version that may describe some of them, or
+ *  NULL. */
 static int open_tables(kvi_lsm *l, const kvi_dir_listing *listing, const kvi_buf *removed,
                        const kvi_version *known, kvi_buf *files)
 {

@@ -27,9 +27,10 @@ static int read_entries(kvi_sst_table *t)
     return r;
 }
 
-/** Returns KV_ECORRUPT if entries of the table are lost, or if only the end of its file is. A
- *  salvage must handle the latter too: in a standalone store no quarantine replaces an incomplete
- *  file, because a copy may still complete it. */
+/** Returns KV_ECORRUPT if entries of the table are lost, or if the end of its file is missing
+ *  although no entry is lost. A salvage must handle the second case, too. In a standalone store,
+ *  the usual damage handling never replaces an incomplete file, because a running copy may still
+ *  complete it. */
 static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
