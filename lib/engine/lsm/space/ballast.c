@@ -17,8 +17,8 @@
 #define WRITING_PAUSE_NS (500 * KVI_MS_NS)    /* least time between quota tests that write zeros */
 #define LIMIT_AGE_NS     (60 * KVI_SECOND_NS) /* age at which a hidden disk limit is tested again */
 /* A trial allocation has at least PROBE_BUDGETS times the memory budget, or PROBE_LEAST bytes if
- * that is less. So it finds a small quota early, while there is still space for the ballast that a
- * small disk needs. */
+ * that is less. So the trial finds a small quota early, while there is still space for the ballast
+ * that a small disk needs. */
 #define PROBE_BUDGETS    8u
 #define PROBE_LEAST      (UINT64_C(32) << 20)
 
@@ -183,7 +183,7 @@ bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l)
 /* --- the size ----------------------------------------------------------------------------- */
 
 /** Returns the largest size that the ballast may have: seven eighths of the free space, including
- *  its own. Requires the lock. */
+ *  the space that the ballast already holds. Requires the lock. */
 static uint64_t possible_bytes(const kvi_lsm *l)
 {
     uint64_t left = kvi_lsm_disk_space_for_ballast(l);
@@ -283,8 +283,8 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
         any = true;
     if (any)
         b->paused_ns = now_ns(l) + KVI_SECOND_NS;
-    /* Allows failed work a retry. That includes work that has used up the ballast: it was planned
-     * for more space than there is, and is planned smaller now. */
+    /* Lets failed work try again. That includes work that has used up the ballast by itself. Such
+     * work was planned for more space than the disk has, and its retry is planned smaller. */
     if (any || (b->given && now_ns(l) >= b->replanned_ns)) {
         b->replanned_ns = now_ns(l) + KVI_SECOND_NS;
         atomic_store(&l->disk_space.retries, UINT32_MAX);
@@ -310,7 +310,7 @@ bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
 
 void kvi_lsm_ballast_note_no_file(kvi_lsm *l)
 {
-    /* Allows work that has just failed a retry, because it is now planned with fewer files. */
+    /* Lets work that has just failed try again, because the retry is planned with fewer files. */
     if (!kvi_lsm_ballast_files_are_scarce(l))
         atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.ballast->few_files_ns, now_ns(l) + LIMIT_AGE_NS);
@@ -357,8 +357,8 @@ static bool probe_is_due(const kvi_lsm *l, uint64_t used, uint64_t most)
     return atomic_load(&b->probes_write) ? age_ns >= WRITING_PAUSE_NS : changed;
 }
 
-/** Tries to allocate `most` bytes, and records a quota if the disk gives fewer. Returns whether it
- *  gave all. Requires the lock. */
+/** Tries to allocate `most` bytes, and records a quota if the disk gives fewer. Returns whether the
+ *  disk gave all of them. Requires the lock. */
 static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -395,8 +395,8 @@ static void probe(kvi_lsm *l, uint64_t needed)
     if (quota == 0) {
         (void)probe_for(l, used, most, b->refused);
     } else {
-        /* The quota has shrunk the store's sizes, and so `needed`. It counts as gone only if the
-         * reserve of a large disk would fit. */
+        /* A known quota has made the store shrink its sizes, so `needed` is small, too. The quota
+         * therefore counts as gone only if the reserve for a large disk would fit. */
         uint64_t usual = kvi_min_u64(left + left / 2 + KVI_LSM_BALLAST_LEAST_BYTES, allowed);
         uint64_t ample = kvi_min_u64(kvi_max_u64(most, 2 * l->room.ample.reserve_bytes), allowed);
 

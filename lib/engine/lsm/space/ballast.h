@@ -1,26 +1,30 @@
 /*
- * Ballast: files of zeros that hold a part of the reserve (disk_space.h). Deletes make a full disk
- * usable again, but they need a little space for the tables that free the rest. The free space that
- * a disk reports does not guarantee that space: other programs may take it, a quota or a lack of
- * inodes may forbid its use, and an overwrite needs some if the block is shared with a copy.
+ * Ballast: files of zeros that hold a part of the store's reserved disk space (disk_space.h).
+ * Deletes make a full disk usable again, but they need a little space for the tables that free the
+ * rest. The free space that a disk reports does not guarantee that space: other programs may take
+ * it, a quota or a lack of inodes may forbid its use, and an overwrite needs new space if the block
+ * is shared with a copy.
  *
  * 1. To the store, the ballast is free space. A call that finds no space deletes one file of the
  *    ballast after another, until it succeeds (ballast_dir.h). The ballast takes the space back as
- *    soon as a table is deleted. So the store never gives up more of it than it is using.
+ *    soon as a table is deleted. So the store never gives up more of the ballast than its own files
+ *    are using.
  * 2. If the ballast cannot get space or inodes that the disk reports as free, the store has none
  *    left either. Puts are refused then, while the ballast still has what deletes need.
- * 3. disk_space.c decides its size. It takes at most seven eighths of the space left.
+ * 3. disk_space.c decides the size of the ballast, which takes at most seven eighths of the space
+ *    left.
  * 4. The files are never synced, because a file that a power loss takes frees its space. They have
  *    fixed names, and no listing of the store includes them. A session looks for them only when it
  *    needs them.
- * 5. On a small disk, the store's own limit counts like the size of the disk.
- * 6. A quota is found before it is reached, by a *probe*: a short allocation of twice the space
- *    that the store may need before its next measurement. The result counts like the size of the
- *    disk. A store that is not growing makes no probe. If the file system allocates space only by
- *    writing it, the store keeps the ballast of a full disk instead, and probes after a refusal.
+ * 5. On a small disk, the limit kv_options.disk counts like the size of the disk.
+ * 6. A quota is found before it is reached, by a *probe*: a brief trial allocation of twice the
+ *    space that the store may need before its next measurement. The result counts like the size of
+ *    the disk. A store that is not growing makes no probe. Some file systems allocate space only by
+ *    writing it. There, the store does not probe in advance. It keeps as much ballast as on a full
+ *    disk, and probes only after the disk has refused a call.
  * 7. The smallest ballast (KVI_LSM_BALLAST_LEAST_BYTES) is too small for a flush and its edit of
- *    the manifest. An edit that is refused halfway would stop deletes (doubt.h), so tables get none
- *    of its bytes.
+ *    the manifest. An edit that is refused halfway would stop deletes (doubt.h), so only the log
+ *    and the manifest may use the bytes of that ballast, and tables may not.
  *
  * A store in memory or read-only has no ballast, and the functions do nothing there. Any thread may
  * call them, under any lock of the engine unless they say otherwise.
@@ -71,7 +75,8 @@ typedef struct kvi_lsm_ballast {
     uint64_t most_held; /* the largest size of the ballast in this session */
     uint64_t paused_ns; /* no file is created before this time */
     bool given;         /* a ballast file was deleted since background work last failed */
-    /* Before this time, failed work gets no retry just because it has used up ballast files. */
+    /* Work that has used up ballast files and still failed gets a retry, but not before this
+     * time. */
     uint64_t replanned_ns;
     uint64_t proved; /* size to which the store's files could grow at the last test for a quota */
     uint64_t probed_used; /* size of the store's files at the last test for a quota */
@@ -95,9 +100,10 @@ bool kvi_lsm_ballast_give(kvi_lsm *l);
  *  and tables may not. Requires the ballast's lock. */
 bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l);
 
-/** Deletes all ballast files, for work that has failed at a call that cannot be repeated, such as a
- *  sync. Deletes none if the ballast is kept for the log and the manifest (7). Returns whether it
- *  deleted any. The ballast is not refilled for a second, so that the work is repeated only
+/** Deletes all ballast files, so that work which has run out of disk space can start over. This is
+ *  needed if the failed call, such as a sync, cannot simply be repeated. Deletes nothing if the
+ *  ballast is so small that only the log and the manifest may use it (7). Returns whether any file
+ *  was deleted. The ballast is not refilled for a second, so that the work starts over only
  *  once. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
 

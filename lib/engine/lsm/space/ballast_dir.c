@@ -23,8 +23,8 @@ typedef struct ballast_file {
 
 /* --- repeating a call --------------------------------------------------------------------- */
 
-/** The attempts at one call. Those after the first hold the lock of the ballast, so that no other
- *  thread refills the ballast with the freed space. */
+/** The attempts at one call. All attempts after the first hold the lock of the ballast, so that no
+ *  other thread refills the ballast with the freed space. */
 typedef struct attempts {
     kvi_lsm *lsm;
     uint32_t probes; /* number of trial allocations before the first attempt */
@@ -39,8 +39,8 @@ static attempts attempts_begin(kvi_lsm *l)
     if (KVI_UNLIKELY(!atomic_load(&b->written)) && atomic_load(&b->started) &&
         !atomic_exchange(&b->written, true) && l->room.followed)
         kvi_lsm_task_request(&l->clean_task); /* the task measures, and so creates the ballast */
-    /* No call fails at kv_options.disk, so the ballast is given up here when the files exceed that
-     * limit (ballast.h, 5). */
+    /* The file system does not enforce kv_options.disk, so no call fails at that limit. Instead,
+     * ballast is given up here when the store's files exceed the limit (ballast.h, 5). */
     if (KVI_UNLIKELY(atomic_load(&l->disk_space.held) > 0 && kvi_lsm_disk_space_exceeds_limit(l))) {
         kvi_os_mutex_lock(&b->lock);
         while (kvi_lsm_disk_space_exceeds_limit(l) && kvi_lsm_ballast_give(l))
@@ -103,8 +103,9 @@ static int file_append(kvi_os_file *base, uint64_t offset, const void *data, siz
         most = kvi_max_size(most, *done);
     } while (again(&a, err == KV_ENOSPC && *done < len));
     *done = most;
-    /* The log is preallocated, so it lacks space only if its blocks are shared with a copy. Then
-     * refuse puts, to leave the rest of the ballast to deletes. */
+    /* The log is preallocated, so it lacks space only if its blocks are shared with a copy. In that
+     * case, marks disk space as low, so that puts are refused and deletes get the rest of the
+     * ballast. */
     if (KVI_UNLIKELY(a.locked) && atomic_load(&a.lsm->disk_space.ballast->started)) {
         atomic_store(&a.lsm->disk_space.low, true);
         kvi_lsm_task_request(&a.lsm->clean_task);

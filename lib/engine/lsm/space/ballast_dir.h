@@ -1,8 +1,8 @@
 /*
- * The directory of a writable store, as the engine sees it: a call that finds no disk space takes
- * it from the ballast, and is repeated (ballast.h, 1). A failed sync is never repeated, because the
- * second one could succeed without the data. Files that are opened for reading are those of the
- * directory itself.
+ * The directory of a writable store, as the engine sees it: a call that finds no disk space deletes
+ * files of the ballast, and is repeated (ballast.h, 1). A failed sync is never repeated, because
+ * the second one could succeed without the data. Files that are opened for reading come from the
+ * real directory, without a wrapper.
  */
 #ifndef KVI_LSM_BALLAST_DIR_H
 #define KVI_LSM_BALLAST_DIR_H

@@ -15,8 +15,8 @@
 #define PAUSE_MIN_NS    (10 * KVI_MS_NS)
 #define MANIFEST_RECORD 256u /* bytes of a table's manifest entry, without its keys */
 #define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
-/* For a store in memory: the number of keys to reserve memory for. They are in the buffers of a
- * flush and a compaction, and in the bounds and indexes of the parts of a split table. */
+/* For a store in memory: the number of keys to reserve memory for. These keys are in the buffers of
+ * a flush and a compaction, and in the bounds and indexes of the parts of a split table. */
 #define WORK_KEYS       96u
 /* A table of one entry stores its key this often: in its block, index, bounds and the manifest. */
 #define PART_KEYS       8u
@@ -25,9 +25,11 @@
 
 #define BALLAST_USUAL  (UINT64_C(256) << 10)
 #define BALLAST_MOST   (UINT64_C(64) << 20) /* some file systems allocate by writing */
-/* On a small disk, smaller stores need no extra ballast, because the log holds their deletes. */
+/* On a small disk, a store with fewer bytes of tables needs no extra ballast, because the log holds
+ * its deletes. */
 #define BALLAST_TABLES (UINT64_C(128) << 10)
-/* If quotas can be tested only by writing, a smaller store keeps no precautionary ballast. */
+/* If a quota can be detected only by writing, stores keep ballast as a precaution, unless they are
+ * smaller than this. */
 #define BLIND_BYTES    (UINT64_C(1) << 20)
 
 static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
@@ -77,9 +79,9 @@ static uint64_t bounds_bytes(const kvi_version *v)
 
 /** Returns the size of the largest compaction to keep space for. `meanwhile` is the rest of the
  *  reserve. A usual compaction takes all of levels 0 and 1, or one table of a lower level with the
- *  tables under it. A table exceeds its target size by one entry at most. If that exceeds the limit
- *  of the reserve, the compaction is divided, down to a few tables (pick.h). A running compaction
- *  may be larger, if there was space for it. */
+ *  tables under it. A table exceeds its target size by one entry at most. A compaction that would
+ *  exceed the limit of the reserve is divided, down to a few tables (pick.h). The result also
+ *  covers the running compaction, which may be larger if there was space for it. */
 static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
@@ -159,7 +161,7 @@ static uint64_t reserve_bytes(kvi_lsm *l)
     return bytes;
 }
 
-/** Records the space left for reports. */
+/** Records the space left, for use in reports. */
 static void note_left(kvi_lsm *l, uint64_t left)
 {
     kvi_lsm_disk_space *r = &l->disk_space;
@@ -203,7 +205,8 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
 }
 
 /** Returns whether compactions must wait because, on a small disk, a flush gets the space first
- *  (disk_space.h, 11). They need not if the flush would not fit without a compaction. */
+ *  (disk_space.h, 11). Compactions need not wait if the flush would not fit without a
+ *  compaction. */
 static bool flush_goes_first(kvi_lsm *l)
 {
     bool waits;
@@ -255,8 +258,8 @@ int kvi_lsm_disk_space_claim_manifest(kvi_lsm *l)
 /* --- the size of the ballast -------------------------------------------------------------- */
 
 /** Returns the bytes that deletes need on a full disk: the next log segments, a flush of all
- *  memtables, and a rewrite of the largest tables. Those may be much larger than their usual size,
- *  and nothing frees their space without that rewrite. */
+ *  memtables, and a rewrite of the largest tables. These tables may be much larger than their usual
+ *  size, and nothing frees their space without that rewrite. */
 static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t reserve)
 {
     uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
@@ -280,8 +283,8 @@ static bool is_blind(const kvi_lsm *l)
 }
 
 /** Returns the size of the ballast, whether the store is open or closed. A store that is nearly
- *  full keeps what deletes need. On a small disk, the log is small and holds few deletes. So there,
- *  a store with some tables always keeps a part of that ballast. */
+ *  full keeps all the ballast that deletes need. On a small disk, the log is small and holds few
+ *  deletes. So on such a disk, a store with some tables always keeps a part of that amount. */
 static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -349,7 +352,7 @@ static void fit_sizes(kvi_lsm *l)
 }
 
 /** Finds out how much disk space the store can have, and adapts the sizes to it. The test for a
- *  quota allows for one more memtable, because that fills without another measurement. */
+ *  quota allows for one more memtable, because a memtable can fill before the next measurement. */
 static void find_room(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -392,8 +395,8 @@ void kvi_lsm_disk_space_fit(kvi_lsm *l)
         (void)hold_reserve(l);
 }
 
-/** Logs when puts begin or cease to fail for lack of space. Not for a store in memory, where that
- *  changes all the time as values are replaced. */
+/** Logs when puts begin or cease to fail for lack of space. Logs nothing for a store in memory,
+ *  where this state changes all the time as values are replaced. */
 static void report(kvi_lsm *l, bool full, uint64_t left, uint64_t reserve)
 {
     if (atomic_exchange(&l->disk_space.reported, full) != full && !l->ephemeral)
@@ -423,8 +426,9 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     was = atomic_exchange(&r->low, low);
     (void)kvi_lsm_disk_space_has_half_reserve(l);
     atomic_fetch_add(&r->measurements, 1);
-    /* A compaction may free space by applying deletes. It is not requested after every measurement,
-     * because a compaction that fails deletes its tables, which leads here again. */
+    /* A compaction may free space by applying deletes. But a compaction is not requested after
+     * every measurement: a failed compaction deletes its tables, which causes another measurement,
+     * and so would loop. */
     if ((low && !was) || (kvi_lsm_disk_space_is_wanted(l) && has_stalled_writers(l)))
         kvi_lsm_task_request(&l->compact_task);
     if (full || !low)

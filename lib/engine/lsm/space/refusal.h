@@ -1,7 +1,7 @@
 /*
  * The errors of writes that are refused for lack of space (disk_space.h). Each names the bytes that
- * are needed and left, and what would help. It advises deleting keys only if the store without its
- * keys would have the space, and if flushes and compactions still work.
+ * are needed and left, and what would help. An error advises deleting keys only if an empty store
+ * would have enough space, and if flushes and compactions still work.
  *
  * All functions return KV_ENOSPC, and require `write_lock`.
  */
