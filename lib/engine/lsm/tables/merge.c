@@ -1,10 +1,10 @@
 /*
  * A merge of overlapping sources; see merge.h for the contract.
  *
- * The valid sources are in an array, `sorted`, ordered by their current entries. The first of
- * them has the current entry of the merge. While the direction stays the same, only that source
- * moves, and is then put back in order. All others are positioned after it in that direction, so a
- * change of direction moves each of them to its other side.
+ * The valid sources are in an array, `sorted`, ordered by their current entries. The first of them
+ * has the current entry of the merge. While the direction stays the same, only that source moves,
+ * and is then put back in order. All other sources are positioned after the current entry in that
+ * direction. So a change of direction moves each of them to the other side of the current entry.
  *
  * A source that returns several entries in a row costs one comparison for each. With as few sources
  * as a store has, a sorted array needs fewer comparisons than a heap. With many, the position is
@@ -101,8 +101,9 @@ static inline void let_rest(kvi_cursor *c)
         c->ops->rest(c);
 }
 
-/* Called for each source that a seek has moved, before `sorted` is built. Of the sources with a
- * large block, only the one that comes first keeps it. *awake is that source so far, or NULL. */
+/* Called for each source that a seek has moved, before `sorted` is built. Among the sources that
+ * hold a large block, only the one that comes first keeps its block in memory. *awake is that
+ * source so far, or NULL. */
 static void rest_unless_first(const merge *m, kvi_cursor *c, kvi_cursor **awake)
 {
     if (KVI_LIKELY(c->weight != KVI_CURSOR_HEAVY))
@@ -125,8 +126,9 @@ static void lend(merge *m, const kvi_cursor *first)
     m->c.cached = first->cached;
 }
 
-/* Loads the block of the first source again. If that source has to skip the block because it has
- * become damaged, another source is the first, which may have released its block as well. */
+/* Loads the block of the first source again. If the block has become damaged, that source skips it,
+ * and another source may become the first. The new first source may have released its block as
+ * well. */
 KVI_COLD static int wake_first(merge *m)
 {
     int err = KV_OK;

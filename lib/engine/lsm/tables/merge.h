@@ -11,13 +11,13 @@
 /** Opens a cursor over the files of one level from 1 on, or any list of disjoint files that ascends
  *  by key. The caller owns files, which outlives the cursor, and keeps each file referenced
  *  (through a version). Tables are opened one at a time when the cursor reaches them. If there is
- *  only one, this call opens it. */
+ *  only one table, this call opens it. */
 int kvi_lsm_level_cursor(kvi_lsm_tables *t, kvi_version_file *const *files, uint32_t count,
                          enum kvi_sst_scan how, kvi_cursor **out) KVI_NODISCARD;
 
 /** Opens a cursor over count sources without common entries. Takes over the sources and closes
  *  them, even on failure. Moves in both directions. With no source the cursor is empty, and with
- *  one it is that source itself. */
+ *  one source the cursor is that source itself. */
 int kvi_lsm_merge_cursor(const kvi_mem *mem, kvi_cursor **sources, uint32_t count, kvi_cursor **out)
     KVI_NODISCARD;
 

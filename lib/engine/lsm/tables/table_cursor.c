@@ -49,7 +49,7 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
 
 /* Returns the file's table for a cursor. Threads that lack a descriptor must not wait for a table
  * that a cursor holds. If the table has just been evicted, either the evicting thread sees the
- * cursor, or this thread sees the eviction and ends that wait. */
+ * cursor, or this thread sees the eviction and marks the table as not to be waited for. */
 static int hold_table(kvi_lsm_tables *t, kvi_version_file *f, bool opens, kvi_lsm_table **out)
 {
     int err = opens ? kvi_lsm_tables_pin(t, f, out) : kvi_lsm_tables_get(t, f, true, out);

@@ -1,20 +1,20 @@
 /*
- * The file descriptors of open tables: the limit that the stores of a process share, and the wait
- * of a thread that lacks one.
+ * The file descriptors of open tables: the limit that the stores of a process share, and how a
+ * thread waits when it lacks a descriptor.
  *
  * 1. The members of a pool together keep at most pool->max tables open, including those that are
- *    closing (tables.h, 7). Only tables that are in use, and a few for each store, can exceed that,
- *    so no store fails or waits for the limit.
- * 2. A store that opens a table at the limit advances the eviction clock hand of the next other
- *    member. So idle stores lose all their tables to busy ones. If that member has more open
- *    tables, it loses one even if all are in demand. Otherwise the store may have to close one of
- *    its own.
+ *    closing (tables.h, 7). Only tables that are in use, and a few for each store, can exceed the
+ *    limit, so no store fails or waits for the limit.
+ * 2. A store that opens a table at the limit first tries to evict a table of the next store in the
+ *    pool, by advancing that store's clock hand. So idle stores lose all their tables to busy ones.
+ *    If the other store has more open tables than the opening store, it loses one even if all are
+ *    in demand. Otherwise the opening store may have to close one of its own.
  * 3. The opening thread closes the other store's table itself, because that store may have no
- *    thread. Meanwhile it holds no lock, and keeps the store from leaving the pool.
+ *    thread. Meanwhile the thread holds no lock, and keeps the other store from leaving the pool.
  * 4. A table is *awaited* while it has a descriptor, but is neither in the eviction list (the
- *    *clock*) nor used by a cursor. Then running calls will add it to the clock or close it,
- *    without the help of the application. A thread that lacks a descriptor sleeps only for such
- *    tables.
+ *    *clock*) nor used by a cursor. Calls that are already running will add such a table to the
+ *    clock or close it, without the help of the application. A thread that lacks a descriptor
+ *    sleeps only for such tables.
  *
  * Any thread.
  */
@@ -29,8 +29,8 @@
  *  others. Requires t->lock. */
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 
-/** Sleeps until a table that is being opened or closed may be done. Returns false at once if there
- *  is no such table. */
+/** Sleeps until another thread may have finished opening or closing a table. Returns false at once
+ *  if there is no such table. */
 bool kvi_lsm_tables_await(kvi_lsm_tables *t);
 
 /** Records whether threads that lack a descriptor may wait for this table to be opened or closed.

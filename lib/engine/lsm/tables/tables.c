@@ -1,9 +1,10 @@
 /*
  * Open tables; see the header for the contract.
  *
- * The eviction list (the clock) holds one reference to each of its tables. An eviction releases it
- * through the epoch, because readers may have loaded the table. kvi_lsm_tables_forget() releases it
- * at once, because no reader can have.
+ * The eviction list (the clock) holds one reference to each of its tables. An eviction releases
+ * that reference through the epoch, because readers may have loaded the table.
+ * kvi_lsm_tables_forget() releases the reference at once, because no reader can be using the table
+ * then.
  */
 #include "engine/lsm/tables/tables.h"
 
@@ -15,13 +16,13 @@
 
 /* Open tables take at most 1 / BUDGET_SHARE of the budget. Those with their whole index and filter
  * in memory take at most WHOLE_EIGHTHS eighths of the budget, which leaves some for the others.
- * These shares are large, because whole tables are faster, and memory saves more reads in an index
- * than in data blocks. */
+ * These shares are large, because lookups are faster with the whole index and filter in memory, and
+ * memory saves more reads in an index than in data blocks. */
 #define BUDGET_SHARE  2
 #define WHOLE_EIGHTHS 3
 
-/* If the upper levels together have at most 1 / STAYING_SHARE of the open tables, lookups use them
- * so often that they are never evicted. */
+/* If the upper levels together have at most 1 / STAYING_SHARE of the open tables, their tables are
+ * never evicted, because lookups use them so often. */
 #define STAYING_SHARE 8u
 
 /* While this many evicted tables still wait for their readers, newly opened tables are not cached
@@ -165,8 +166,8 @@ static void clock_remove(kvi_lsm_tables *t, kvi_lsm_table *table)
     t->memory -= kvi_sst_table_memory(table->table);
 }
 
-/* Returns whether the clock hand passes over the table: it was used since the last pass, or a
- * cursor keeps it open, so that closing it would free nothing. */
+/* Returns whether eviction skips the table. It does if the table was used since the clock hand last
+ * passed, or if a cursor keeps the table open, so that evicting it would free nothing. */
 static bool spared(kvi_lsm_table *table)
 {
     bool used = atomic_exchange_explicit(&table->used, false, memory_order_relaxed);
@@ -206,8 +207,8 @@ static void check_next(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *e
     kvi_list_push_back(evicted, &table->link);
 }
 
-/* Removes tables from the clock until it is within its limits, or each was checked twice. Never
- * removes keep. */
+/* Evicts tables until the open tables are within their limits, or each table was checked twice.
+ * Never evicts `keep`. */
 static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
 {
     uint32_t checks = 2 * t->open_count;
@@ -335,8 +336,8 @@ static bool is_held_up(kvi_lsm_tables *t)
 }
 
 /* Closes a table of the next other store of the pool that has more than `above` open tables.
- * Returns whether it did. If `lacks` is set, the caller needs that descriptor, so this waits until
- * it is closed. */
+ * Returns whether it did. If `lacks` is set, the caller needs that descriptor, so this function
+ * waits until the table is closed. */
 static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
 {
     kvi_os_descriptor_pool *pool = t->pool;
@@ -366,7 +367,7 @@ static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
     return closed;
 }
 
-/* If the pool is at its limit of open tables, tries to close one of another store
+/* If the pool is at its limit of open tables, tries to close a table of another store
  * (table_descriptors.h, 2). Called before a table is opened. The caller holds no lock and is not
  * within an epoch. */
 static void make_space(kvi_lsm_tables *t)
@@ -402,9 +403,9 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
     return err ? err : kvi_crypt_file_reader(t->sst->crypt, t->sst->mem, f->number, out);
 }
 
-/* Returns the memory that the table of f may take for its whole index and filter. Returns 0 for a
- * table of a large level if no more tables may be open: it will soon be closed again, and should
- * read as little as possible. */
+/* Returns the memory that the table of f may take for its whole index and filter. Returns 0 if f is
+ * in a large level and no more tables may be open. Such a table will soon be closed again, so
+ * opening it should read as little as possible. */
 static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
     size_t taken, limit;
@@ -529,8 +530,9 @@ static bool may_open_more(kvi_lsm_tables *t)
     return may;
 }
 
-/* Works in three passes, each of which waits for what the one before has prefetched. Files are
- * closed in between, because descriptors may be scarce, and prefetching continues without them. */
+/* Works in three passes, each of which waits for the data that the previous pass has prefetched.
+ * Files are closed in between, because descriptors may be scarce, and a prefetch continues after
+ * its file is closed. */
 void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files, size_t count)
 {
     kvi_lsm_table *unused;

@@ -2,8 +2,8 @@
  * The open tables of a store (a table cache). A table file is opened at its first use, and closed
  * when too many are open or it is no longer needed.
  *
- * 1. f->table is the open table or NULL. Readers within an epoch use it without a reference. To
- *    keep it longer, they take a reference within the epoch.
+ * 1. f->table is the open table or NULL. Readers within an epoch use the table without a reference.
+ *    To keep the table longer, a reader takes a reference within the epoch.
  * 2. An evicted table is first unlinked from its file, then retired through the epoch. The last
  *    reference closes it.
  * 3. Beyond the tables in use, at most open_max are open, and their indexes and filters use at most
@@ -11,14 +11,14 @@
  * 4. A table is opened *whole*, with its index and filter in memory, as long as all open tables
  *    stay within whole_max bytes. Otherwise it is opened in *pieces*, which are read through the
  *    block cache (sstable/table.h).
- * 5. Upper levels get that allowance first, because lookups ask each of their tables more often.
- *    Whole tables of deeper levels are closed for them, the deepest first, and are opened again at
- *    their next use.
+ * 5. Upper levels get the memory for whole tables first, because lookups consult each of their
+ *    tables more often. To make space, whole tables of deeper levels are closed, the deepest first,
+ *    and are opened again at their next use.
  * 6. The stores of a process also share a limit of open tables (table_descriptors.h).
  * 7. An evicted table is *closing* until its epoch ends, which a preempted reader can delay for any
  *    time. While a few tables are closing, no table is added to the eviction list (the *clock*). A
- *    reader then opens a table only for itself, and its last reference closes it. So no reader
- *    waits for another.
+ *    reader then opens a table only for itself, and the table is closed with its last reference. So
+ *    no reader waits for another.
  */
 #ifndef KVI_LSM_TABLES_H
 #define KVI_LSM_TABLES_H
@@ -35,8 +35,8 @@ typedef struct kvi_lsm_table {
     kvi_retired retired;
     _Atomic uint32_t refs;
     _Atomic uint32_t cursors; /* references of cursors, which may last for any time */
-    /* Threads that lack a descriptor may wait for this table (table_descriptors.h, 4). wait_lock
-     * protects it. */
+    /* Threads that lack a file descriptor may wait for this table to be opened or closed
+     * (table_descriptors.h, 4). wait_lock protects this flag. */
     bool awaited;
     _Atomic bool used; /* used since the clock hand last passed */
     kvi_sst_table *table;
@@ -79,7 +79,8 @@ typedef struct kvi_lsm_tables {
 } kvi_lsm_tables;
 
 /** How far a lookup has got in the tables of a version, so that it can be resumed after KVI_AGAIN.
- *  If a lookup has this state, kvi_lsm_get.memory_only only keeps it from opening a table. */
+ *  For a lookup with a kvi_lsm_progress, kvi_lsm_get.memory_only means only that the lookup opens
+ *  no table. */
 typedef struct kvi_lsm_progress {
     uint32_t passed;        /* number of tables that the lookup has searched */
     enum kvi_sst_wait wait; /* what the search of the next table waits for */
@@ -87,13 +88,14 @@ typedef struct kvi_lsm_progress {
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch);
-/** Handles a lack of file descriptors. If tables are being opened or closed, sleeps until one is.
- *  Otherwise closes unused tables of this store or another. Returns whether to try again. The
- *  caller holds no lock, is not within an epoch, and references tables only by cursors. */
+/** Handles a lack of file descriptors. If tables are being opened or closed, sleeps until one of
+ *  these operations has ended. Otherwise closes unused tables of this store or another. Returns
+ *  whether to try again. The caller holds no lock, is not within an epoch, and references tables
+ *  only by cursors. */
 bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
-/** Like kvi_lsm_tables_free_descriptors(), for a reader. It also tries again if nothing is left to
- *  close, because tables may have been closed just after its attempt. *idle counts these retries,
- *  and begins at 0. */
+/** Like kvi_lsm_tables_free_descriptors(), for a reader. Returns true even if nothing is left to
+ *  close, because other threads may have closed tables just after the reader's failed attempt.
+ *  *idle counts these retries, and begins at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
 /** Closes one table, and returns whether it did. Unless `insists` is set, tries only the next table
@@ -162,8 +164,8 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
 void kvi_lsm_table_ref(kvi_lsm_table *t);
 void kvi_lsm_table_unref(kvi_lsm_table *t);
 
-/** Makes the next reader open the file again. For a file that was found to be intact, but may have
- *  been opened while it could not be read. */
+/** Makes the next reader open the file again. Used after a file was found to be intact, because its
+ *  table may have been opened while the file could not be read. */
 void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f);
 
 /** Closes the table of a file that is about to be freed: no reader uses it. */
