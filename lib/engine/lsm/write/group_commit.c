@@ -16,8 +16,9 @@
  * 5. A leader hands over after GROUPS_MAX groups, or if a group needs a sync: it wakes the next
  *    queued writer with KVI_LEAD, and that writer's thread leads from then on.
  * 6. A writer that needs no sync and may wait does not queue at once. It spins until no thread
- *    leads, then leads itself, because sleeping and waking would cost more than the write. It has
- *    no sequence number yet, so no other write waits for it, even if its thread never runs again.
+ *    leads, then leads itself, because sleeping and waking would cost more than the write. A
+ *    spinning writer has no sequence number yet, so no other write waits for it, even if its thread
+ *    never runs again.
  *
  * Functions that require `write_lock` say so. `logging` is set while a thread leads, or has been
  * told to lead.
@@ -36,8 +37,8 @@
 typedef struct group {
     kvi_lsm_write *first, *last; /* last is NULL if the group is empty */
     bool synced;                 /* at least one write of the group needs a sync */
-    /* After a failed log write: the failed writes up to this sequence may be in the log
-     * nevertheless. 0: none may. */
+    /* After a failed write to the log, the failed writes up to this sequence may be in the log
+     * nevertheless. 0: none of them is in the log. */
     uint64_t doubted_seq;
 } group;
 
@@ -257,8 +258,8 @@ static bool any_retried(const kvi_list *failed, int err)
     return false;
 }
 
-/** Wakes the writers on failed with their results, except own. Returns the result of own, or
- *  KVI_PENDING if it is not on the list. */
+/** Wakes the writers on the list `failed` with their results, except this thread's write `own`.
+ *  Returns the result of `own`, or KVI_PENDING if `own` is not on the list. */
 static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_write *own, int err)
 {
     int mine = KVI_PENDING;
@@ -277,8 +278,9 @@ static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_w
     return mine;
 }
 
-/** Fails `lost` and all writes after it with err and this thread's detail, because the log did not
- *  take them. Ends this thread's lead. Returns the result of own, as notify_failed() does. */
+/** Fails `lost` and all writes after it with err and this thread's error detail, because the log
+ *  did not take them. Ends this thread's lead. Returns the result of own, as notify_failed()
+ *  does. */
 static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_write *own, int err)
 {
     kvi_list failed, woken;
@@ -349,8 +351,8 @@ int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
     int result = KVI_PENDING;
 
     /* Prefetches the memtable's cache lines for the insertion, so that they arrive during the
-     * system call for the log. Not for a merged write: it has many keys, so the first one hardly
-     * matters. */
+     * system call for the log. A merged write is skipped: it has many keys, so prefetching for the
+     * first one hardly matters. */
     if (!own->merged)
         kvi_memtable_prefetch(own->memtable, own->ops[0].key, own->ops[0].value.len);
     for (unsigned groups = 1; next; groups++) {

@@ -5,19 +5,20 @@
  * 1. A record is stored only into a range that was *populated*: its pages were faulted in for
  *    writing. All other records are written by a system call, which can report a full or failed
  *    disk.
- * 2. A segment is populated a step ahead. After a failure, the records of that step use system
- *    calls.
+ * 2. A segment is populated ahead of the writers, one step of shape.map_step_bytes at a time. If
+ *    that fails, the records of that step use system calls.
  * 3. A sync writes all populated pages, and the next store to each one faults. So the mapping is
- *    not used until many operations are unsynced: a caller that syncs often does not pay for it.
+ *    not used until many operations are unsynced: a caller that syncs often does not pay for these
+ *    page faults.
  * 4. A long record is written by a system call, which costs less than populating its pages.
  */
 #include "engine/lsm/write/write_impl.h"
 
 #define RECORD_DIVISOR 4u /* a record is long if it exceeds 1 / this of shape.map_step_bytes */
 
-/** Returns whether the mapped pages of the len bytes at offset `at` are faulted in, and tries that
- *  first if necessary. `at` is never below the offset of an earlier call whose records were
- *  written. */
+/** Faults in the mapped pages of the len bytes at offset `at`, unless that was tried already.
+ *  Returns whether these pages are faulted in. `at` is never below the offset of an earlier call
+ *  whose records were written. */
 static bool populate(const kvi_lsm *l, kvi_lsm_segment *s, uint64_t at, size_t len)
 {
     kvi_os_file *file = s->journal.file;

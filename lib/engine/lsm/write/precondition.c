@@ -4,15 +4,15 @@
  * for Concurrency Control", 1981), with hash slots as read sets.
  *
  * Each key hashes to one of PRECONDITION_SLOTS slots. A slot holds the last sequence reserved for
- * any of its keys. A precondition is that sequence, taken before the key is read and when
- * everything up to it is readable. The write succeeds if the slot is unchanged when the write is
- * reserved. Keys that share a slot only cause retries.
+ * any of its keys. A precondition is that sequence, taken before the key is read, at a moment when
+ * all writes up to that sequence are readable. The write succeeds if the slot is unchanged when the
+ * write is reserved. Keys that share a slot only cause retries.
  *
  * 1. The slots are allocated by the first conditional write. Until then, they cost each write one
  *    memory load.
  * 2. A deleted range writes to every key in it, and so changes all slots.
- * 3. Sequences that are released after a full disk are removed from the slots, which then hold the
- *    newest remaining one. At worst a writer retries needlessly.
+ * 3. If a full disk fails writes, their sequence numbers are released. Slots that hold a released
+ *    number are lowered to the newest remaining one. At worst a writer retries needlessly.
  * 4. The slots are created under `write_lock`, each with the newest reserved sequence, which covers
  *    everything reserved before.
  */

@@ -3,11 +3,11 @@
  *
  * 1. A tombstone is in the set of its memtable before its write is published. So a reader that
  *    loads the view, then the published sequence, then the sets has every tombstone that it must
- *    see. Of later memtables it sees neither entries nor tombstones.
+ *    see. Such a reader sees neither the entries nor the tombstones of later memtables.
  * 2. Each change copies the set. Sets are short, because a memtable with shape.ranges_memtable
  *    tombstones is rotated.
- * 3. A write keeps the set that it replaced until it is in the log. So undoing a write that the log
- *    did not take needs no memory.
+ * 3. A write keeps the set that it replaced until the write is in the log. So undoing a write that
+ *    the log did not take needs no memory.
  *
  * write_impl.h says which of these functions require `write_lock`.
  */

@@ -1,8 +1,8 @@
 /*
  * The durable writes that are readable before their sync; see kvi_lsm_unsynced() in lsm.h.
  *
- * Their sequence numbers are kept as ranges, so that a reader of the writes in between, which have
- * asked for no sync, does not wait for one.
+ * Their sequence numbers are kept as ranges, because the writes between these ranges have asked for
+ * no sync. A reader of such a write need not wait for a sync.
  *
  * 1. A write is noted before it is published, so no reader can miss it.
  * 2. If all ranges are in use, or if a write was undone, a range may include other sequence

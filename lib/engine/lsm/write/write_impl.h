@@ -17,20 +17,21 @@ enum kvi_lsm_write_state {
 
 /* --- writing the log (group_commit.c, log_sync.c, log_map.c) ---------------------------------- */
 
-/** Logs, inserts and publishes own, and writes that were reserved after it. The caller's thread
- *  leads the log. Returns the result of own, as kvi_lsm_write_ops(). */
+/** Logs, inserts and publishes the caller's write `own`, and writes that were reserved after it.
+ *  The caller's thread leads the log. Returns the result of `own`, as kvi_lsm_write_ops() does. */
 int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own) KVI_NODISCARD;
 /** Inserts the writes from first to last, which are adjacent in the queue, and publishes everything
- *  that is complete. Returns KV_OK if own is readable now, or KVI_PENDING if it will be later, or
- *  is not one of these writes. */
+ *  that is complete. Returns KV_OK if the caller's write `own` is readable now. Returns KVI_PENDING
+ *  if `own` becomes readable later, or is not one of these writes. */
 int kvi_lsm_write_finish(kvi_lsm *l, kvi_lsm_write *first, kvi_lsm_write *last, kvi_lsm_write *own);
-/** Writes the records of first and the writes after it, up to last_seq, and makes the log durable
- *  up to there. Sets *done and returns errors like `append` in os/fs.h. After a failed sync, the
- *  log is unusable until it is replaced (KV_ENOSPC, doubt.h), or the engine is broken. */
+/** Writes the records of the write `first` and of the following writes, up to last_seq, and makes
+ *  the log durable up to there. Sets *done and returns errors like `append` in os/fs.h. After a
+ *  failed sync, the log is unusable until it is replaced (KV_ENOSPC, doubt.h), or the engine is
+ *  broken. */
 int kvi_lsm_sync_records(kvi_lsm *l, const kvi_lsm_write *first, uint64_t last_seq,
                          const uint8_t *bytes, size_t len, size_t *done) KVI_NODISCARD;
-/** Writes the records of first and the writes after it without a sync, through the mapping of their
- *  segment if that pays. Returns the errors of append in os/fs.h. */
+/** Writes the records of the write `first` and of the following writes, without a sync. Uses the
+ *  memory mapping of their segment if that is faster. Returns the errors of append in os/fs.h. */
 int kvi_lsm_map_records(kvi_lsm *l, const kvi_lsm_write *first, const uint8_t *bytes, size_t len,
                         size_t *done) KVI_NODISCARD;
 /** Makes sure that recovery never finds the record of w, of which only `written` bytes are in the

@@ -44,9 +44,9 @@ static void publish_one(kvi_lsm *l, kvi_lsm_write *w)
         kvi_lsm_observers_tell(l, w);
 }
 
-/** Publishes all complete writes up to the first incomplete one. Moves their waiters to woken,
- *  except that of own. Also moves the callers of kvi_lsm_await_write() that wait for these writes.
- *  Requires `write_lock`. */
+/** Publishes all complete writes up to the first incomplete one. Moves their waiters to the list
+ *  `woken`, except the waiter of the caller's write `own`. Also moves the callers of
+ *  kvi_lsm_await_write() that wait for these writes. Requires `write_lock`. */
 static void publish_ready(kvi_lsm *l, const kvi_lsm_write *own, kvi_list *woken)
 {
     while (!kvi_list_empty(&l->order)) {
