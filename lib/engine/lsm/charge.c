@@ -3,7 +3,8 @@
  */
 #include "engine/lsm/charge.h"
 
-#define VERSION_PART 4u /* the version takes at most 1 / this of the budget from the open tables */
+/* The version's memory reduces the share of the open tables by at most 1 / this of the budget. */
+#define VERSION_PART 4u
 
 static size_t descriptions_of(const kvi_version *v)
 {

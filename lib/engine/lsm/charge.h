@@ -1,12 +1,14 @@
 /*
- * Charges the memory of the current version to the budget: the descriptions of its tables, and its
+ * Charges the memory of the current version to the budget: the metadata of its tables, and its
  * range tombstones.
  *
  * 1. No flush frees this memory. So it is charged as *lent* memory, which never blocks a write
  *    (base/budget.h, 4).
- * 2. Only the current version counts. An older one shares most of its descriptions with it.
- * 3. The version's memory comes out of the share of the open tables (tables.h, 3), up to a quarter
- *    of the budget. Otherwise long keys would leave no memory for flushes and compactions.
+ * 2. Only the current version counts. Older versions share most of their table metadata with the
+ *    current one.
+ * 3. The memory limit of the open tables (tables.h, 3) shrinks by the version's memory, but by at
+ *    most a quarter of the budget. Without that reduction, long keys would leave no memory for
+ *    flushes and compactions.
  *
  * Any thread. The caller holds no lock of the cache or of the open tables.
  */

@@ -6,10 +6,12 @@
  * 1. An old table counts until its deletion is durable, so no power loss brings one back after the
  *    count has reached 0.
  * 2. A pause in proportion to its size follows each rewrite, which limits the average rate.
- * 3. Tables that were old before this session are *overdue*. The first is due at once, and a close
- *    completes its rewrite (compact_task.c, 2), so short sessions make progress, too.
- * 4. A checkpoint must contain no table that is unencrypted or has an earlier key. So its caller
- *    first requests the rewrite of these tables, without pauses.
+ * 3. Tables that were old before this session are *overdue*. The rewrite of the first such table is
+ *    due at once, and a close completes that rewrite (compact_task.c, 2). So short sessions make
+ *    progress, too.
+ * 4. A checkpoint must contain no table that is unencrypted or has an earlier key. So the caller of
+ *    a checkpoint first requests the rewrite of these tables, and those rewrites run without
+ *    pauses.
  *
  * The compaction task calls these functions, except where a function says otherwise.
  */
@@ -49,12 +51,12 @@ void kvi_lsm_conversion_start(kvi_lsm *l, const kvi_version *v);
 /** Returns the nanoseconds until a rewrite is due; 0: now; KVI_OS_STEP_NONE: never. */
 uint64_t kvi_lsm_conversion_delay(const kvi_lsm *l);
 
-/** Schedules the next rewrite of a table that lacks the newest secret. Called with the policy's
- *  choice, which may be empty, if such a rewrite was due. */
+/** Schedules the next rewrite of a table that lacks the newest secret. Called whenever such a
+ *  rewrite was due. `pick` is the compaction that the policy has chosen, and may be empty. */
 void kvi_lsm_conversion_picked(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_pick *pick);
 
 /** Syncs the directory after a table that lacks the newest secret was unlinked, and stops counting
- *  its bytes. err is the result of the unlink. Any thread that holds no lock. */
+ *  the table's bytes. err is the result of the unlink. Any thread that holds no lock. */
 void kvi_lsm_conversion_deleted(kvi_lsm *l, uint64_t bytes, int err);
 
 #endif

@@ -5,31 +5,32 @@
  *   node -> removed
  *
  * 1. Quarantine copies the readable entries to other tables of the same level. The lost blocks are
- *    replaced by a small table with missing ranges (`incomplete`, table_format.h), which lies
- *    between newer and older data as they did. So a read of a key in these ranges returns
- *    KV_ECORRUPT until it has a newer version: never "not found", and never an older version from
- *    below. The table is in the manifest like any other, so it survives a crash.
- * 2. The damaged file is kept under another name for inspection, as long as all such files have at
- *    most KVI_LSM_KEPT_BYTES. They count towards the store's disk usage, and are the first to be
- *    deleted when disk space is low. A standalone store does not delete a kept file that is intact,
- *    such as a table that was put back, because it may be the only copy of its keys.
+ *    replaced by a small table with missing ranges (`incomplete`, table_format.h). That table takes
+ *    their place between newer and older data. So a read of a key in a missing range returns
+ *    KV_ECORRUPT until the key has a newer version. The read never returns "not found" or an older
+ *    version from below. The table is in the manifest like any other, so it survives a crash.
+ * 2. The damaged file is kept under another name for inspection, as long as the kept files total at
+ *    most KVI_LSM_KEPT_BYTES. Kept files count towards the store's disk usage, and are the first to
+ *    be deleted when disk space is low. A standalone store does not delete a kept file that is
+ *    intact, such as a table that was put back, because it may be the only copy of its keys.
  * 3. Compactions skip tables with missing ranges and work around them (pick.c).
  * 4. A cluster node asks which ranges are missing, fetches their data from other replicas, writes
- *    it again, and reports that (repair/table_repair.h). Then the table with missing ranges is
- *    removed. Data under it is older than the lost data. So if the table may have had a version of
- *    a key, and no newer one exists, a delete replaces the lost version. The table stays as long as
- *    a snapshot is older than the report, because that snapshot does not see what was written
- *    again.
+ *    the data again, and reports the repair (repair/table_repair.h). Then the table with missing
+ *    ranges is removed. Data under that table is older than the lost data, and must not reappear.
+ *    So if the table may have had a version of a key, and no newer one exists, a delete replaces
+ *    the lost version. The table stays as long as a snapshot is older than the report, because such
+ *    a snapshot does not see the repaired data.
  * 5. A table that the disk fails to read stays in place, because a later read may succeed. Until
  *    then, reads of that part fail, and the table is checked again from time to time. A cluster
- *    node treats a block that the disk cannot read as lost, because replicas may have its data. It
- *    waits for a second check, a minute after the first, because a brief fault may hit all replicas
- *    at once, and no replica has the node's own records. A node that accepts no writes treats no
- *    such block as lost.
+ *    node treats a block that the disk cannot read as lost, because replicas may have its data. But
+ *    the node first waits for a second check, a minute after the first, for two reasons: a brief
+ *    fault may hit all replicas at once, and no replica has the node's own records. A node that
+ *    accepts no writes treats no such block as lost.
  * 6. In a standalone store, a table whose file is missing or incomplete stays in place, too,
- *    because a copy may still deliver it. Only a salvage gives it up.
- * 7. The compaction task does all of this between compactions. It knows at most KVI_LSM_DAMAGED_MAX
- *    tables at once; others are noticed again later.
+ *    because a copy that is in progress may still deliver the file. Only a salvage gives the table
+ *    up.
+ * 7. The compaction task does all of this between compactions. Its list holds at most
+ *    KVI_LSM_DAMAGED_MAX damaged tables; further ones are noticed again later.
  *
  * damage.c has the list of damaged tables, damage_quarantine.c quarantines one, and damage_repair.c
  * removes a repaired one.
@@ -94,7 +95,7 @@ bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f);
 void kvi_lsm_damage_process(kvi_lsm *l);
 
 /** Renames the file of a damaged table that is being removed, to keep it for inspection, if there
- *  is space. Returns whether it did: then the file still uses disk space. */
+ *  is space. Returns whether the file was kept, and so still uses disk space. */
 bool kvi_lsm_damage_keep_file(kvi_lsm *l, const kvi_version_file *f);
 /** Counts a damaged file that an earlier session kept for inspection. Called during the open. */
 void kvi_lsm_damage_count_kept_file(kvi_lsm *l, const char *name);

@@ -3,8 +3,8 @@
  *
  * 1. The name of a new file is on disk before the store relies on it. If a sync of the directory
  *    fails, any unsynced name may never get there (os/fs.h), but only one caller sees the error. So
- *    the failure makes all file numbers doubtful that were drawn by then. The work that owns such a
- *    file fails, and is repeated with a new one.
+ *    after the failure, every file whose number was allocated by then may lack its name. The work
+ *    that owns such a file fails, and is repeated with a new file.
  * 2. `manifest_lock` is held from a sync of the directory until its failure is recorded, so no
  *    other sync can succeed in between.
  */

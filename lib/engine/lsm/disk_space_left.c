@@ -45,7 +45,7 @@ bool kvi_lsm_disk_space_exceeds_limit(const kvi_lsm *l)
     return atomic_load(&l->room.tight) && kvi_lsm_disk_space_files(l) > l->disk_space.limit;
 }
 
-/** Returns the free bytes of the disk, without the ballast. */
+/** Returns the free bytes of the disk, without the space that the ballast files hold. */
 static uint64_t free_bytes(const kvi_lsm *l)
 {
     return atomic_load(&l->disk_space.lacks) == KVI_LSM_LACKS_BYTES

@@ -4,12 +4,14 @@
  *
  * 1. A file in doubt is never written or synced again. The flush task writes its contents from
  *    memory to new files: the state to a new manifest, and the memtables to tables.
- * 2. Until then writes wait for that task, or fail with KV_ENOSPC (disk_space.h, 3). So nothing is
- *    built on a record or an edit that a crash may bring back or take away.
- * 3. The doubt about the log covers all segments that were in use. It ends when the minimum log
- *    number in the manifest is above them. Until then a flush takes the place of a sync.
- * 4. The doubt about the manifest ends with a roll, which writes a new manifest. Until then, the
- *    tables that its last edit would have added are kept.
+ * 2. Until the file is replaced, writes wait for the flush task, or fail with KV_ENOSPC
+ *    (disk_space.h, 3). So no write depends on a log record or manifest edit that may or may not
+ *    survive a crash.
+ * 3. The doubt about the log covers all segments that were in use. The doubt ends when the minimum
+ *    log number in the manifest is above the numbers of these segments. Until then a flush takes
+ *    the place of a sync.
+ * 4. The doubt about the manifest ends when a new manifest is written. Until then, the tables that
+ *    the failed edit would have added are kept.
  * 5. If the disk was too full for a log segment at the open, the first segment is created later.
  *    The log is then in doubt until the manifest names that segment.
  *
@@ -28,9 +30,10 @@ typedef struct kvi_lsm_doubt {
     /* Number of the newest log segment whose contents on disk are unknown; 0: none. Written under
      * `write_lock`. */
     _Atomic uint64_t log;
-    _Atomic bool manifest; /* its contents on disk are unknown; written under `manifest_lock` */
-    /* The version that results from a failed edit which may be on disk, or NULL. The reference
-     * keeps its tables. `manifest_lock` protects it. */
+    /* The manifest's contents on disk are unknown. Written under `manifest_lock`. */
+    _Atomic bool manifest;
+    /* The version that results from a failed edit which may be on disk, or NULL. This reference
+     * keeps the version's tables from being deleted. `manifest_lock` protects the field. */
     struct kvi_version *version;
 } kvi_lsm_doubt;
 

@@ -1,32 +1,38 @@
 /*
- * Frees the disk space of garbage (sampling.h) that other compactions leave. Ordinary compactions
- * are triggered by the sizes of runs and by counts of entries. So they stop when writes stop, and
- * miss large values.
+ * Frees the disk space of garbage that ordinary compactions leave behind. Garbage is deleted,
+ * overwritten or expired data, and is estimated by sampling the tables (sampling.h). Ordinary
+ * compactions are triggered by the sizes of runs and by counts of entries. So they stop when writes
+ * stop, and miss large values.
  *
  * A *collection* flushes the memtable, samples each table, oldest first, and compacts the keys of
- * those with much garbage as kv_compact() does (requested.h). It has the lowest priority. With
- * ample disk space its steps are large, so that they reach the last level at once.
+ * the tables with much garbage as kv_compact() does (requested.h). A collection has the lowest
+ * priority. With ample disk space its compactions are large, so that they reach the last level at
+ * once.
  *
  * 1. A sampling of all tables is due after each change: a write, a new version, the end of a
  *    snapshot, or the time at which enough of the last sample has expired.
  * 2. If writes have stopped, a collection begins when a quarter of the bytes is garbage. So the
- *    tables of a store at rest have at most 1.5 times the live data, plus a constant: garbage below
- *    half a memtable is ignored, and with the error of sampling that is three quarters of one.
- * 3. While writes go on, samplings are rare, and half of the bytes must be garbage. Ordinary
- *    workloads stay below that, and pay nothing. But many new deletes cause a sampling at once,
- *    and then a third is enough. So a busy queue of large values stays below twice its live data.
- * 4. A collection rewrites at most the store, once for each level that has data. So its cost is in
+ *    tables of a store at rest have at most 1.5 times the live data, plus a constant. The constant
+ *    is three quarters of a memtable: garbage below half a memtable is ignored, and the sampling
+ *    error adds the rest.
+ * 3. While writes go on, samplings are rare, and a collection begins only when half of the bytes
+ *    are garbage. Ordinary workloads stay below that, and pay nothing. But many new deletes cause a
+ *    sampling at once, and then a third of garbage is enough. So a busy queue of large values stays
+ *    below twice its live data.
+ * 4. A collection rewrites the store at most once for each level that has data. So its cost is in
  *    proportion to what it frees, and a snapshot causes no rewrites of the data that it pins.
  * 5. Samplings that find nothing become rarer, and so do collections that free nothing. A
  *    collection that a full disk or damaged tables block is repeated after a minute at most.
- * 6. A store without a due sampling or other timed work sets no timer (garbage/timer.c).
- * 7. Dropping expired values needs no newer tables. So if the newer tables replace few values, a
- *    collection leaves them alone, and tables of different ages stay apart. The policy (policy.h)
- *    learns the same from the samplings. While the oldest data expires, a sampling is repeated
- *    whenever half of the store is new.
+ * 6. A store sets no timer unless a sampling or other timed work is pending (garbage/timer.c).
+ * 7. Expired values can be dropped without a merge with newer tables. So if the newer tables
+ *    replace few values, a collection leaves these tables alone, and tables of different ages stay
+ *    apart. The compaction policy (policy.h) also learns from the samplings whether few values are
+ *    replaced. While the oldest data expires, a sampling is repeated whenever half of the store is
+ *    new.
  * 8. Garbage that the caller reports (kvi_lsm_reclaim()) needs no sampling. Its collection merges
  *    all writes up to the report into the last level, and begins again after a failure. The caller
- *    limits its rate, so it neither obeys nor changes the pauses of (5).
+ *    limits the rate of its reports. So such a collection neither obeys nor changes the backoff
+ *    after fruitless samplings and collections (5).
  *
  * The compaction task calls these functions, except where a function says otherwise.
  */
@@ -52,7 +58,7 @@ enum kvi_lsm_garbage_phase {
 
 typedef struct kvi_lsm_collection {
     uint64_t seq; /* the collection covers the writes up to this sequence */
-    /* The collection covers the tables with lower numbers. 0: it collects garbage that
+    /* The collection covers the tables with lower numbers. 0: the collection is for garbage that
      * kvi_lsm_reclaim() has reported. */
     uint64_t first_file;
     uint64_t next_file; /* tables with lower numbers are done */
@@ -71,11 +77,11 @@ typedef struct kvi_lsm_collection {
 typedef struct kvi_lsm_garbage {
     /* The next write must set the timer. `write_lock` protects this flag and the timer. */
     bool asleep;
-    /* If a snapshot below this sequence ends, the timer must be set, because its data may be
-     * garbage then. 0: such a snapshot has ended. */
+    /* If a snapshot below this sequence ends, the timer must be set, because the data that it has
+     * kept may then be garbage. 0: such a snapshot has ended already. */
     _Atomic uint64_t pinned_below;
-    /* If a snapshot from before this time ends, the timer must be set, because it has kept expired
-     * data. */
+    /* If a snapshot from before this time ends, the timer must be set, because the snapshot has
+     * kept expired data. */
     _Atomic int64_t pinned_before_ms;
     _Atomic uint64_t reported_seq; /* kvi_lsm_reclaim() has reported garbage up to here; 0: none */
     enum kvi_lsm_garbage_phase phase;
@@ -103,12 +109,14 @@ typedef struct kvi_lsm_garbage {
 void kvi_lsm_garbage_init(kvi_lsm *l);
 void kvi_lsm_garbage_deinit(kvi_lsm *l);
 
-/** Makes the end of any present snapshot set the timer, because its data may become garbage. Called
- *  before the snapshots for the next compaction are read. */
+/** Arranges that the compaction task's timer is set when any existing snapshot ends, because the
+ *  data that the snapshot keeps may then become garbage. Called before the snapshots for the next
+ *  compaction are read. */
 void kvi_lsm_garbage_watch_snapshots(kvi_lsm *l);
 
-/** Does a step of a sampling for garbage, or sets *out to a compaction within the limits, or sets
- *  the timer. Called if no other compaction is due. *out is empty on entry. */
+/** Does one step of garbage collection: samples the tables, or sets *out to a compaction within
+ *  `limits`, or sets the compaction task's timer for later work. Called if no other compaction is
+ *  due. *out is empty on entry. */
 void kvi_lsm_garbage_pick(kvi_lsm *l, const kvi_version *v, const struct kvi_lsm_retention *readers,
                           const struct kvi_lsm_pick_limits *limits, struct kvi_lsm_pick *out);
 
@@ -125,16 +133,16 @@ void kvi_lsm_timer_set(kvi_lsm *l, uint64_t delay_ns, bool asleep);
  *  Any thread. Requires `write_lock`. */
 void kvi_lsm_garbage_wake(kvi_lsm *l);
 
-/** Arranges that the timer is set when a snapshot from before expired_ms ends, because it keeps
- *  expired data. For the compaction task. */
+/** Arranges that the compaction task's timer is set when a snapshot taken before expired_ms ends,
+ *  because such a snapshot keeps expired data. For the compaction task. */
 static inline void kvi_lsm_garbage_watch_expiry(kvi_lsm_garbage *g, int64_t expired_ms)
 {
     if (expired_ms > atomic_load(&g->pinned_before_ms))
         atomic_store(&g->pinned_before_ms, expired_ms);
 }
 
-/** Sets the timer if the ended snapshot s, which may be an iterator's, has kept garbage alive. Any
- *  thread that holds no lock. */
+/** Sets the compaction task's timer if the snapshot s, which has just ended, has kept garbage
+ *  alive. s may belong to an iterator. Any thread that holds no lock. */
 void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, const kvi_lsm_snapshot *s);
 
 #endif

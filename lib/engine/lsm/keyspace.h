@@ -15,8 +15,8 @@
  * 4. Keyspace KVI_KEYSPACE_COPIES has a second copy of each record of keyspace 0 that is needed to
  *    open the store or a keyspace, and of each generation (replica/stored/generations.h). A record
  *    and its copy never share a block or an encrypted page, so damage in one place leaves one of
- *    them. Below level 0 the copies have tables of their own, because a table with both copies and
- *    other keys would overlap almost all keys.
+ *    them. Below level 0, the keyspace of the copies has tables of its own, because a table that
+ *    mixed copies with other keys would span almost the whole key range.
  */
 #ifndef KVI_LSM_KEYSPACE_H
 #define KVI_LSM_KEYSPACE_H
@@ -98,8 +98,8 @@ static inline bool kvi_keyspace_is_copy(kvi_slice key)
            p[2] == 0xff && p[3] == 0xff && p[4] == 0xff;
 }
 
-/** Returns whether a key is in KVI_KEYSPACE_OWN or in the keyspace `other`, whose records have a
- *  second copy in KVI_KEYSPACE_COPIES. */
+/** Returns whether a key is in one of the two keyspaces whose records have a second copy in
+ *  KVI_KEYSPACE_COPIES: KVI_KEYSPACE_OWN and `other`. */
 static inline bool kvi_keyspace_has_copies(kvi_slice key, uint8_t other)
 {
     const uint8_t *p = kvi_slice_bytes(key);
@@ -107,9 +107,9 @@ static inline bool kvi_keyspace_has_copies(kvi_slice key, uint8_t other)
     return key.len > 0 && (*p == KVI_KEYSPACE_OWN || *p == other);
 }
 
-/** Removes the version from a value of KVI_KEYSPACE_SERIAL, and sets *seq to it. The version is
- *  stored because the engine's own sequence numbers differ between the members. Changes nothing if
- *  the value is too short, as after a read that has asked for no data. */
+/** Removes the version from a value of KVI_KEYSPACE_SERIAL, and sets *seq to that version. The
+ *  version is stored because the engine's own sequence numbers differ between the members. Changes
+ *  nothing if the value is too short, as after a read that has asked for no data. */
 static inline void kvi_keyspace_take_version(kvi_slice *value, uint64_t *seq)
 {
     if (value->len < KVI_KEYSPACE_VERSION_LEN)

@@ -12,10 +12,11 @@
 typedef struct kvi_lsm_segment {
     kvi_list link;
     /* The file. Each writer owns the byte ranges that it has reserved, and the thread that syncs
-     * owns the watermark. */
+     * owns the watermark (the synced length in the header). */
     kvi_journal journal;
-    /* Bytes that records may use. It is lowered to the point at which the next segment is to be
-     * requested, and then raised to the whole file. */
+    /* Bytes that records may use. To delay the request for the next segment, the capacity is
+     * lowered to the offset at which that request is due. When records reach that offset, the
+     * capacity is raised to the whole file. */
     uint64_t capacity;
     uint64_t file_bytes; /* size on disk */
     uint64_t used;       /* offset of the next record */
@@ -26,8 +27,8 @@ typedef struct kvi_lsm_segment {
     uint64_t seq_before; /* newest sequence in earlier segments; fixed once this one is in use */
     uint64_t last_seq;   /* newest sequence reserved in this segment; 0: none */
     uint32_t pins;       /* not 0 while a thread syncs the segment */
-    /* End of the range of the mapping whose pages log_map.c has last tried to fault in, and whether
-     * that succeeded. */
+    /* log_map.c faults in the pages of the mapped file ahead of the writers. These are the end
+     * offset of its last attempt, and whether the attempt succeeded. */
     uint64_t populate_end;
     bool populated;
     /* The header's newest record of the synced length is not on disk yet. `log_sync_lock` protects
@@ -71,20 +72,19 @@ kvi_lsm_segment *kvi_lsm_segment_newest(const kvi_lsm *l);
  *  that opening is fast. If the disk is full, there may be no segment. Called by the open, which
  *  then records the first segment in the manifest. */
 int kvi_lsm_segments_begin(kvi_lsm *l) KVI_NODISCARD;
-/** Records in the newest segment that it was closed cleanly: everything is synced, and nothing more
- *  will be written. Returns the number of the newest segment with data that is in no table; 0:
- *  none. */
+/** Marks the newest segment as closed cleanly: everything is synced, and nothing more will be
+ *  written. Returns the number of the newest segment with data that is in no table; 0: none. */
 uint64_t kvi_lsm_segments_finish(kvi_lsm *l);
 /** Returns the size of a small segment, which the log begins with. */
 uint64_t kvi_lsm_segment_first_bytes(const kvi_lsm *l);
 /** Closes the files of spare segments, so that they hold no file descriptors. */
 void kvi_lsm_segments_close_spare(kvi_lsm *l);
-/** Deletes the spare segments that cannot be reused, and others until `keep` are left. Returns
- *  whether it deleted any. */
+/** Deletes the spare segments that cannot be reused, and further spare ones until `keep` are left.
+ *  Returns whether it deleted any. */
 bool kvi_lsm_segments_trim(kvi_lsm *l, uint32_t keep);
-/** Makes flushed segments spare, if their number is below min_log, which the manifest has stored.
- *  So a segment that the next session would read keeps its name and header. Requires
- *  `write_lock`. */
+/** Makes the flushed segments with a number below min_log spare, ready for reuse. min_log is the
+ *  minimum log number that the manifest has stored, so no segment that the next session would read
+ *  is renamed or overwritten. Requires `write_lock`. */
 void kvi_lsm_segments_retire(kvi_lsm *l, uint64_t min_log);
 /** Returns the number of the first segment that takes records or contains a sequence above seq, and
  *  sets *exists. If there is none, clears *exists and returns a lower bound for the numbers of

@@ -1,24 +1,25 @@
 /*
  * Shrinks the log. Segments are sized for fast writers, several for each memtable. While all writes
- * are in tables, they hold nothing that is needed. So a flush of everything (kv_flush()) leaves one
- * small segment and no spare ones.
+ * are in tables, the segments hold nothing that is needed. So a flush of everything (kv_flush())
+ * leaves one small segment and no spare ones.
  *
  * 1. The small segment becomes the newest before the flush takes effect, so that the minimum log
- *    number in the manifest frees all others at once.
+ *    number in the manifest frees all other segments at once.
  * 2. The next segment is prepared when half of the small one is used, and is larger again
  *    (log_segment.c).
- * 3. If preparing it fails, the log stays as it is.
+ * 3. If preparing the small segment fails, the log stays as it is.
  * 4. A flush cannot shrink the log while another thread prepares a segment, and writes may stop
  *    without a flush. So the log is checked once more after REST_NS without a write. Writers with
  *    shorter pauses keep their spare segments, whose syncs are faster than those of new files.
- * 5. The *contents* of a store are its tables, and the newest entry of each key in its memtables. A
- *    store that becomes idle (comes to *rest*) or is closed flushes if its log is several times
- *    that large. Such a flush writes little compared with the log, and a large store never needs
- *    one.
+ * 5. The *contents* of a store are its tables, and the newest entry of each key in its memtables.
+ *    When a store becomes idle (comes to *rest*) or is closed, it flushes if its log is several
+ *    times as large as its contents. Such a flush writes little compared with the log, and a large
+ *    store never needs one.
  * 6. After a rest, the small segment and the next one are in proportion to the contents. So the
  *    log of a slow writer grows slowly.
- * 7. A put that waits for disk space on a small disk (sizes.h) *presses* the log. That deletes
- *    spare segments, and replaces those that were made for more disk space or for a large write.
+ * 7. A put that waits for disk space on a small disk (sizes.h) *presses* the log. Pressing deletes
+ *    the spare segments, and replaces oversized ones, which were made when the disk had more space
+ *    or for a large write.
  */
 #ifndef KVI_LSM_LOG_SHRINK_H
 #define KVI_LSM_LOG_SHRINK_H
@@ -49,8 +50,9 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq);
 /** Frees the segments that a store does not need after idle_ns without a write. Returns the delay
  *  until the next call, or KVI_OS_STEP_NONE. For the compaction task. */
 uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns);
-/** Returns whether the log is small and has no unflushed write. If so, it needs no next segment
- *  before it is half used, and the prepared one becomes spare. Requires `write_lock`. */
+/** Returns whether the log is small and has no unflushed write. If so, also makes the prepared next
+ *  segment spare, because none is needed before the present segment is half used. Requires
+ *  `write_lock`. */
 bool kvi_lsm_log_is_idle(kvi_lsm *l);
 
 /** Returns whether a closing store has to flush everything, because its log is several times as

@@ -6,7 +6,7 @@
  * 2. Batches, deleted ranges, dropped keyspaces (one deleted range) and loaded dumps are writes.
  *    Three things change what a reader finds without a write: a value expires; damage makes keys
  *    unreadable (damage.h); an ingestion adds keys, which only a node does (ingest.h).
- * 3. The engine calls an observer under `write_lock`, on the thread of any writer. So the function
+ * 3. The engine calls an observer under `write_lock`, on the thread of any writer. So the callback
  *    must be short, must not call the engine, and may take only locks that rank above `write`
  *    (os/lock.h). `write_lock` can protect the observer's own state: see kvi_lsm_observers_lock().
  * 4. Without observers, a write costs only one more memory load.
@@ -31,16 +31,16 @@ typedef struct kvi_lsm_observer {
 uint64_t kvi_lsm_observer_add(kvi_lsm *l, kvi_lsm_observer *o);
 /** Unregisters o. Afterwards no call of o is running, and none begins. */
 void kvi_lsm_observer_remove(kvi_lsm *l, kvi_lsm_observer *o);
-/** Removes o while the caller holds `write_lock`, also from within o's own function. */
+/** Removes o while the caller holds `write_lock`, also from within o's own callback. */
 static inline void kvi_lsm_observer_leave(kvi_lsm_observer *o)
 {
     kvi_list_remove(&o->link);
 }
 
-/** Take and release `write_lock`. In between, no write is published and no observer is called, and
- *  all writers wait. Of the engine, the caller may call only kvi_lsm_last_seq() and
- *  kvi_lsm_snapshot_take(): that snapshot has exactly the writes that were observed so far.
- *  kvi_lsm_snapshot_drop() may take the lock itself. */
+/** These two functions take and release `write_lock`. In between, no write is published and no
+ *  observer is called, and all writers wait. Of the engine, the caller may call only
+ *  kvi_lsm_last_seq() and kvi_lsm_snapshot_take(): that snapshot has exactly the writes that were
+ *  observed so far. kvi_lsm_snapshot_drop() may take the lock itself. */
 void kvi_lsm_observers_lock(kvi_lsm *l);
 void kvi_lsm_observers_unlock(kvi_lsm *l);
 

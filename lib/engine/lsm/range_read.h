@@ -36,8 +36,8 @@ void kvi_lsm_range_filter_copy(kvi_lsm_range_filter *to, const kvi_lsm_range_fil
  *  position of key there, for the next call. */
 uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_slice key);
 /** Wraps *tables, a level cursor over these files, in a cursor that skips the tables which range
- *  tombstones hide completely. These are hidden from all later readers, too. Closes *tables on
- *  failure. */
+ *  tombstones hide completely. Such tables are hidden from all later readers, too. Closes *tables
+ *  on failure. */
 int kvi_lsm_range_filter_cursor(const kvi_mem *mem, const kvi_lsm_range_filter *filter,
                                 kvi_version_file *const *files, uint32_t count, kvi_cursor **tables)
     KVI_NODISCARD;

@@ -28,14 +28,15 @@ typedef struct kvi_lsm_rate_limit {
     _Atomic uint64_t waited_ns; /* total time that tasks have waited for the limit */
 } kvi_lsm_rate_limit;
 
-/** Adds bytes that were written, or will be, to the debt. */
+/** Adds bytes that were or will be written to the debt, the amount written ahead of the limit. */
 void kvi_lsm_rate_limit_charge(kvi_lsm *l, uint64_t bytes);
 
-/** Sleeps for one slice if the debt exceeds debt_ns. Returns whether it still does. */
+/** Sleeps for one slice if the debt exceeds debt_ns. Returns whether the debt still exceeds it. */
 bool kvi_lsm_rate_limit_wait(kvi_lsm *l, uint64_t debt_ns);
 
-/** Postpones the running task t and returns true if the executor delays jobs and the debt exceeds
- *  debt_ns. t runs again when the debt is down to that. */
+/** If the executor can delay jobs, and background writes are more than debt_ns ahead of the rate
+ *  limit, postpones the running task t and returns true. t runs again when the writes are only
+ *  debt_ns ahead. */
 bool kvi_lsm_rate_limit_postpone(kvi_lsm *l, uint64_t debt_ns, struct kvi_lsm_task *t);
 
 #endif

@@ -1,15 +1,16 @@
 /*
  * Adds up what extra sorted runs cost readers. Each run is another lookup, and without writes
- * nothing else would merge it. The policy merges runs once they have cost as much as their merge
- * would write. This is the ski-rental rule (Karlin et al., "Competitive snoopy caching", 1988). A
- * store that is only written to pays nothing.
+ * nothing else would merge the runs. The policy merges runs once they have cost as much as their
+ * merge would write. This is the ski-rental rule (Karlin et al., "Competitive snoopy caching",
+ * 1988). A store that is only written to pays nothing.
  *
  * The same rule flushes the active memtable. If its keys lie between those of the tables, scans
  * take twice as long. Two limits bound the write amplification:
  *
- * 1. Writes lower the cost, because writers that keep going will soon fill the memtable anyway.
- * 2. A memtable that has less than 1 / FILLED_PART of its size is not flushed. So scans alone flush
- *    once.
+ * 1. Each write lowers the cost that the memtable has accumulated, because writers that keep going
+ *    will soon fill the memtable anyway.
+ * 2. A memtable that is filled to less than 1 / FILLED_PART is not flushed. So scans without writes
+ *    cause at most one flush.
  *
  * Any thread may charge a cost; that never waits.
  */

@@ -7,7 +7,7 @@
 
 #define NUMBERS_BITS 18u /* a secret lasts for 2^18 file numbers */
 /* A new secret begins this many file numbers ahead. That is far more than other threads take while
- * its manifest is written, so no file gets the secret before it is durable. */
+ * its manifest is written, so no file uses the secret before the secret is durable. */
 #define AHEAD        (1u << 16)
 #define RETRIES      16u /* attempts to renew within the life of one secret */
 

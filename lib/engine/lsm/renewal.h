@@ -1,18 +1,20 @@
 /*
  * Counts the encryptions under a store's secret, and renews the secret in time. NIST SP 800-38D,
  * section 8.3, allows 2^32 encryptions under one key if the nonces begin at a random number. The
- * limit here is a quarter of that, which leaves a margin for open files, crashes and copies of the
+ * limit here is a quarter of 2^32, which leaves a margin for open files, crashes and copies of the
  * store.
  *
  * 1. The count is kept in the file numbers, so that it is durable without a field of its own. Each
- *    edit of the manifest skips a file number for every 4096 encryptions since the last one. A new
- *    session counts the records of the log again. Numbers that real files take only overestimate
- *    the count.
- * 2. A renewal rolls the manifest. The new secret begins with that manifest's number, which is far
- *    ahead of the numbers in use. The file numbers jump there only when CURRENT is durable. So no
- *    file needs a secret that a crash can lose, and no writer waits.
+ *    edit of the manifest skips a file number for every 4096 encryptions since the previous edit. A
+ *    new session counts the records of the log again. Numbers that real files take only
+ *    overestimate the count.
+ * 2. A renewal writes a new manifest, whose file number is far ahead of the numbers in use. The new
+ *    secret applies to files from that number on. The counter of file numbers jumps to that number
+ *    only when CURRENT is durable. So no file needs a secret that a crash can lose, and no writer
+ *    waits.
  * 3. Open logs and tables keep their secret. A secret stays in the keyring while the directory has
- *    one of its files, because a reader, a checkpoint or an unfinished compaction may need that.
+ *    a file that is encrypted with it, because a reader, a checkpoint or an unfinished compaction
+ *    may need that file.
  *
  * All functions require `manifest_lock`.
  */
@@ -28,8 +30,9 @@
 typedef struct kvi_lsm kvi_lsm;
 
 typedef struct kvi_lsm_renewal {
-    /* Encryptions of this session that skipped file numbers account for, modulo 2^64. It starts at
-     * minus the number of replayed operations, so that these are counted again. */
+    /* Number of this session's encryptions that are already recorded, by skipping file numbers;
+     * modulo 2^64. It starts at minus the number of replayed operations, so that these operations
+     * are counted again. */
     uint64_t counted;
     uint64_t retry_from; /* file number before which a failed renewal is not repeated */
     atomic_uint holds; /* checkpoints that are writing the keyring; it must not change meanwhile */

@@ -2,24 +2,25 @@
  * Salvage (KV_SALVAGE): opens a store with missing, truncated, damaged or outdated files, with
  * everything that can still be read.
  *
- * 1. Opening begins as usual. Only a missing or damaged file makes it a salvage, so an undamaged
- *    store is opened as without the flag.
+ * 1. Opening begins as usual. A salvage starts only when a file is missing or damaged, so an
+ *    undamaged store is opened as without the flag.
  * 2. Everything that was read is written to tables, and a new manifest names them. Until that
  *    manifest is in force, no file in the directory is changed or deleted, so after a crash the
  *    directory can be salvaged again.
  * 3. After that, each damaged file is renamed to NAME.damaged. The store never opens it again. A
  *    missing table gets a placeholder file of that name, which has only the magic number of a
- *    footer. So a later open knows that the table is no orphan if it arrives after all.
- * 4. A placed store counts as a copy afterwards (identity/directory.h), because it may have
+ *    footer. If the table turns up later, the placeholder tells the open not to delete it as an
+ *    orphan.
+ * 4. A cluster node's store counts as a copy afterwards (identity/directory.h), because it may have
  *    forgotten its votes and acknowledged writes.
  * 5. A read-only salvage changes nothing on disk: everything that was read stays in memory.
  *
  * salvage.c records losses, keeps damaged files and reports. salvage_state.c replaces a missing
- * manifest: it takes the newest intact one or, if there is none, all existing tables. Then it is
- * unknown which tables are newer, but each entry still has its sequence. salvage_merge.c restores
- * the order, by merging everything into new tables of one level. salvage_tables.c handles damaged
- * or missing tables if the manifest is intact. salvage_newer.c finds out whether an intact manifest
- * is an older copy, which then counts as damaged.
+ * manifest: it takes the newest intact one or, if there is none, all existing tables. Without a
+ * manifest it is unknown which tables are newer, but each entry still has its sequence.
+ * salvage_merge.c restores the order, by merging everything into new tables of one level.
+ * salvage_tables.c handles damaged or missing tables if the manifest is intact. salvage_newer.c
+ * finds out whether an intact manifest is an older copy, which then counts as damaged.
  *
  * One thread, while the store is being opened.
  */
@@ -59,20 +60,21 @@ int kvi_lsm_salvage_accept_loss(kvi_lsm *l, const char *name, int err) KVI_NODIS
 /** Marks a file to be renamed and kept like a damaged one, although no loss is known. */
 int kvi_lsm_salvage_plan_to_keep(kvi_lsm *l, const char *name) KVI_NODISCARD;
 
-/** If other files show that the intact manifest is an older copy, replaces files and *state by a
- *  state with all tables that exist (kvi_lsm_salvage.mixed). The caller owns the version of *state,
- *  also after a failure. */
+/** If other files show that the intact manifest is an older copy, replaces `files` and *state. The
+ *  new state has all tables that exist (kvi_lsm_salvage.mixed). The caller owns the version of
+ *  *state, also after a failure. */
 int kvi_lsm_salvage_use_newer(kvi_lsm *l, struct kvi_dir_listing *files, kvi_manifest_state *state)
     KVI_NODISCARD;
 
-/** Records as damaged each unused table or log that has writes which the salvaged store lacks, so
- *  that the file is kept. */
+/** Records as damaged each unused table or log that holds writes which the salvaged store lacks.
+ *  Such a file is then kept instead of deleted. */
 int kvi_lsm_salvage_keep_newer(kvi_lsm *l, const struct kvi_dir_listing *files,
                                const kvi_manifest_state *state) KVI_NODISCARD;
 
-/** Finds out the state of the store without its manifest, which cannot be read or does not match
- *  the existing tables. err is the reason, KV_ENOENT or KV_ECORRUPT. Returns err if no salvage was
- *  requested. Replaces files, which is empty or an earlier listing, by the store's own files. */
+/** Reconstructs the state of the store when the manifest cannot be read or does not match the
+ *  existing tables. err is the manifest's error, KV_ENOENT or KV_ECORRUPT. Returns err if no
+ *  salvage was requested. `files` is empty or an earlier listing, and is replaced by a listing of
+ *  the store's own files. */
 int kvi_lsm_salvage_state(kvi_lsm *l, struct kvi_dir_listing *files, int err,
                           kvi_manifest_state *out) KVI_NODISCARD;
 
@@ -101,9 +103,10 @@ void kvi_lsm_salvage_note_table(void *lsm, uint64_t table);
  *  to KV_PLACED. */
 void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key);
 
-/** Writes the newest entry of each key of a version whose levels are out of order to new tables, to
- *  which nothing refers yet, and replaces the version by one with these tables. The new tables need
- *  about as much space as the old ones. Returns KV_ENOSPC if that is lacking. */
+/** Restores the order of a version whose levels are out of order. Writes the newest entry of each
+ *  key to new tables, and replaces *version by a version with these tables. No manifest refers to
+ *  them yet. The new tables need about as much space as the old ones. Returns KV_ENOSPC if the disk
+ *  lacks that space. */
 int kvi_lsm_salvage_merge(kvi_lsm *l, kvi_version **version) KVI_NODISCARD;
 
 /** Marks a salvaged cluster node as a copy, because it may have forgotten votes and writes. Called
@@ -118,8 +121,8 @@ bool kvi_lsm_salvage_keep_file(kvi_lsm *l, const char *name);
  *  if it turns up. Called after the damaged files are renamed. */
 void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l);
 
-/** Returns whether f, to which nothing refers, is a table that the store has given up, and has at
- *  least as many bytes as the file that was kept for it. */
+/** Returns whether the unreferenced file f is a table that the store gave up as lost, and that has
+ *  come back. f must be at least as large as the NAME.damaged file that was kept for the table. */
 bool kvi_lsm_salvage_came_back(const kvi_lsm *l, const struct kvi_dir_entry *f);
 
 /** Logs what the store contains now. */

@@ -1,8 +1,8 @@
 /*
  * A sampling estimates which part of the tables' bytes is garbage: entries that a compaction to the
- * last level would drop now (retention.h). It looks at the entries at evenly spread points of the
- * bytes, so each value counts by its compressed size. It needs no record in a table, and does not
- * depend on how an entry became garbage.
+ * last level would drop now (retention.h). It looks at the entries at evenly spaced byte offsets,
+ * the *points*, so each value counts by its compressed size. It needs no record in a table, and
+ * does not depend on how an entry became garbage.
  *
  * 1. An entry is garbage if it is a tombstone that no snapshot needs, if it has expired, or if the
  *    oldest reader that could see it sees a newer entry or a range tombstone instead. Newer entries

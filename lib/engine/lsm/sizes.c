@@ -43,15 +43,15 @@
  * library keeps. */
 #define HEAP_PART     10u
 #define HEAP_MOST     ((size_t)32 << 20)
-/* A node gives this many bytes of the memory for whole indexes to its block cache instead. */
+/* A node moves this many bytes from the memory for pinned table indexes to its block cache. */
 #define PIECES_BYTES  ((size_t)768 << 10)
 /* A standalone store leaves 1 / HEADROOM_PART of the budget free, at most HEADROOM_MOST. */
 #define HEADROOM_PART 16u
 #define HEADROOM_MOST ((size_t)1 << 20)
 
 /** Returns the size of log segments. Preparing a segment costs syncs, whatever its size, so small
- *  ones would be full before the next is ready. Large ones slow down recovery, which reads the
- *  segment in which the last flush ended again. */
+ *  segments would be full before the next is ready. Large segments slow down recovery, which
+ *  rereads the segment in which the last flush ended. */
 static size_t derive_segment(size_t memtable)
 {
     size_t least = kvi_min_size(2 * memtable, SEGMENT_LEAST);
@@ -112,8 +112,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = kvi_max_size(s->memtable_bytes, TABLE_LEAST);
     if (!s->level_tables)
         s->level_tables = LEVEL_TABLES;
-    /* A table builder keeps 8 bytes for each key, for the filter. This limits them to 1/8 of the
-     * budget. */
+    /* A table builder keeps 8 bytes for each key, for the filter. This entry limit keeps that
+     * memory within 1/8 of the budget. */
     if (!s->table_entries)
         s->table_entries = memory / 64;
     if (!s->description_bytes)
@@ -141,8 +141,8 @@ static void derive_shape(kvi_lsm_sizes *s, size_t memory)
     KVI_ASSERT(s->level0_stall >= s->level0_compact && s->merge_tables > 1);
 }
 
-/** Limits level 0 by the number of open files: a compaction opens all of its tables at once, in
- *  addition to those of readers. */
+/** Limits level 0 by the number of open files: a compaction opens all tables of level 0 at once, in
+ *  addition to the tables that readers have open. */
 static void limit_level0(kvi_lsm_sizes *s, uint32_t tables_open)
 {
     uint32_t least = s->level0_compact < LEVEL0_OPEN ? s->level0_compact : LEVEL0_OPEN;
@@ -230,10 +230,11 @@ bool kvi_lsm_sizes_is_oversized(const kvi_lsm *l, const kvi_version_file *table)
     return table->number < atomic_load(&l->room.split_below) && is_large(l, table);
 }
 
-/** A standalone store's cache leaves only some headroom, beside the memory of zstd's contexts. A
- *  node's cache leaves more, for two reasons. Other nodes write to it at any time, which needs a
- *  second memtable, and evicting scattered blocks for that would free no pages. And the C library
- *  keeps much of the memory that the node's many requests have freed. */
+/** Limits the block cache, so that a part of the budget stays free. A standalone store keeps only
+ *  some headroom free, besides the memory of zstd's contexts. A cluster node keeps more free, for
+ *  two reasons. First, other nodes may write at any time, which needs a second memtable, and
+ *  evicting scattered blocks would free no whole pages for it. Second, the C library retains much
+ *  of the memory that the node's many requests have freed. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
 {
     if (l->ephemeral || l->read_only)
@@ -246,9 +247,9 @@ void kvi_lsm_sizes_limit_cache(kvi_lsm *l)
     }
     kvi_sst_cache_leave(l->cache, 2 * l->shape.memtable_bytes,
                         kvi_min_size(l->budget->limit / HEAP_PART, HEAP_MOST));
-    /* Without this, a small node would have no memory left for its cache beside the pinned indexes.
-     * Each lookup in a table without a pinned index would then read a piece of its index or
-     * filter. */
+    /* Pins fewer indexes, because a small node would otherwise have no memory left for its block
+     * cache. Each lookup in a table without a pinned index would then have to read a piece of the
+     * table's index or filter. */
     if (!l->shape.whole_bytes)
         l->tables.whole_max -= kvi_min_size(l->tables.whole_max / 2, PIECES_BYTES);
 }

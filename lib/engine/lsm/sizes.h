@@ -3,17 +3,19 @@
  * and shrink to fit the disk.
  *
  * 1. The *room* is what the store's files take plus the free space of the disk, or a quota or
- *    kv_options.disk if that is less. The store's own writes do not change it. Other programs do,
- *    so each measurement of the disk space (disk_space.h) fits the sizes again.
+ *    kv_options.disk if that is less. The store's own writes do not change the room. Other programs
+ *    do, so each measurement of the disk space (disk_space.h) fits the sizes again.
  * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
- *    and the reserve eight. Each has a floor, because files take whole blocks.
- * 3. No size exceeds the one that the memory budget gives. So a room of at least 16 budgets and 256
- *    MiB changes nothing. With less, the room is *tight*, which other comments call a *small disk*.
+ *    and the reserve eight. Each size has a minimum, because files take whole blocks.
+ * 3. No size exceeds the one that the memory budget gives. So no size shrinks if the room is at
+ *    least 16 times the memory budget and at least 256 MiB. With less, the room is *tight*, which
+ *    other comments call a *small disk*.
  * 4. Files that were made for a larger room stay until disk space is low. Then the log is replaced
  *    (log_shrink.h), and each large table is split once, because the reserve is a multiple of the
- *    largest. That includes the table of a memtable that was filled before the room shrank.
- * 5. Recovery uses the sizes of the budget, so that it need not write a table on a full disk. So
- *    its memtable may become such a large table, too.
+ *    largest table. The split also applies to the table of a memtable that was filled before the
+ *    room shrank.
+ * 5. Recovery uses the sizes that the memory budget gives, so that it need not write a table on a
+ *    full disk. So the recovered memtable may also become a table that has to be split.
  *
  * The sizes of a store in memory or read-only, and those of a test that sets its own, are fixed.
  */

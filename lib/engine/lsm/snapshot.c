@@ -1,10 +1,11 @@
 /*
  * Snapshots: sequence numbers and times on a list that compactions read. A snapshot is taken under
  * the lock at the published sequence and the present time, and appended to the list. So the list
- * ascends by sequence, and a snapshot that a compaction did not see is at or above the sequence and
- * the time that the compaction used. The exception is a snapshot of kvi_lsm_snapshot_take_at(), at
- * an earlier sequence. Until it was taken, another snapshot has kept all entries that it sees.
- * Snapshots are dropped in any order.
+ * ascends by sequence, and a snapshot that is taken after a compaction has read the list is at or
+ * above the sequence and the time that the compaction uses. The exception is
+ * kvi_lsm_snapshot_take_at(), which takes a snapshot at an earlier sequence. That is safe, because
+ * its caller holds another snapshot, which has kept all entries that the new one sees. Snapshots
+ * are dropped in any order.
  */
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"

@@ -9,23 +9,25 @@
 /* Wall clock readings are capped at this value, so that the saved times stay within
  * KVI_TIME_NOTE_LIMIT. */
 #define WALL_LIMIT  (INT64_MAX / 32)
-/* The wall clock counts as set if it jumps by more than this against the time since boot. */
+/* If the wall clock jumps by more than this against the time since boot, someone has set it. */
 #define JUMP_MS     INT64_C(50)
 #define READINGS    4u /* attempts to read both clocks without being preempted */
 /* A new clock offset replaces the previous one if they differ by less than this. So drift does not
  * push real settings of the clock out of the short history. */
 #define SETTING_MS  KVI_MINUTE_MS
-/* Clocks drift, so a downtime may seem negative. A negative one counts as no more likely than a
- * positive one that is this many times as long. */
+/* Clocks drift, so a downtime may seem negative. When possible downtimes are compared, a negative
+ * one counts like a positive one that is this many times as long. */
 #define NEGATIVE_BY 64
 
-/* The least pauses between saves of the time: after an event that a crash must not undo, while
- * expiries are written, and while values are alive in an idle store. */
+/* The least pauses between saves of the store's time, for three cases in this order: after an event
+ * that a crash must not undo, while expiries are written, and while values are alive in an idle
+ * store. */
 #define URGENT_PAUSE_MS KVI_SECOND_MS
 #define PAUSE_MS        KVI_MINUTE_MS
 #define IDLE_PAUSE_MS   (10 * KVI_MINUTE_MS)
 /* In an idle store, the pause between saves of the time grows to 1 / IDLE_PART of the idle time. So
- * a crash that loses the clock prolongs a value by at most that part of its time to live. */
+ * a crash after which the machine has lost the date prolongs a value by at most that part of its
+ * time to live. */
 #define IDLE_PART       8
 
 static int64_t earlier(int64_t a, int64_t b)
@@ -109,8 +111,8 @@ static void pop(kvi_time_note *n, uint32_t count)
     memmove(n->offsets_ms, n->offsets_ms + count, n->count * sizeof *n->offsets_ms);
 }
 
-/** Adds the offset of a new setting of the wall clock. It replaces the newest offset if that is
- *  nearly equal, or belongs to a clock that had lost the date. */
+/** Adds the offset of a new setting of the wall clock. The new offset replaces the newest saved one
+ *  if the two are nearly equal, or if the saved one belongs to a clock that had lost the date. */
 static void push(kvi_time_note *n, int64_t offset_ms)
 {
     if (n->count > 0 && (is_unset(n, 0) || is_within(offset_ms, n->offsets_ms[0], SETTING_MS)))
@@ -120,9 +122,9 @@ static void push(kvi_time_note *n, int64_t offset_ms)
     n->offsets_ms[0] = offset_ms;
 }
 
-/** Returns the index, from `first` on, of the saved offset that best explains this wall clock,
- *  which is the one that gives the shortest downtime. Returns n->count if there is none. A clock
- *  that has lost the date never matches the offset of a valid one, or the reverse. */
+/** Returns the index, from `first` on, of the saved offset that gives the shortest downtime for
+ *  this reading of the wall clock. Returns n->count if there is none. A clock that has lost the
+ *  date never matches the offset of a valid one, or the reverse. */
 static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wall)
 {
     uint32_t best = n->count;
@@ -154,7 +156,7 @@ static void follow_setting(kvi_time_note *n, int64_t wall)
 
 /** Handles a wall clock that was corrected after an unknown downtime: schedules a skip of the
  *  store's time by that downtime (store_time.h, 4). A store that has never known the date skips to
- *  it. */
+ *  the wall clock's date. */
 static void catch_up(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 1, wall);
@@ -317,8 +319,9 @@ bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms)
 
 /* --- expiries --------------------------------------------------------------------------------- */
 
-/** Returns whether the saved guarded_ms is so outdated that, after a crash, skipping the downtime
- *  would shorten a value's life by more than PAUSE_MS. */
+/** Returns whether the saved guarded_ms, the latest expiry that was written while the downtime was
+ *  unknown, is too outdated. That is so if, after a crash, skipping the downtime would shorten a
+ *  value's life by more than PAUSE_MS. */
 static bool guard_lags(const kvi_store_time *t)
 {
     return t->note.guarded_ms > t->noted_guard_ms + PAUSE_MS;
@@ -438,7 +441,8 @@ void kvi_store_time_note_failed(kvi_store_time *t)
 {
     kvi_os_mutex_lock(&t->lock);
     t->wrote_expiry = true; /* so the time is saved again after a pause, and at the close */
-    /* The guarded_ms on disk is unknown now. So if it matters, saving it is urgent again. */
+    /* After the failed write, it is unknown which guarded_ms the manifest has. Assume 0, so that
+     * saving the time is urgent again if values were written while the downtime was unknown. */
     t->noted_guard_ms = 0;
     kvi_os_mutex_unlock(&t->lock);
 }

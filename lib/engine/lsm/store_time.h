@@ -1,20 +1,24 @@
 /*
  * A store's time: the clock by which the store sets and judges expiry. It counts elapsed
- * milliseconds, and equals the wall clock as long as nobody has set that. Its *offset* is the
- * difference between the two. A wall clock before 2020 is *unset*: its machine has lost the date.
+ * milliseconds, and equals the wall clock as long as nobody has set the wall clock. Its *offset* is
+ * the difference between the two. A wall clock before 2020 is *unset*: its machine has lost the
+ * date.
  *
  * 1. The time never goes back. Within a session it follows the time since boot, and setting the
  *    wall clock changes only the offset. Applications see expiries as dates of the wall clock.
  * 2. A session continues from the last *note*, which is the time saved in the manifest
  *    (manifest/time_note.h), and measures the downtime by the wall clock and the noted offset. If
- *    that clock has gone back, the downtime is unknown and counts as 0. The clock then gets a new
- *    offset, by which later downtime is measured.
- * 3. The note also has the offsets of earlier settings, because the clock may have returned to one.
- *    The shortest downtime that any of them gives counts, so an error makes values expire late.
- * 4. If the clock returns after an unknown downtime, the time *skips* that downtime. Values that
- *    were written meanwhile did not live through it. So the skip waits until they have expired, and
- *    later expiries include it. Only one skip can wait; another downtime does not count.
- * 5. A note is due only while it can change which values are alive. No read or write waits for it.
+ *    the wall clock has gone back, the downtime is unknown and counts as 0. The clock then gets a
+ *    new offset, by which later downtime is measured.
+ * 3. The note also has the offsets of earlier settings, because the wall clock may have returned to
+ *    one of them. The shortest downtime that any of these offsets gives is used, so an error makes
+ *    values expire late rather than early.
+ * 4. If the wall clock is corrected after an unknown downtime, the store's time *skips* forward by
+ *    that downtime. Values that were written before the correction, but after the downtime, must
+ *    not lose that time. So the skip waits until these values have expired, and later expiries
+ *    include the skip. Only one skip can be pending; a further downtime does not count.
+ * 5. The time is saved only while saving it can change which values are alive. No read or write
+ *    waits for a note.
  *
  * Any thread, under any lock. The module does no I/O: files/time_record.c writes the notes.
  */
@@ -30,12 +34,13 @@
 #define KVI_STORE_TIME_NEVER INT64_MAX
 
 typedef struct kvi_store_time {
-    /* All fields are private. Only expiries and noted_ms include a skipped downtime (4). */
+    /* All fields are private. Of the times here, only expiries and noted_ms include the forward
+     * skip that makes up for a downtime (4). */
     kvi_os_clock *clock;
     int64_t boot_ms;           /* the store's time at which the machine has booted */
     _Atomic int64_t offset_ms; /* the store's time minus the wall clock */
-    /* Like offset_ms. If the wall clock has lost the date, it is the offset of the last valid
-     * setting, if there was one. */
+    /* The offset for converting expiries to dates. It equals offset_ms, unless the wall clock has
+     * lost the date: then it is the offset of the last valid setting, if there was one. */
     _Atomic int64_t date_offset_ms;
     _Atomic int64_t last_ms; /* the highest time returned so far, so that it never goes back */
     /* After skip_at_ms, the store's time is skip_ms later, to make up for a downtime.
@@ -65,15 +70,15 @@ void kvi_store_time_resume(kvi_store_time *t, const kvi_time_note *note);
 
 /** Returns the time, which is at least 1. */
 int64_t kvi_store_time_now(kvi_store_time *t);
-/** Returns true once after a reading has found that the wall clock was set. The time may have to be
- *  saved then. */
+/** Returns true once after a reading of the clock has found that someone has set the wall clock.
+ *  The store's time may then have to be saved. */
 static inline bool kvi_store_time_was_set(kvi_store_time *t)
 {
     return atomic_load(&t->was_set) && atomic_exchange(&t->was_set, false);
 }
 
-/** Returns the wall clock. If that has lost the date, returns the date by its last valid
- *  setting. */
+/** Returns the wall clock. If the wall clock has lost the date, returns the date that follows from
+ *  its last valid setting. */
 int64_t kvi_store_time_wall(kvi_store_time *t);
 /** If the wall clock has lost the date, makes kvi_store_time_wall() continue from at least date_ms.
  *  Returns whether that has changed its result. */
@@ -82,7 +87,7 @@ bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms);
 uint64_t kvi_store_time_until(kvi_store_time *t, int64_t at_ms);
 
 /** Returns the expiry of a value that is written at now_ms, and lives for ttl_ms. Sets *wakes if
- *  the time has to be saved earlier because of it. */
+ *  this expiry requires the store's time to be saved earlier than planned. */
 int64_t kvi_store_time_expiry(kvi_store_time *t, int64_t now_ms, uint64_t ttl_ms, bool *wakes);
 /** Notes the expiry of a value that an earlier session has written. */
 void kvi_store_time_recover_expiry(kvi_store_time *t, int64_t expires_ms);
@@ -91,8 +96,8 @@ void kvi_store_time_recover_expiry(kvi_store_time *t, int64_t expires_ms);
 bool kvi_store_time_found_expired(kvi_store_time *t, int64_t expires_ms);
 
 /** Converts an expiry, which is not 0, to milliseconds since 1970 by the wall clock. Uses the
- *  offset of the last reading of the time or, if the wall clock has lost the date, that of its last
- *  valid setting. */
+ *  offset between the two clocks at their last reading. If the wall clock has lost the date, uses
+ *  the offset of its last valid setting. */
 int64_t kvi_store_time_date(kvi_store_time *t, int64_t expires_ms);
 
 /** Returns when the time has to be saved next, or KVI_STORE_TIME_NEVER. */

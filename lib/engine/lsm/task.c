@@ -1,7 +1,7 @@
 /*
  * Tasks and task groups; see task.h. The thread that raises the number of requests from 0 queues
- * the task. The thread that runs it resets the number to 0 only if there was no request meanwhile.
- * So no request is lost, and no two threads run one task.
+ * the task. The thread that runs the task resets the number to 0 only if there was no request
+ * meanwhile. So no request is lost, and no two threads run one task.
  */
 #include "engine/lsm/task.h"
 

@@ -6,10 +6,11 @@
  * 1. A request never blocks and cannot fail. It is allowed under any lock of the engine.
  * 2. A task group counts its tasks that are queued or running. kvi_lsm_task_group_stop() waits for
  *    the last one. Once that wait has begun, queued tasks end without running.
- * 3. A task group has one timer, which requests a task after a delay. It counts like a queued task,
- *    and kvi_lsm_task_group_stop() cancels it.
- * 4. A task's requests are reset before the group's `after` is called. So while a task has
- *    requests, a call of `after` is still to come, unless the group stops.
+ * 3. A task group has one timer, which requests a task after a delay. A pending timer counts like a
+ *    queued task, and kvi_lsm_task_group_stop() cancels it.
+ * 4. After a run, the task's count of requests is reset before the group's callback `after` is
+ *    called. So while a task has requests, a call of `after` is still to come, unless the group
+ *    stops.
  */
 #ifndef KVI_LSM_TASK_H
 #define KVI_LSM_TASK_H

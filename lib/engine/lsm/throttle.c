@@ -50,7 +50,7 @@ static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
     return rate / SLOWEST + 1;
 }
 
-/** Returns the free space of the active memtable, in fractions of a table. */
+/** Returns the free part of the active memtable, in units of which a whole memtable has TABLE. */
 static uint64_t memtable_headroom(const kvi_lsm *l)
 {
     uint64_t memtable = l->shape.memtable_bytes;
@@ -59,7 +59,8 @@ static uint64_t memtable_headroom(const kvi_lsm *l)
 }
 
 /** Returns the rate at which writers can go on until the tables in level 0 are compacted; 0: no
- *  limit. These tables stay until all of them are done, so new data has to fit beside them. */
+ *  limit. These tables stay in level 0 until the compaction ends, so new tables have to fit beside
+ *  them without reaching the stall threshold. */
 static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
 {
     uint64_t tables = atomic_load(&l->level0_count), stall = l->shape.level0_stall;
@@ -74,8 +75,8 @@ static uint64_t lasting_rate(const kvi_lsm *l, uint64_t rate)
 }
 
 /** Returns the rate at which writers may fill the last memtable; 0: unknown. The rate falls with
- *  the memtable's free space. So that space lasts even if a flush takes several times as long as
- *  the earlier ones. */
+ *  the memtable's free space. Thus the free space lasts even if a flush takes several times as long
+ *  as the earlier ones. */
 static uint64_t filling_rate(kvi_lsm *l)
 {
     uint64_t begin_ns = atomic_load(&l->throttle.flush_begin_ns), rate = l->throttle.flush_rate;
@@ -106,7 +107,8 @@ static uint64_t time_ns(const kvi_lsm_throttle *b, uint64_t bytes)
     return kvi_min_u64(bytes, BYTES_MAX) * NS_PER_S / b->rate;
 }
 
-/** Lowers the debt by the time since the last call. Time without a debt earns no credit. */
+/** Lowers the debt (the bytes written ahead of the limit) by what the rate allows for the time
+ *  since the last call. Time without a debt earns no credit. */
 static void pay(kvi_lsm *l)
 {
     kvi_lsm_throttle *b = &l->throttle;

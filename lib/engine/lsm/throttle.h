@@ -5,20 +5,22 @@
  * 1. The limit is the lowest of three rates, and does not apply while level 0 is short and
  *    memtables are free.
  *    - Writers are throttled to the measured rate at which compactions empty level 0; time spent on
- *      deeper levels counts. Throttling starts when level 0 reaches a fifth of the stall threshold,
- *      at twice that rate, and tightens as level 0 fills, so that inflow and compaction balance.
- *    - If writers would stall before the tables now in level 0 are compacted, the remaining space
- *      has to last until then.
+ *      deeper levels counts. Throttling starts when level 0 reaches a fifth of the stall threshold.
+ *      It allows twice the measured rate at first, and tightens as level 0 fills, so that inflow
+ *      and compaction balance.
+ *    - If writers would stall before the tables now in level 0 are compacted, they are slowed down
+ *      so that the remaining space lasts until the compaction ends.
  *    - While the last free memtable fills, writers may add somewhat less than flushes write, and
  *      less still as its space runs out. A flush that takes long lowers that rate before it ends.
  * 2. Bytes written ahead of the limit are a debt, which time pays off at the current rate, in the
  *    order of the writes. A writer waits until its own bytes are paid for, so its delay is in
- *    proportion to their number. It asks again after KVI_LSM_THROTTLE_MAX_NS, because the rate
- *    changes. The debt is cancelled when the limit ends, and when background work has stopped after
- *    a failure. The engine itself never sleeps for this, least of all under a lock.
+ *    proportion to the size of its write. The writer recomputes its delay after
+ *    KVI_LSM_THROTTLE_MAX_NS, because the rate changes. The debt is cancelled when the limit ends,
+ *    and when background work has stopped after a failure. The engine itself never sleeps for this,
+ *    least of all under a lock.
  * 3. No rate exceeds kv_options.write_rate, which also serves as the flush rate until a flush was
- *    measured. Without that option, a clock that stands still during background work measures
- *    nothing, and no writer is delayed.
+ *    measured. If that option is not set, and the clock stands still during background work, no
+ *    rate is measured and no writer is delayed.
  * 4. All writes count: those of blocking calls (api/wait.c), of a stepped store
  *    (api/ordered/step_runner.c) and of a node (cluster/storage/write.c).
  * 5. All bytes are counted without compression, as writers add them.
@@ -53,9 +55,9 @@ typedef struct kvi_lsm_throttle {
     uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
     uint64_t unmerged;   /* fractions of level 0 tables that are still to be merged; 0: none */
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
-    /* The last flush has found the disk slower than compression, and writers had to wait for it.
-     * Both decide whether the next flush compresses (background/flush.c, 6). Only the flush task
-     * uses them. */
+    /* disk_is_slow: the last flush has found the disk slower than compression. flush_was_late:
+     * writers had to wait for the last flush. Both flags decide whether the next flush compresses
+     * (background/flush.c, 6). Only the flush task uses them. */
     bool disk_is_slow, flush_was_late;
     _Atomic uint64_t flush_begin_ns; /* start of the running flush, or 0; set without a lock */
 } kvi_lsm_throttle;
@@ -77,8 +79,9 @@ void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_
 /** Records that a flush wrote bytes in ns. */
 void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes);
 
-/** Adds the bytes of a write to the debt. Returns kvi_lsm_delay.until for its writer. Requires
- *  `write_lock`. lsm.h has the functions for writers. */
+/** Adds the bytes of a write to the debt, the bytes written ahead of the limit. Returns the value
+ *  of kvi_lsm_delay.until that the writer has to wait for. Requires `write_lock`. lsm.h has the
+ *  functions for writers. */
 uint64_t kvi_lsm_throttle_charge(kvi_lsm *l, uint64_t bytes);
 
 #endif

@@ -2,7 +2,7 @@
  * Events in the threads of writers and readers that give the compaction task work: a write to an
  * idle store, the end of a snapshot, the expiry of a table, and uses of the store's time that must
  * be recorded. See garbage.h, expiry.h and store_time.h. If kvi_lsm_give_time() has set a time, the
- * functions here use it instead of the store's clock, which stays unchanged.
+ * functions here use that time instead of the store's clock, which stays unchanged.
  */
 #include "engine/lsm/engine.h"
 
@@ -72,8 +72,8 @@ static int64_t estimate_given(kvi_lsm *l)
                  KVI_LSM_GIVEN_MAX);
 }
 
-/* Returns the milliseconds until the given time should reach at_ms. If it is overdue, returns by
- * how much, so that successive pauses double. */
+/* Estimates the milliseconds until the time from kvi_lsm_give_time() reaches at_ms. If that should
+ * have happened already, returns how late it is, so that successive retry pauses double. */
 static uint64_t until_given(kvi_lsm *l, int64_t at_ms)
 {
     int64_t now_ms = estimate_given(l);

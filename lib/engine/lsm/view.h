@@ -4,13 +4,14 @@
  * superversion. A view is immutable and replaced as a whole. The old one is freed when no reader
  * uses it.
  *
- * 1. The current view is loaded within an epoch (base/epoch.h). It is used no longer than that
- *    epoch, unless it is referenced within it.
+ * 1. The current view is loaded within an epoch (base/epoch.h). A reader that needs the view after
+ *    leaving the epoch takes a reference before it leaves.
  * 2. A get loads the view first and the published sequence after it. So every entry that
- *    compactions have dropped from its version was hidden at that sequence, and whatever a newer
- *    memtable contains was written after the call began. An iterator changes to later views, which
- *    have those writes. So it puts its sequence on the list of snapshots first, and loads the view
- *    after that: then each of its views has all writes up to that sequence.
+ *    compactions have dropped from the view's version was hidden at that sequence, and whatever a
+ *    newer memtable contains was written after the call began. An iterator differs, because it
+ *    later moves to newer views, which have those writes. So an iterator first puts its sequence on
+ *    the list of snapshots, and then loads the view. Each of its views then has all writes up to
+ *    that sequence.
  * 3. imm[0] is the newest. For each key, data in mem is newer than data in imm[0], which is newer
  *    than that in imm[1], and so on; data in the version is the oldest.
  */
@@ -49,7 +50,7 @@ void kvi_lsm_view_unref(kvi_lsm_view *v);
 /** Retires a view that is no longer current: releases its reference after the grace period. */
 void kvi_lsm_view_retire(kvi_epoch *e, kvi_lsm_view *v);
 
-/** Returns the bytes of the entries in its memtables. */
+/** Returns the bytes of the entries in the view's memtables. */
 uint64_t kvi_lsm_view_unflushed_bytes(const kvi_lsm_view *v);
 
 #endif

@@ -2,7 +2,7 @@
  * Wakes writers and other callers that wait for space, a flush or a result. A waiter is in its
  * caller's memory. It is linked into a list under a lock and woken with no lock held, because its
  * callback may call the engine. Also stores the details of background failures for the callers that
- * are woken by them.
+ * are woken with an error.
  */
 #include <stdio.h>
 
@@ -89,8 +89,8 @@ static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
     return helper == &l->clean_task && kvi_lsm_background_is_busy(l);
 }
 
-/* Does not request a task that can do nothing yet. The end of any task wakes the stalled writers,
- * so the writer would spin. */
+/* Requests `helper` only if that task can make progress now. A futile run would wake the stalled
+ * writers when it ends, as every task does, so the writer would spin. */
 int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     waiter->goes_on = false;
@@ -180,8 +180,9 @@ static void fail_stalled_on_full_disk(kvi_lsm *l)
 void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
 {
     KVI_ASSERT(err < 0);
-    /* In a full store in memory, deletes may go on without the work that has failed. So all writers
-     * retry, and admission refuses the others (disk_space.h, 3 and 6). */
+    /* If a store in memory is full, deletes may go on although background work has failed. So all
+     * writers retry, and the admission check refuses those that do not delete (disk_space.h, 3 and
+     * 6). */
     if (err != KV_ENOSPC || atomic_load(&l->broken) != KV_OK)
         wake_list(l, &l->stalled, err);
     else if (l->ephemeral)
