@@ -2,8 +2,9 @@
  * This node's votes on commits (commit_log.h, "Order" and "The gate").
  *
  * A promise covers all later commits. Only the commit after the last applied one can be accepted,
- * so one vote is all the state. One vote is stored at a time. Of the requests that arrive
- * meanwhile, only the last one is kept, because its sequencer has stopped waiting for the others.
+ * so the whole state is a single vote. One vote is written to disk at a time. Of the requests that
+ * arrive during that write, only the last is kept, because the sequencer has stopped waiting for
+ * the earlier ones.
  */
 #include "cluster/commits/impl.h"
 
@@ -81,8 +82,9 @@ void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_s
     const kvi_commit_summary *head = kvi_commits_head(log);
 
     raise_promise(log, (kvi_paxos_ballot){state->promised_counter, state->promised_node});
-    /* The promise must reach the sender's era, so that the next recovery gets a higher one. After a
-     * crash, the sender's copy may be the only record of that era. */
+    /* Raise the promise to at least the sender's era, which is the ballot counter of its last
+     * recovery, so that the next recovery gets a higher era. After a crash, the sender's copy may
+     * be the only record of that era. */
     raise_promise(log, (kvi_paxos_ballot){state->era, 0});
     if (state->restored || from == log->cluster->self)
         return;
@@ -119,7 +121,8 @@ static void answer(kvi_commit_log *log, uint64_t to, uint64_t id, bool granted, 
                                 .logged = log->cluster->logged,
                                 .synced_end = a->synced_end,
                                 .state = kvi_members_own_state(log)};
-    /* A reader need not wait for a vote that is not on disk: it cannot have decided anything. */
+    /* A reader need not wait for a vote that is not on disk yet, because such a vote cannot have
+     * decided a commit. */
     if (has_open_vote(log) &&
         (what != KVI_WIRE_HEAD_READ || a->synced_number == a->voted->summary.number)) {
         r->accepted_counter = a->vote.accepted.counter;
@@ -148,8 +151,8 @@ static void end_request(kvi_commit_log *log, kvi_acceptor_request *q, bool grant
 
 /* --- requests --------------------------------------------------------------------------------- */
 
-/** Returns the proposed commit with a reference, or NULL. Its proposer has applied the previous
- *  one, and is the source from which this node can catch up. */
+/** Returns the proposed commit with a reference, or NULL. Also notes that the proposer has applied
+ *  the previous commit, so that this node can catch up from the proposer. */
 static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_wire_head *m)
 {
     kvi_commit *c = NULL, *voted = log->acceptor.voted;
@@ -163,8 +166,8 @@ static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_w
     s = &c->summary;
     continues = s->previous == kvi_commits_head(log)->id;
     kvi_copy_add_proposed(log, c);
-    /* If the proposed commit begins an era, the era of the previous commit is unknown. Use that of
-     * this node's last commit. */
+    /* If the proposed commit is the first after a recovery, it begins a new era, and the era of the
+     * previous commit is unknown. Then use the era of this node's last commit. */
     kvi_copy_learn(log, from, s->era < m->counter ? s->era : kvi_commits_head(log)->era,
                    s->number - 1, s->previous);
     log->follower.source = from;

@@ -91,7 +91,8 @@ typedef struct evaluation {
 } evaluation;
 
 /** Reads a key, including the writes of the commit so far. The caller releases the value, which
- *  stays valid until the next read or entry. with_value is false if only the version is needed. */
+ *  stays valid until the next read, or until the commit gets another entry. with_value is false if
+ *  only the version is needed. */
 static int read_key(evaluation *e, kvi_slice key, bool with_value, kvi_lsm_value *out)
 {
     kvi_admission *a = e->a;
@@ -137,8 +138,8 @@ static int check_key(evaluation *e, const kvi_commit_op *op)
                                    found);
     if ((found ? v.seq : 0) == (uint64_t)op->number)
         return KV_OK;
-    /* A put that expects a missing key usually takes a lock, and is retried much later. So its
-     * origin gets no priority on the key. */
+    /* A put that expects a missing key usually takes a lock, and is retried much later. So the node
+     * that sent the put gets no priority on the key after this conflict. */
     if (op->number != 0)
         kvi_priority_lost(&e->a->priority, e->from->from, op->key, e->from->hold_ns);
     return kvi_condition_context_error();
@@ -296,9 +297,10 @@ static int set_slot(kvi_admission *a, uint64_t node, uint64_t value)
     return KV_OK;
 }
 
-/** Completes the entry that begins at `at`. If the request is sent back for validation, its
- *  origin's slot gets a value that no request follows. So the later requests of that origin
- *  wait. */
+/** Completes the entry that begins at `at`. If the request is sent back to its origin for
+ *  validation, the later requests of that origin must wait. A request is admitted only if its
+ *  origin's slot has the id of its predecessor, so the slot then gets a value that is no request's
+ *  predecessor. */
 static int end_entry(evaluation *e, size_t at, int outcome)
 {
     kvi_admission *a = e->a;
@@ -354,8 +356,9 @@ static int admit(evaluation *e)
     return outcome;
 }
 
-/** Admits each request of a submission whose predecessor is in its origin's slot. Any other request
- *  was admitted before, or its predecessor has not arrived. */
+/** Admits the requests of a submission in order. A request is admitted only if its predecessor is
+ *  the last admitted request of its origin, whose id is in the origin's slot. Any other request was
+ *  admitted before, or its predecessor has not arrived. */
 static int admit_submission(kvi_admission *a, kvi_submission *s, bool memory_only)
 {
     evaluation e = {.a = a, .from = s, .memory_only = memory_only};

@@ -23,7 +23,8 @@ typedef struct kvi_submission {
     kvi_list link;
     uint64_t from, id, arrived_ns;
     bool replaced; /* the origin has resent these requests; owner thread only */
-    /* The first request in `rest` is admitted only while its origin's slot has this value. */
+    /* The first request in `rest` is admitted only while this is the value of its origin's slot,
+     * which holds the id of the origin's last admitted request. */
     uint64_t after;
     uint64_t hold_ns; /* how long this origin has priority on a key after a conflict */
     kvi_slice rest;   /* the requests that are not admitted yet, in `bytes` */
@@ -53,8 +54,8 @@ typedef struct kvi_admission {
 void kvi_admission_init(kvi_admission *a, const kvi_mem *mem, kvi_budget *budget, kvi_lsm *lsm);
 void kvi_admission_deinit(kvi_admission *a);
 
-/** Begins to build a commit with the summary `next`, whose slots and expiries are still those of
- *  the previous commit. Returns KV_OK or KV_ENOMEM. */
+/** Begins to build a commit with the summary `next`. next->slots and next->expiries must still be
+ *  those of the previous commit. Returns KV_OK or KV_ENOMEM. */
 int kvi_admission_begin(kvi_admission *a, const kvi_commit_summary *next) KVI_NODISCARD;
 /** Removes a slot, by its offset in a->slots. */
 void kvi_admission_drop_slot(kvi_admission *a, size_t at);
@@ -66,8 +67,8 @@ int kvi_admission_run(kvi_admission *a, bool memory_only) KVI_NODISCARD;
 
 /** Completes the commit. KV_ENOMEM. */
 int kvi_admission_finish(kvi_admission *a, kvi_budget *budget, kvi_commit **out) KVI_NODISCARD;
-/** Abandons the commit. If it has entries, the record of recent writes is discarded, because it
- *  includes theirs. */
+/** Abandons the commit. If the commit has entries, the set of recent writes (recent.h) is cleared,
+ *  because the set includes the writes of those entries. */
 void kvi_admission_abandon(kvi_admission *a);
 
 #endif

@@ -1,9 +1,10 @@
 /*
  * Finds the commit that a read has to wait for (commit_log.h, "Reads").
  *
- * A majority has accepted each acknowledged commit. So the highest number that any majority has
- * applied or accepted is at least that of the last acknowledged commit. A barrier serves only the
- * reads that began before it. Later reads share the next barrier.
+ * A majority has accepted each acknowledged commit. So a *barrier* asks a majority for the highest
+ * commit number that they have applied or accepted. That number is at least the number of the last
+ * acknowledged commit. A barrier serves only the reads that began before it. Later reads share the
+ * next barrier.
  */
 #include "cluster/commits/impl.h"
 

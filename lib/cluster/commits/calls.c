@@ -169,8 +169,8 @@ static bool is_up_to(const kvi_origin *o, uint64_t id, uint64_t last)
     return id - o->first_id <= last - o->first_id;
 }
 
-/* Reads that are queued before a sent write fail too, because the transferred copy may already
- * contain that later write. */
+/* Reads that are queued before a sent write fail too. They must not see that write, but the data
+ * that this node fetches in place of the skipped commits may already contain it. */
 void kvi_calls_skipped(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
@@ -207,8 +207,9 @@ static void take_results(kvi_commit_call *call, kvi_slice written)
         call->sum = sum.value;
 }
 
-/** Ends the request of this node that entry e answers, and the calls before it. Those reads get the
- *  state just before the entry: `offset` in the log, and seq in the engine. */
+/** Ends the request of this node that entry e answers, and the calls that are queued before the
+ *  request. The reads among those calls get the state just before the entry: `offset` in the log,
+ *  and seq in the engine. */
 static void end_up_to(kvi_commit_log *log, const kvi_commit_entry *e, uint64_t offset, uint64_t seq)
 {
     kvi_origin *o = &log->origin;
@@ -257,8 +258,9 @@ static void note_progress(kvi_commit_log *log)
     log->sequencer.wanted = false;
 }
 
-/** Has all requests sent again if the first one no longer follows the value of this node's slot,
- *  because the sequencer would never admit it. */
+/** Checks that the first sent request names the value of this node's slot as its predecessor. If
+ *  not, the sequencer would never admit that request, so all requests are marked to be sent
+ *  again. */
 static void check_chain(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
@@ -284,8 +286,9 @@ void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_
     while (!kvi_list_empty(&o->calls) && kvi_commit_entry_next(&r, &e)) {
         kvi_field_reader ops = kvi_field_reader_of(e.body);
 
-        /* An entry with an id up to sent_id belongs to this node. No read gets a view of a partial
-         * copy here, because a transfer first ends all calls up to the last request sent. */
+        /* An entry with an id up to sent_id belongs to this node. No read gets a view of incomplete
+         * data here: before this node refetches all data (a transfer), it ends all calls up to the
+         * last request sent. */
         if (is_up_to(o, e.id, o->sent_id)) {
             note_progress(log);
             o->uncertain_id = e.id < o->uncertain_id ? o->uncertain_id : 0;

@@ -1,6 +1,7 @@
 /*
  * A commit in memory: its bytes (commit_format.h), which never change, and what this node knows of
- * it. It is charged to the memory budget. Its references belong to the node's owner thread.
+ * it. It is charged to the memory budget. Only the node's owner thread may take and drop
+ * references.
  */
 #ifndef KVI_COMMITS_COMMIT_H
 #define KVI_COMMITS_COMMIT_H
@@ -22,7 +23,7 @@ typedef struct kvi_commit {
     kvi_budget *budget;
 } kvi_commit;
 
-/** Makes a commit with one reference, which takes over the memory of bytes, also after a failure.
+/** Makes a commit with one reference. Takes over the memory of `bytes`, even if the call fails.
  *  KV_ECORRUPT, KV_EFORMAT, KV_ENOMEM. */
 int kvi_commit_take(kvi_budget *budget, kvi_buf *bytes, kvi_commit **out) KVI_NODISCARD;
 /** Like kvi_commit_take(), but copies the bytes. */
@@ -35,15 +36,15 @@ int kvi_commit_new_empty(const kvi_mem *mem, kvi_budget *budget, const kvi_commi
 /** Replaces the reference in *held. Either commit may be NULL. */
 void kvi_commit_hold(kvi_commit **held, kvi_commit *c);
 
-/** Returns the bytes of the commit without its entries, which are a valid commit, too. */
+/** Returns the bytes of the commit without its entries. The result is itself a valid commit. */
 static inline kvi_slice kvi_commit_without_entries(const kvi_commit *c)
 {
     return kvi_slice_of(c->bytes.data + c->entries.len, c->bytes.len - c->entries.len);
 }
 
-/** Converts an offset of the log to a position, which also depends on the era. After a restore, the
- *  offsets of lost commits are used again, but their positions are not. So the context of a lost
- *  value never matches a later value. */
+/** Converts an offset of the log to a position, which also depends on the era: the ballot counter
+ *  of the last recovery. After a restore, the offsets of lost commits are used again, but their
+ *  positions are not. So the context of a lost value never matches a later value. */
 static inline uint64_t kvi_commit_position(uint64_t era, uint64_t offset)
 {
     return (era ? kvi_mix64(era) >> 1 : 0) + offset;
@@ -54,7 +55,8 @@ size_t kvi_commit_find_slot(kvi_slice slots, uint64_t node);
 /** Returns the value of a node's slot; 0 if it has none. */
 uint64_t kvi_commit_slot(kvi_slice slots, uint64_t node);
 
-/** The intervals of kvi_commit_summary.expiries while a commit is made. */
+/** Time intervals that cover all pending expiries of values. They become
+ *  kvi_commit_summary.expiries of the commit that is being built. */
 typedef struct kvi_expiries {
     size_t count;
     uint8_t bytes[(KVI_COMMIT_SPANS_MAX + 1) * KVI_COMMIT_SPAN_LEN];
@@ -66,8 +68,9 @@ void kvi_expiries_init(kvi_expiries *x, kvi_slice previous, int64_t time_ms);
 void kvi_expiries_add(kvi_expiries *x, int64_t expires_ms);
 
 /** Returns the time from which a read needs a newer commit, because a value may have expired;
- *  INT64_MAX if none will. If the commit's time is inside an interval of expiries, the exact time
- *  is unknown, and the result is slack_ms after the commit. */
+ *  INT64_MAX if none will. The summary has only intervals that cover the expiries. If the commit's
+ *  time is inside such an interval, the next expiry is unknown, and the result is the commit's time
+ *  plus slack_ms. */
 int64_t kvi_commit_outdated_ms(const kvi_commit_summary *s, int64_t slack_ms);
 
 #endif

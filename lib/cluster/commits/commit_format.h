@@ -15,8 +15,8 @@
  *
  * A request has its conditions before its writes. Entries and pages have only puts, deletes and
  * range deletes, and their values end with a *version*, u64: the position of the put in the log.
- * The copy stores them like that, under the physical keys of a standalone store with the byte
- * KVI_KEYSPACE_SERIAL before them.
+ * A member's copy of the data stores the values with their versions. Its keys are the physical keys
+ * of a standalone store, prefixed with the byte KVI_KEYSPACE_SERIAL.
  *
  * The keyspace KVI_KEYSPACE_COMMITS has these records:
  *
@@ -92,7 +92,8 @@ typedef struct kvi_commit_summary {
      * offset_ms. */
     int64_t time_ms, offset_ms;
     bool synced; /* the voters have write-ahead logs */
-    /* For each member that has written, the id that its next request must follow. */
+    /* For each member that has written, the request id that the member's next request must name as
+     * its predecessor. */
     kvi_slice slots;
     kvi_slice expiries; /* ascending intervals that cover each expiry after time_ms */
 } kvi_commit_summary;
@@ -104,8 +105,8 @@ typedef struct kvi_state_record {
 
 typedef struct kvi_vote_record {
     bool restored;
-    /* The node id, a hash of the cluster's UUID, and kvi_lsm_copy() when the record was written. A
-     * difference shows that the directory was restored or has a new identity. */
+    /* The node id, a hash of the cluster's UUID, and kvi_lsm_copy() when the record was written. If
+     * the current values differ, the directory was restored or has a new identity. */
     uint64_t node, cluster, copy;
     kvi_paxos_ballot promised, accepted;
     uint64_t number, id; /* the number and id of the accepted commit */
@@ -133,7 +134,8 @@ int kvi_commit_decode(kvi_slice bytes, kvi_commit_summary *s, kvi_slice *entries
 int kvi_state_record_decode(kvi_slice bytes, kvi_state_record *out) KVI_NODISCARD;
 int kvi_vote_record_decode(kvi_slice bytes, kvi_vote_record *out) KVI_NODISCARD;
 
-/** Check that a copy can apply the entries of a commit, or a page, and count the operations. */
+/** These two functions check that a member can apply the entries of a commit, or a page of keys, to
+ *  its data. They set *count to the number of operations. */
 int kvi_commit_check_entries(kvi_slice entries, uint32_t *count) KVI_NODISCARD;
 int kvi_commit_check_page(kvi_slice page, uint32_t *count) KVI_NODISCARD;
 /** Checks that the sequencer can evaluate these requests. */
@@ -141,7 +143,7 @@ int kvi_commit_check_requests(kvi_slice requests) KVI_NODISCARD;
 /** Checks that the sequencer can evaluate the operations of one request, and counts them. */
 int kvi_commit_check_ops(kvi_slice ops, uint32_t *count) KVI_NODISCARD;
 
-/** Encode a record, and replace the contents of `out` with it. */
+/** These two functions replace the contents of `out` with the encoded record. */
 int kvi_state_record_encode(const kvi_state_record *record, kvi_buf *out) KVI_NODISCARD;
 int kvi_vote_record_encode(const kvi_vote_record *record, kvi_buf *out) KVI_NODISCARD;
 
@@ -168,7 +170,8 @@ static inline kvi_slice kvi_commit_vote_key(void)
     return kvi_slice_of(key, sizeof key);
 }
 
-/** Returns the first physical key of the copy or, with `end`, the first one after it. */
+/** Returns a bound of the physical keys that hold a member's copy of the data: the inclusive start
+ *  or, with `end`, the exclusive end. */
 static inline kvi_slice kvi_commit_copy_bound(bool end)
 {
     static const uint8_t bounds[] = {KVI_KEYSPACE_SERIAL, KVI_KEYSPACE_SERIAL + 1};

@@ -152,8 +152,9 @@ void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_m
     }
 }
 
-/** Frees all commits and requests that can be fetched or sent again, after a write has lacked
- *  memory. That write has priority, because only writing a commit frees its memory. */
+/** Called after a write has failed for lack of memory. Frees all commits and requests that can be
+ *  fetched or sent again. The failed write has priority, because a commit's memory is freed only
+ *  once the commit is written. */
 static void shed(kvi_commit_log *log)
 {
     log->lacks_memory = false;
@@ -165,8 +166,8 @@ static void shed(kvi_commit_log *log)
     drop_asked(log);
 }
 
-/* The origin's tick runs before the copy's. Otherwise, under a steady flow of commits, it would
- * always find a write of the copy in progress. */
+/* kvi_origin_tick() runs before kvi_copy_tick(), which starts to write the next commit. Otherwise,
+ * under a steady flow of commits, kvi_origin_tick() would always find a write in progress. */
 void kvi_commit_log_tick(kvi_commit_log *log)
 {
     uint64_t now_ns = log->cluster->now_ns;

@@ -1,44 +1,51 @@
 /*
  * The commit log of a KV_SERIALIZABLE cluster: state machine replication by Paxos, with one commit
- * in flight. Each member applies the log to a *copy* of all data, and reads that like a standalone
- * store. A *commit* has an *entry* for each of its requests: the result, and plain writes.
+ * in flight. Each member applies the log to a *copy* of all data, and reads its copy like a
+ * standalone store. A *commit* has an *entry* for each of its requests: the result, and plain
+ * writes.
  *
  *  1. Order. The *head* is one register, whose value is the last commit. Its voters are the
  *     primaries of the first partition, with the joint quorums of strong keyspaces. A *sequencer*
- *     holds a ballot, and proposes the commit after the one that it has applied (sequencer.c).
+ *     holds a ballot, and proposes the successor of the last commit that it has applied
+ *     (sequencer.c).
  *  2. Copies. A member applies only decided commits, in order, each as one write (copy.c).
- *  3. The gate. A member accepts a commit only if its copy is whole and has the previous one. The
- *     sync of that vote covers the copy. So a majority has all commits on disk (acceptor.c).
- *  4. Requests. The sequencer evaluates conditions, additions and reads, and the outcome is an
- *     entry, even a refusal. No answer is sent: the *origin* finds the entry when it applies it.
+ *  3. The gate. A member accepts a commit only if its copy is whole and has the previous commit.
+ *     The sync of the vote also makes the copy durable. So a majority has all commits on disk
+ *     (acceptor.c).
+ *  4. Requests. The sequencer evaluates conditions, additions and reads, and each outcome becomes
+ *     an entry, even a refusal. No answer is sent: the member that sent the request, its *origin*,
+ *     finds the entry when it applies the commit.
  *  5. Exactly once, in order. Each commit has a *slot* for each member, with the id of its last
  *     request. A request names its predecessor, and is admitted only while the slot has that id. So
- *     it can be resent freely, and one that its origin has given up cannot take effect after a
- *     later one (admission.c).
+ *     a request can be resent freely, and a request that its origin has given up cannot take effect
+ *     after a later one (admission.c).
  *  6. Transactions. A request names the ranges that it has read, and their position in the log. The
- *     sequencer checks them against its recent writes (recent.h). If that proves nothing, its
- *     entry sends the request back, and the origin validates it on its own copy. An origin that has
- *     lost a conflict goes first on that key (priority.h).
- *  7. Reads. The calls of an origin form one queue. A read gets a *view* of the copy immediately
- *     before the next write of that queue is applied, which was sent after the read began. Without
- *     such a write it needs a *barrier*: it waits until the copy has the last commit that a quorum
- *     has applied or accepted (origin.c, barrier.c).
+ *     sequencer checks them against its recent writes (recent.h). If that check is inconclusive,
+ *     the entry sends the request back, and the origin validates the reads on its own copy. An
+ *     origin that has lost a conflict goes first on that key (priority.h).
+ *  7. Reads. The calls of an origin form one queue. If a write follows a read in that queue, the
+ *     read gets a *view* (a snapshot) of the copy just before that write is applied. The view is
+ *     current, because the write was sent after the read began. Without such a write the read needs
+ *     a *barrier*: it waits until the copy has the last commit that a quorum has applied or
+ *     accepted (origin.c, barrier.c).
  *  8. No election. Origins send to the holder of the highest ballot. If that node is unreachable or
  *     makes no progress, they take over themselves. Two sequencers are slow, but safe.
  *  9. Time. Values expire by the time of the last commit, so all copies agree. A read that follows
- *     an expiry commits an empty request first, and so does an idle cluster.
- * 10. Catching up. A member fetches missing commits from any other. If they were deleted, it
- *     deletes its copy, and a *transfer* fetches it page by page (follow.c, donor.c). Pages also
- *     replace keys that the disk has damaged.
- * 11. Ring changes. Votes count only in the voter's own epoch. A plan begins when its newcomers
- *     have copies, and advances when each member has applied a commit of its epoch.
+ *     an expiry commits an empty request first, and an idle cluster also commits one after an
+ *     expiry.
+ * 10. Catching up. A member fetches missing commits from any other. If those commits were deleted,
+ *     the member deletes its copy, and a *transfer* fetches a new copy page by page (follow.c,
+ *     donor.c). Pages also replace keys that the disk has damaged.
+ * 11. Ring changes. Votes count only in the voter's own epoch. A ring change begins when the
+ *     members that it adds have copies. It advances when each member has applied a commit of the
+ *     change's epoch.
  * 12. Recovery. A *restored* member may have forgotten votes, and its copy may belong to an
  *     abandoned history. Its votes do not count, and it serves nothing, until it has decided a
  *     commit itself. If restores or losses leave no majority, a sequencer needs the promises of all
  *     members, and continues from the furthest copy. Each recovery begins an *era*, and copies
  *     follow the highest era.
  * 13. Full disks. The log and the copies may use the reserve of disk space. The sequencer refuses
- *     puts while a member that keeps up is low on space, so deletes always find some.
+ *     puts while a member that keeps up is low on space, so deletes always find space.
  *
  * All functions run on the node's owner thread, unless their comments say otherwise.
  */
@@ -52,16 +59,19 @@
 
 typedef struct kvi_commit_log kvi_commit_log;
 
-/** Returns the bytes of the largest commit that a member with this limit for values takes. */
+/** Returns the size of the largest commit that a member accepts if its values are limited to
+ *  value_max bytes. */
 static inline size_t kvi_commit_bytes_max(size_t value_max)
 {
     return value_max + value_max / 2 + ((size_t)512 << 10);
 }
 
-/** The limit for the commits in one answer to a member that catches up, and for its page. */
+/** The size limit of the commits in one answer to a member that catches up. The page of keys in
+ *  such an answer has the same limit. */
 #define KVI_COMMIT_FETCH_MAX ((size_t)2 << 20)
 
-/** One state of the copy. It is reference-counted, and any thread may release it. */
+/** A snapshot of this member's copy of the data. It is reference-counted, and any thread may
+ *  release it. */
 typedef struct kvi_commit_view {
     kvi_lsm_snapshot snapshot;
     uint64_t position; /* the view has all writes before this position of the log */
@@ -89,11 +99,11 @@ enum kvi_commit_call_kind {
     KVI_COMMIT_FOLLOW /* only waits for the earlier calls of this node */
 };
 
-/** A call in the queue of the origin. It belongs to the caller, who zeroes it and sets the first
- *  fields. It stays in place, like the bytes of `ops`, until `done` has begun. */
+/** A call in this node's queue. The caller owns the struct, zeroes it and sets the first fields.
+ *  The struct and the bytes of `ops` must stay valid until `done` is called. */
 typedef struct kvi_commit_call {
     enum kvi_commit_call_kind kind;
-    /* Counts from the start of the call, or from the end of an earlier write. */
+    /* The timeout counts from the start of the call, and restarts when an earlier write ends. */
     uint64_t timeout_ns;
     kvi_slice ops; /* commit_format.h */
     uint32_t op_count;
@@ -103,9 +113,9 @@ typedef struct kvi_commit_call {
     /* Checks the reads in `ops` against the latest state of the copy. Returns KV_OK, KV_ECONFLICT,
      * or the error of a read. Runs in a storage job. */
     int (*validate)(struct kvi_commit_call *call);
-    /* Any thread may set this, and then has kvi_commit_log_cancel_due() called on the owner thread.
-     * A call that was not sent yet ends with KV_ECANCELED. One that was sent still waits for its
-     * outcome, but only until that is overdue. */
+    /* Any thread may set this flag. It must then arrange a call of kvi_commit_log_cancel_due() on
+     * the owner thread. A call that was not sent yet ends with KV_ECANCELED. A call that was sent
+     * still waits for its outcome, but only until the outcome is overdue. */
     atomic_bool canceled;
     void (*done)(struct kvi_commit_call *call);
 
@@ -138,8 +148,8 @@ typedef struct kvi_commit_log_config {
     bool salvaged;  /* a salvage may have dropped data from this directory */
 } kvi_commit_log_config;
 
-/** Reads the records of the log, and gives the engine its time. May wait for the disk. KV_EIO,
- *  KV_EFORMAT, KV_ECORRUPT, KV_ENOMEM. */
+/** Reads the records of the log, and sets the engine's time to that of the last commit. May wait
+ *  for the disk. KV_EIO, KV_EFORMAT, KV_ECORRUPT, KV_ENOMEM. */
 int kvi_commit_log_open(const kvi_commit_log_config *config, kvi_commit_log **out) KVI_NODISCARD;
 /** Ends all calls, and begins no further work. */
 void kvi_commit_log_stop(kvi_commit_log *log);
@@ -161,16 +171,17 @@ int kvi_commit_log_check(const kvi_commit_log *log) KVI_NODISCARD;
 /** Returns the time that a commit would have now, and its offset from the cluster's clock. */
 int64_t kvi_commit_log_time_ms(const kvi_commit_log *log, int64_t *offset_ms);
 
-/** Returns a counter that is odd during a transfer, and even while the copy is whole. Any thread
- *  may call this. */
+/** Returns a counter that is odd while this member refetches all data (a transfer), and even while
+ *  its copy of the data is complete. Any thread may call this. */
 uint64_t kvi_commit_log_generation(const kvi_commit_log *log);
 
 /** Returns whether this member's copy is recent enough for a ring change to begin or advance (see
  *  "Ring changes" above). Requires a ring. */
 bool kvi_commit_log_allows_plan(const kvi_commit_log *log);
 
-/** Fetches the keys that this node cannot read in a range, both inclusive, and writes the log's own
- *  records again. Calls done once, later. Only one repair runs at a time. KV_ENOMEM. */
+/** Repairs the range from `from` to `to`, both inclusive: fetches the keys in it that this node
+ *  cannot read, and writes the log's own records again. Calls done once, later. Only one repair
+ *  runs at a time. KV_ENOMEM. */
 int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
                         void (*done)(void *user, int err), void *user) KVI_NODISCARD;
 

@@ -1,6 +1,6 @@
 /*
- * This node's copy: applies decided commits and the pages of a transfer (commit_log.h, "Copies" and
- * "Catching up").
+ * Writes this node's copy of the data: applies decided commits, and stores the pages of a transfer,
+ * which refetches all keys from other members (commit_log.h, "Copies" and "Catching up").
  *
  * One write runs at a time. It is atomic, and includes the state record. So after a crash the copy
  * is at some earlier commit, or at some earlier page of its transfer.
@@ -15,15 +15,15 @@
 #define ENTRIES_KEPT        ((size_t)16 << 10)
 #define PUTS_KEPT           ((size_t)64 << 10)
 #define RETRY_NS            (100 * KVI_MS_NS)
-/* The log offsets skipped after a salvage. This exceeds what it can have lost, so no later put
- * repeats a version. */
+/* The number of log offsets that are skipped after a salvage. The gap exceeds what a salvage can
+ * have lost. A put's version is its position in the log, so no later put repeats a version. */
 #define SALVAGE_GAP         (UINT64_C(1) << 40)
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-/** Gives a salvaged copy, which may lack keys, a last commit that no other member has. No log
- *  continues from that commit, and a recovery prefers any other copy. So this copy survives only if
- *  it is the last one. */
+/** A salvaged copy of the data may lack keys. So this function gives the copy a last commit that no
+ *  other member has. No member's log continues from that commit, and a recovery prefers any other
+ *  copy. The salvaged copy therefore survives only if no other copy is left. */
 static int leave_history(kvi_commit_log *log)
 {
     kvi_commit_copy *y = &log->copy;
@@ -333,9 +333,9 @@ static void submit_write(kvi_commit_log *log, bool needed)
     log->effects->ops->write(log->effects, &y->write);
 }
 
-/** Returns the bytes of log to keep for members that lag: as many as are cheaper to send than the
- *  whole copy. The limit is higher while all members are reachable, because a transfer would fail
- *  the calls of a running member. */
+/** Returns how many bytes of the log to keep for members that lag. The log is kept as long as
+ *  sending it is cheaper than sending all data. The limit is higher while all members are
+ *  reachable, because refetching all data would fail the calls of a running member. */
 static uint64_t log_limit(kvi_commit_log *log)
 {
     uint64_t commits = LOG_COMMITS_RUNNING;

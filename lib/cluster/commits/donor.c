@@ -1,8 +1,10 @@
 /*
- * Answers a member that catches up or is being copied (commit_log.h, "Catching up").
+ * Makes this node a *donor*: answers a member that fetches missing commits, or pages of all keys
+ * (commit_log.h, "Catching up").
  *
  * A donor keeps no state between requests. A job reads the state record, the commits and the page
- * from one snapshot, so that the page shows the keys exactly after the last of those commits.
+ * from one snapshot, so that the page shows the keys exactly as the last of those commits has left
+ * them.
  */
 #include "cluster/commits/impl.h"
 

@@ -2,8 +2,9 @@
  * Fetches what this node's copy lacks: commits, the pages of a transfer, and the keys that the disk
  * has damaged (commit_log.h, "Catching up" and "Recovery").
  *
- * One FETCH is awaited at a time, and the next one is sent when its answer is written. That bounds
- * the memory. A page is written right after the commit at which its donor has read it.
+ * One FETCH is awaited at a time, and the next FETCH is sent when the previous answer has been
+ * written. That bounds the memory. The member that answers, the *donor*, reads a page at some
+ * commit. This node writes the page right after it has applied that commit.
  */
 #include "cluster/commits/impl.h"
 #include "cluster/port/background.h"
@@ -43,7 +44,8 @@ static unsigned count_donors(const kvi_commit_log *log)
     return count;
 }
 
-/** Decides on a transfer, after a donor could not continue this node's log. */
+/** Decides whether to refetch all data (a transfer), after member `from` could not supply the
+ *  commits that follow this node's last one. */
 static void consider_transfer(kvi_commit_log *log, uint64_t from, const kvi_wire_fetched *m)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -181,7 +183,8 @@ static bool is_time_to_ask(kvi_commit_log *log)
     kvi_commit_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
-    /* Stop insisting on an unreachable source; its next proposal renews that. */
+    /* Stop insisting on the history of f->source while that member is unreachable. Its next
+     * proposal sets f->insists again. */
     f->insists &= kvi_members_is_reachable(log, f->source);
     if (!kvi_commits_is_whole(log) || wants_mend_page(f))
         return kvi_commits_reached(log, c->transfer.rate ? c->transfer.paid_ns : 0);
@@ -246,8 +249,8 @@ static void end_mend(kvi_commit_log *log, int err)
     done(f->mend.user, err);
 }
 
-/** Keeps only those keys in the fetched page that this node cannot read. For the readable ones, it
- *  may have newer values than the page. */
+/** Keeps only those keys in the fetched page that this node cannot read. For the readable keys,
+ *  this node may have newer values than the page. */
 static void keep_damaged(kvi_storage_job *job)
 {
     kvi_commit_log *log = KVI_CONTAINER_OF(job, kvi_commit_log, follower.mend.job);

@@ -2,8 +2,8 @@
  * The state of the commit log, and what its files offer each other. commit_log.h describes the
  * protocol.
  *
- * Messages and completions only change this state, and ask for a tick. The ticks act on it, so no
- * file calls back into one that has called it.
+ * Messages and completions only change this state, and ask for a tick. Only the ticks act on the
+ * state, so no file calls back into its caller.
  */
 #ifndef KVI_COMMITS_IMPL_H
 #define KVI_COMMITS_IMPL_H
@@ -77,7 +77,8 @@ typedef struct kvi_acceptor {
     uint64_t promised_ns;   /* when the promise last rose */
     uint64_t voted_ns;      /* when the last commit was accepted */
     uint64_t synced_number; /* the number of the last accepted commit that is on disk */
-    /* The end of the applied log at the last sync, and at the running one. */
+    /* The log offset up to which commits were applied at the last completed sync (synced_end), and
+     * at the sync in progress (end). */
     uint64_t synced_end, end;
     kvi_acceptor_request asked, storing;
     bool dirty, busy;
@@ -110,9 +111,9 @@ typedef struct kvi_sequencer {
     unsigned failures;
     uint64_t pause_ns;     /* how long to wait before preempting another node's new ballot */
     uint64_t paused_at_ns; /* when this node heard of the ballot for which pause_ns was drawn */
-    /* The most advanced copies that the promises have reported: `trusted` among members that are
-     * not restored, and `any` among all whole copies. Each comes with the highest vote for the
-     * commit that follows it. */
+    /* The most advanced copies of the data that the promises have reported. `trusted` is the
+     * furthest among the members that are not restored, and `any` among all members with a complete
+     * copy. Each includes the highest vote for the commit after that copy's last one. */
     struct kvi_furthest {
         uint64_t node;
         kvi_wire_copy_state state;
@@ -218,7 +219,7 @@ struct kvi_commit_log {
      * lacking for the update. */
     kvi_electorate voters;
     uint64_t epoch_ns;
-    kvi_commit_member *members; /* without those that are lost or missed */
+    kvi_commit_member *members; /* except members declared lost, or replaced while away */
     uint32_t member_count;
     kvi_commit_copy copy;
     kvi_acceptor acceptor;
@@ -283,14 +284,16 @@ static inline bool kvi_commits_is_behind(const kvi_commit_log *log)
 #define KVI_COMMITS_FETCH_DIVISOR  32u
 #define KVI_COMMITS_STUCK_FAILURES 3u
 
-/** Returns the bytes of a page, and of fetched commits, that this node's budget allows. */
+/** Returns the size limit that this node's memory budget allows for one fetch. It applies both to a
+ *  page of keys and to the fetched commits. */
 static inline size_t kvi_commits_fetch_bytes(const kvi_commit_log *log)
 {
     return kvi_min_size(log->budget->limit / KVI_COMMITS_FETCH_DIVISOR, KVI_COMMIT_FETCH_MAX / 2);
 }
 
-/** Returns whether this node fails to fetch commits. They may be lost for good, or be too large for
- *  its budget. In that case it does not even learn that it is behind, because no answer arrives. */
+/** Returns whether this node keeps failing to fetch commits. The commits may be lost for good, or
+ *  too large for this node's memory budget. If they are too large, no answer arrives, so the node
+ *  does not even learn that it is behind. */
 static inline bool kvi_commits_is_stuck(const kvi_commit_log *log)
 {
     const kvi_commit_follower *f = &log->follower;
@@ -333,14 +336,15 @@ void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c);
 void kvi_copy_add_fetched(kvi_commit_log *log, kvi_commit *c);
 /** Notes that a member has applied a commit, which is therefore decided. */
 void kvi_copy_learn(kvi_commit_log *log, uint64_t node, uint64_t era, uint64_t number, uint64_t id);
-/** Returns the decided commit that follows the head, or NULL. */
+/** Returns the decided commit that follows the last applied one, or NULL. */
 kvi_commit *kvi_copy_next(kvi_commit_log *log);
 /** Frees the commits that are not needed for the next write. They can be fetched again. */
 void kvi_copy_shed(kvi_commit_log *log);
 /** Applies the next commit, if there is one. */
 void kvi_copy_tick(kvi_commit_log *log);
-/** Begin a write that deletes the copy, or that stores a page of a transfer. No other write may be
- *  running. The page must stay valid until the write ends. */
+/** kvi_copy_reset() begins a write that deletes this node's copy of the data. kvi_copy_write_page()
+ *  begins a write that stores a fetched page of keys. No other write may be running. The page must
+ *  stay valid until the write ends. */
 void kvi_copy_reset(kvi_commit_log *log, kvi_commit *last);
 void kvi_copy_write_page(kvi_commit_log *log, kvi_slice page, kvi_slice cursor);
 
@@ -364,7 +368,8 @@ void kvi_sequencer_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_h
 void kvi_sequencer_step_down(kvi_commit_log *log);
 void kvi_sequencer_tick(kvi_commit_log *log);
 void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit *m);
-/** Works on the commit after the head. Returns it with a reference when it is made, or NULL. */
+/** Continues to build the commit after the last applied one. Returns the new commit with a
+ *  reference once it is complete, and otherwise NULL. */
 kvi_commit *kvi_maker_tick(kvi_commit_log *log);
 /** Drops the waiting requests, unless a job is using them. */
 void kvi_maker_clear(kvi_commit_log *log);
@@ -388,18 +393,20 @@ static inline bool kvi_calls_are_late(const kvi_commit_log *log)
 void kvi_calls_end(kvi_commit_log *log, kvi_commit_call *call, int err);
 /** Ends a call that cannot go on: with KV_EUNCERTAIN if it may still take effect, else with err. */
 void kvi_calls_give_up(kvi_commit_log *log, kvi_commit_call *call, int err);
-/** Forgets what was sent, so that the requests are sent again from the present slot on. */
+/** Marks the requests as not sent to the current sequencer. They are then sent again, as successors
+ *  of the request id that is now in this node's slot. */
 void kvi_calls_unchain(kvi_commit_log *log);
-/** Ends a read with the view in *shared, or else with a new one of the head. */
+/** Ends a read with the view in *shared. If *shared is NULL, first creates a view of the last
+ *  applied commit. */
 void kvi_calls_end_read(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared);
 /** Ends the calls that commit c has decided. Call it right after writing c, whose first write got
  *  the sequence number first_seq. */
 void kvi_calls_applied(kvi_commit_log *log, const kvi_commit *c, uint64_t first_seq);
-/** Ends the calls whose outcome this node will not learn, because it skips commits. */
+/** Ends the calls whose outcome this node will not learn, because the node skips commits. */
 void kvi_calls_skipped(kvi_commit_log *log);
 void kvi_barrier_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_head_answer *m);
-/** Runs the read barrier. Returns true if it gets no quorum, so that the waiting reads need an
- *  empty commit instead. */
+/** Runs the read barrier, which asks a quorum for the commit that reads must wait for. Returns true
+ *  if no quorum answers. The waiting reads then need an empty commit instead. */
 bool kvi_barrier_tick(kvi_commit_log *log);
 void kvi_origin_tick(kvi_commit_log *log);
 

@@ -1,6 +1,6 @@
 /*
- * Queues the requests at a sequencer, and has admission.c make commits of them. It chooses what a
- * commit says besides its entries: its time, how much of the log is kept, and whether puts have
+ * Queues the requests at a sequencer, and has admission.c make commits of them. This file chooses
+ * the rest of each commit: the commit's time, how much of the log is kept, and whether puts have
  * space (commit_log.h, "Time" and "Full disks").
  */
 #include <stdio.h>
@@ -171,16 +171,17 @@ static void begin(kvi_commit_log *log)
     kvi_list_move(&a->submissions, &s->arrived);
     a->now_ns = now_ns;
     a->full = full ? s->full : NULL;
-    /* The first commit of a recovery is empty, because a commit of the old era can still displace
-     * it. */
+    /* The first commit of a recovery is empty, because a commit from before the recovery can still
+     * displace it. */
     if (s->recovers) {
         a->more = true;
         return;
     }
     if (full && now_ns > kvi_max_u64(full->heard_ns, s->refreshed_ns) + FULL_FRESH_NS)
         s->refreshed_ns = now_ns;
-    /* The answers to an empty commit tell whether that disk is still full. A quorum may decide the
-     * commit before that member has answered, so further ones follow for a while. */
+    /* Force an empty commit, because the answers to it tell whether the disk of member `full` is
+     * still full. A quorum may decide the commit before that member has answered, so more empty
+     * commits follow for a while. */
     if (full && full->heard_ns < s->refreshed_ns && now_ns < s->refreshed_ns + FULL_FRESH_NS / 2) {
         s->forced = a->more = true;
         return;

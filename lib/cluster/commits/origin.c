@@ -14,7 +14,8 @@
 #define SUMMARY_ROOM     ((size_t)128 << 10)
 #define VALIDATIONS_MAX  16u
 #define EXPIRY_SLACK_MS  10 /* how late a read may see an expiry whose exact time is not known */
-/* The slack for expiries if no read waits; also the sequencer's head start. */
+/* Replaces EXPIRY_SLACK_MS if no read waits. Other members wait this much longer than the sequencer
+ * before they request a commit for an expiry. */
 #define IDLE_SLACK_MS    1000
 #define READ_PATIENCE_NS (30 * KVI_MS_NS)
 #define BYTE_NS          50u /* a generous time to store a byte of a commit */
@@ -141,8 +142,8 @@ static bool serve_reads(kvi_commit_log *log)
             if (call->target == 0 || log->copy.writing || !serves(log))
                 break;
             if (head->number + 1 < call->target || head->era < log->copy.known_era) {
-                /* The awaited commit may be only accepted, and its sequencer gone. After a while,
-                 * force a decision with a new commit. */
+                /* The awaited commit may be accepted but undecided, and its sequencer gone. After a
+                 * while, force a decision with a new commit. */
                 o->blocked_ns = kvi_max_u64(o->blocked_ns ? o->blocked_ns : log->cluster->now_ns,
                                             log->copy.applied_ns);
                 needs_commit = kvi_commits_reached(log, o->blocked_ns + READ_PATIENCE_NS +
@@ -150,7 +151,8 @@ static bool serve_reads(kvi_commit_log *log)
                 break;
             }
             /* A new commit is needed if a value may have expired, or if a write is uncertain. Once
-             * a later request has committed, the outcome of that write can no longer change. */
+             * a later request has committed, the outcome of the uncertain write can no longer
+             * change. */
             needs_commit =
                 o->uncertain_id != 0 ||
                 call->begun_ms + head->offset_ms >= kvi_commit_outdated_ms(head, EXPIRY_SLACK_MS);
@@ -207,8 +209,8 @@ static bool needs_idle_commit(kvi_commit_log *log)
         uint64_t at_ns =
             c->now_ns + (left_ms > 0 ? kvi_min_u64((uint64_t)left_ms, 60000) * KVI_MS_NS : 0);
 
-        /* Pause between such commits. If this node's clock is ahead of the sequencer's, the expiry
-         * is still due after each of them. */
+        /* Pause between the commits that make values expire. If this node's clock is ahead of the
+         * sequencer's, the expiry still seems due after each commit. */
         due_ns = kvi_min_u64(due_ns, kvi_max_u64(at_ns, log->copy.applied_ns +
                                                             (is_first ? POLL_NS : KVI_SECOND_NS)));
     }
@@ -341,8 +343,8 @@ static void send_requests(kvi_commit_log *log)
         kvi_buf_deinit(&o->requests);
 }
 
-/** Resends the requests if none is applied for a while. If that does not help, has this node take
- *  over as the sequencer. */
+/** Resends the requests if none is applied for a while. If resending does not help, makes this node
+ *  take over as the sequencer. */
 static void watch_sequencer(kvi_commit_log *log)
 {
     const kvi_cluster *c = log->cluster;
@@ -355,7 +357,8 @@ static void watch_sequencer(kvi_commit_log *log)
         o->waits_ns = o->stalled_ns = c->now_ns;
         o->resend = (kvi_retry){.due_ns = c->now_ns + resend_backoff.first_ns + usual_ns};
     }
-    /* Delays that this node's own backlog, disk or link cause do not count towards a takeover. */
+    /* A delay does not count towards a takeover if its cause is this node's own backlog, disk or
+     * link. */
     if (log->follower.lags)
         o->stalled_ns = kvi_max_u64(o->stalled_ns, log->copy.applied_ns);
     if (c->disk_wait_ns >= resend_backoff.first_ns ||

@@ -92,8 +92,8 @@ void kvi_priority_won(kvi_priority *p, uint64_t node, kvi_slice ops)
     }
 }
 
-/* A request waits only for claims that are older than that of its own origin, whatever their keys.
- * So no two origins wait for each other. */
+/* If the node that sent a request has a claim itself, on any key, the request waits only for older
+ * claims. So no two nodes wait for each other. */
 uint64_t kvi_priority_delay(kvi_priority *p, uint64_t node, kvi_slice ops, uint64_t now_ns)
 {
     while (p->count > 0) {

@@ -38,8 +38,8 @@ void kvi_priority_deinit(kvi_priority *p);
 /** Gives a node a claim on the key on which it has lost a conflict. hold_ns is the duration of a
  *  first claim. */
 void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t hold_ns);
-/** Shortens the claims that were made while round trips were longer. hold_ns is the duration that a
- *  first claim gets now. */
+/** Shortens the claims that were made while network round trips took longer than now. hold_ns is
+ *  the duration that a node's first claim on a key gets now. */
 void kvi_priority_shorten(kvi_priority *p, uint64_t hold_ns);
 /** Ends a node's claim if its admitted request, with these operations, depends on the claimed
  *  key. */

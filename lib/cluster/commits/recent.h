@@ -2,7 +2,8 @@
  * The recent writes of a sequencer: the last write of each key, and the deleted ranges, from some
  * offset of the log on. The sequencer uses them to validate the reads of transactions, and to read
  * the writes of the commit that it is building. When the set is full, it is cleared between two
- * commits. The only cost is that some origins must then validate on their own copies.
+ * commits. The only cost of clearing it is that some transactions must then be validated by the
+ * member that sent them, on its own copy of the data.
  *
  * Used by one thread at a time: the one that makes the commit.
  */

@@ -2,13 +2,15 @@
  * The proposer of commits (commit_log.h, "Order", "No election" and "Recovery"). maker.c makes the
  * commits.
  *
- * A takeover collects promises, catches up with the furthest copy among them, and proposes again
- * the commit that may have been decided after that. From then on each commit takes one round.
+ * A node that takes over collects promises, and catches up with the most advanced member that has
+ * promised. If the next commit may already have been decided, the node proposes that commit again.
+ * From then on each commit takes one round.
  */
 #include "cluster/commits/impl.h"
 
-/* The ballot of a recovery is so far above all known ones that it is also above those that a
- * restored member has forgotten. The wall clock puts it above the eras of abandoned histories. */
+/* The ballot of a recovery exceeds all known ballots by this step, so that it also exceeds those
+ * that a restored member has forgotten. The ballot also depends on the wall clock, which puts it
+ * above the recovery ballots (eras) of abandoned histories. */
 #define RECOVERY_STEP (UINT64_C(1) << 24)
 
 static const kvi_backoff resend_backoff = {50 * KVI_MS_NS, KVI_SECOND_NS, false};
@@ -231,7 +233,8 @@ static bool has_own_vote(const kvi_commit_log *log)
 
 /* --- states ----------------------------------------------------------------------------------- */
 
-/* This node's own promise must be on disk. Otherwise it could reuse the ballot after a crash. */
+/* This node's own promise must be on disk. Otherwise the node could reuse the ballot after a
+ * crash. */
 static void await_promises(kvi_commit_log *log)
 {
     kvi_sequencer *s = &log->sequencer;
@@ -291,7 +294,8 @@ static void catch_up(kvi_commit_log *log)
 }
 
 /* Tells the members that the proposal is decided. A member that is still receiving the commit is
- * told later, because a notice that overtook the commit would make it fetch a second copy. */
+ * told later, because a notice that overtook the commit would make the member fetch the commit a
+ * second time. */
 static void announce_decision(kvi_commit_log *log)
 {
     const kvi_wire_message m = request(log, KVI_WIRE_HEAD_DECIDED);
@@ -312,8 +316,8 @@ static void await_votes(kvi_commit_log *log)
     uint32_t voters = votes(log);
 
     if (!s->proposal->decided && kvi_commits_head(log)->number < made->number) {
-        /* If all voters are lost, no vote is needed for a quorum. Still wait for this node's own,
-         * so that one disk has the commit. */
+        /* If all voters are lost, no vote is needed for a quorum. Still wait for this node's own
+         * vote, so that one disk has the commit. */
         if (!kvi_electorate_is_quorum(&log->voters, voters) || (!voters && !has_own_vote(log))) {
             send_round(log);
             return;
@@ -382,8 +386,8 @@ static void consider_takeover(kvi_commit_log *log)
         kvi_maker_clear(log);
         return;
     }
-    /* Draw a new random pause for each ballot that is heard of. With one long pause, other nodes
-     * could get ahead of this one forever. */
+    /* Draw a new random pause each time this node hears of a new ballot. If the node kept one long
+     * pause, other nodes could preempt it forever. */
     if (s->pause_ns == 0 || s->paused_at_ns != a->promised_ns)
         s->pause_ns = kvi_backoff_jittered_ns(pause_backoff, s->failures, &log->cluster->rng) +
                       4 * kvi_members_round_trip_ns(log);
