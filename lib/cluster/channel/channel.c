@@ -118,7 +118,8 @@ static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
     kvi_channel_call *call = a->state <= KVI_WIRE_CHANNEL_REFUSED ? find_sent(ch, a->id) : NULL;
 
     ch->heard_ns = ch->service->cluster->now_ns;
-    /* A probe does not prove that the member hears this client. */
+    /* Only an answer to a call proves that the member hears this client. A member sends probes
+     * unasked, so they do not count. */
     if (a->state <= KVI_WIRE_CHANNEL_REFUSED)
         ch->unanswered = 0;
     if (a->state == KVI_WIRE_CHANNEL_GONE) {
@@ -179,8 +180,9 @@ static void own_done(kvi_channel_call *call, int err, const kvi_wire_channel_ans
         ch->own_ns = ch->service->cluster->now_ns + OWN_PAUSE_NS;
 }
 
-/** Begins the channel's internal call, if one is needed. holds: other calls are held back until it
- *  has put a fence, or has shown that the member works. */
+/** Begins the channel's internal call, if one is needed. `holds` is true if other calls are held
+ *  back until the internal call has shown that the member works, or has put a fence key, which
+ *  stops uncertain writes from committing (channel.h). */
 static void begin_own(kvi_channel *ch, bool holds)
 {
     uint64_t due_ns = holds ? 0 : ch->release_count > 0 ? ch->release_ns : UINT64_MAX;

@@ -1,23 +1,25 @@
 /*
  * A *channel* carries the calls of a client of a KV_SERIALIZABLE cluster to one member, which runs
- * them like its own (commits/commit_log.h). This header has the client's end, server.h that of the
- * member, and wire/channel_format.h the messages.
+ * them like its own calls (commits/commit_log.h). This header has the client's end, server.h that
+ * of the member, and wire/channel_format.h the messages.
  *
- * 1. Once, in order. Each call names the last earlier one that the client still waits for, and the
- *    member begins the calls in that order. The member remembers a call until a later one
- *    acknowledges it, so a resend never runs twice. The member chooses the id of the channel, so
- *    that no delayed message can revive one that has ended.
- * 2. Handles. A snapshot or a watch that a call has made is named by the id of that call. It ends
- *    when a later call releases it, or with its channel.
+ * 1. Once, in order. Each call names its predecessor: the latest earlier call that the client still
+ *    waits for. The member begins the calls in that order. The member remembers a call until a
+ *    later one acknowledges it, so a resend never runs twice. The member chooses the id of the
+ *    channel, so that no delayed message can revive a channel that has ended.
+ * 2. Handles. A snapshot or a watch that a call has made is named by the id of that call. This
+ *    *handle* ends when a later call releases it, or when its channel ends.
  * 3. Failover. A member is *suspect* while it is silent, or says that it cannot serve. Calls that
- *    need the log are then held, and the client asks the other members for a channel. It moves only
- *    when one of them has proved to work, because moving ends the handles.
+ *    need the log are then held, and the client asks the other members for a channel. The client
+ *    moves to another member only when that member has proved to work, because moving ends the
+ *    handles.
  * 4. After a move, a write that was sent is uncertain. A read is sent again, unless a later write
- *    was sent, which it might see.
- * 5. Fences. The old member may still commit an uncertain write. So each write requires that the
- *    *fence* of its channel, a key, is absent, and has a deadline in the time of the log. Before
- *    its next call, the client puts that key, which expires at the last such deadline. A client
- *    without uncertain writes leaves nothing in the cluster.
+ *    was already sent: the repeated read might see that write.
+ * 5. Fences. The old member may still commit an uncertain write. So each write has a deadline in
+ *    the time of the commit log, and commits only if a certain key, the *fence* of its channel, is
+ *    absent. Before its next call, the client puts the fence of the old channel. The fence expires
+ *    at the latest deadline of the uncertain writes. A client without uncertain writes leaves
+ *    nothing in the cluster.
  *
  * Runs on the node's owner thread.
  */
@@ -27,20 +29,23 @@
 #include "cluster/channel/service.h"
 #include "system/base/retry.h"
 
-/** A handle that is to be released. It is a block of the channel's allocator. */
+/** A queued request to release the handle of a snapshot or a watch. It must be allocated with the
+ *  channel's allocator. */
 typedef struct kvi_channel_release {
     kvi_list link;
     uint64_t channel, handle;
 } kvi_channel_release;
 
-/** A call. It belongs to the caller, who zeroes it and sets the first fields. It stays in place,
- *  like the bytes of its body, until `done` has begun. It may then begin again. */
+/** A call through the channel. The caller owns the struct, zeroes it and sets the first fields. The
+ *  struct and the bytes of the body must stay valid until `done` is called. The struct may then be
+ *  reused. */
 typedef struct kvi_channel_call {
     /* The caller sets `what`, the fields from `handle` to `limit`, and `body`. If it sets `handle`,
      * it also sets `channel`. After the call, a nonzero `id` means that a handle may have been
      * created in `channel`. */
     kvi_wire_channel_call m;
-    /* Counts from the start, or from the end of another call that uses the log. */
+    /* The timeout counts from the start of the call. It restarts whenever the member serves another
+     * call that uses the commit log. */
     uint64_t timeout_ns;
     bool changes; /* the call writes, so its outcome can be uncertain */
     /* If not NULL, the memory left for results. While it is not positive, a read postpones an
@@ -66,7 +71,8 @@ typedef struct kvi_channel {
      * ended. */
     void (*news)(struct kvi_channel *self, uint64_t handle);
     uint64_t id; /* 0: there is no channel now */
-    /* The log's time minus the monotonic clock, and its offset from the wall clock. */
+    /* time_ms is the commit log's time minus the monotonic clock. offset_ms is the offset of the
+     * log's time from the wall clock. */
     int64_t time_ms, offset_ms;
 
     /* private */
@@ -95,19 +101,20 @@ typedef struct kvi_channel {
         uint64_t due_ns; /* when to ask the next member */
         uint32_t turn, asked;
     } search;
-    /* An internal call: puts a fence, tests a suspect member, or carries releases. */
+    /* The channel's internal call. It puts a fence key against uncertain writes, tests a suspect
+     * member, or carries the releases of handles. */
     kvi_channel_call own;
     bool own_runs;
     uint64_t own_ns; /* the internal call does not begin before this time */
 } kvi_channel;
 
-/** Does not allocate. The caller then sets `news`. */
+/** Initializes a channel without allocating. The caller then sets ch->news. */
 void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem);
 
 /** Queues a call for the next tick. `done` may run inside this function. */
 void kvi_channel_begin(kvi_channel *ch, kvi_channel_call *call);
 /** Ends a call with KV_ECANCELED. A write that was already sent still waits for its outcome, but
- *  only until that is overdue. */
+ *  only until the answer is overdue. */
 void kvi_channel_cancel(kvi_channel *ch, kvi_channel_call *call);
 /** Queues the release of a handle, which the next call carries to the member. The channel frees
  *  `release`. */
@@ -117,7 +124,7 @@ void kvi_channel_receive(kvi_channel *ch, const kvi_service_peer *from,
                          const kvi_wire_channel_answer *answer);
 /** Sends what is due, and lowers service->due_ns to the time of the next tick. */
 void kvi_channel_tick(kvi_channel *ch);
-/** Closes the channel, and ends all calls, also those that begin later. */
+/** Closes the channel, and ends all calls. Calls that begin later are ended too. */
 void kvi_channel_stop(kvi_channel *ch);
 
 /** Returns the error of a call whose snapshot has ended with its channel. */

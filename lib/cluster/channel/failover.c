@@ -1,14 +1,15 @@
 /*
- * The member at the other end of a client's channel: whether it is suspect, the search for another,
- * and the move; see channel.h for the contract.
+ * Failover of a client's channel: decides whether its member is suspect, searches for another
+ * member, and moves the channel there; see channel.h for the contract.
  */
 #include "cluster/channel/impl.h"
 #include "system/base/bytes.h"
 
-/* A member is suspect after this many unanswered resends, which take about a second. A timer would
- * also count a pause of the client's own process. */
+/* A member is suspect after this many unanswered resends, which take about a second. Resends are
+ * counted instead of time, because a timer would also count a pause of the client's own process. */
 #define SILENT_RESENDS 5u
-/* After a longer silence the member may have ended the channel, and a write would be uncertain. */
+/* After a silence longer than this, the member may have ended the channel, and a write would be
+ * uncertain. */
 #define IDLE_NS        (2 * KVI_CHANNEL_PROBE_NS - KVI_SECOND_NS)
 #define HEAD_START_NS  (100 * KVI_MS_NS) /* time for a suspect member to prove that it works */
 #define ASK_PAUSE_NS   (100 * KVI_MS_NS)
@@ -55,8 +56,8 @@ void kvi_channel_leave(kvi_channel *ch)
     }
     kvi_list_move(&repeated, &ch->unsent);
     kvi_list_move(&ch->unsent, &repeated);
-    /* Uncertain writes need a fence. No earlier fence can still be due here, because no write is
-     * sent until it is put. */
+    /* Uncertain writes need a fence: a key that stops the old member from committing them. No
+     * earlier fence can still be due here, because no write is sent while a fence is due. */
     if (ch->doubt.deadline_ms != 0) {
         kvi_put_u64(ch->fence.channel, last.channel);
         ch->fence.deadline_ms = ch->doubt.deadline_ms;
@@ -91,8 +92,8 @@ static bool is_candidate(const kvi_channel *ch, uint64_t node)
            c->reachable(c->user, node);
 }
 
-/** Returns the next member to ask for a channel, or 0. It starts with the member that first
- *  answered this client, because a connection to it exists. */
+/** Returns the next member to ask for a channel, or 0. The search starts with the member that first
+ *  answered this client, because a connection to that member exists. */
 static uint64_t next_candidate(kvi_channel *ch)
 {
     kvi_cluster *c = ch->service->cluster;

@@ -34,17 +34,18 @@ KVI_NODISCARD static inline int kvi_channel_closed_error(const kvi_channel *ch)
 
 /* queue.c */
 
-/** Ends a call with err and this thread's detail. Without an answer, a write that was sent becomes
- *  uncertain. */
+/** Ends a call with err and this thread's error detail. Without an answer, a write that was sent
+ *  becomes uncertain. */
 void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
                      const kvi_wire_channel_answer *answer);
-/** Returns a sent call that has had no effect to the unsent calls, in front of `before`. */
+/** Moves a sent call back into the queue of unsent calls, in front of `before`. The call must have
+ *  had no effect. */
 void kvi_channel_take_back(kvi_channel *ch, kvi_channel_call *call, kvi_list *before);
 /** Marks a sent call as waiting for memory for its result, or clears the mark. A postponed call
- *  does not count towards the window. */
+ *  does not count towards the limit of calls in flight. */
 void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool postponed);
-/** Sends the calls that the window allows. With `holds`, calls that use the commit log stay
- *  queued. */
+/** Sends queued calls, up to the limit of calls in flight. With `holds`, calls that use the commit
+ *  log stay queued. */
 void kvi_channel_send_calls(kvi_channel *ch, bool holds);
 /** Sends a call at once, as the next one of the channel. */
 void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call);
@@ -61,7 +62,8 @@ bool kvi_channel_is_suspect(const kvi_channel *ch);
 /** Ends the channel, if there is one. Sent writes become uncertain, and sent reads are repeated if
  *  their order allows it. */
 void kvi_channel_leave(kvi_channel *ch);
-/** Leaves a member that has restarted, and asks for another channel while calls need one. */
+/** Ends the channel if its member has restarted. While calls need a new channel, asks the members
+ *  for one. */
 void kvi_channel_search(kvi_channel *ch);
 /** Moves to the channel that a member has opened. */
 void kvi_channel_move(kvi_channel *ch, const kvi_service_peer *to,

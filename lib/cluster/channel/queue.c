@@ -1,7 +1,7 @@
 /*
  * The calls at the client's end of a channel: how they begin, are sent and end; see channel.h for
  * the contract. A callback may begin and cancel calls, so no loop keeps a pointer into a queue
- * across one.
+ * across a callback.
  */
 #include <stdio.h>
 
@@ -83,8 +83,8 @@ void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool pos
     call->postponed = postponed;
 }
 
-/** Removes a call from its queue. If it was not answered, the releases of handles that it carried
- *  are queued again. */
+/** Removes a call from its queue. A call may carry requests to release handles. If the call was not
+ *  answered, those requests are queued again. */
 static void dequeue(kvi_channel *ch, kvi_channel_call *call, bool answered)
 {
     kvi_list_remove(&call->link);
@@ -124,7 +124,7 @@ void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
         ch->doubt.id = kvi_max_u64(ch->doubt.id, call->m.id);
         ch->doubt.deadline_ms = kvi_max_u64(ch->doubt.deadline_ms, call->m.deadline_ms);
     } else if (call->changes && !err && call->m.id > ch->doubt.id) {
-        /* This write has committed, so no earlier uncertain one can follow. */
+        /* This write has committed, so no earlier uncertain write can commit any more. */
         ch->doubt.deadline_ms = 0;
     }
     dequeue(ch, call, answer != NULL);

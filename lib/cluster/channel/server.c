@@ -158,7 +158,7 @@ void kvi_served_end(kvi_served *call, bool failed)
     kvi_served_unref(call);
 }
 
-/** Begins the calls whose turn has come. An OPEN may end the channel. */
+/** Begins the calls whose turn has come. If one is an OPEN that fails, this closes the channel. */
 static void begin_next_calls(kvi_server *s, kvi_server_channel *channel)
 {
     kvi_list *l = &channel->calls;
@@ -182,8 +182,9 @@ static void begin_next_calls(kvi_server *s, kvi_server_channel *channel)
 
 /* --- arriving --------------------------------------------------------------------------------- */
 
-/** Forgets the calls that the client no longer waits for, according to m. Returns the link of m's
- *  call if it is listed, or else the link before which to insert it. */
+/** Forgets the calls that the client no longer waits for, according to m. Returns the position of
+ *  m's call in channel->calls: its link if the call is listed, or else the link before which to
+ *  insert the call. */
 static kvi_list *acknowledge(kvi_server_channel *channel, const kvi_wire_channel_call *m)
 {
     kvi_list *calls = &channel->calls, *place = calls;

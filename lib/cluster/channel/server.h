@@ -1,15 +1,16 @@
 /*
- * The member's end of the channels of its clients (channel.h). It puts the calls of each channel in
- * order, and keeps them and their handles. Its *host* checks, runs and answers them.
+ * The member's end of the channels of its clients (channel.h). The server puts the calls of each
+ * channel in order, and stores the calls and their handles. The layer above, the *host*, checks,
+ * runs and answers the calls.
  *
- * 1. A client has one channel at a member. That ends when the client closes or replaces it, or when
- *    its client session (clients/client_session.h) has ended. An idle channel is probed, so that
- *    the transport notices a client that has vanished.
- * 2. The calls of all channels take an eighth of the memory budget. Further ones are refused, and
- *    their clients send them again. An idle channel may exceed the limit by one call, so that no
- *    client starves the others. For a large call that was refused, the client only sends a POLL
- *    with the length in `limit`. A refusal with `more` *invites* the client to send the call. Only
- *    one call is invited at a time.
+ * 1. A client has one channel at a member. The channel ends when the client closes or replaces it,
+ *    or when its client session (clients/client_session.h) has ended. An idle channel is probed, so
+ *    that the transport notices a client that has vanished.
+ * 2. The calls of all channels may take an eighth of the memory budget. Further calls are refused,
+ *    and their clients send them again. An idle channel may exceed the limit by one call, so that
+ *    no client starves the others. A large call that was refused is not resent at once. Instead,
+ *    the client sends a POLL with the call's length in `limit`. A refusal with `more` *invites* the
+ *    client to send the call. Only one call is invited at a time.
  * 3. Nothing in a message is trusted. The role of the credential is checked for each call.
  *
  * Runs on the node's owner thread.
@@ -39,8 +40,8 @@ typedef struct kvi_server_channel {
     kvi_map handles;
 } kvi_server_channel;
 
-/** A call at the member. It is the first field of a larger struct of the host, which begins
- *  zeroed. */
+/** A call at the member. It is the first field of a larger struct, which the layer that runs the
+ *  calls (the host) defines. That struct is zeroed initially. */
 typedef struct kvi_served {
     kvi_server *server;
     kvi_server_channel *channel; /* NULL once no client waits for the call */
@@ -60,7 +61,8 @@ typedef struct kvi_server_ops {
     int (*take)(kvi_served *call, const kvi_service_peer *from, kvi_slice body);
     /* Begins a call in its turn. The host later calls kvi_served_end() once. */
     void (*begin)(kvi_served *call);
-    /* Answers a call that has ended, now or later. It may be asked again. */
+    /* Sends the answer of a call that has ended, at once or later. May be called repeatedly for the
+     * same call. */
     void (*answer)(kvi_served *call);
     /* Reports that no client waits for a running call any more. The host must not end the call
      * inside this function. */
@@ -79,7 +81,8 @@ struct kvi_server {
     /* private */
     uint64_t seed; /* secret hash seed, because clients choose the keys of the maps */
     size_t large_bytes;
-    /* The times of the next sweep, and of the earliest next invitation. */
+    /* When the channels are next checked for silence, and the earliest time at which another client
+     * may be invited to resend a refused large call. */
     uint64_t sweep_ns, invite_ns;
     bool stopped;
 };
@@ -105,8 +108,8 @@ int kvi_served_add_handle(kvi_served *call, kvi_server_handle *handle) KVI_NODIS
 /** Releases a handle, if the channel has it. */
 void kvi_server_release_handle(kvi_server *s, kvi_server_channel *channel, uint64_t id);
 
-/** Marks a call as ended, and has it answered. This may free the call. If `failed` is set and the
- *  call is an OPEN, its channel is closed. */
+/** Marks a call as ended, and asks the host to answer it. This may free the call. If `failed` is
+ *  set and the call is an OPEN, its channel is closed. */
 void kvi_served_end(kvi_served *call, bool failed);
 /** A reference keeps a call allocated while the host uses it after its end. */
 void kvi_served_ref(kvi_served *call);

@@ -1,6 +1,7 @@
 /*
  * A service: one end of the channels (channel.h) that a node runs for the layer above it. The node
- * passes it their messages, and ticks it at the end of each iteration, in every status.
+ * passes the messages of the channels to the service. It ticks the service at the end of each
+ * iteration of its loop, whatever the node's status.
  *
  * Runs on the node's owner thread.
  */
