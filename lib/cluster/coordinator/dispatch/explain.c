@@ -53,8 +53,9 @@ static bool was_swept(const kvi_cluster *c, const kvi_object *o, const kvi_sibli
     return false;
 }
 
-/* Returns true if an object without a live value has expired, and false if it was deleted. A delete
- * leaves a tombstone. An expired value stays, vanishes, or leaves a tombstone with a mark. */
+/* For an object without a live value, returns true if the value has expired, and false if it was
+ * deleted. A delete leaves a plain tombstone. An expired value stays in the object, vanishes, or
+ * leaves a tombstone that is marked as an expiry. */
 static bool has_ended_by_expiry(const kvi_cluster *c, const kvi_object *o, bool is_register)
 {
     for (uint32_t i = 0; i < o->count; i++) {
@@ -282,8 +283,8 @@ static int place(explainer *x, kvi_explain *e)
     return kvi_key_data(&x->physical, e->space, preflist.token, e->key);
 }
 
-/* Chooses the nodes once this node has started and the cluster serves. Until then the ring document
- * may name the wrong ones, and their states are unknown. */
+/* Chooses the nodes to ask, once this node has started and the cluster serves requests. Until then
+ * the ring document may name the wrong nodes, and the states of the members are unknown. */
 static void await_start(explainer *x)
 {
     const kvi_cluster *cluster = x->job.cluster;

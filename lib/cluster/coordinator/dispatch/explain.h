@@ -2,8 +2,8 @@
  * Explains the result of a get: lists the nodes that should store the key according to the ring,
  * and the versions that each of them stores.
  *
- * 1. The nodes are the primaries, in the order of the ring, and the same number of fallback
- *    replicas that would be used first, if there are as many.
+ * 1. The list has the primaries, in the order of the ring. They are followed by the first fallback
+ *    replicas, at most as many as there are primaries.
  * 2. Each reachable node, including this one, is asked for the whole object. The request waits for
  *    slow nodes until its timeout. It does not wait for an unreachable node, unless that node
  *    returns meanwhile. Any answer that arrives in time counts.
@@ -32,8 +32,8 @@ typedef struct kvi_explained {
     int64_t written_ms; /* when the newest sibling was written */
 } kvi_explained;
 
-/** A request with its result. It belongs to the caller, and stays unchanged from
- *  kvi_explain_begin() until done has begun, as does the key. */
+/** A request with its result. The caller owns the struct and the key, and must not change either
+ *  from kvi_explain_begin() until `done` is called. */
 typedef struct kvi_explain {
     uint32_t space;
     uint32_t flags; /* KV_PRIMARIES_ONLY */

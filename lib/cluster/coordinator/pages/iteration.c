@@ -110,9 +110,9 @@ static int position_of(kvi_iteration *it, kvi_buf *below, kvi_position *out)
     return KV_OK;
 }
 
-/* Clamps a position to the keys with the scan's prefix, which has a hash tag, so they all share one
- * token. The position's own token is ignored, because it is arbitrary if its key has another tag.
- * KV_ENOTFOUND: the position is past all keys with the prefix. */
+/* Clamps a position to the keys with the scan's prefix. The prefix has a hash tag, so all these
+ * keys share one token. at->token is ignored, because it is arbitrary if at->key has another hash
+ * tag. KV_ENOTFOUND: the position is past all keys with the prefix. */
 static int clamp_to_prefix(const kvi_iteration *it, kvi_position *at)
 {
     kvi_slice prefix = it->request->scan.prefix;
@@ -158,9 +158,10 @@ static int set_start(kvi_iteration *it)
 
 /* --- rounds ----------------------------------------------------------------------------------- */
 
-/* Returns the time against which the replicas judge expiry for this page. Until this node has
- * checked its clock, it is 0 in a KV_AP keyspace, so that all values are returned for the caller to
- * judge. In a strong keyspace it is then the maximum, so that a get decides on each TTL value. */
+/* Returns the time against which the replicas judge expiry for this page. Special values apply
+ * until this node has checked its clock. A KV_AP keyspace then uses 0, so that all values are
+ * returned, and the caller judges their expiry. A strong keyspace uses INT64_MAX, so that each
+ * value with a TTL looks expired, and is read again by a get. */
 static uint64_t expiry_time_ms(const kvi_iteration *it)
 {
     const kvi_cluster *c = it->job.cluster;
@@ -273,8 +274,9 @@ static void run_asking(kvi_iteration *it)
         it->no_objects = true;
         repeat_round(it);
     } else if (err == it->failure && it->cell_count > 1) {
-        /* A replica fails its whole request for one bad partition, and each may have failed on a
-         * different one. The first partitions may still be readable, so retry with fewer. */
+        /* A replica fails its whole request for one bad partition, and each replica may have failed
+         * on a different partition. The first partitions may still be readable, so retry with
+         * fewer. */
         it->span = (uint32_t)kvi_max_u64(it->cell_count / KVI_ITERATION_GROWTH, 1);
         repeat_round(it);
     } else if (err != KVI_PENDING) {

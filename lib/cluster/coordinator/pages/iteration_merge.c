@@ -80,8 +80,8 @@ static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kv
 }
 
 /* Compares the answers at the key least->head. Each reported key carries `gap`, a hash of the
- * deleted keys since the answer's previous key. So these hashes can be compared only if all answers
- * report this key. */
+ * deleted keys since the answer's previous key. So the hashes cover the same range, and can be
+ * compared, only if all answers report this key. */
 static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_ask *least,
                     key_verdict *v)
 {
@@ -143,9 +143,9 @@ static uint64_t size_of(const key_verdict *v)
     return KVI_SURVEY_FINDING_BYTES + v->found.key.len + v->bytes;
 }
 
-/* Adds a key to the page if all replicas have the same object. If they differ, or none has sent the
- * object, the key is recorded for a get. A position marker, or a deletion on which all agree, adds
- * nothing. */
+/* Adds a key to the page if all replicas have the same object. If the replicas differ, or none has
+ * sent the object, the key is recorded for a get. A position marker, or a deletion on which all
+ * agree, adds nothing. */
 static int take_key(kvi_iteration *it, const key_verdict *v)
 {
     const kvi_wire_finding *f = &v->found;
@@ -183,7 +183,7 @@ static bool is_beyond(const kvi_iteration *it, kvi_slice key)
 }
 
 /* Merges the answers for one partition. KVI_PENDING: the page ends within the partition. KVI_AGAIN:
- * it ends there because the replicas differ in their deleted keys. */
+ * the page ends within the partition because the replicas differ in their deleted keys. */
 static int merge_cell(kvi_iteration *it, const cell_answers *c)
 {
     const kvi_ask *least;

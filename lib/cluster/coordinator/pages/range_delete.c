@@ -12,11 +12,12 @@
  * 3. The first failure ends the job. The result is KV_EUNCERTAIN once a delete may have taken
  *    effect, because any other error promises that nothing was written.
  * 4. A page has at most PAGE_BYTES, and the job keeps only its keys and contexts. So any number of
- *    jobs may read, and none waits for the replicas of another. Only a page with a larger entry
- *    needs a *turn*: at most READERS jobs read such pages at a time, first come first served.
- * 5. Before its second page, the job reads the last key in reverse, and ends the range there, so
- *    that keys which are appended later cannot prolong the job. If that read fails, the range keeps
- *    its end.
+ *    jobs may read at once, and no job waits for the replicas of another job. Only a page with a
+ *    larger entry needs a *turn*: at most READERS jobs read such pages at a time, first come first
+ *    served.
+ * 5. Before its second page, the job finds the last key of the range with a reverse read, and ends
+ *    the range there. So keys that are appended later cannot prolong the job. If the reverse read
+ *    fails, the range keeps its original end.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -43,7 +44,8 @@ typedef struct range_delete {
     kvi_request *request;
     enum state state;
     kvi_list link; /* in kvi_coordinator.range_readers while it reads a large page, or waits to */
-    /* The next page may exceed PAGE_BYTES, so it must queue for one of READERS places. */
+    /* The next page may exceed PAGE_BYTES, so the job must wait until fewer than READERS jobs read
+     * large pages. */
     bool large;
     uint64_t deadline_ns; /* when the wait to become one of the READERS times out */
     kvi_request page;
@@ -101,8 +103,8 @@ static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call 
 }
 
 /* Refuses the options that the delete of a single key would refuse, even if the range is empty.
- * That needs the ring document, so a node that has just started can tell only after the first
- * page. */
+ * The check needs the ring document, so a node that has just started can make it only after the
+ * first page. */
 static void check_options(range_delete *d)
 {
     const kvi_cluster *c = d->job.cluster;
@@ -354,8 +356,8 @@ static void deleted(kvi_request *q)
     range_delete *d = q->user;
 
     end_request(d);
-    /* Retry a delete that was refused as busy while others of this job have completed, because the
-     * cause may be only this job's own load. */
+    /* Retry a delete that got KV_EBUSY if other deletes of this job have completed meanwhile. The
+     * job's own load may be the only cause of the refusal. */
     if (q->err == KV_EBUSY && d->completed > one->completed && !d->err) {
         one->completed = d->completed;
         begin_request(d, q);

@@ -243,8 +243,9 @@ static void begin_round(kvi_scanner *s)
     kvi_preflist_fill(cluster, s->token, &s->preflist);
     s->token_to = partition_end(cluster->ring, s->token);
     s->token_to = kvi_min_u64(s->token_to, last_token(s));
-    /* Skip partitions that this node need not store. One that it is still receiving is scanned, or
-     * the keys that its store has lost would be missing when it becomes the owner. */
+    /* Skip partitions that this node need not store. A partition that the node is still receiving
+     * is scanned. Otherwise the keys that the store has lost would be missing when the node becomes
+     * the owner. */
     if (!kvi_cluster_holds(cluster, r->space, s->token)) {
         pass_through(s);
         return;
@@ -265,8 +266,8 @@ static void begin_round(kvi_scanner *s)
     s->asking = true;
 }
 
-/* Asks again for each page that may have been read before a tombstone collection, if another page
- * was read after it. Returns false if there is no such page. */
+/* Requests a replica's page again if a tombstone collection may have run between the reads of that
+ * page and of another replica's page. Returns false if no page is outdated in this way. */
 static bool ask_outdated(kvi_scanner *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;

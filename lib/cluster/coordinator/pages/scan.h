@@ -1,6 +1,7 @@
 /*
- * One page of the keys that this node has lost (kvi_request.scan.others), with their tombstones and
- * their generation. Shared by the scan*.c files.
+ * A repair scan (kvi_request.scan.others): reads from the other replicas one page of the keys that
+ * this node has lost. The page includes tombstones, and reports its tombstone generation. Shared by
+ * the scan*.c files.
  *
  *   scan.c        the position of the scan, the replicas to ask, the end of the page
  *   scan_merge.c  merges the pages of several replicas
@@ -69,7 +70,7 @@ int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
 /** Returns the highest tombstone generation of the pages received. */
 uint64_t kvi_scanner_latest(const kvi_scanner *s);
 /** Returns true if p differs from the page of the highest tombstone generation, and may predate a
- *  tombstone collection. Merging the two could bring deleted values back. */
+ *  tombstone collection. Merging the two pages could bring deleted values back. */
 bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
 
 bool kvi_scanner_page_full(const kvi_request *r);

@@ -1,5 +1,5 @@
 /*
- * Gets that a replica does for a reader; see the header for the contract.
+ * Gets that a replica executes for a read-only client; see the header for the contract.
  */
 #include "cluster/coordinator/read/proxy.h"
 

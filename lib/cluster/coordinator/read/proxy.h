@@ -1,14 +1,16 @@
 /*
- * Gets that a replica, the *proxy*, does for a client that may only read (KV_ROLE_READER). A get of
- * a strong keyspace has to propose a version if a write is in progress, or a value has expired
- * (strong/strong.h). A read-only client must not propose, because it could then write any value.
+ * Lets a replica, the *proxy*, execute a get for a *reader*: a client that may only read
+ * (KV_ROLE_READER). A get of a strong keyspace has to propose a version if a write is in progress,
+ * or a value has expired (strong/strong.h). A read-only client must not propose, because it could
+ * then write any value.
  *
- * 1. The proxy does an ordinary get, and sends its result. That get begins after the reader's get,
- *    and ends before it. So every proxy's answer is linearizable, even one to a retransmission.
+ * 1. The proxy does an ordinary get, and sends its result. The proxy's get begins after the
+ *    reader's get has begun, and ends before the reader's get ends. So every answer of a proxy is
+ *    linearizable, even an answer to a retransmission.
  * 2. The reader asks the nearest voter of the key, and the next one if that voter is silent or
  *    fails. The reader gives up when all reachable voters have failed, or at its timeout.
- * 3. A proxy ignores retransmissions of a get in progress. Its gets wait for admission like those
- *    of its own application, which bounds their memory.
+ * 3. A proxy ignores retransmissions of a get in progress. Proxied gets wait for admission like the
+ *    gets of the proxy's own application, which bounds their memory.
  *
  * The functions never block, and run on the node's owner thread.
  */

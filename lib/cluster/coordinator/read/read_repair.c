@@ -1,7 +1,7 @@
 /*
  * Read repair: after the answer of a read, sends the merged object to replicas that had another
- * version; see read.h. It is not guaranteed to succeed; anti-entropy repairs the rest. A client
- * that may only read repairs nothing, because a replica cannot tell its repair from a write.
+ * version; see read.h. A repair may fail, and is then left to anti-entropy. A client that may only
+ * read repairs nothing, because a replica cannot tell a repair from a write.
  */
 #include "cluster/coordinator/read/read.h"
 #include "system/base/error.h"

@@ -1,8 +1,8 @@
 /*
  * The scoreboards and the stored answers; see the header for the contract. A map finds scoreboards
  * by a hash of origin and session; scoreboards with the same hash are chained. A list orders them
- * by last use. The answers are in a list by age, which is searched linearly, because only
- * repetitions need it.
+ * by last use. The answers are in a list by age, which is searched linearly, because only repeated
+ * requests need that search.
  */
 #include "cluster/coordinator/upgrade/dedup.h"
 

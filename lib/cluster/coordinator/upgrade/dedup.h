@@ -1,13 +1,14 @@
 /*
- * Deduplicates writes that nodes of 0.5.0 forward to this one. For each session of each origin it
- * has a scoreboard of sequence numbers, and the answers that were given. So a repeated FORWARD gets
- * the same answer and is not executed again.
+ * Deduplicates writes that nodes of 0.5.0 forward to this one. For each session of each forwarding
+ * node (origin), this module keeps a *scoreboard*, a sliding bitmap of the sequence numbers seen.
+ * It also keeps the answers that were given. So a repeated FORWARD gets the same answer and is not
+ * executed again.
  *
- * 1. A sequence number is NEW once: when it is first checked while within the scoreboard, whose top
- *    is the highest number checked so far. After that it is SEEN.
+ * 1. The scoreboard ends at the highest number checked so far. A sequence number is NEW at its
+ *    first check, unless it is below the scoreboard. At later checks it is SEEN.
  * 2. Nothing is known of numbers BELOW the scoreboard, so these writes must not be executed. No
- *    origin still waits for such a write, because the numbers that it has in use span no more than
- *    the scoreboard's size.
+ *    origin still waits for such a write, because the numbers that an origin has in use always fit
+ *    into one scoreboard.
  * 3. A scoreboard is evicted only when KVI_DEDUP_ORIGINS exist and a new one is needed. The victim
  *    is the least recently used one, provided that it has been idle for KVI_DEDUP_QUIET_NS.
  *    Otherwise writes of the new origin are refused (BELOW).
@@ -54,8 +55,8 @@ static inline kvi_slice kvi_dedup_copy(uint8_t **at, kvi_slice from)
 /** Stores a copy of an answer. Does nothing if there is no memory. */
 void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                            const kvi_wire_forward_answer *given);
-/** Finds the stored answer. Returns false if none was given yet, or it was dropped. Its slices are
- *  borrowed until the next call. */
+/** Finds the stored answer. Returns false if none was given yet, or it was dropped. The slices of
+ *  *given are borrowed until the next call. */
 bool kvi_dedup_find_answer(const kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
                            kvi_wire_forward_answer *given);
 

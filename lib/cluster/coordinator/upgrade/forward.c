@@ -22,7 +22,8 @@ static kvi_upgrade *upgrade_of(const forwarder *f)
     return kvi_coordinator_of(&f->job)->upgrade;
 }
 
-/* Ends the job. KVI_AGAIN: nothing was written, and the request begins again without the node. */
+/* Ends the job. KVI_AGAIN: nothing was written, and the request begins again without the node that
+ * it was forwarded to. */
 static void end(forwarder *f, int err)
 {
     kvi_jobs *jobs = f->job.jobs;

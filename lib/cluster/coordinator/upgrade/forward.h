@@ -2,9 +2,10 @@
  * Forwards the writes of this node to a primary of 0.5.0 (see upgrade.h).
  *
  * 1. A FORWARD is repeated only to the same session of the same node, which executes each sequence
- *    number at most once. So fewer than KVI_DEDUP_NUMBERS numbers may be in use.
- * 2. If that node answers that it has done nothing and never will, the request begins again without
- *    it, unless the write itself is the cause.
+ *    number at most once. That node tracks only the last KVI_DEDUP_NUMBERS numbers, so fewer than
+ *    that many may be in use.
+ * 2. The node may answer that it has not executed the write, and never will. The request then
+ *    begins again without that node, unless any other node would refuse the write too.
  *
  * Runs on the node's owner thread.
  */

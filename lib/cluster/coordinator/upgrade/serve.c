@@ -1,10 +1,11 @@
 /*
- * Answers the messages of 0.5.0, and executes the writes that it forwards (see upgrade.h).
+ * Answers the messages of nodes that run 0.5.0, and executes the writes that they forward (see
+ * upgrade.h).
  *
- * The sequence number of a write is checked first, and is new only once. Its answer is stored, so a
- * repetition gets the same one. If that was evicted, the origin gets no answer, and its write
- * correctly ends as uncertain. The writes may take a share of the memory budget; further ones are
- * refused with KV_EBUSY.
+ * A write is executed only the first time that its sequence number is seen. Its answer is stored,
+ * so a repetition gets the same answer. If the stored answer was evicted, the origin gets no
+ * answer, and its write correctly ends as uncertain. The writes may take a share of the memory
+ * budget; further ones are refused with KV_EBUSY.
  */
 #include "cluster/coordinator/upgrade/forward.h"
 #include "system/base/error.h"

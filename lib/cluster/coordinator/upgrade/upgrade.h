@@ -8,12 +8,12 @@
  *    the key, so that concurrent puts still replace each other. This node forwards its writes there
  *    (forward.c). No other node takes over such a write, so it is uncertain if that primary fails.
  * 2. A write that 0.5.0 forwards to this node runs here like one of this node's own, at most once
- *    (serve.c). If its origin has reserved the right to retry it elsewhere, it must first give
- *    that up.
- * 3. A primary of 0.5.0 may *offer* a version that it has made. If the offer would bypass this
- *    node, it is refused, and that primary forwards its write instead. Other offers are accepted,
- *    or their sender would make concurrent puts siblings. Only the APPLY_ACK confirms such a
- *    version.
+ *    (serve.c). If the origin has reserved the right to retry the write at another node, the origin
+ *    must first give up that right.
+ * 3. A primary of 0.5.0 may *offer* a version that it has made. This node refuses an offer that
+ *    would bypass it, and the primary then forwards its write instead. All other offers are
+ *    accepted, because otherwise their sender would turn concurrent puts into siblings. Only the
+ *    APPLY_ACK confirms such a version.
  * 4. This node does not remember offers. So it never lets an origin retry a write elsewhere.
  *
  * The functions never block, and run on the node's owner thread.

@@ -30,8 +30,9 @@ typedef struct found {
 } found;
 
 /* Decodes the result of a read into *f. In a strong keyspace, a read returns a value until the
- * replicas have agreed that it has expired. If it has expired by the local clock already, the key
- * is scheduled for another read, after a pause that grows with the time since the expiry. */
+ * replicas have agreed that it has expired. If the value has already expired by the local clock,
+ * the key is scheduled for another read, after a pause that grows with the time since the
+ * expiry. */
 static int judge(const kvi_cluster_watch *w, kvi_slice key, kvi_slice encoded, found *f)
 {
     const kvi_cluster *c = w->job.cluster;
@@ -92,8 +93,8 @@ static int copy_event(const kvi_cluster_watch *w, found *f)
     return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
 }
 
-/* Reports the result of a read as an event, if the key has changed. The copy, which may fail, is
- * made before the event is recorded as reported, so that no event is lost. */
+/* Reports the result of a read as an event, if the key has changed. Copying the event may fail. So
+ * the event is recorded as reported only after it was copied, and no event is lost. */
 static int note(kvi_cluster_watch *w, found *f)
 {
     int err = copy_event(w, f);
@@ -195,8 +196,9 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
             kvi_buf_deinit(&q->entries); /* free the page now: the next wait may come much later */
         return err;
     }
-    /* The end of a listing triggers gets for the known keys that it has not found. If no part of
-     * the range was readable, those gets would fail, too, so the listing is abandoned instead. */
+    /* When a listing ends, the watch gets each known key that the listing has not found. If no part
+     * of the range was readable, those gets would fail, too, so the listing is abandoned
+     * instead. */
     w->listed = w->listed || q->scan.read_any;
     goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
     q->err = q->err ? q->err : q->scan.skipped;

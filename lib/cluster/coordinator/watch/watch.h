@@ -1,7 +1,7 @@
 /*
- * A watch in a cluster. Its *topic*, which the watches of one range share, marks the keys that may
- * have changed (watch_sources.h), and its job reads them in rounds (watch/rounds.h), by ordinary
- * gets and iterator pages.
+ * A watch in a cluster. The watches of one range share a *topic*, which marks the keys that may
+ * have changed (watch_sources.h). The job of a watch reads the marked keys in rounds
+ * (watch/rounds.h), by ordinary gets and iterator pages.
  *
  *   watch.c        when a round begins, and the events that its reads cause
  *   watch_reads.c  the reads, and the turns that the watches of a node take
@@ -18,12 +18,13 @@
  *    after ten times the duration of the last listing if that is longer. After a failure it retries
  *    with a backoff up to that interval. The polls and retries of all watches begin at least
  *    KVI_WATCH_PACE_NS apart.
- * 5. Each lane (kvi_watch_lane) has KVI_WATCH_TURNS *turns*, which its watches take in order. A
- *    turn allows one read, or gets of KVI_WATCH_TURN_BYTES. So any number of watches delays the
- *    application's requests by a bounded time, and a change is not read behind thousands of
- *    listings or of reads that time out.
+ * 5. Reads are divided into *lanes* by their cause (kvi_watch_lane). Each lane has KVI_WATCH_TURNS
+ *    permits, the *turns*, which watches take in order. A turn allows one read, or gets of
+ *    KVI_WATCH_TURN_BYTES. So any number of watches delays the application's requests by a bounded
+ *    time, and the read of a change never queues behind thousands of listings, or behind reads that
+ *    time out.
  * 6. With KV_WATCH_CHANGES the watch never lists. It does one get, a *probe*, in place of each
- *    listing, only so that it reports an error if it is cut off from the replicas.
+ *    listing, only to report an error if this node is cut off from the replicas.
  * 7. A watch that may have missed changes resynchronizes in pages or batches. After each of these,
  *    it reads the keys that have changed meanwhile. So a listing delays a change by only one read,
  *    and the change causes no further listing. A page and a batch are never in flight together,
@@ -49,7 +50,7 @@
 #define KVI_WATCH_PAGE_KEYS   1024u
 #define KVI_WATCH_PAGE_BYTES  ((size_t)64 << 10) /* a page has at least one entry, however large */
 
-/** A wait for the next event. It belongs to the watch until `done` has begun. */
+/** A wait for the next event. The watch owns this struct until `done` is called. */
 typedef struct kvi_watch_wait {
     uint64_t wait_ns;                      /* KVI_NEVER: no limit */
     const _Atomic ptrdiff_t *result_space; /* free bytes for results; reads pause at 0 or less */
@@ -100,7 +101,8 @@ typedef struct kvi_cluster_watch {
     /* Used by watch_reads.c. A watch needs a *turn*, a permit from a node-wide pool, to read. */
     kvi_list reads, ended_reads; /* the reads in flight, and those that have ended, in order */
     kvi_list turn;               /* link in the queue of watches that wait for a turn to read */
-    /* Enum kvi_watch_lane: the pool of its read permits; fixed while it reads or waits. */
+    /* The pool from which the watch takes its read permits (enum kvi_watch_lane). It does not
+     * change while the watch reads or waits for a permit. */
     uint8_t lane;
     uint32_t turns;                 /* number of read permits that the watch holds */
     size_t flying;                  /* estimated bytes of the reads in flight */

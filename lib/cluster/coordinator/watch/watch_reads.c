@@ -39,8 +39,8 @@ static void pass_turns(kvi_cluster_watch *w)
 }
 
 /* Returns true if the watch may start a further read of `weight` bytes. Each permit (turn) allows
- * KVI_WATCH_TURN_BYTES in flight, and the watch takes another one if necessary. It overtakes no
- * other watch, because watches queue only while no permit is free. */
+ * KVI_WATCH_TURN_BYTES in flight, and the watch takes another one if necessary. Taking a free
+ * permit overtakes no other watch, because watches queue only while no permit is free. */
 static bool has_turn(kvi_cluster_watch *w, size_t weight)
 {
     uint32_t *taken = &w->follower.topic->hub->lanes[w->lane].taken;
@@ -61,9 +61,9 @@ static size_t batch_bytes_max(const kvi_cluster_watch *w)
     return kvi_min_size(KVI_WATCH_BATCH_BYTES, w->memory->changed.limit / POOL_DIVISOR);
 }
 
-/* Adapts the size of the next page. It shrinks if this page was slow and read nothing, because it
- * may be too large for the link. It doubles if this page was quick. It also doubles if the page has
- * skipped unreadable keys, because then the failures, not its size, made it slow. */
+/* Adapts the size of the next page. The size shrinks if this page was slow and read nothing,
+ * because the page may be too large for the link. The size doubles if this page was quick. It also
+ * doubles if the page has skipped unreadable keys, because the failures then explain the delay. */
 static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
 {
     bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
@@ -81,9 +81,9 @@ static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t to
         w->page_bytes = kvi_min_size(2 * q->scan.bytes, KVI_WATCH_PAGE_BYTES);
 }
 
-/* Adapts the size of the next batch. A full batch of quick gets doubles it, and a batch of slow
- * gets halves it. Failures other than KV_EBUSY do not count, because they concern only some
- * keys. */
+/* Adapts the size of the next batch. The size doubles after a full batch of quick gets, and is
+ * halved after a batch of slow gets. Failures other than KV_EBUSY do not count, because they
+ * concern only some keys. */
 static void measure_get(kvi_cluster_watch *w, const kvi_watch_read *read, uint64_t took_ns)
 {
     const kvi_request *q = &read->request;

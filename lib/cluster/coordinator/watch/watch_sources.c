@@ -7,8 +7,8 @@
 #include "system/base/error.h"
 #include "system/base/retry.h"
 
-/* The state of a source or of a subscription. COVERS: the replica reports changes. GAP: it is
- * reachable but may not report them, so the watches must poll. */
+/* The state of a source or of a subscription. COVERS: the replica reports changes. GAP: the replica
+ * is reachable but might not report changes, so the watches must poll. */
 enum state { GAP, COVERS, UNREACHABLE };
 
 typedef struct kvi_source {
@@ -87,9 +87,10 @@ static void mark(kvi_topic *t, kvi_slice key)
     wake_followers(t);
 }
 
-/* Recomputes a subscription's state: that of its replica's stream, but GAP until the replica has
- * confirmed the subscription. If the state changes to GAP, the watches begin to poll. After any
- * other change they reread all keys, because they may have missed notices. */
+/* Recomputes a subscription's state. It is the state of the replica's stream, except that an
+ * unconfirmed subscription is a GAP: its changes might not be reported. If the state changes to
+ * GAP, the watches begin to poll. After any other change they reread all keys, because they may
+ * have missed notices. */
 static void restate(kvi_subscription *sub)
 {
     enum state state = sub->source->state;

@@ -7,15 +7,15 @@
  *   watch_topics.c   the topics, and their sources by the ring document
  *   watch_sources.c  the messages to and from one source
  *
- * 1. The sources of a topic are all its primaries, old and new ones during a plan. Those of a
- *    prefix without a whole hash tag are all members with partitions.
+ * 1. The sources of a topic are all its primaries, both old and new ones during a ring change. For
+ *    a prefix without a whole hash tag, all members with partitions are sources.
  * 2. A subscription *covers* its source if the stream has confirmed the subscription, and has
  *    answered within KVI_SOURCE_SILENT_NS. Any other subscription at a reachable source is a *gap*.
  *    That includes a source that has no memory for the range.
- * 3. The watches of a topic *doubt* all its keys, which means that they read them again, after each
- *    new ring document, when a subscription begins to cover, when a source becomes unreachable, and
- *    when the wall clock goes back. While a topic has a gap, they poll (watch.h). A document that
- *    only adds or drops a keyspace, or with which the cluster begins to serve, causes no doubt.
+ * 3. To *doubt* a topic means that its watches read all its keys again. That happens after each new
+ *    ring document, when a subscription begins to cover, when a source becomes unreachable, and
+ *    when the wall clock goes back. While a topic has a gap, they poll (watch.h). A ring document
+ *    causes no doubt if it only adds or drops a keyspace, or only lets the cluster begin to serve.
  * 4. So no change is missed. The result of a get can change only if one of the replicas that
  *    answered the previous get changes. That replica sends a notice, or is a gap, or causes a
  *    doubt.
@@ -33,7 +33,8 @@
 #include "watch/rounds.h"
 
 #define KVI_SOURCE_ASK_NS    KVI_SECOND_NS
-/* After this time, plus one round trip, without an answer from a replica, its watches poll. */
+/* If a replica has not answered for this time plus one round trip, the watches that subscribe at it
+ * begin to poll. */
 #define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS)
 /* Minimum pause before a WATCH that only acknowledges notices. The replica batches further notices
  * meanwhile. */
@@ -72,8 +73,8 @@ typedef struct kvi_topic {
     kvi_watch_hub *hub;
     kvi_list link; /* in hub->topics */
     kvi_list followers, subscriptions;
-    /* Identifies the ring document by which the replicas to subscribe at were chosen; 0 while some
-     * subscriptions are still to be created. */
+    /* A fingerprint of the ring document from which the topic's replicas were chosen. It is 0 while
+     * some subscriptions are still to be created. */
     uint64_t document;
     uint32_t gaps;
     uint64_t settled_ns;

@@ -49,8 +49,8 @@ static void choose_sources(const kvi_topic *t, const kvi_ring *ring, unsigned pl
     }
 }
 
-/* Ends the subscriptions at members that are no longer wanted. Clears wanted[i] for those that are
- * kept, so that only members without a subscription stay set. */
+/* Ends the subscriptions at members that are no longer wanted. Clears wanted[i] for each member
+ * whose subscription is kept, so that only members without a subscription stay set. */
 static void keep_wanted(kvi_topic *t, const kvi_ring *ring, bool *wanted)
 {
     uint32_t count;
@@ -94,10 +94,11 @@ static int subscribe(kvi_topic *t, const kvi_ring_space *space)
     return err;
 }
 
-/* Returns a nonzero fingerprint of the ring; watches reread their keys when it changes. It hashes
- * the epoch minus `harmless`, which counts the documents that only added or dropped a keyspace, or
- * started the cluster, so those leave it unchanged. Comparing the partitions' owners would not be
- * enough, because a partition may have moved away and back since the last check. */
+/* Returns a nonzero fingerprint of the ring; watches reread their keys when it changes. The
+ * fingerprint hashes the epoch minus `harmless`, the number of documents that only added or dropped
+ * a keyspace, or started the cluster. So such documents leave the fingerprint unchanged. Comparing
+ * the partitions' owners would not be enough, because a partition may have moved away and back
+ * since the last check. */
 static uint64_t document_of(const kvi_ring *ring)
 {
     uint64_t harmless = (uint64_t)kvi_ring_next_space_id(ring) + kvi_ring_dropped_count(ring) +
@@ -107,7 +108,7 @@ static uint64_t document_of(const kvi_ring *ring)
 }
 
 /* After a ring change the watches read all keys again, even if they subscribe at the same nodes: a
- * partition may have moved between two of them, and its former owner deletes keys without
+ * partition may have moved between two of those nodes, and its former owner deletes keys without
  * notices. */
 int kvi_topic_follow_ring(kvi_topic *t)
 {

@@ -5,17 +5,19 @@
  * asks the nodes that were sent the version for their objects, until one of two rules applies.
  *
  * 1. If a node of a newer generation has the version, or a later one that has replaced it, the
- *    origin replicates that node's objects, with that node's generation. It adds what the write
- *    replaces, which a later dot of the same issuer need not have seen.
- * 2. If every copy was refused, and each of these nodes has left the version's generation without
- *    it, no node can ever store it. The write then begins again, with a new dot. The count of
- *    refusals alone proves nothing, because the network may duplicate one. A node that cannot read
- *    its objects, or is still writing a copy, does not count as having left without it
- *    (replica/answers/prepare.c).
+ *    origin replicates that node's objects, with that node's generation. The origin also marks in
+ *    those objects the versions that the write replaces, because a later version with a dot of the
+ *    same issuer need not have seen them.
+ * 2. No node can ever store the version if every copy was refused, and each node that was sent a
+ *    copy has moved to a newer generation without storing it. The write then begins again, with a
+ *    new dot. The count of refusals alone proves nothing, because the network may duplicate a
+ *    refusal. A node that cannot read its objects, or is still writing a copy, does not count as
+ *    having moved on without the version (replica/answers/prepare.c).
  *
  * Neither rule depends on a clock. If neither applies in time, the write is uncertain. The second
- * one could be wrong only if the network duplicated a copy, lost its acknowledgement, and delivered
- * the duplicate after the version was replaced and collected, all within the request's timeout.
+ * rule could be wrong only if the network duplicated a copy, lost its acknowledgement, and
+ * delivered the duplicate after the version was replaced and collected, all within the request's
+ * timeout.
  */
 #include "cluster/coordinator/write/write.h"
 
@@ -120,7 +122,8 @@ void kvi_renew_take(kvi_writer *w, uint64_t from, const kvi_wire_prepared *m)
     kvi_buf_deinit(&objects);
 }
 
-/* Returns the nodes that were sent the version. Sets *refused if they have refused every copy. */
+/* Returns the nodes that were sent the version. Sets *refused if these nodes have refused every
+ * copy that was sent. */
 static uint32_t find_sent(const kvi_writer *w, bool *refused)
 {
     uint32_t sent = 0;

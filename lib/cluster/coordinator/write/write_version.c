@@ -105,8 +105,9 @@ static bool spans_collection(const kvi_writer *w)
     return false;
 }
 
-/* Refuses a put that would replace siblings unseen. A put that was repeated after an uncertain
- * outcome leaves the same value twice, which is no conflict. So the values are needed to decide. */
+/* Refuses a put that would replace siblings which the caller has not seen. Siblings with equal
+ * values are no conflict: they arise when a put is repeated after an uncertain outcome. So the
+ * check needs the values, and repeats the first phase if it lacks them. */
 static int check_siblings(kvi_writer *w)
 {
     int64_t wall_ms = w->job.cluster->wall_ms;
@@ -123,8 +124,8 @@ static int check_siblings(kvi_writer *w)
     return KV_OK;
 }
 
-/* Sets the acknowledgement counts of a delete that has found nothing to the replicas that were
- * read. */
+/* For a delete that has found nothing, reports the replicas that were read as its
+ * acknowledgements. */
 static void count_answers(kvi_writer *w)
 {
     uint32_t counted = kvi_prepare_counted(w);
@@ -173,8 +174,9 @@ int kvi_write_refuse(kvi_writer *w)
 
 /* --- the dot ---------------------------------------------------------------------------------- */
 
-/* Sets the dot of a last-write-wins version, above all stamps that were seen. If one of these is
- * far ahead, because of a wrong clock, only this write gets the next higher stamp. */
+/* Sets the dot of a last-write-wins version, above all stamps that were seen. A wrong clock may
+ * have left a stamp that is far ahead. This write then gets the next higher stamp, but the node's
+ * hybrid logical clock does not advance. */
 static int stamp(kvi_writer *w)
 {
     kvi_coordinator *co = kvi_coordinator_of(&w->job);
@@ -227,8 +229,8 @@ static int add_object(kvi_writer *w, kvi_write_item *item)
     uint8_t *at = NULL;
     int err;
 
-    /* The primary that issued this dot may have given later ones to concurrent writes. The version
-     * must not claim to have seen them, because they replace it. */
+    /* The primary that issued this dot may have given later dots to concurrent writes. This version
+     * must not claim to have seen those writes, because they are to replace it. */
     for (uint32_t i = 0; i < o->seen.count; i++) {
         kvi_dot *e = &o->seen.entries[i];
 
@@ -305,7 +307,8 @@ int kvi_write_make_version(kvi_writer *w, unsigned issuer)
     int err = KV_OK;
 
     /* A stamp or an expiry needs a clock that was checked against the other members. This is tested
-     * only now, because the answers of the first phase may be the first messages from them. */
+     * only now, because the answers of the first phase may be the first messages from those
+     * members. */
     if (KVI_UNLIKELY(w->job.cluster->now_ns < w->job.cluster->time_ns) && w->timed) {
         KVI_WRITE_STORY(w, "wait until the clock is checked");
         kvi_job_wake(&w->job, w->job.cluster->time_ns);
@@ -320,9 +323,9 @@ int kvi_write_make_version(kvi_writer *w, unsigned issuer)
     } else if (w->first.wanted > 0) {
         err = take_vectors(w, issuer);
     }
-    /* Get a new dot if an answer shows a tombstone generation that the issuer had not reached.
-     * Otherwise a later dot of the issuer, which covers this one, may already have been deleted and
-     * collected. */
+    /* Get a new dot if an answer shows a tombstone generation that the dot's issuer had not
+     * reached. A later dot of that issuer covers the old dot, and the version with the later dot
+     * may already have been deleted and collected. */
     if (!err && !w->has_context && !w->lww &&
         w->generation > kvi_max_u64(w->first.known_generation, w->asked[issuer].floor))
         err = prepare_again(w, 0, false);
