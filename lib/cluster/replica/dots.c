@@ -17,8 +17,9 @@ void kvi_dots_init(kvi_dots *d, const kvi_mem *mem, kvi_cluster *cluster)
 {
     d->mem = mem;
     d->cluster = cluster;
-    /* Strong keys store this session's ballots under the first birth numbers. A pending dot of such
-     * an actor would seem to be stored as soon as a ballot is. */
+    /* Skip the first birth numbers of actors, because strong keys use them to store this session's
+     * ballots. If a write's dot had such an actor, storing a ballot would make the dot seem stored
+     * too. */
     cluster->next_birth = kvi_max_u64(cluster->next_birth, KVI_REGISTER_PROMISED);
     kvi_map_init(&d->by_birth, mem);
     kvi_list_init(&d->by_age);
@@ -84,8 +85,8 @@ static bool add_pending(kvi_dots *d, uint64_t token, const kvi_dot *dot)
     return true;
 }
 
-/* Returns true if a write may reuse an actor for its dot: its context covers the actor's last dot,
- * or the key has many actors and this one has no value left. */
+/* Returns true if a write may reuse an actor for its dot: either the write's context covers the
+ * actor's last dot, or the key has many actors and this actor has no value left. */
 static bool is_reusable(const kvi_dots *d, const kvi_object *stored, const kvi_vv *context,
                         const kvi_actor *actor)
 {

@@ -5,11 +5,12 @@
  *
  * 1. All writes without a context share one actor: this session, with birth 0. So the later dot
  *    replaces the earlier one, in whichever order they reach a replica.
- * 2. A write with a context must replace nothing else. It gets an actor of which the context covers
- *    every dot, or a new one. So the last dot of a reused actor stays *pending* in memory until the
- *    store has seen it.
- * 3. A key with many actors also gives a write an actor whose values were all replaced. Otherwise
- *    each conflict would add an actor.
+ * 2. A write with a context must replace only the versions that the context covers. So it reuses an
+ *    actor only if the context covers every dot of that actor, and otherwise gets a new actor. To
+ *    check that, the last dot of a reused actor stays *pending* in memory until the store has seen
+ *    the dot.
+ * 3. If a key has many actors, a write may also reuse an actor whose values were all replaced.
+ *    Otherwise each conflict would add an actor.
  * 4. If too many dots are pending, the oldest is forgotten. The keys near its token then get new
  *    actors (kvi_cluster.min_births), as they do when this node drops an object.
  * 5. Counters rise with every dot of the session, whatever its key. So no dot is issued twice,
@@ -50,8 +51,8 @@ static inline kvi_dot kvi_dots_of_new_actor(kvi_dots *d)
 kvi_dot kvi_dots_for_context(kvi_dots *d, uint64_t token, const kvi_object *stored,
                              const kvi_vv *context, size_t pending_max);
 
-/** The listener (kvi_updates_listen()) that ends the pending dots which an update has stored.
- *  `user` is the kvi_dots. */
+/** The listener (kvi_updates_listen()) for the dots that were issued but not yet stored. It forgets
+ *  those that update u has stored. `user` is the kvi_dots. */
 void kvi_dots_updated(void *user, const kvi_update *u);
 
 #endif

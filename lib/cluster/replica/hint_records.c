@@ -1,12 +1,13 @@
 /*
- * The hint records that an update writes or deletes. They are read under the lock of their keys,
- * so that the counts are exact: the read shows whether a hint is new, and which object size an old
- * one has recorded.
+ * The hint records that an update writes or deletes. The records are read under the lock of their
+ * keys, so that the counts of hints and their bytes (hints.h) stay exact. The read shows whether a
+ * hint is new, and which object size an existing hint has recorded.
  *
  * A hint is written if it is new or if its object has changed. An existing hint for an unchanged
  * object stays as it is. An object is deleted with its hint if the update asks for that and no hint
- * for another node refers to the key. Only nodes that have hints are checked. If an object has lost
- * its expired values, its hints keep their age, and record its new size.
+ * for another node refers to the key. That check reads only the records of nodes for which this
+ * node keeps any hints. If an object has lost its expired values, its hints keep their age, and
+ * record its new size.
  */
 #include "cluster/replica/hints.h"
 #include "cluster/replica/stored/key.h"

@@ -1,6 +1,6 @@
 /*
- * Counts the hints that this node keeps: for which nodes, and the size of the objects that they
- * refer to. The hints themselves are in the store (key.h).
+ * Counts the hints that this node keeps for each other node, and the size of the objects that the
+ * hints refer to. The hints themselves are in the store (key.h).
  *
  * 1. A hint is counted before it is written (kvi_hints_admit()), and stays counted until it has
  *    been deleted (kvi_hints_subtract()). So the counts are never below what is stored: no limit is
@@ -8,7 +8,8 @@
  * 2. After a start the counts are unknown until a scan of all hints has completed. Until then no
  *    hint is written or deleted: an update that needs to is parked (kvi_hints_park()), and
  *    continues or fails when the scan ends.
- * 3. The record of a node is never removed. Only members of the ring get hints, so there are few.
+ * 3. The entry with a node's counts (kvi_hint_owner) is never removed. Only members of the ring get
+ *    hints, so there are few entries.
  *
  * Used only by replication, on the node's owner thread.
  */
@@ -77,8 +78,8 @@ void kvi_hints_init(kvi_hints *h);
 void kvi_hints_deinit(kvi_hints *h);
 
 void kvi_hints_count(kvi_hints *h);
-/** Counts the hints again as soon as no update is in progress, because the disk may have lost some.
- *  The owners of lost hints get the missing objects through anti-entropy. */
+/** Counts the hints again as soon as no update is in progress, because the disk may have lost some
+ *  hints. The nodes that the lost hints were for get the missing objects through anti-entropy. */
 void kvi_hints_recount(kvi_hints *h);
 /** The timer that retries a failed count, or starts a recount. Its argument is the kvi_replica. */
 extern const kvi_timer kvi_hints_timer;
@@ -95,14 +96,14 @@ bool kvi_hints_fit(const kvi_hints *h, int64_t count, int64_t bytes);
 int kvi_hints_admit(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes) KVI_NODISCARD;
 
 /** Subtracts hints and bytes that were deleted, or were not written after all; negative numbers
- *  add. Cannot fail, because owner is known. */
+ *  add. Cannot fail, because `owner` already has an entry. */
 void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes);
 
 /** Counts a hint that the scan has found in the store. KV_ENOMEM. */
 int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
     KVI_NODISCARD;
 
-/** Returns the record of a node, or NULL if no hint was ever kept for it. */
+/** Returns the counts of the hints for a node, or NULL if no hint was ever kept for it. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
 /** Returns the number of hints kept for `node`, or for all nodes if `node` is 0. */
 uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node);
@@ -117,14 +118,15 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    /* Maps a token to one of the updates that hold or await locks of its keys. If the value is this
-     * struct itself, the token is reserved for an ingestion. */
+    /* Maps a token to one of the updates that hold or await locks of its keys. If the mapped
+     * pointer is this kvi_updates itself, the token is reserved for an ingestion. */
     kvi_map holders;
     kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
     kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* Ring epoch at which a ring change last sent this node generations (placement.h); 0: never. */
+    /* The ring epoch in which this node last received the tombstone generations of partitions that
+     * a ring change gives it (placement.h); 0: never. */
     uint64_t handed_epoch;
 };
 

@@ -169,7 +169,8 @@ static void begin_batch_if_due(kvi_intake *in)
     in->ingested_all = false;
     in->next = (kvi_intake_cursor){.page = NULL};
     in->resume = merge_some;
-    /* Ingest only with a write-ahead log: without one, each sync around it is a memtable flush. */
+    /* Ingest only with a write-ahead log: without a log, each sync before and after an ingestion
+     * would be a memtable flush. */
     if (in->replica->cluster->logged && in->ingest_bytes > 0 && bytes >= in->ingest_bytes)
         kvi_intake_ingest(in);
     else

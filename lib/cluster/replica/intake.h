@@ -11,10 +11,10 @@
  *    copied (register_copy.h).
  * 2. An ingestion holds the locks of its tokens, and its objects pass the checks of an update
  *    (update.h). The listeners of updates hear of each object before the lock is released.
- * 3. A mark is a write that changes nothing. The first one is synced, so that no ingested object
- *    survives a crash without the earlier writes, such as that of its generation. The second one
- *    gives the ingestion a sequence number. So this node's watermark rises before it acknowledges
- *    an ingested object (identity/watermarks.h).
+ * 3. A mark is a write that changes nothing. The first mark is synced, so that no ingested object
+ *    survives a crash without the earlier writes, such as the write of its tombstone generation.
+ *    The second mark gives the ingestion a sequence number. So this node's watermark rises before
+ *    it acknowledges an ingested object (identity/watermarks.h).
  * 4. Snapshots do not isolate a reader from an ingestion; see kvi_intake_is_ingesting().
  * 5. Pages may come in any order, and may overlap. They are cheapest in ascending order.
  * 6. The intake has no timer. Pages wait until `batch_bytes` have gathered, or for
@@ -33,8 +33,8 @@
 
 struct kvi_replica;
 
-/** A page of fetched objects. It belongs to the caller, as do the items, and stays unchanged until
- *  `done` has begun. */
+/** A page of fetched objects. The caller owns the page and its items, and must not change them
+ *  until `done` is called. */
 typedef struct kvi_intake_page {
     uint32_t space;
     uint64_t generation; /* the tombstone generation of the objects at their sender */
@@ -114,8 +114,8 @@ void kvi_intake_add(kvi_intake *in, kvi_intake_page *page);
  *  when the caller will add no page until the waiting ones are done. */
 void kvi_intake_push(kvi_intake *in);
 
-/** Returns true while an ingestion covers some token from first to last. Its objects can become
- *  readable, even in existing snapshots, before the listeners of updates are called. */
+/** Returns true while an ingestion covers some token from first to last. The ingested objects can
+ *  become readable, even in existing snapshots, before the listeners of updates are called. */
 bool kvi_intake_is_ingesting(const kvi_intake *in, uint32_t space, uint64_t first, uint64_t last);
 
 /* --- intake_ingest.c, for intake.c ------------------------------------------------------------ */

@@ -1,8 +1,8 @@
 /*
  * Offers the objects of a batch to the engine for an ingestion; see intake.h.
  *
- * Nothing here refuses an object. One that fails a check is not offered, and its update then fails
- * for the same reason.
+ * Nothing here refuses an object. An object that fails a check is not offered to the engine. It
+ * goes to an ordinary update instead, which fails for the same reason.
  */
 #include "cluster/replica/intake.h"
 #include "cluster/replica/placement.h"
@@ -22,7 +22,8 @@ static kvi_intake_page *page_of(kvi_list *link)
 }
 
 /* Like kvi_wire_entries_next(), but prefetches, because a batch exceeds the CPU caches. The
- * positions of later entries are not known yet, so it assumes that all have the same size. */
+ * positions of later entries are not known yet, so the prefetch assumes that all entries have the
+ * same size. */
 static bool next_entry(kvi_wire_items_iter *it, kvi_wire_entry *out)
 {
     const uint8_t *begin = it->p;
@@ -107,8 +108,9 @@ static void announce(kvi_updates *all, uint32_t space, const kvi_wire_entry *ent
         kvi_updates_announce(all, u);
         kvi_object_deinit(&item->object);
     } else {
-        /* There is no memory to decode the object. Give the listeners its real bytes, but an old
-         * tombstone as its decoded form, so that the tombstone collector examines the key. */
+        /* There is no memory to decode the object. The listeners get the object's real bytes, but
+         * an old tombstone stands in for the decoded object. That makes the tombstone collector
+         * examine the key. */
         kvi_sibling tombstone = {.flags = KVI_SIBLING_TOMBSTONE};
 
         item->object = (kvi_object){.siblings = &tombstone, .count = 1};

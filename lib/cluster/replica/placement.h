@@ -1,7 +1,7 @@
 /*
  * Which objects this node may store. In a ring with bounded preference lists (ring/preference.h),
  * deletions are confirmed only by the nodes that may hold the key (tombstones/holders.h). So the
- * other nodes must not store it.
+ * other nodes must not store the key.
  *
  * 1. A node stores objects of a partition only while it is in the partition's preference list, in
  *    the current ring or in the target of a ring change (a plan). It may still read and delete the
@@ -18,9 +18,10 @@
 #include "cluster/ring/preference.h"
 #include "system/base/error.h"
 
-/** Returns true if a ring change is in progress, and this node might still lack the generations of
- *  the partitions that it gains. Generations received in the previous epoch still count, because
- *  consecutive ring documents with a target belong to the same ring change. */
+/** Returns true if a ring change is in progress, and this node might still lack the tombstone
+ *  generations of the partitions that it gains. Generations received in the previous epoch still
+ *  count, because two consecutive ring documents that both have a target ring belong to the same
+ *  ring change. */
 static inline bool kvi_placement_awaits_handover(const kvi_updates *all)
 {
     const kvi_ring *ring = all->cluster->ring;

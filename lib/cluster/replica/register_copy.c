@@ -33,7 +33,8 @@ int kvi_register_take_foreign(kvi_object *o, kvi_register *out)
 }
 
 /* Returns true if this ballot is above the accepted one, and breaks no promise on disk or in
- * memory. Unlike a vote, this ignores the floors of ballots and generations. */
+ * memory. Unlike a vote, this check ignores the least ballot that the replica votes on
+ * (ballot_floor.h) and the tombstone generation. */
 static bool may_accept(const kvi_replica *r, uint64_t hash, const kvi_register *own,
                        kvi_paxos_ballot ballot)
 {

@@ -25,8 +25,9 @@
  *    decided alone is in their stores by then, and the comparison finds it. Every later version is
  *    decided by a majority of the new owners, too.
  * 3. Undecided versions. A copy may be of a proposal that only its donor has accepted. The
- *    comparison with the others finds that, also if they lack the key. The refresh then decides a
- *    version with a higher ballot. Without a refresh, all old owners have had the same version.
+ *    comparison with the other replicas finds the difference, even if they lack the key. The
+ *    refresh then decides a version with a higher ballot. If no refresh is needed, all old owners
+ *    have had the same version.
  * 4. Proposals in flight. A replica takes a version only if it has promised no higher ballot. So a
  *    copy is like an ACCEPT that arrives late, and no promise that a proposer holds becomes false.
  *    That also covers a version which a donor has shown before its sync, and then lost in a crash.
@@ -43,8 +44,8 @@
  *    a collection is refused (generations.h). No collection runs during a plan. The newcomer takes
  *    the generations of its donors, and so refuses the ballots of removed registers (vote.h).
  * 8. Durability. An answer may show a copy before it is durable. No decision rests on that answer
- *    (see "Stages"), and the copies are synced before the comparison ends. After a crash it starts
- *    again.
+ *    (see "Stages"), and the copies are synced before the comparison ends. After a crash the
+ *    comparison starts again.
  *
  * Runs on the node's owner thread.
  */
@@ -58,9 +59,9 @@
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
 /** Copies the version and the promise of another replica's register into the item, as far as the
- *  rules at the top of this file allow. Called by the `decide` of an update that has the generation
- *  of `theirs`; sets item->changed. Clobbers `theirs`. KV_ECORRUPT: one of the two is no register.
- *  KV_ENOMEM. */
+ *  rules at the top of this file allow. Sets item->changed, and clobbers `theirs`. Called by the
+ *  `decide` of an update whose tombstone generation is that of `theirs`. KV_ECORRUPT: the stored
+ *  object or `theirs` is not a register. KV_ENOMEM. */
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 

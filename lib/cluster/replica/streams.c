@@ -83,8 +83,9 @@ static bool is_unsent(const stream *s, const notice *n)
     return !kvi_list_empty(&n->key.link) && n->number > s->sent;
 }
 
-/* Returns the notice that reports a change of this key. That is the notice of the whole range if
- * the range is a single key, if that notice is still unsent, or if the key does not fit. */
+/* Returns the notice that reports a change of this key. The notice of the whole range is used in
+ * three cases: the range is a single key, the range's notice is queued but unsent, or there is no
+ * memory for the key. */
 static notice *notice_for(range *r, kvi_slice key)
 {
     stream *s = r->stream;

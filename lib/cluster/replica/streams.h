@@ -7,14 +7,15 @@
  *    made when the change is readable. A vote that changes only a register's ballots makes no
  *    notice.
  * 2. Notices are numbered, and stay in the queue until the origin acknowledges their number. A key
- *    is in the queue once for each range. If it changes after it was sent, it gets a new number.
+ *    is in the queue once for each range. If the key changes after its notice was sent, the notice
+ *    gets a new number.
  * 3. The keys of a queue take at most KVI_STREAM_KEYS_BYTES. Beyond that, a change queues a notice
  *    for its whole range, which needs no memory. So no change is lost while the stream exists, and
  *    no writer waits.
  * 4. Each WATCH is answered at once. If that answer has no notices, a second answer follows at the
  *    next change. So each WATCH gets at most one answer with notices.
- * 5. The edits of ranges come in numbered batches, and each batch is applied once. Its edits are
- *    applied in order, until one does not fit into the memory of all streams.
+ * 5. Requests to add or drop ranges (*edits*) come in numbered batches, and each batch is applied
+ *    once. Its edits are applied in order, until one does not fit into the memory of all streams.
  * 6. A stream ends if its origin sends no WATCH for KVI_STREAM_LEASE_NS. Stream names are never
  *    reused, so the origin can tell that its stream has expired or that this node has restarted.
  * 7. The update listener is registered only while a stream exists, so other writes pay nothing.
@@ -46,8 +47,8 @@ typedef struct kvi_streams {
     kvi_list leased; /* the streams of other nodes, the least recently asked first */
     kvi_list due;    /* the streams whose last answer was empty, and that now have a notice */
     uint64_t made;   /* number of streams created in this session */
-    /** Delivers an answer whose origin is this node, possibly inside an update. It must not call
-     *  the replica. Set while this node has watches. */
+    /** Delivers an answer whose origin is this node, possibly inside an update. The callback must
+     *  not call the replica. Set while this node has watches. */
     void (*answer_self)(void *user, const kvi_wire_watch_answer *answer);
     void *user;
 } kvi_streams;

@@ -4,10 +4,11 @@
  *   begin -> (lock) -> reads -> decide -> encode -> hints (hint_records.c) -> write -> (unlock)
  *         -> written -> sync -> done
  *
- * An update has the lock when it is the first in the queues of all its keys. Most updates are the
- * only one of their token, and enter the queues only if a second one arrives. Every update ends
- * through finish() or written(), which release the lock; then the next updates start their reads.
- * Starting a read calls no callback, so a long queue does not lead to deep recursion.
+ * An update has the lock when it is the first in the queues of all its keys. Usually a token has
+ * only one update at a time. That update enters the queues only if a second update of the token
+ * arrives. Every update ends through finish() or written(), which release the lock; then the next
+ * updates start their reads. Starting a read calls no callback, so a long queue does not lead to
+ * deep recursion.
  */
 #include "cluster/replica/update.h"
 
@@ -178,8 +179,8 @@ static void sync_done(kvi_store_sync *s)
     end(KVI_CONTAINER_OF(s, kvi_update, sync), s->err);
 }
 
-/* The objects are readable. Releases the lock before the sync, so that the next update does not
- * wait for the disk. */
+/* Called when the new objects are readable. Releases the lock before the sync, so that the next
+ * update does not wait for the disk. */
 KVI_NOINLINE static void written(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
@@ -447,7 +448,8 @@ void kvi_update_unpark(kvi_update *u, int err)
 /* --- reading -------------------------------------------------------------------------------- */
 
 /* Refuses objects from before the last tombstone collection. This runs under the lock of the keys,
- * so no update merges an older object after the floor has risen. */
+ * so no update merges an outdated object after this node has raised the least generation that it
+ * accepts. */
 static int check_generation(kvi_update *u)
 {
     const kvi_generations *g = u->owner->generations;

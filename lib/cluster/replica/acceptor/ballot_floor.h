@@ -13,12 +13,12 @@
  *    session, even one that was only in memory (promises.h) or in a part of the log that was lost
  *    in a crash.
  * 2. Requests and answers carry the highest floor. Voters that choose a ballot themselves start
- *    above that floor. So they choose the same ballot for a register, and all of them can accept
- *    it. Only speed depends on this.
+ *    above the highest floor. So they choose the same ballot for a register, and every voter can
+ *    accept that ballot. Only speed depends on this.
  * 3. The bound is KVI_BALLOT_FLOOR_STEP above the highest floor. Once the ballots of a register
- *    reach the bound, its promises are synced, until a generation begins or a node restarts. That
- *    applies to all registers after the floors have reached KVI_WIRE_FLOOR_MAX, which takes half a
- *    million restarts.
+ *    reach the bound, its promises are synced, until a generation begins or a node restarts. Once
+ *    the floors have reached KVI_WIRE_FLOOR_MAX, the promises of all registers are synced. That
+ *    takes half a million restarts.
  *
  * Runs on the node's owner thread.
  */
@@ -40,7 +40,8 @@ static inline void kvi_ballot_floor_learn(kvi_cluster *c, uint32_t floor)
         c->ballots.highest = floor;
 }
 
-/** Raises the floor of this session to at least `floor`, but not above KVI_WIRE_FLOOR_MAX. */
+/** Raises this session's ballot floor, the least ballot that it votes on, to at least `floor`, but
+ *  not above KVI_WIRE_FLOOR_MAX. */
 static inline void kvi_ballot_floor_raise(kvi_cluster *c, uint32_t floor)
 {
     c->ballots.own = (uint32_t)kvi_max_u64(c->ballots.own, kvi_min_u64(floor, KVI_WIRE_FLOOR_MAX));
@@ -61,15 +62,15 @@ static inline uint64_t kvi_ballot_floor_highest(const kvi_cluster *c, uint64_t g
 }
 
 /** Returns true if this node will refuse all ballots up to this counter after a restart, so that a
- *  promise of them need not be synced. `generation` must be durable on this node. */
+ *  promise of such a ballot need not be synced. `generation` must be durable on this node. */
 static inline bool kvi_ballot_floor_covers(const kvi_cluster *c, uint64_t generation,
                                            uint64_t counter)
 {
     return counter < kvi_register_first_of(generation) + c->ballots.bound;
 }
 
-/** Asks the node to persist a new bound, unless the bound is already KVI_BALLOT_FLOOR_STEP above
- *  the highest floor. */
+/** Asks the node to persist a new bound, below which promises need no sync. Does nothing if the
+ *  bound is already KVI_BALLOT_FLOOR_STEP above the highest known ballot floor. */
 static inline void kvi_ballot_floor_extend(kvi_cluster *c)
 {
     uint32_t bound =
@@ -79,9 +80,9 @@ static inline void kvi_ballot_floor_extend(kvi_cluster *c)
         c->raise_ballot_bound(c->user, bound);
 }
 
-/** Raises the floor of this session above every promise that another node holds only in memory. The
- *  caller must have learned that node's highest floor after the promises were made; each promise is
- *  less than KVI_BALLOT_FLOOR_STEP above that floor. */
+/** Raises this session's ballot floor, the least ballot that it votes on, above every promise that
+ *  another node holds only in memory. The caller must have learned that node's highest floor after
+ *  the promises were made; each promise is less than KVI_BALLOT_FLOOR_STEP above that floor. */
 static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 {
     kvi_ballot_floor_raise(c, c->ballots.highest + KVI_BALLOT_FLOOR_STEP);
@@ -89,7 +90,8 @@ static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 }
 
 /** Returns true if this node will have at least this ballot floor after a restart. Also returns
- *  true if it persists no bound, because its votes are then not trusted after a restart. */
+ *  true if the node persists no bound for its ballots at all, because the votes of such a node are
+ *  not trusted after a restart. */
 static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
 {
     return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;

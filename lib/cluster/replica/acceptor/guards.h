@@ -8,10 +8,10 @@
  * 1. While a register is guarded, this replica refuses the promises of other proposers. Paxos lets
  *    a voter refuse any request, and a guard only causes refusals. So safety depends neither on
  *    guards nor on their clocks, and a restart may lose them.
- * 2. A proposer with a lower rank takes the guard over. All voters compare the same ranks, so one
- *    proposer has the guards of all of them.
+ * 2. A proposer with a lower rank takes the guard over. All voters compare the same ranks, so the
+ *    same proposer gets the guard at every voter.
  * 3. A proposer gets the guard even if its ballot is too low. The refusal reports the promised
- *    ballot, and the guard keeps that from rising, so the proposer's next attempt succeeds.
+ *    ballot, and the guard keeps that promise from rising, so the proposer's next attempt succeeds.
  * 4. A guard ends with the proposal of its owner, or after the time that the owner has asked for.
  *    So a proposer that fails delays the others by at most KVI_GUARD_MAX_NS.
  * 5. If KVI_GUARDS_MAX registers are guarded, further ones get no guard.
@@ -43,8 +43,8 @@ typedef struct kvi_guards {
     kvi_guard slots[KVI_GUARDS_MAX];
 } kvi_guards;
 
-/** Admits a proposer's request for a promise. Returns false if the register's guard stays with
- *  another proposer. Otherwise grants the guard that `wish` asks for, if any. */
+/** Checks whether a proposer may get a promise. Returns false if another proposer keeps its guard
+ *  (exclusive hold) on the register. Otherwise grants the guard that `wish` asks for, if any. */
 bool kvi_guards_admit(kvi_guards *g, uint64_t hash, uint64_t proposer, kvi_guard_wish wish,
                       uint64_t now_ns) KVI_NODISCARD;
 

@@ -1,14 +1,16 @@
 /*
  * The promises of this replica that are only in memory (vote.h). Storing a promise would rewrite
- * the whole register, although its ACCEPT usually replaces it one round trip later.
+ * the whole register, although an ACCEPT usually replaces the promise one round trip later.
  *
- * 1. Only promises below the durable bound of ballots are kept here. After a restart that bound is
- *    the floor, so the replica still honours them (ballot_floor.h).
+ * 1. Only promises below the durable bound of ballots are kept here. After a restart that bound
+ *    becomes the *floor*, the least ballot that the replica votes on. So the replica still honours
+ *    the lost promises (ballot_floor.h).
  * 2. A promise is dropped when the stored register has the same one or a higher one.
  * 3. A promise that is never followed by a version stays in the table. If such promises fill the
- *    table, the floor of this session is raised above all of them, and the table is emptied. That
- *    costs requests in flight a round trip, and uses up floors. So it happens at most every
- *    KVI_PROMISES_CLEAR_NS. Meanwhile promises are stored.
+ *    table, the floor of this session is raised above all of them, and the table is emptied.
+ *    Raising the floor costs requests in flight a round trip, and the floor can rise only so often.
+ *    So the table is emptied at most every KVI_PROMISES_CLEAR_NS. While it is full, promises are
+ *    written to disk.
  * 4. A new owner raises its floor above the promises that the old owners, its donors, hold in
  *    memory (rebalance/donor_floors.h). Proposals under the ring document of that moment are
  *    exempt, or the new owner would refuse every write in flight. The exemption is safe, because
@@ -32,9 +34,9 @@ typedef struct kvi_promises {
     kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
     uint32_t floor;    /* raising the ballot floor to this would cover all of `ballots` */
     uint64_t clear_ns; /* when the table may be emptied again */
-    /* plan_floor is this node's ballot floor before kvi_promises_inherit() raised it. It still
-     * applies to the ACCEPTs of ring epoch plan_epoch (0: none), because the old owners vote on
-     * them too. */
+    /* plan_floor is this node's ballot floor before kvi_promises_inherit() raised it. That older
+     * floor still applies to the ACCEPTs of ring epoch plan_epoch (0: none), because the old owners
+     * vote on them too. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -54,8 +56,8 @@ bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, 
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
 /** Raises a new owner's ballot floor above the promises that the old owners hold in memory.
- *  Proposals made under ring epoch plan_epoch are exempt from the new floor. Pass 0 unless each
- *  decision of that epoch needs a majority of the old owners. */
+ *  Proposals made under ring epoch plan_epoch are exempt from the new floor. Pass 0 as plan_epoch
+ *  unless each decision of that epoch needs a majority of the old owners. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

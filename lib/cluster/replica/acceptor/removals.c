@@ -42,8 +42,9 @@ static note *add(const kvi_removals *r, kvi_map *notes, uint64_t id, note conten
     return n;
 }
 
-/* Returns an upper bound for the ballot counters of a partition's removed registers, if nothing was
- * noted for the partition: the first ballot of its current generation. */
+/* Returns the first ballot counter of the partition's current tombstone generation. If no removal
+ * was noted for the partition, that counter is an upper bound for the counters of its removed
+ * registers. */
 static uint64_t floor_of(const kvi_removals *r, uint32_t range)
 {
     const kvi_generations *g = r->generations;

@@ -9,7 +9,7 @@
  * 1. No register is removed before all its voters have agreed. A voter that agrees notes the
  *    counter of the tombstone here.
  * 2. Each vote reports an upper bound for the counters of the key's removed versions. If a majority
- *    reports bounds below a write's ballot, no history with that write was removed.
+ *    reports bounds below a write's ballot, then no history that contains the write was removed.
  * 3. The notes are in memory. The removals of earlier sessions are bounded by the generation that
  *    the partition had before this session's first collection. If there are too many notes, only
  *    the highest counter of each partition is kept.
@@ -37,8 +37,9 @@ typedef struct kvi_removals {
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
 void kvi_removals_deinit(kvi_removals *r);
 
-/** Records a partition's current generation as the bound for the removals of earlier sessions,
- *  whose notes are lost. Called before a collection begins a new generation of the partition. */
+/** Called before a tombstone collection begins a new generation of a partition. The notes on
+ *  registers that earlier sessions have removed are lost. So this records the partition's current
+ *  generation as the upper bound for the ballots of those registers. */
 void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 
 /** Notes that the register with this hash may be removed. `counter` is the counter of its version's

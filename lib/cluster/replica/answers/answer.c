@@ -36,9 +36,9 @@ typedef struct scan_job {
     bool more;
 } scan_job;
 
-/* One request of another node is admitted for each BUDGET_PER_JOB bytes of the memory budget. The
- * limit is needed because senders do not wait for a slow replica, so their requests pile up. A
- * request with a small value uses about a third of BUDGET_PER_JOB. */
+/* The number of concurrent requests from other nodes is limited to the memory budget divided by
+ * BUDGET_PER_JOB. The limit is needed because senders do not wait for a slow replica, so their
+ * requests pile up. A request with a small value uses about a third of BUDGET_PER_JOB. */
 #define BUDGET_PER_JOB (6u << 10)
 #define SCARCE_DIVISOR 4u
 
@@ -98,8 +98,8 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Warns the reader that the following READ_ANSWER may be stale, because this replica is behind
- * (behind.h). */
+/* Warns the reader that the following READ_ANSWER may be stale, because this replica may lack
+ * writes that fallback replicas have taken in its place (behind.h). */
 KVI_COLD static void warn_reader(const read_job *job)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
@@ -233,7 +233,8 @@ static int put_entry(scan_job *job, kvi_slice physical, kvi_slice value)
     return err;
 }
 
-/* Encodes an entry of the store for the answer, on the executor. That saves a copy of the page. */
+/* Encodes an entry of the store for the answer, on the executor. Encoding it there saves a copy of
+ * the page. */
 static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value,
                        kvi_slice *skip_to)
 {

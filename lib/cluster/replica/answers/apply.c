@@ -8,15 +8,17 @@
  *    the job keeps a reference to its envelope instead (base/shared.h).
  * 3. Each APPLY is answered exactly once, whatever its outcome.
  * 4. Other nodes do not wait for a replica whose disk lags, so their objects pile up there. While
- *    those take a quarter of the memory budget, further ones are refused with KV_EBUSY. The sender
- *    repeats them, or keeps a hint. The share shrinks while the budget is used up. While writes
- *    are throttled, it is at most what the disk takes in QUEUE_MS, so that none waits much longer.
- *    Hints and repairs are refused first, also without throttling: a backlog of them refills the
- *    share at once, and would keep out the writes that clients wait for.
+ *    the waiting objects take a quarter of the memory budget, further objects are refused with
+ *    KV_EBUSY. The sender repeats them, or keeps a hint. This share of the memory shrinks while the
+ *    budget is used up. While writes are throttled, the share is at most what the disk writes in
+ *    QUEUE_MS, so that no object waits much longer. Hints and repairs are refused first, even if
+ *    writes are not throttled: a backlog of them refills the share at once, and would keep out the
+ *    writes that clients wait for.
  * 5. While the disk hangs, objects that would wait for it are refused with KV_EUNAVAILABLE. That
  *    counts as shedding load, too.
- * 6. Ring changes do not wait for clients. So a client's objects are not acknowledged if this node
- *    has adopted another ring document meanwhile: a new owner may have fetched the key earlier.
+ * 6. Ring changes do not wait for clients. So this node does not acknowledge a client's objects if
+ *    it has adopted another ring document since they arrived. A new owner may have fetched the key
+ *    before the objects were written.
  */
 #include "cluster/port/story.h"
 #include "cluster/replica/answers/behind.h"
@@ -57,8 +59,8 @@ typedef struct apply_job {
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
     kvi_shared *shared; /* a counted reference, or NULL */
     uint32_t count;
-    /* The index of the item with the newest stored stamp, among those whose stored stamp beats the
-     * incoming one; NONE: there is none. */
+    /* For some items, the stored last-write-wins stamp may beat the incoming one. This is the index
+     * of the item with the newest such stamp, or NONE. */
     uint32_t newer;
     uint64_t newer_stamp; /* the stamp of `newer` */
     kvi_update update;
@@ -146,8 +148,8 @@ static int apply_decide(kvi_update *u)
 }
 
 /* Reports the current tombstone generation to the sender of an outdated object. For a client's
- * write, also reports it to the other primaries, because the origin renews the write from their
- * objects (write/write_renew.c). */
+ * write, also reports it to the other primaries, because the write's origin needs their objects to
+ * resend the write with the new generation (write/write_renew.c). */
 static void report_generation(const apply_job *job)
 {
     kvi_generations *g = &job->replica->generations;
@@ -379,7 +381,8 @@ static int new_apply_job(kvi_replica *r, uint64_t from, const kvi_wire_apply *m,
 }
 
 /* Returns true if the sender may have owned the key until a recent ring change. Only then may its
- * objects use the disk reserve. Objects that arrive later are hints, which can wait for space. */
+ * objects use the disk reserve. Objects that arrive long after the ring change are hints, which can
+ * wait for space. */
 static bool is_handed_over(const kvi_replica *r, uint64_t from, const kvi_wire_apply *m)
 {
     const kvi_cluster *c = r->cluster;

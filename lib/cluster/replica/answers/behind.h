@@ -1,12 +1,13 @@
 /*
  * Decides whether this replica is *behind*: it may lack writes that fallback replicas have
- * acknowledged in its place. Its answers say so, and are then not believed alone
- * (jobs/certainty.h).
+ * acknowledged in its place. The replica's answers say so, and readers then do not rely on those
+ * answers alone (jobs/certainty.h).
  *
  * 1. Origins use fallback replicas for a primary that refuses writes, is unreachable, or stays
- *    silent for longer than KVI_DISK_STALLED_NS. The replica records each event that can cause that
- *    as an *absence*: a start, a refused write, a stalled disk, a suspicion, a time without
- *    messages, and the return from a minority (node/absence.c).
+ *    silent for longer than KVI_DISK_STALLED_NS. The replica records each event that can lead to
+ *    such writes as an *absence*. These events are a start, a refused write, a stalled disk, being
+ *    suspected by gossip, a time without messages, and the return from the minority side of a
+ *    network partition (node/absence.c).
  * 2. After an absence the replica is behind until the hints have had time to arrive. A backlog of
  *    hints counts as another absence.
  * 3. A replica whose disk is full or has failed is always behind, because it cannot take hints.
@@ -18,7 +19,8 @@
 
 #include "cluster/port/cluster.h"
 
-/* The time for the hints to arrive. It must exceed KVI_HANDOFF_PAUSE_MAX_NS. */
+/* How long a replica that has missed writes waits for their hints to arrive. It must exceed
+ * KVI_HANDOFF_PAUSE_MAX_NS. */
 #define KVI_BEHIND_NS KVI_MINUTE_NS
 
 /** Returns true if other nodes can take the place of a primary in the writes of this keyspace. */

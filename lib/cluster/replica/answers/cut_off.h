@@ -1,12 +1,12 @@
 /*
  * Prevents stale reads at a new owner that loses contact with the cluster after a ring change (a
- * plan) has cut reads over to it. The other members may abort the plan without that node
- * (decisions/abandon.c), and then write to the old owners alone. So such a node answers no reads of
- * the partitions that it has gained, or whose policy changes. The node notices within seconds that
- * it is cut off, whereas the others abort only after KVI_ABANDON_HOSTAGE_NS. The same holds for a
- * joining node that cannot write ring documents (kvi_cluster.may_be_abandoned).
+ * plan) has switched reads over to that node. The other members may abort the plan without that
+ * node (decisions/abandon.c), and then write to the old owners alone. So such a node answers no
+ * reads of the partitions that it has gained, or whose policy changes. The node notices within
+ * seconds that it is cut off, whereas the others abort only after KVI_ABANDON_HOSTAGE_NS. A joining
+ * node that cannot write ring documents refuses these reads too (kvi_cluster.may_be_abandoned).
  *
- * Strong keyspaces do not depend on this, because they also ask the old owners during a plan.
+ * Strong keyspaces do not need this check, because they also ask the old owners during a plan.
  *
  * Runs on the node's owner thread.
  */

@@ -1,10 +1,10 @@
 /*
  * A page of digests (kvi_wire_digest) of this replica's objects. Two replicas compare pages of
  * digests to find the keys that differ, after their Merkle trees (antientropy/trees.h) have shown
- * in which ranges. This node reads pages to answer other nodes, and for its own comparisons.
+ * which ranges differ. This node reads pages to answer other nodes, and for its own comparisons.
  *
- * The digest of an object is the low half of its hash in the sums of the trees. So if the sums of a
- * range differ, the digests of some key in it differ, too.
+ * The digest of an object is the low half of the hash that the object contributes to the sums in
+ * the Merkle trees. So if the sums of a range differ, the digests of some key in it differ, too.
  *
  * Used only by replication, on the node's owner thread.
  */

@@ -1,8 +1,8 @@
 /*
  * The SCAN and DIGESTS requests of other nodes that a replica has not answered yet.
  *
- * A request that arrives again is not read again, because one answer serves all copies. On a slow
- * disk, a read for each copy would delay the answers and cause further copies.
+ * A retransmitted request does not start another read, because one answer serves all its copies. On
+ * a slow disk, a read for each copy would delay the answers and cause further retransmissions.
  *
  * Runs on the node's owner thread.
  */

@@ -3,14 +3,15 @@
  * this replica has and whether it can store the write, and issues a dot (dots.h).
  *
  * 1. Nothing is stored, and nothing is remembered of the origin.
- * 2. The dot is issued after the objects were read. A replica issues one even if it cannot read or
- *    write, and on request without a read. So a slow or bad disk does not change which node
- *    orders the writes of a key.
+ * 2. The dot is issued after the objects were read. A replica issues a dot even if it cannot read
+ *    or write. On request, it issues a dot without reading. So a slow or bad disk does not change
+ *    which node orders the writes of a key.
  * 3. A write with a context waits for the lock of its key, because its dot depends on the stored
  *    object. This replica also checks the limits of the siblings that such a write keeps.
- * 4. A FINAL request waits for the locks too, and reports the least generation that this replica
- *    accepted when it arrived, the floor. An update that was admitted below that floor has then
- *    ended, and a later one is refused.
+ * 4. A FINAL request waits for the locks too, and reports the *floor*: the least tombstone
+ *    generation that this replica accepted when the request arrived. By the time of the answer,
+ *    every admitted update of a lower generation has ended, and any later update of a lower
+ *    generation is refused.
  */
 #include "cluster/replica/answers/behind.h"
 #include "cluster/replica/answers/cut_off.h"
@@ -41,8 +42,9 @@ static size_t size_of(const kvi_wire_prepare *m)
 
 /* --- the objects ------------------------------------------------------------------------------ */
 
-/* Checks a write with a context against the siblings that it keeps. Tombstones and expired values
- * count only towards a much higher limit, which leaves space for the merges of replicas. */
+/* Checks the number and size of the siblings that would remain after a write with a context.
+ * Tombstones and expired values count only towards a much higher limit, which leaves space for the
+ * merges of replicas. */
 static int check_kept(const prepare_job *job, const kvi_object *o, const kvi_vv *context)
 {
     const kvi_cluster *c = job->replica->cluster;

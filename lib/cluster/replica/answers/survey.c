@@ -15,9 +15,9 @@
 #define WORK_MAX     65536u /* so that a survey keeps the executor for milliseconds only */
 #define RUNS         32u    /* a survey that skips all keys reports its position about this often */
 
-/* If a page is divided among many nodes, one node's byte limit may be less than one object. So a
- * survey may always report FEW_KEYS keys without their objects, and exceed its byte limit by
- * SPARE_BYTES to do so. */
+/* If an iterator page is divided among many nodes, one node's byte limit may be less than one
+ * object. So a survey may always report FEW_KEYS keys without their objects, and exceed its byte
+ * limit by SPARE_BYTES to do so. */
 #define FEW_KEYS    4u
 #define SPARE_BYTES 2048u
 
@@ -76,7 +76,8 @@ static int stop(kvi_survey *s)
 }
 
 /* Appends a finding, whose `bytes` the caller has set. `object` is the key's object, or empty for a
- * mark. With `sends`, the finding includes the object if that fits. */
+ * mark, which only reports a position. With `sends`, the finding includes the object if that
+ * fits. */
 static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, bool sends)
 {
     size_t len = KVI_SURVEY_FINDING_BYTES + f->key.len;
@@ -112,8 +113,9 @@ static int end_cell(kvi_survey *s)
     s->run = 0;
     if (s->gap == 0)
         return KV_OK;
-    /* The mark must not sort before any deleted key of the cell. So it gets the cell's last token,
-     * and also the last deleted key if that key has the same token. */
+    /* The position mark that ends the partition must not sort before any deleted key in it. So the
+     * mark gets the partition's last token, and also the last deleted key if that key has the same
+     * token. */
     return add_mark(s, s->last,
                     s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
@@ -275,8 +277,8 @@ static int skip_run(kvi_survey *s, const kvi_run *run, kvi_slice *skip_to)
     return err ? err : kvi_buf_set(&s->passed, key.data, key.len);
 }
 
-/* Returns when the last value of an object has expired, or 0 if it has only tombstones. The object
- * must have no live value. */
+/* Returns the time at which the last value of an object expired, or 0 if it has only tombstones.
+ * The object must have no live value. */
 static int64_t expired_ms(const kvi_object *o)
 {
     const kvi_sibling *value;
@@ -329,9 +331,9 @@ static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value
     return err;
 }
 
-/* Fails if this node is not a replica of one of the cells, or if registers were requested under an
- * older ring document. This is checked after the read, because a former owner may have deleted its
- * keys meanwhile. */
+/* Fails if the survey covers a partition that this node is not a replica of, or if registers were
+ * requested under an older ring document. This is checked after the read, because a former owner
+ * may have deleted its keys meanwhile. */
 static int check_cells(kvi_survey *s)
 {
     const kvi_cluster *c = s->replica->cluster;
@@ -374,8 +376,8 @@ static void survey_scanned(kvi_store_scan *scan)
         s->done(s);
         return;
     }
-    /* Sync before answering: the survey may have read a version that requires a sync and has not
-     * had it yet. */
+    /* Sync before answering: the survey may have read a version that must be durable but is not
+     * synced yet. */
     s->sync.seq = scan->unsynced;
     s->sync.done = survey_synced;
     r->effects->ops->sync(r->effects, &s->sync);
@@ -419,7 +421,7 @@ static int copy_request(kvi_survey *s)
     return err;
 }
 
-/* Sets the physical range. Within a single token, it has only the keys with the prefix. */
+/* Sets the physical range. Within a single token, the range has only the keys with the prefix. */
 static int set_range(kvi_survey *s)
 {
     const kvi_wire_survey *a = &s->ask;

@@ -3,30 +3,32 @@
  * value on this replica. One pass over the store serves all of these partitions, which are its
  * *cells*. The result is a list of *findings* in the order of (token, key).
  *
- * 1. Each key with a value is a finding, with the digest of its object. It has the object itself
- *    only if its cell is `full`, and the object fits into the answer.
+ * 1. Each key with a value is a finding, with the digest of its object. The finding includes the
+ *    object itself only if the request marks its cell as `full`, and the object fits into the
+ *    answer.
  * 2. The survey *passes* keys without the prefix, and keys whose values are all deleted or expired.
  *    A *mark* is a finding that only gives a position. A mark follows each long run of passed keys,
  *    so that a survey can end there.
- * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the deleted registers
- *    that were passed since the previous finding. If deleted registers follow the last finding of a
- *    cell, a mark ends the cell and carries their sum. So two replicas have the same findings
- *    exactly if they have the same registers. An expired value is a finding without its object,
- *    because the value counts as present until a tombstone is decided. The bytes of such a value do
- *    not count, because it is never sent.
+ * 3. With KVI_WIRE_SURVEY_REGISTERS, each finding has a `gap`: the sum of the hashes of the deleted
+ *    registers that were passed since the previous finding. If deleted registers follow the last
+ *    finding of a cell, a mark ends the cell and carries their sum. So two replicas have the same
+ *    findings exactly if they have the same registers. An expired value is a finding without its
+ *    object, because the value counts as present until a tombstone is decided. The bytes of such a
+ *    value do not count, because it is never sent.
  * 4. As with a vote (vote.h), a survey shows only durable registers, and is refused if its sender
  *    has an older ring document.
- * 5. A survey fails if a key cannot be read, or if this node is not a replica of one of the cells.
- *    So the absence of a finding means that the replica has no value.
+ * 5. A survey fails if a key cannot be read, or if it covers a cell that this node is not a replica
+ *    of. So the absence of a finding means that the replica has no value.
  * 6. The work and the memory of a survey are bounded by the limits of its request. With
  *    KVI_WIRE_SURVEY_LEADS the last object may exceed the limits, so that the survey always makes
  *    progress.
  * 7. A reverse survey covers one token, and has its findings in descending order of their keys.
  * 8. A survey of one token reads only the keys that have the prefix, and precede `until`.
- * 9. It also skips the runs of keys without a value that earlier surveys have found
- *    (port/tombstone_runs.h). Such a run counts as one key. But the voters of a strong keyspace
- *    must report the same marks, whichever runs they know. So in such a keyspace a run counts with
- *    the work and the sum of all its keys, and is skipped only if no mark would fall inside it.
+ * 9. A survey of one token also skips the runs of keys without a value that earlier surveys have
+ *    found (port/tombstone_runs.h). Such a run counts as one key. But the voters of a strong
+ *    keyspace must report the same marks, whichever runs they know. So in such a keyspace a run
+ *    counts with the work and the sum of all its keys, and is skipped only if no mark would fall
+ *    inside it.
  *
  * Runs on the node's owner thread, except that the store's executor may make the findings.
  */
@@ -78,9 +80,9 @@ void kvi_survey_deinit(kvi_survey *s);
 
 void kvi_survey_begin(kvi_survey *s);
 
-/** Makes the survey synchronously from the page of a node that has refused it. The page is the
- *  answer to a SCAN of the survey's whole range. Unlike in a real survey, its registers may not be
- *  durable. */
+/** Computes the survey's result synchronously, on behalf of a node that has refused the survey.
+ *  `page` is that node's answer to a SCAN of the survey's whole range. Unlike in a real survey, the
+ *  registers in the page might not be durable. */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
 void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m);

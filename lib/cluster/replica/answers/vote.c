@@ -1,8 +1,9 @@
 /*
  * Votes on registers; see the header for the contract.
  *
- * A vote is an update of the stored object, so it has the lock of the key. Only a READ of a key
- * without votes in progress needs no update, because the stored register is durable then.
+ * A vote is an update of the stored object, so it has the lock of the key. The only exception is a
+ * READ of a key that has no vote in progress. It needs no update, because the stored register is
+ * durable then.
  */
 #include "cluster/replica/answers/vote.h"
 
@@ -83,8 +84,9 @@ static void count_out(kvi_vote *v)
 
 /* Returns the least ballot that this replica may vote on. Lower ones may break a promise of an
  * earlier session, or belong to an earlier generation. If the replica chooses the ballot itself,
- * the ballot must also exceed the other voters' floors, and the counter 1, which a history may use
- * for its horizon entry (register.h). */
+ * the ballot must also exceed the least ballots that the other voters accept. It must exceed the
+ * counter 1 too, which a register's history may use for its oldest entry, the horizon
+ * (register.h). */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
@@ -154,10 +156,11 @@ static bool lends_reserve(const kvi_cluster *c)
     return c->lends_reserve && c->lends_reserve(c->user);
 }
 
-/* Skips the write and the sync of a promise that the ballot floor will enforce after a restart. A
- * new owner still stores its promises, because it copies registers without checking the floor
- * (register_copy.h). If the key has another vote in progress, the answer waits for a sync even so,
- * because the version in the answer might not be durable yet. */
+/* Avoids writing and syncing a promise if this node will refuse all lower ballots after a restart
+ * anyway (ballot_floor.h). A new owner of the key still stores its promises, because it copies
+ * registers without checking that ballot floor (register_copy.h). If the key has another vote in
+ * progress, the answer still waits for a sync, because the version in the answer might not be
+ * durable yet. */
 static void spare_disk(kvi_vote *v)
 {
     kvi_replica *r = v->replica;
@@ -331,7 +334,7 @@ static void finish(kvi_vote *v, int err)
     if (err == KV_ECANCELED)
         r->closing = true;
     /* After an I/O error the vote might not be durable. It stays counted in `voting`, so that READs
-     * of the key wait for a sync and never return it from memory. */
+     * of the key wait for a sync and never return the vote from memory. */
     if (err != KV_EIO)
         count_out(v);
     KVI_STORY(r->cluster, subject, v, 0, "%s for %s", deed(v, err),

@@ -143,7 +143,7 @@ static void written(kvi_store_write *s)
 }
 
 /* Prepares the record of one partition. The record gets the highest generation of all writes in
- * progress, so that the stored one never decreases, whichever write ends last. */
+ * progress, so that the stored generation never decreases, whichever write ends last. */
 static int fill(kvi_generations_write *w, uint32_t i, uint32_t range)
 {
     kvi_generation *at = kvi_map_find(&w->of->ranges, range);
@@ -217,8 +217,8 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w)
     return err;
 }
 
-/* Returns the first generation from `least` on that only this node may begin. Generations are
- * assigned to the members round-robin, by their order in the ring. */
+/* Returns the lowest generation that is at least `least`, and is assigned to this node. Generations
+ * are assigned to the members round-robin, by their order in the ring. */
 static uint64_t next_own(const kvi_cluster *c, uint64_t least)
 {
     uint32_t count;

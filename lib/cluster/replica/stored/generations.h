@@ -8,13 +8,13 @@
  *   own    the generation that this node sends with objects of the partition
  *   floor  the least generation that this node accepts; own <= floor
  *
- * 1. An object is sent with the generation that its store had when the object was read, or an
- *    earlier one. A merged object gets the least generation of its sources. So an object keeps its
- *    age, however long a message or a request holds it. A node never sends objects that are older
- *    than its own generation. It either gives up or reads them again from a store that has the
- *    write or a newer one (coordinator/write/write_renew.c).
+ * 1. An object is sent with the generation that its store had when the object was read, or with an
+ *    earlier generation. A merged object gets the least generation of its sources. So an object
+ *    keeps its age, however long a message or a request holds it. A node never sends objects that
+ *    are older than its own generation. Instead, the node gives up, or reads the objects again from
+ *    a store that has the same write or a newer one (coordinator/write/write_renew.c).
  * 2. Objects of other nodes are stored only through updates (update.h), which compare their
- *    generation with the floor under the lock of its keys.
+ *    generation with the floor while they hold the locks of their keys.
  * 3. `own` rises when the new number is durable. So after a crash no object is sent with a newer
  *    generation than it has.
  * 4. A node that sends an outdated object is told the floor, so a member that was offline or
@@ -23,8 +23,8 @@
  *    the collector.
  *
  * All keyspaces share the generations of a partition, because a batch may write to several of them.
- * A record is never rewritten when its partition is split: the greatest numbers of a partition and
- * of those that it was split from apply (kvi_ring_range()).
+ * A record is never rewritten when its partition is split: a partition uses the greatest numbers
+ * among its own and those of the partitions that it was split from (kvi_ring_range()).
  *
  * Used by replication and the coordinator, on the node's owner thread.
  */
@@ -35,8 +35,8 @@
 #include "cluster/port/effects.h"
 #include "system/base/map.h"
 
-/** The generation of objects that this node has just made without merging any from other nodes. It
- *  is the highest number, so such objects are never refused as outdated. */
+/** The tombstone generation for objects that this node has just made, without merging objects of
+ *  other nodes. It is the highest number, so such objects are never refused as outdated. */
 #define KVI_GENERATION_FRESH UINT64_MAX
 
 #define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
@@ -118,10 +118,11 @@ uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, u
 /** Raises the least generation that this node accepts for a range, in memory only. KV_ENOMEM. */
 int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 
-/** Persists the generation of these ranges, whose floors must have reached it already. When the
- *  record and all earlier writes are durable, sets `own` of the ranges and calls w->done. After
- *  KV_ENOMEM, done is not called. w belongs to the caller, and must stay valid until done has
- *  begun. `ranges` is copied. */
+/** Persists a tombstone generation for these ranges. The caller must already have raised the ranges
+ *  to it with kvi_generations_raise(). Once the generation and all earlier writes are durable, this
+ *  node sends objects with the new generation (`own`), and w->done is called. After KV_ENOMEM, done
+ *  is not called. The caller owns w, which must stay valid until done is called. `ranges` is
+ *  copied. */
 int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
                          uint32_t count, uint64_t generation) KVI_NODISCARD;
 
@@ -130,23 +131,27 @@ int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uin
  *  stay valid until done has begun. */
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
-/** Begins a generation above that of every partition between two tokens, and persists it as
- *  kvi_generations_save() does. This node then refuses the operations that other nodes began
- *  earlier, until those nodes learn the new generation. It is above that of any ballot voted for in
- *  this session, skips at least `skipped` numbers, and is one that no other member would choose. */
+/** Begins a new tombstone generation for the partitions between two tokens, and persists it as
+ *  kvi_generations_save() does. The new generation exceeds the current generation of each of these
+ *  partitions, and the generation of every ballot that this session has voted for. It skips at
+ *  least `skipped` further numbers, and no other member would choose the same number. Afterwards
+ *  this node refuses the operations that other nodes began earlier, until those nodes learn the new
+ *  generation. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
-/** Tells a node whose object was refused as outdated the least generation that is accepted for the
- *  token. Does nothing for KVI_GENERATION_SEND_AFTER_NS after that generation was raised. */
+/** Sends `node` the least generation that this node accepts for the token. Called after an object
+ *  from `node` was refused as outdated. Does nothing for KVI_GENERATION_SEND_AFTER_NS after that
+ *  generation was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
 /** Calls kvi_generations_send() for each owner of the partitions between two tokens. Used when
  *  objects read from those owners were outdated. */
 void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
-/** Raises the floor to the generation of an object from another node, but only during a ring change
- *  (a plan): new owners then learn generations from the data that they fetch. This cannot make a
- *  tombstone collection fail, because none runs during a plan. */
+/** During a ring change, raises the least generation that this node accepts to the generation of an
+ *  object from another node. So new owners learn generations from the data that they fetch. This
+ *  cannot make a tombstone collection fail, because none runs during a ring change. At other times,
+ *  does nothing. */
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
@@ -156,9 +161,9 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 
 #define KVI_GENERATION_FORMAT 1u
 
-/** Loads a generation record, or its copy without the prefix, while the store is opened. If the two
- *  differ, the higher generation applies. Called before any other function. KV_ECORRUPT,
- *  KV_ENOMEM. */
+/** Loads a generation record or its backup copy while the store is opened. The key of a copy is
+ *  passed without the prefix of KVI_KEYSPACE_COPIES. If the record and its copy differ, the higher
+ *  generation applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
 
 #endif

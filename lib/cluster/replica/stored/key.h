@@ -42,8 +42,8 @@ static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice ke
  *  provides KVI_KEY_HEAD_MAX writable bytes there. */
 kvi_slice kvi_key_data_before(uint8_t *key, size_t key_len, uint32_t space, uint64_t token);
 
-/** Append a data key or a hint's key to out, which belongs to the caller. After KV_ENOMEM, out is
- *  unchanged. */
+/** These two functions append a data key or a hint's key to out, which belongs to the caller. After
+ *  KV_ENOMEM, out is unchanged. */
 int kvi_key_data(kvi_buf *out, uint32_t space, uint64_t token, kvi_slice key) KVI_NODISCARD;
 int kvi_key_hint(kvi_buf *out, uint64_t owner, uint32_t space, uint64_t token, kvi_slice key)
     KVI_NODISCARD;
@@ -59,8 +59,8 @@ int kvi_key_generation(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
  *  KVI_KEYSPACE_COPIES, then the generation's key. KV_ENOMEM. */
 int kvi_key_generation_copy(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
 
-/** Turns a prefix into the end of its range: the least bytes greater than all keys that begin with
- *  it. `bytes` begins with the prefix of a keyspace. Allocates nothing. */
+/** Turns a prefix into the end of its range: the least key that is greater than all keys with that
+ *  prefix. `bytes` begins with the prefix of a keyspace. Allocates nothing. */
 void kvi_key_end(kvi_buf *bytes);
 
 /** Sets [from, to) to the range of the data after (token_from, key_after), up to the last key of
@@ -69,7 +69,8 @@ void kvi_key_end(kvi_buf *bytes);
 int kvi_key_range(kvi_buf *from, kvi_buf *to, uint32_t space, uint64_t token_from,
                   kvi_slice key_after, uint64_t token_to) KVI_NODISCARD;
 
-/** Decode a physical key; *key borrows from it. KV_ECORRUPT: it is not a key of this kind. */
+/** These two functions decode the physical key of an object or of a hint. *key borrows from
+ *  `physical`. KV_ECORRUPT: the key is of another kind. */
 int kvi_key_parse_data(kvi_slice physical, uint32_t *space, uint64_t *token, kvi_slice *key)
     KVI_NODISCARD;
 int kvi_key_parse_hint(kvi_slice physical, uint64_t *owner, uint32_t *space, uint64_t *token,
@@ -78,7 +79,8 @@ int kvi_key_parse_hint(kvi_slice physical, uint64_t *owner, uint32_t *space, uin
 int kvi_key_parse_tree(kvi_slice physical, uint32_t *space, uint32_t *partition) KVI_NODISCARD;
 int kvi_key_parse_generation(kvi_slice physical, uint32_t *partition) KVI_NODISCARD;
 
-/** Encode and decode the value of a hint. KV_ECORRUPT: it is not one. */
+/** These two functions encode and decode the value of a hint. KV_ECORRUPT: the value is
+ *  malformed. */
 void kvi_key_hint_value(uint8_t value[KVI_KEY_HINT_VALUE_LEN], int64_t made_ms, uint64_t bytes);
 int kvi_key_parse_hint_value(kvi_slice value, int64_t *made_ms, uint64_t *bytes) KVI_NODISCARD;
 

@@ -79,8 +79,10 @@ int kvi_register_put(kvi_object *o, const kvi_register *ballots)
 
 /* --- the history ------------------------------------------------------------------------------ */
 
-/* The session ids of the horizon and of marks. The lower half of a mark's id is a time in seconds.
- * If a real session draws such an id, its entry is merely dropped at another time. */
+/* The session ids of the two kinds of history entries that are not writers. The horizon shows how
+ * far back the history is complete, and a mark dates the entries before it (register.h). The lower
+ * half of a mark's id is a time in seconds. If a real session draws such an id, its entry is merely
+ * dropped at another time. */
 #define HORIZON UINT64_C(0x686f72697a6f6e00)
 #define MARK    UINT64_C(0x6d61726b00000000)
 
@@ -103,8 +105,8 @@ static int raise_horizon(kvi_object *o, uint64_t counter)
     return add(o, KVI_REGISTER_WRITE, (kvi_paxos_ballot){kvi_max_u64(counter, 1), HORIZON});
 }
 
-/* Returns true if the counter is the first of a generation. A horizon has such a counter only while
- * the history has dropped no entry. */
+/* Returns true if the counter is the first of a generation. The history's oldest entry, its
+ * horizon, has such a counter only while the history has dropped no entry. */
 static bool is_beginning(uint64_t counter)
 {
     return counter == kvi_register_first_of(counter >> KVI_REGISTER_GENERATION_BITS);
@@ -116,7 +118,8 @@ static uint32_t seconds_of(int64_t ms)
 }
 
 /* Returns true if the times are more than KVI_REGISTER_KEEP_MS apart, in either direction.
- * Otherwise a time from a clock that was far ahead would keep history entries for ever. */
+ * If only one direction counted, a time from a clock that was far ahead would keep history entries
+ * for ever. */
 static bool are_far_apart(uint32_t seconds, uint32_t other)
 {
     return kvi_min_u64((uint32_t)(seconds - other), (uint32_t)(other - seconds)) >
@@ -124,7 +127,8 @@ static bool are_far_apart(uint32_t seconds, uint32_t other)
 }
 
 /* Drops the entries of the history that are older than KVI_REGISTER_KEEP_MS at `now`, in seconds,
- * and adds a mark that dates the others. `last` is the version before the new one. */
+ * and adds a mark, an entry that records a time for the remaining entries. `last` is the version
+ * before the new one. */
 static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
 {
     kvi_vv *seen = &o->seen;
@@ -169,9 +173,9 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
         /* Add the horizon entry, which shows how far back the history is complete, at the
-         * generation's first counter. If the oldest writer has that very counter, the horizon goes
-         * above it. On a tie, the writer could be dropped and the horizon kept, which would then
-         * claim that no writer was dropped. */
+         * generation's first counter. If the oldest writer has that very counter, the horizon gets
+         * the next one. With equal counters, the writer could be dropped and the horizon kept. The
+         * horizon would then wrongly claim that no writer was dropped. */
         if (is_beginning(oldest))
             return raise_horizon(o, oldest + 1);
         return raise_horizon(o, kvi_register_first_of(oldest >> KVI_REGISTER_GENERATION_BITS));

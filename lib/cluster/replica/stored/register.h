@@ -2,8 +2,9 @@
  * A register: a key of a strong keyspace (KV_STRONG), as one replica stores it. The replica is a
  * voter of the register (paxos/acceptor.h).
  *
- * It is stored as an object (vclock/object.h), so everything that compares, counts, copies and
- * removes objects works for it, too. The object is never merged with that of another replica:
+ * A register is stored as an object (vclock/object.h), so all code that compares, counts, copies
+ * and removes objects works for registers too. The object is never merged with that of another
+ * replica:
  *
  * 1. Its only sibling is the accepted version, which is a value or a tombstone. Without a sibling,
  *    nothing was accepted yet.
@@ -16,9 +17,9 @@
  *    out whether its version took effect (kvi_register_find()). Entries are dropped in the order of
  *    their counters, so the history has every writer that wrote after its oldest entry. A history
  *    of fewer than KVI_REGISTER_WHOLE entries has dropped none.
- * 4. `seen` also has the ballots of the voter, as entries with other births. They are left out in
- *    the usual case: the version was accepted with its own ballot, and the next ballot is promised
- *    to the same writer.
+ * 4. `seen` also has the ballots of the voter, as entries with other births. The ballots are left
+ *    out in the usual case: the version was accepted with its own ballot, and the next ballot is
+ *    promised to the same writer.
  * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
  *    removed when a generation begins, with its history. So a history tells nothing about writes
  *    from a generation before that of its oldest entry. The voters report whether the register was
@@ -26,8 +27,9 @@
  * 6. A writer stays in the history for at least KVI_REGISTER_KEEP_MS, by the clocks of the writers.
  *    If a clock is wrong, a write may end as uncertain, but no outcome is wrong. A long history
  *    also has two kinds of entries that are not writers. The *horizon* is the oldest entry, with
- *    the counter of the last dropped writer, or the generation's first if none was dropped. A
- *    *mark* has a time in its id: the entries up to its counter were written before that time.
+ *    the counter of the last dropped writer, or with the generation's first counter if no writer
+ *    was dropped. A *mark* has a time in its id: the entries up to its counter were written before
+ *    that time.
  * 7. A history that 0.1.0 has stored may lack the horizon and the marks, and have only
  *    KVI_REGISTER_WHOLE entries. Even so, it has every writer that wrote after its oldest entry.
  *
@@ -49,7 +51,7 @@
 static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
               "a full history can take a writer, a mark and a horizon, or the ballots");
 
-/* Each generation has 2^28 ballots. A key that needs more continues with those of the next
+/* Each generation has 2^28 ballots. A key that needs more ballots continues with those of the next
  * generation, and is not removed before that generation has begun. Each tombstone collection begins
  * a generation, in all keyspaces. At 100 collections per second, the generations last for ten
  * years. */
@@ -71,16 +73,18 @@ static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
     return (kvi_paxos_ballot){accepted.counter + 1, accepted.node};
 }
 
-/** Returns the writer id for the tombstones that replace expired or missing values. It differs from
- *  the session id, because gets and refreshes write them while a write of the same session may be
- *  pending. That write must not mistake such a tombstone in the history for its own version. */
+/** Returns the writer id for the tombstones that replace expired or missing values. The id differs
+ *  from the session id, because gets and refreshes may write these tombstones while a write of the
+ *  same session is pending. That write must not mistake such a tombstone in the history for its own
+ *  version. */
 static inline uint64_t kvi_register_sweeper(uint64_t session_id)
 {
     return ~session_id;
 }
 
 /** Returns true if kvi_register_sweeper() has made this writer id. A session id begins with the
- *  minute of its start, so for decades it has the same first bit as own_session_id. */
+ *  minute of its start, so for decades every real session id has the same highest bit as
+ *  own_session_id. */
 static inline bool kvi_register_is_sweeper(uint64_t writer, uint64_t own_session_id)
 {
     return (writer ^ own_session_id) >> 63 != 0;
