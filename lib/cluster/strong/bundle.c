@@ -56,10 +56,11 @@ int kvi_strong_bundle_begin(kvi_strong *s)
     return take_seat(s->bundle, s);
 }
 
-/* Returns true if a write may join a bundle. A delete may not, because a full disk could refuse it
- * along with the puts. Nor may a large put, which admission control handles separately. Nor may a
- * write with a context, or with a condition and KV_RETURN_CURRENT: it needs a stored version, and a
- * bundle stores none of its intermediate results. */
+/* Returns true if a write may join a bundle. Three kinds of writes may not. A delete is excluded
+ * because a full disk could refuse it along with the puts. A large put is excluded because
+ * admission control handles it separately. A write with a context, or with a condition and
+ * KV_RETURN_CURRENT, is excluded because it needs a stored version, and a bundle does not store its
+ * intermediate results. */
 static bool may_share(const kvi_strong *s)
 {
     const kvi_request *r = s->request;

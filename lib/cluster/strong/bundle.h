@@ -7,13 +7,13 @@
  *    could be found in the history, and a new member would be acknowledged although that proposal
  *    lacks its write.
  * 2. While a proposal is pending, no member returns to the queue, because it would be applied
- *    twice. A member ends with the bundle, or alone as uncertain. In that case later proposals omit
- *    it, and supersede the proposals that contained it (see strong.h).
+ *    twice. A member ends with the bundle, or earlier with KV_EUNCERTAIN. If it ends earlier, later
+ *    proposals omit its write, and supersede the proposals that contained the write (see strong.h).
  * 3. Each proposal may start from a different version, so the members' results (*verdicts*) are
  *    kept for each proposal. The ballot counter in the history tells which proposal has taken
  *    effect.
- * 4. If a member is canceled or times out, the others continue. If it was the leader, its job
- *    continues with the request of another member.
+ * 4. If a member is canceled or times out, the others continue. If that member was the leader, its
+ *    job continues with the request of another member.
  * 5. Members join in the order of the queue. The first write that cannot join ends the bundle, so
  *    no write overtakes another one.
  *
@@ -67,15 +67,15 @@ static inline kvi_strong_seat *kvi_strong_bundle_seat(const kvi_strong_bundle *b
 
 /** Makes s the only member of its bundle. No proposal may be pending. KV_ENOMEM. */
 int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
-/** Adds the writes that are queued after the leader s to its bundle, in order, up to the first that
- *  cannot join. No proposal may be pending. If memory runs out, it adds fewer. */
+/** Extends the bundle of the leader s with the writes that are queued after s, in order, up to the
+ *  first that cannot join. No proposal may be pending. If memory runs out, it adds fewer. */
 void kvi_strong_bundle_gather(kvi_strong *s);
 /** Reserves memory in b->sent for the members' results of the next proposal. KV_ENOMEM. */
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
 /** Saves the members' results, keyed by the ballot that the leader s is now proposing. */
 void kvi_strong_bundle_sent(kvi_strong *s);
 /** Looks up in the history of o which proposal of the bundle took effect, and restores the members'
- *  results (verdicts) for it. Returns false if those are no longer kept. */
+ *  results (verdicts) for it. Returns false if those results are no longer kept. */
 bool kvi_strong_bundle_recall(kvi_strong *s, const kvi_object *o) KVI_NODISCARD;
 /** Takes a member other than the leader out of the bundle and the queue. The caller ends its
  *  request. */

@@ -4,11 +4,12 @@
  * A proposer needs one undisturbed round trip between its promises and its proposal. Among many
  * distant proposers (a *crowd*), random pauses that fit into the timeout rarely achieve that. So
  * ballot counters are divided into ranges, the *levels*. A proposer that has lost in one level
- * picks a random ballot in the next; its age only selects a coarse part of the level, a *class*. So
- * few PREPAREs outbid all earlier ones, and the highest stays undisturbed until the next level.
+ * picks a random ballot in the next level. The age of its request only selects a coarse part of the
+ * level, a *class*. As a result, only a few PREPAREs outbid all earlier ones, and the highest
+ * ballot stays undisturbed until the next level.
  *
  * A request that does not know of the crowd can still interrupt the winner. So writes that must
- * learn their outcome also ask the voters for a guard.
+ * learn their outcome also ask the voters for a guard, which briefly blocks other proposers.
  */
 #include "cluster/strong/impl.h"
 
@@ -89,7 +90,8 @@ uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter)
     uint64_t class =
         s->first && kvi_strong_crowd_is_late(s) ? CLASSES - 1 : kvi_min_u64(age, CLASSES - 2);
 
-    /* The caller adds 1, and an ACCEPT promises 1 more. RANKS - 2 keeps both within the level. */
+    /* The caller adds 1 to the result, and an ACCEPT implicitly promises the ballot after that. The
+     * limit RANKS - 2 keeps both ballots within the same level of counters. */
     return (counter / LEVEL + 1) * LEVEL + class * RANKS +
            kvi_rng_below(&s->job.cluster->rng, RANKS - 2);
 }

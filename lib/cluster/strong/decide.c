@@ -157,9 +157,9 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
     for (size_t i = 0; i < kvi_strong_bundle_count(s->bundle); i++) {
         if (kvi_strong_bundle_seat(s->bundle, i)->member)
             apply(s, i, &key);
-        /* Other writes join only if the leader's write succeeds, so that a proposal follows.
-         * Without one they would be answered from a version that may have been read before they
-         * arrived. */
+        /* Other writes join the bundle only if the leader's write succeeds, because only then is a
+         * proposal certain to follow. Without a proposal, those writes would be answered from a
+         * version that may have been read before they arrived. */
         if (i == 0 && !pending && key.written)
             kvi_strong_bundle_gather(s);
     }
@@ -210,8 +210,8 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, uint64_t counte
     return conclude(s, o, !live && !deleted, counter);
 }
 
-/* Returns true if a refresh should skip a version because it is recent. Its write may still be on
- * the way to the replicas. */
+/* Returns true if a refresh should skip a version because the version is recent. The write of that
+ * version may still be on the way to the replicas. */
 static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 {
     int64_t now = s->job.cluster->wall_ms;
@@ -254,9 +254,9 @@ int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter)
 
 /* --- the result ------------------------------------------------------------------------------- */
 
-/* Sets the context of the answer. If the answer returns the version (`shows`), the context names
- * that version, or is empty if the key has no value. Otherwise, a put or an update gets the context
- * of its own write, which others may have replaced meanwhile. */
+/* Sets the context of the answer. If the answer returns the current version (`shows`), the context
+ * names that version, or is empty if the key has no value. Without `shows`, a put, an addition or a
+ * touch gets the context of its own write, which others may have replaced meanwhile. */
 static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
 {
     const kvi_sibling *version = kvi_register_version(o);
@@ -304,7 +304,8 @@ KVI_NOINLINE static int refuse(kvi_strong *s, const kvi_object *o, kvi_slice enc
     return err ? err : kvi_error_set(s->outcome, "%s", s->why);
 }
 
-/* Ends the request of s with s->outcome. by: the job that ran the rounds, s or its leader. */
+/* Ends the request of s with s->outcome. `by` is the job that ran the Paxos rounds: s itself, or
+ * the leader of its bundle. */
 static inline void answer(kvi_strong *s, const kvi_strong *by, kvi_slice encoded)
 {
     kvi_request *r = s->request;

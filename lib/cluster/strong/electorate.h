@@ -1,13 +1,14 @@
 /*
  * The voters of a register: the primaries of its key, without fallback replicas.
  *
- * 1. While a plan moves partitions, the old and the new primaries are two groups, and a decision
- *    needs a majority of each. So whatever was decided before, during or after a plan, any later
- *    majority has a voter that knows of it (rebalance/incoming.h).
+ * 1. While a ring change (a plan) moves partitions, the old and the new primaries are two groups,
+ *    and a decision needs a majority of each. So whatever was decided before, during or after a
+ *    plan, any later majority has a voter that knows of it (rebalance/incoming.h).
  * 2. If too few voters are left for a majority because the others were declared lost, the remaining
  *    ones are the quorum. A version that only lost voters had accepted is lost.
  * 3. Voters that were restored from a backup may have forgotten their votes. Their answers count
- *    only if all voters have answered, because then one of them knows what was decided.
+ *    only if all voters have answered, because then some voter that answered knows what was
+ *    decided.
  *
  * The functions only read the ring.
  */

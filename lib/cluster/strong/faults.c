@@ -52,7 +52,7 @@ void kvi_strong_need_all(kvi_strong *s)
 }
 
 /* Returns true if the voters with disk space are too few for a quorum. Dead voters count as having
- * none, and with `suspects`, so do unreachable ones. */
+ * no space. With `suspects`, unreachable voters count as having no space too. */
 static bool lacks_space(const kvi_strong *s, bool suspects)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -68,8 +68,8 @@ static bool lacks_space(const kvi_strong *s, bool suspects)
     return !kvi_electorate_is_quorum(&s->voters, able & ~s->no_space);
 }
 
-/* Returns true if voters with a full disk may use their reserve for the current proposal. That is
- * allowed for a refresh of a moving key, and for a get or delete that is not proposing its own
+/* Returns true if voters with a full disk may use their disk reserve for the current proposal. That
+ * is allowed for a refresh of a moving key, and for a get or delete that is not proposing its own
  * write. */
 static bool may_insist(const kvi_strong *s)
 {

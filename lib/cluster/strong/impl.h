@@ -96,8 +96,8 @@ typedef struct kvi_strong {
     uint32_t asked;      /* the voters of the current round, a bit for each */
     uint32_t answered;   /* the voters that have answered in the current round */
     uint64_t ask_all_ns; /* when the round is extended to the voters that were not asked */
-    /** The highest bound on the ballot counters of removed registers that a voter has reported in
-     *  this round (replica/acceptor/removals.h). */
+    /** Each voter reports an upper bound for the ballot counters of the registers that it has
+     *  removed. This is the highest such bound in this round (replica/acceptor/removals.h). */
     uint64_t removed;
     uint32_t unreadable; /* bit mask of the voters whose stored register is corrupt */
     uint32_t no_space;   /* voters of the current round whose disk is full */
@@ -142,8 +142,9 @@ typedef struct kvi_strong {
     kvi_paxos_proposer paxos;
     /* voter[i] is the state of voters.nodes[i] in the current round. */
     kvi_strong_voter voter[KVI_RING_HOLDERS_MAX];
-    /* The version that the request decides on. In ACCEPTING it is paxos.value, decoded. Its value
-     * borrows from the request, `version` or paxos.value. */
+    /* The version on which the request's outcome is based. In the state ACCEPTING, this is
+     * paxos.value, decoded. The object's value borrows from the request, `version` or
+     * paxos.value. */
     kvi_object object;
     kvi_object_room room; /* memory for `object` */
     kvi_arena arena;      /* memory for a proposal */
@@ -157,7 +158,8 @@ static inline kvi_story_subject kvi_strong_subject(const void *strong)
 {
     const kvi_strong *s = strong;
     /* Until the cluster is ready to serve requests, a request may wait in this job even if its
-     * keyspace is not strong. This node is then only its origin. */
+     * keyspace is not strong. So until then this node is called the request's origin, not its
+     * proposer. */
     const char *role = kvi_cluster_serves(s->job.cluster) ? "proposer" : "origin";
 
     return kvi_job_subject(&s->job, role, s->space, s->key);
@@ -179,12 +181,12 @@ bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_an
 /** Counts an answer to a PREPARE or an ACCEPT that has passed kvi_strong_admit_vote(). Returns true
  *  if a quorum has now accepted the version. */
 bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a);
-/** Applies the request to `encoded`, the newest version in a quorum's answers. Then it answers the
- *  request, sends ACCEPT or, if the round was only a read, schedules a PREPARE. settled: a quorum
- *  has accepted that version with the same ballot. */
+/** Applies the request to `encoded`, the newest version in a quorum's answers. Then does one of
+ *  three things: answers the request, sends ACCEPT, or schedules a PREPARE if the round was only a
+ *  read. `settled` is true if a quorum has accepted that version with the same ballot. */
 void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled);
-/** For a refresh that recovers a register which this node has lost: once all other voters have
- *  promised, counts this node as a voter that has promised and has no version. */
+/** Lets a refresh recover a register that this node has lost. Once all other voters have promised,
+ *  this node counts as a voter that has promised and has no version. */
 void kvi_strong_regain(kvi_strong *s);
 
 /* --- refresh.c -------------------------------------------------------------------------------- */
@@ -205,8 +207,9 @@ void kvi_strong_back_off(kvi_strong *s);
 uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter);
 /** Begins a round of reads. Returns false if the job has no reads left, and must send PREPARE. */
 bool kvi_strong_try_read(kvi_strong *s);
-/** Ends the reads, so that the next attempt sends PREPARE. Its ballot must exceed `top` + 1, which
- *  the voters implicitly promised when they accepted `top`. */
+/** Ends the reads, so that the next attempt sends PREPARE. The new ballot must exceed s->top + 1.
+ *  s->top is the highest accepted ballot that the reads have found, and the voters that accepted it
+ *  have implicitly promised the next ballot. */
 void kvi_strong_end_reads(kvi_strong *s);
 /** Reads again if a quorum agrees on a ballot, but no voter has sent the version itself. */
 void kvi_strong_fetch_version(kvi_strong *s);
@@ -221,29 +224,31 @@ int kvi_strong_check_alive(const kvi_strong *s) KVI_NODISCARD;
 /** Records that voter i has answered with an error. That voter is asked again after a short pause,
  *  and the voters that were not asked yet are asked at once. */
 void kvi_strong_take_error(kvi_strong *s, unsigned i, int err);
-/** Restarts the attempt with all voters as its quorum, if the voters that were not restored from a
- *  backup are too few for a quorum. */
+/** Voters that were restored from a backup do not count for a normal quorum. If the other voters
+ *  are too few, this restarts the attempt with all voters as its quorum. */
 void kvi_strong_need_all(kvi_strong *s);
 
 /* --- crowd.c ---------------------------------------------------------------------------------- */
 
-/** Called when a request was interrupted repeatedly. If its voters are distant, marks it as part of
- *  a crowd of competing proposers (crowd.c), and returns its pause. Otherwise returns 0. */
+/** Called when a request was interrupted repeatedly. If the voters are distant, marks the request
+ *  as part of a crowd of competing proposers (crowd.c), and returns how long the request should
+ *  pause. Otherwise returns 0. */
 uint64_t kvi_strong_crowd_join(kvi_strong *s);
 /** Sets s->guard_ms for the next PREPARE. A pending write with distant voters asks for a guard,
  *  which briefly blocks other proposers. */
 void kvi_strong_crowd_guard(kvi_strong *s);
 /** Returns true if an interrupted request should repeat its PREPARE without a pause, because it may
- *  hold the guard. */
+ *  hold the register's guard, which blocks other proposers. */
 bool kvi_strong_crowd_hurries(kvi_strong *s);
-/** Treats s as contended (crowd.c) from the start, if a recent request for its key was. */
+/** Treats s as contended (crowd.c) from the start, if a recent request for the same key was
+ *  contended. */
 void kvi_strong_crowd_expect(kvi_strong *s);
 /** Returns true if s competes with many distant proposers, and has only enough time left to learn
  *  the outcome of a proposal. */
 bool kvi_strong_crowd_is_late(const kvi_strong *s);
 /** Returns the counter that the next ballot must exceed under contention. Counters are divided into
- *  ranges (crowd.c). The result is in the range after that of `counter`, the highest that s
- *  knows. */
+ *  ranges (crowd.c). `counter` is the highest counter that s knows, and the result lies in the next
+ *  higher range. */
 uint64_t kvi_strong_crowd_bid(kvi_strong *s, uint64_t counter);
 
 /* --- overload.c ------------------------------------------------------------------------------- */
@@ -334,12 +339,12 @@ uint64_t kvi_strong_votes_ns(const kvi_strong *s);
  *  KV_ENOMEM. */
 int kvi_strong_take_read(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
     KVI_NODISCARD;
-/** Records that voter i has answered. If the quorum took time t to answer, the other voters count
- *  as late after another t. Otherwise a hanging voter would delay requests until the failure
- *  detector suspects it. */
+/** Records that voter i has answered. Once a quorum has answered, the other voters get as much time
+ *  again as the quorum took, and then count as late. Otherwise a hanging voter would delay requests
+ *  until the failure detector suspects it. */
 void kvi_strong_hear(kvi_strong *s, unsigned i);
 /** Returns true if every reachable voter has answered. A voter that has lost the register cannot
- *  answer until a version is decided, so it is awaited only from then on. */
+ *  answer until a version is decided, so that voter is awaited only after the decision. */
 bool kvi_strong_heard_all(const kvi_strong *s);
 
 /* --- decide.c --------------------------------------------------------------------------------- */
@@ -351,14 +356,15 @@ enum kvi_strong_next {
 };
 
 /** Decides what the request does with the version in o, which is empty if there is none. counter:
- *  the ballot counter for a new version. Sets s->own for a write, and s->outcome unless that is
- *  KV_OK. Returns enum kvi_strong_next, or an error code. */
+ *  the ballot counter for a new version. Sets s->own for a write. Sets s->outcome if the outcome is
+ *  not KV_OK. Returns enum kvi_strong_next, or an error code. */
 int kvi_strong_decide(kvi_strong *s, kvi_object *o, uint64_t counter) KVI_NODISCARD;
 /** Ends the request with s->outcome, or each member of its bundle with its own result. s->object is
  *  the decided version, and `encoded` its encoding, which only a get and KV_RETURN_CURRENT need. */
 void kvi_strong_answer(kvi_strong *s, kvi_slice encoded);
-/** Ends the job with err, which is this thread's last error, or KV_OK for a refresh. If the job has
- *  proposed a bundle whose outcome is unknown, the other members end with KV_EUNCERTAIN. */
+/** Ends the job with err. err must be this thread's last error, except that a refresh may end with
+ *  KV_OK. If the job has proposed a bundle whose outcome is unknown, the other members end with
+ *  KV_EUNCERTAIN. */
 void kvi_strong_finish(kvi_strong *s, int err);
 
 /* --- keys.c ----------------------------------------------------------------------------------- */
@@ -373,7 +379,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 /** Returns true if this node's cached last write of the key was proposed after s had begun. */
 bool kvi_strong_is_fresh(const kvi_strong *s);
 /** Completes the unconditional writes that began before s and still wait in the queue. s is an
- *  unconditional write that has taken effect, so they count as overwritten by it. */
+ *  unconditional write that has taken effect, so the waiting writes count as overwritten by s. */
 void kvi_strong_replace_waiting(const kvi_strong *s);
 /** Caches o as this node's last write of the key: the current round of s has just decided it. */
 void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_object *o);

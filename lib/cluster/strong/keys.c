@@ -120,8 +120,8 @@ int kvi_strong_enter(kvi_strong *s)
 }
 
 /* Returns the waiting request that proposes next, normally the first. If the queue begins with
- * several unconditional writes, returns the last of those. That one overwrites the others, and
- * takes their earliest start time, because older requests get higher ballots. */
+ * several unconditional writes, returns the last of those writes. It overwrites the others, and
+ * inherits the earliest of their start times, because older requests get higher ballots. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {
     kvi_strong *next = KVI_LIST_FIRST(&k->waiting, kvi_strong, waits);
@@ -216,7 +216,7 @@ void kvi_strong_remember(kvi_strong *s, kvi_paxos_ballot accepted, const kvi_obj
     if (!k)
         return;
     /* Only additions and touches need the cached value, and they tend to come in series. So the
-     * value is cached only after one of them. */
+     * value is cached only after an addition or a touch. */
     value = o->siblings[0].value;
     k->complete = s->updates && value.len <= KVI_NUMBER_LEN_MAX;
     if (!k->complete)

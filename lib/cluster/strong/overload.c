@@ -2,8 +2,9 @@
  * Refuses or delays requests to strong keyspaces under overload; see strong.h.
  *
  * Admission control (jobs/admission.h) estimates a request's cost from recent ones. A ring change
- * raises the cost of all requests in flight at once, which admission sees only when they end. So
- * each request checks the queues again before it sends a value, while it can still be refused.
+ * raises the cost of all requests in flight at once, but admission control notices that only when
+ * the requests end. So each request checks the queues again before it sends a value, while it can
+ * still be refused.
  */
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"

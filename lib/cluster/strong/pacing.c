@@ -50,7 +50,8 @@ uint64_t kvi_strong_skip_ballots(kvi_strong *s, uint64_t counter)
 {
     uint64_t age_ms = (kvi_strong_now(s) - s->since_ns) / KVI_MS_NS;
 
-    /* Voters that accepted the last proposal have also promised the ballot after it: skip that. */
+    /* Voters that accepted the last proposal have also promised the next ballot, so skip that
+     * ballot. */
     if (s->last > 0 && s->tries == 0)
         counter = kvi_max_u64(counter, s->last + 1);
     if (s->crowd_ns && !s->reads_first && s->reads >= KVI_STRONG_READS)
@@ -79,8 +80,9 @@ void kvi_strong_end_reads(kvi_strong *s)
 }
 
 /* In a first read, one voter sends the version and the others only their ballots. Returns true if
- * that long answer is probably still queued, so that reading again would only lengthen the queue. A
- * busy voter's internal queue cannot be seen, so it gets 1 / BUSY_PART of the time left. */
+ * the long answer with the version is probably still queued, so that reading again would only
+ * lengthen the queue. The internal queue of a busy voter cannot be seen, so such a voter is awaited
+ * for 1 / BUSY_PART of the time left. */
 static bool awaits_version(const kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -122,8 +124,9 @@ static uint64_t queued_ns(const kvi_strong *s)
     return next;
 }
 
-/* Returns until when a refresh, which is not urgent, waits for the outstanding answers to a refused
- * PREPARE; 0: no wait. They carry a large version, which a retry would request again. */
+/* Returns until when a refresh waits for the outstanding answers to a refused PREPARE; 0: no wait.
+ * A refresh is not urgent, and those answers carry a large version, which a retry would request
+ * again. */
 static uint64_t promises_ns(const kvi_strong *s)
 {
     uint64_t until_ns = 0;

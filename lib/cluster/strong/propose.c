@@ -15,8 +15,8 @@
  * Each deviation from these steps is marked "Unlike in CASPaxos" below, with the reason why it is
  * safe. The deviations of the voters are in replica/answers/vote.h. Requests that share a proposal
  * (queued writes and bundles, see strong.h) form one change function. No other file of this folder
- * gives a ballot its version, or declares it decided. The other files may delay or omit messages,
- * abandon an attempt, or raise the next ballot.
+ * gives a ballot its version, or declares a version decided. The other files may delay or omit
+ * messages, abandon an attempt, or raise the next ballot.
  */
 #include "cluster/replica/acceptor/ballot_floor.h"
 #include "cluster/replica/acceptor/removals.h"
@@ -26,8 +26,8 @@
 /* --- the quorum ------------------------------------------------------------------------------- */
 
 /* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h). A pending
- * write continues only if the new quorums intersect those that it was proposed to. Otherwise no
- * promise could keep the earlier proposal from being decided. */
+ * write continues only if the new quorums intersect the quorums of the voters that the write was
+ * proposed to. Otherwise no promise could keep the earlier proposal from being decided. */
 int kvi_strong_find_voters(kvi_strong *s)
 {
     int err = kvi_electorate_find(s->job.cluster, s->space, s->token, &s->voters);
@@ -48,9 +48,9 @@ void kvi_strong_follow_voters(kvi_strong *s)
     if (s->voters.epoch != kvi_ring_epoch(c->ring)) {
         if (s->needs_all || kvi_electorate_find(c, s->space, s->token, &now) ||
             !kvi_electorate_equal(&now, &s->voters)) {
-            /* Let the retry count as the first read again. In a first read one voter sends the
-             * value, in later ones all do, and a ring change would trigger that for every get in
-             * flight. */
+            /* Let the retry count as the first read again. In a first read only one voter sends the
+             * value, but in later reads all voters do. Otherwise a ring change would make every get
+             * in flight fetch its value from all voters. */
             if (s->request && s->state == KVI_STRONG_READING && s->reads == 1)
                 s->reads = 0;
             kvi_strong_retry_at(s, 0);
@@ -65,7 +65,8 @@ void kvi_strong_follow_voters(kvi_strong *s)
 }
 
 /* Unlike in CASPaxos, a voter may have forgotten its votes, if it was restored from a backup. Its
- * vote counts only if the quorum is all voters, which includes any that has the decided version. */
+ * vote counts only if the quorum is all voters, because that quorum includes any voter that has the
+ * decided version. */
 bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
@@ -80,7 +81,7 @@ bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_an
 
 /* --- step 5: the change ----------------------------------------------------------------------- */
 
-/* Returns true if the history of o lacks no write since the job's first proposal, even though a
+/* Returns true if the history of o has every write since the job's first proposal, even though a
  * tombstone collection may have run. This relies on the voters' reports of removed registers, which
  * are valid only while the ring stays the same. */
 static bool is_complete(const kvi_strong *s, const kvi_object *o)
@@ -189,11 +190,12 @@ static bool is_timeless(const kvi_object *o)
 }
 
 /* Skips PREPARE, as section 2.2.1 of the CASPaxos paper allows: by accepting the last version of
- * this node, a quorum has promised it the next ballot. Returns false if the voters have to be
- * asked.
+ * this node, a quorum has promised this node the next ballot. Returns false if the voters have to
+ * be asked.
  *
- * Unlike in CASPaxos, a failed condition is answered from the cached version without a message, if
- * that version was proposed after the request began, and so was current during the request. */
+ * Unlike in CASPaxos, a failed condition is answered from the cached version without a message,
+ * provided that the version was proposed after the request began. Such a version was current at
+ * some time during the request. */
 static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
 {
     int next = apply_once(s, false, promised.counter);
@@ -218,11 +220,11 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
     return s->recalled;
 }
 
-/* Unlike in CASPaxos, the proposer does not persist its ballot counter. If it knows none, the
- * voters choose one (paxos/proposer.h). No ballot gets two versions, because a voter promises each
- * ballot once. A restored voter could repeat a promise, so the proposer id s->writer changes
- * whenever a member restarts. A write that was already proposed keeps its id, which it needs to
- * find itself in the history, and only raises its counter. */
+/* Unlike in CASPaxos, the proposer does not persist its ballot counter. If the proposer knows no
+ * ballot, the voters choose one (paxos/proposer.h). No ballot gets two versions, because a voter
+ * promises each ballot once. A restored voter could repeat a promise, so the proposer id s->writer
+ * changes whenever a member restarts. A write that was already proposed keeps its id, which it
+ * needs to find itself in the history, and only raises its counter. */
 void kvi_strong_begin_attempt(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -251,7 +253,7 @@ void kvi_strong_begin_attempt(kvi_strong *s)
 
 /* Unlike in CASPaxos, deleted registers are removed when a generation begins (tombstones/gc.h). A
  * voter that is still in the earlier generation may show an old version, which would win because
- * the others show none. So its promise and its version are ignored. */
+ * the others show none. So the promise and the version of such a voter are ignored. */
 static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
 {
     uint64_t theirs = answer->ballot.counter >> KVI_REGISTER_GENERATION_BITS;
@@ -298,7 +300,7 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
 }
 
 /* Unlike in CASPaxos, a read asks for no promise. A version that a quorum has accepted with the
- * same ballot is decided. No newer one was decided before the read, because quorums overlap. */
+ * same ballot is decided. No newer version was decided before the read, because quorums overlap. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     if (!kvi_strong_admit_vote(s, i, a))

@@ -25,7 +25,7 @@ static int give_copy(kvi_strong *s)
 }
 
 /* Ends the refresh of a key that changes owners, if the reads show that a quorum has the newest
- * version, so that no proposal is needed. Returns whether it has ended. */
+ * version, so that no proposal is needed. Returns whether the refresh has ended. */
 static bool end_move(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;

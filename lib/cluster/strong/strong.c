@@ -13,8 +13,8 @@
 
 /* Keeps a wrong clock from expiring a value, such as a lock, too early or too late. KVI_PENDING:
  * this node has yet to learn the other members' time (node/cluster_time.h). If clocks disagree, an
- * expiry is set by the fastest clock and checked by the slowest, so the value lives longer. If they
- * differ by more than KVI_HLC_DRIFT_MAX_MS, a put with a time to live is refused. */
+ * expiry is set by the fastest clock and checked by the slowest, so the value lives longer. If the
+ * clocks differ by more than KVI_HLC_DRIFT_MAX_MS, a put with a time to live is refused. */
 static int check_clock(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -34,8 +34,8 @@ static int check_clock(kvi_strong *s)
                          (long long)(c->apart_ms / 1000));
 }
 
-/* Refuses a put that a voter cannot take, unless it was proposed already. KVI_PENDING: this node
- * has yet to learn the limit of a voter. */
+/* Refuses a put whose value is too large for a voter, unless the put was proposed already.
+ * KVI_PENDING: this node has yet to learn the size limit of a voter. */
 static int check_size(kvi_strong *s)
 {
     int err;
@@ -160,8 +160,9 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
-/* Returns true once for an addition or a touch, when it first heads its key's queue. It then runs
- * again after the other jobs that are due now, so that writes of its key can join its bundle. */
+/* Returns true if s should let the other due jobs run first. An addition or a touch does so once,
+ * when it reaches the head of its key's queue. Other writes of the key can then join its bundle,
+ * and share its proposal. */
 static bool yields(kvi_strong *s)
 {
     if (!s->updates || s->yielded)

@@ -13,16 +13,17 @@
  *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
  * 2. This node queues all requests that propose a version of one key (keys.c), including gets that
  *    replace an expired value. So this node's entry in a version's history either belongs to the
- *    request whose turn it is, or predates that request's first proposal. By accepting a version,
- *    the voters promise the next ballot to the same node, which then needs no PREPARING. If another
- *    node has written in between, the proposal is refused, and PREPARING follows at once.
+ *    request at the head of the queue, or predates that request's first proposal. By accepting a
+ *    version, the voters promise the next ballot to the same node, which then needs no PREPARING.
+ *    If another node has written in between, the proposal is refused, and PREPARING follows at
+ *    once.
  * 3. Whether a condition holds is decided on a version that a majority has accepted. So an answer
  *    that depends on a version is given only after that version was decided, even if the request
  *    writes nothing.
  *    Exception: a request that waits in the queue while a version is proposed and decided may be
- *    answered by that version at once, because both happened after the request had begun.
- *    For the same reason, if unconditional writes wait one after the other, only the last one is
- *    proposed. The others take effect immediately before it, and no read sees them.
+ *    answered by that version at once, because both steps happened after the request had begun. For
+ *    the same reason, if unconditional writes wait one after the other, only the last one is
+ *    proposed. The others take effect immediately before the last one, and no read sees them.
  * 4. A proposer that was interrupted by another one tries again, after a random pause that grows.
  *    The history of the version tells it whether its own write has taken effect meanwhile
  *    (kvi_register_find()). So a write takes effect once, or not at all. From the second
@@ -38,43 +39,43 @@
  *    clock says later, so it never returns or proposes a version that lacks its value. A refresh
  *    does the same, unless its key moves.
  * 6. KV_EUNAVAILABLE: the write was never proposed, or a later version was decided without it.
- *    KV_EBUSY: it was never proposed, because contention (14) or a congested link (16) has used up
- *    its time. KV_EUNCERTAIN: it was proposed, and its outcome was not known in time. The end of
- *    the timeout is reserved for learning the outcome: no write is first proposed then. A put does
- *    not wait for its timeout if too many voters have a full disk. KV_ETOOBIG: it was never
- *    proposed, because a voter cannot take it (jobs/value_limits.h), or because this node cannot
- *    receive the version that the key has.
+ *    KV_EBUSY: it was never proposed, because contention among distant proposers (rule 14) or a
+ *    congested link (rule 16) has used up its time. KV_EUNCERTAIN: it was proposed, and its outcome
+ *    was not known in time. The end of the timeout is reserved for learning the outcome: no write
+ *    is first proposed then. A put does not wait for its timeout if too many voters have a full
+ *    disk. KV_ETOOBIG: it was never proposed, because a voter cannot take it (jobs/value_limits.h),
+ *    or because this node cannot receive the version that the key has.
  * 7. If the ring changes, a request goes on with the new voters (kvi_strong_find_voters()).
  * 8. The answers of voters that continue from a backup (repair/restored.h) do not count. If the
  *    others are no quorum, the request starts again and needs the answers of all voters.
  * 9. Reads and promises are first requested from a quorum, with this node if it is a voter. The
  *    other voters are asked when one of these is late, and in every round after an interruption.
- *    Versions are sent to all voters. During a plan, reads prefer the voters that keep
- *    the key.
+ *    Versions are sent to all voters. During a ring change, reads prefer the voters that keep the
+ *    key.
  * 10. A write succeeds only by a version that a majority has accepted after the request began. So a
- *    delete writes a tombstone even if the key has no value. That ballot is above those of all
- *    writes that had ended as uncertain, which therefore cannot take effect any more.
+ *    delete writes a tombstone even if the key has no value. The ballot of that version is above
+ *    those of all writes that had ended as uncertain, which therefore cannot take effect any more.
  * 11. A member that restarts may continue from a backup, and know neither the last write of this
  *     node nor its promise. So after any member's restart, this node proposes under a new writer
  *     id, and restarts its attempts in progress. The new writer uses no cached promise, and none of
  *     its writes gets the dot or context of a lost write. A write that is pending keeps its writer.
- * 12. A refresh decides the newest version again, so that all voters accept it. The refresh of a
- *     moving key writes nothing if all voters answer its read, and a quorum has the newest version.
- *     At a new owner, a quorum of the old owners is enough: the version is then the newest decided
- *     one, and the new owner copies it (replica/register_copy.h). So a replica that is only behind
- *     costs no proposal.
+ * 12. A *refresh* repairs a key: it decides the newest version again, so that all voters accept
+ *     that version. The refresh of a moving key writes nothing if all voters answer its read, and a
+ *     quorum has the newest version. At a new owner, a quorum of the old owners is enough: the
+ *     version is then the newest decided one, and the new owner copies it
+ *     (replica/register_copy.h). So a replica that is only behind costs no proposal.
  * 13. If voters with full disks leave the refresh of a moving key without a quorum, the refresh
  *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
  *     reserve is used only for the few keys whose last write was left undecided.
  * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if another
  *     request for its key has just been in a crowd. Its pauses and the time reserved for learning
  *     its outcome are then measured in rounds, and its ballots are chosen so that some proposal is
- *     decided every few rounds (crowd.c). Each such version tells all interrupted writers their
+ *     decided every few rounds (crowd.c). Each decided version tells all interrupted writers their
  *     outcome.
- * 15. A get or a delete may have to propose a version again that a full replica lacks, before it
- *     can answer. If no quorum can be reached without that replica, it asks the replica to use its
- *     disk reserve. If the replica still refuses, and the missing voters are dead, the request
- *     fails at once and names the disk.
+ * 15. Before a get or a delete can answer, it may have to propose a version again, and a replica
+ *     with a full disk may lack that version. If no quorum can be reached without that replica, the
+ *     request asks the replica to use its disk reserve. If the replica still refuses, and the
+ *     missing voters are dead, the request fails at once and names the disk.
  * 16. While a link has a long queue, a version is first proposed only if the time that is left is
  *     several times as long as its PREPARE round took. Otherwise the request ends with KV_EBUSY. A
  *     request also ends with KV_EBUSY if a queue or a crowd delays it until its timeout, and it has
@@ -86,17 +87,17 @@
  * 18. A client that may only read proposes nothing. If its get finds a write in progress or an
  *     expired value, a replica executes the get (coordinator/read/proxy.h).
  * 19. An update is an addition or a touch. The proposer derives its version from the one that it
- *    finds, so the voters see an ordinary put. An update whose turn it is takes the updates and
- *    puts that wait after it into a bundle (bundle.h). It applies them in order, and proposes the
- *    result as one version. So one round serves them all, and they take effect together, once or
- *    not at all. A member whose condition fails is answered with the others, once the version is
- *    decided. An update that is refused itself takes no members.
+ *    finds, so the voters see an ordinary put. An update at the head of the key's queue takes the
+ *    updates and puts that wait after it into a bundle (bundle.h). It applies them in order, and
+ *    proposes the result as one version. So one round serves them all, and they take effect
+ *    together, once or not at all. A member whose condition fails is answered with the others, once
+ *    the version is decided. An update that is refused itself takes no members.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *     bound. To prevent that, a new write waits briefly while the link to a voter is jammed
  *     (jobs/peer.h). The delay makes admission control accept fewer requests.
- * 21. Two replicas often find at the same time that the third lacks a version. So the refresh of a
- *     regular comparison proposes a large version to this node's own replica first. If that replica
- *     has promised a higher ballot meanwhile, the refresh ends, and leaves the key to the other
+ * 21. Two replicas often find at the same time that the third lacks a version. So a refresh for
+ *     anti-entropy proposes a large version to this node's own replica first. If that replica has
+ *     promised a higher ballot meanwhile, the refresh ends, and leaves the key to the other
  *     proposer.
  * 22. A proposer that has failed may leave a high promise at one voter. A quorum decides without
  *     that voter, so no comparison would ever bring it up to date. Therefore a refresh retries with
