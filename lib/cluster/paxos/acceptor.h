@@ -9,7 +9,8 @@
  * 2. What kvi_paxos_vote() has changed must be durable before the answer is sent. Otherwise a crash
  *    could make the voter forget its answer, and two values could be decided.
  * 3. A voter that cannot read its state abstains: it does not answer. A voter without a state
- *    starts with zeros, or with the promise below which registers were removed.
+ *    starts with zeros, or, if registers were removed, with a promise above the ballots of those
+ *    registers.
  * 4. The voters of a register never change. A changing set of voters is a chain of registers: the
  *    value of each one names the voters of the next. A node proposes or votes on a register only
  *    once it knows the decided value of the previous one. So there is one change at a time, and any
@@ -65,14 +66,15 @@ typedef struct kvi_paxos_state {
     kvi_slice value;                     /* the accepted value; empty if there is none */
 } kvi_paxos_state;
 
-/** Votes on a request. Sets *answer, whose value borrows from state, and updates state, whose value
- *  may borrow from request afterwards. Returns true if state must be durable before the answer is
- *  sent. A READ must see only a durable state. A PREPARE or ACCEPT may be voted on before the
- *  previous state is durable, if the states become durable in order. */
+/** Votes on a request. Sets *answer and updates *state. Afterwards answer->value borrows from the
+ *  state, and state->value may borrow from the request. Returns true if state must be durable
+ *  before the answer is sent. A READ must see only a durable state. A PREPARE or ACCEPT may be
+ *  voted on before the previous state is durable, if the states become durable in order. */
 bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
                     kvi_paxos_answer *answer) KVI_NODISCARD;
 
-/** Appends the encoding (paxos_format.h) of a state that has a promise to out. KV_ENOMEM. */
+/** Appends the encoding (paxos_format.h) of a state to `out`. The state must have a promise.
+ *  KV_ENOMEM. */
 int kvi_paxos_encode(const kvi_paxos_state *state, kvi_buf *out) KVI_NODISCARD;
 
 /** Decodes a state, whose value borrows from bytes. KV_EFORMAT: a newer version has written it.

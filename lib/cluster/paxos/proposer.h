@@ -15,15 +15,15 @@
  *    That is the only value that may have been decided last.
  * 2. A change is applied at most once. After an ACCEPT was sent, a retry depends on the newest
  *    value among a majority's promises. If that is still the value that the change was applied to,
- *    the earlier attempt can no longer win, and the change is applied again. If it is the change's
- *    own result, it is proposed again. Otherwise another proposer may have built on the change:
- *    UNCERTAIN.
+ *    the earlier attempt can no longer win, and the change is applied again. If the newest value is
+ *    the change's own result, that value is proposed again. Otherwise another proposer may have
+ *    built on the change: UNCERTAIN.
  * 3. If the caller gives up before an accept was sent (kvi_paxos_has_sent_accept()), nothing has
  *    changed.
  * 4. A read takes one round trip if a majority has accepted the same value and no proposal is in
  *    progress. Otherwise it completes the proposal.
- * 5. While the set of voters changes, they are two groups, which may overlap. Then "a majority"
- *    means a quorum of each group (kvi_paxos_set_groups()).
+ * 5. While the set of voters changes, the voters form two groups, which may overlap. Then "a
+ *    majority" means a quorum of each group (kvi_paxos_set_groups()).
  * 6. A proposer that does not know the register's ballots lets the voters choose one
  *    (kvi_paxos_begin_open()). Only the promises of the highest chosen ballot count. A voter
  *    promises each ballot once, so no two changes get a majority for the same ballot.
@@ -104,12 +104,12 @@ void kvi_paxos_deinit(kvi_paxos_proposer *p);
  *  voters. Call it before kvi_paxos_begin(). */
 void kvi_paxos_set_groups(kvi_paxos_proposer *p, const kvi_paxos_group groups[KVI_PAXOS_GROUPS]);
 
-/** Starts an operation. The previous one is complete, or is abandoned. Returns SEND. read: only
- *  reads the value, and never returns CHANGE or UNCERTAIN. */
+/** Starts an operation, and returns SEND. An unfinished earlier operation is abandoned. With
+ *  `read`, the operation only reads the value, and never leads to CHANGE or UNCERTAIN. */
 enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read) KVI_NODISCARD;
 
-/** Like kvi_paxos_begin() of a change, but the voters choose the ballot. If they choose different
- *  ones, the next attempt is above all of them. */
+/** Like kvi_paxos_begin() of a change, but the voters choose the ballot. If the voters choose
+ *  different ballots, the next attempt uses a ballot above all of those. */
 enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p) KVI_NODISCARD;
 
 /** Starts a change without a PREPARE, and returns CHANGE. A majority must already have promised
