@@ -4,9 +4,9 @@
  * replica is silent they pile up as fast as clients send.
  *
  * 1. Their memory counts towards the budget, like that of all jobs (base/meter.h).
- * 2. If that memory exceeds its share, the oldest jobs are *hurried*: they stop waiting for other
- *    nodes. Then a write stores hints on this node instead, and a read leaves the repair to
- *    anti-entropy.
+ * 2. If that memory exceeds the backlog's share of the budget, the oldest jobs are *hurried*: they
+ *    stop waiting for other nodes. Then a write stores hints on this node instead, and a read
+ *    leaves the repair to anti-entropy.
  * 3. The newest KEPT jobs are never hurried. So a value that is larger than the share is not sent a
  *    second time, as a hint, to a replica that is only a little slower than the others.
  */

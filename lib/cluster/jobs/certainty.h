@@ -3,17 +3,18 @@
  * pages of iterators and the first phase of writes all use this rule.
  *
  * Fallback replicas acknowledge a write only if every primary that lacks it is away
- * (coordinator/write/write.h). Such a primary says afterwards that it is *behind*
- * (replica/answers/behind.h). A primary that is not behind is *current*.
+ * (coordinator/write/write.h). Afterwards such a primary reports that it is *behind*, which means
+ * that it may lack writes (replica/answers/behind.h). A primary that is not behind is *current*.
  *
  * 1. The answers of r primaries suffice if one of them is current.
- * 2. They also suffice if fewer than w nodes of the list have not answered.
+ * 2. The answers also suffice if fewer than w nodes of the preference list are missing.
  * 3. Otherwise every node is asked, and awaited until it is silent (peer.h).
- * 4. A fallback replica drops its copy when the primary has it, which may happen between their
- *    answers. So if no primary is current, the primaries are asked again after the others.
- * 5. If then only primaries that are behind have the key, and another primary is missing, the
- *    answers are *doubtful*. In all other cases they are the best that the origin can get: the
- *    missing nodes may be beyond a partition, or have crashed without a write.
+ * 4. A fallback replica drops its copy when the primary has the write. That may happen after the
+ *    primary has answered, and before the fallback replica answers. So if no primary is current,
+ *    the primaries are asked again after the others.
+ * 5. After that, the answers are *doubtful* if only primaries that are behind have the key, and
+ *    another primary is missing. In all other cases the answers are the best that the origin can
+ *    get: the missing nodes may be beyond a network partition, or have crashed without a write.
  *
  * Pure: any thread.
  */
@@ -66,8 +67,9 @@ static inline enum kvi_certainty kvi_answers_judge(const kvi_answers *a, unsigne
                : KVI_ANSWERS_DOUBTFUL;
 }
 
-/** Returns the primaries to ask again because all of them are behind. A fallback replica may have
- *  delivered its copy to one of them, and dropped it, between their answers. */
+/** Returns the primaries to ask again if all that have answered may lack writes. After such a
+ *  primary answered, a fallback replica may have delivered its copy to that primary, and dropped
+ *  the copy before answering itself. */
 static inline uint32_t kvi_answers_to_repeat(const kvi_answers *a)
 {
     return kvi_answers_current(a) || !(a->answered & ~a->primaries) ? 0

@@ -7,15 +7,16 @@
 #include "cluster/jobs/job.h"
 #include "cluster/vclock/object.h"
 
-/* A context would gain an actor with each restart of a node, if it is passed from write to write,
- * or if its key is never idle long enough to be pruned. But once a quorum of the primaries has an
- * object, its context needs only the actors that have siblings. A context with more actors than
- * these limits is reduced to those. */
+/* Limits for the actors in the context that a put or a get returns. A context would gain an actor
+ * with each restart of a node, if it is passed from write to write, or if its key is never idle
+ * long enough to be pruned. But once a quorum of the primaries has an object, the context needs
+ * only the actors that have siblings. So a context above its limit is reduced to those actors. */
 #define KVI_CONTEXT_PUT_ACTORS 16u
 #define KVI_CONTEXT_GET_ACTORS 256u
 
-/** Encodes the context for a client, bound to its key. kvi_seal() takes the version vector, and
- *  kvi_seal_object() takes it from o. Both require a ring. After KV_ENOMEM, out is empty. */
+/** Encodes the context for a client, bound to its key. kvi_seal() is given the version vector, and
+ *  kvi_seal_object() uses the version vector of o. Both require a ring. After KV_ENOMEM, out is
+ *  empty. */
 int kvi_seal(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_vv *seen, kvi_buf *out)
     KVI_NODISCARD;
 int kvi_seal_object(const kvi_jobs *jobs, uint32_t space, kvi_slice key, const kvi_object *o,

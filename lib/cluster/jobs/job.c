@@ -151,8 +151,8 @@ void kvi_jobs_wake_all(kvi_jobs *jobs)
         kvi_job_wake(KVI_CONTAINER_OF(n, kvi_job, link), jobs->cluster->now_ns);
 }
 
-/* Returns true if a request has used up its timeout, or the slightly shorter timeout that another
- * node was given for it. */
+/* Returns true if a request has used up its timeout, less a small margin. The margin is needed
+ * because a node that executes the request for this node gets a slightly shorter timeout. */
 static bool is_late(const kvi_jobs *jobs, const kvi_request *request)
 {
     uint64_t spent = jobs->cluster->now_ns - request->begun_ns;
@@ -209,8 +209,9 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
                        &request->link);
 }
 
-/* Returns when the requests in `untimed` are answered: when this newly started node has compared
- * its wall clock with those of the others, or when the first request times out. */
+/* Returns when to answer the finished requests that wait for the clock check (jobs->untimed). That
+ * is when this newly started node has compared its wall clock with those of the others, or when the
+ * first request times out. */
 static uint64_t untimed_deadline(const kvi_jobs *jobs)
 {
     uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;

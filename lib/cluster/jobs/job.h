@@ -1,11 +1,12 @@
 /*
- * Jobs. Each request, and each part that this node executes for a request of another node, is one
- * state machine. The table of jobs runs them, and hands their results to the clients.
+ * A *job* is a state machine that executes one request, or this node's part of a request of another
+ * node. The table of jobs runs them, and hands their results to the clients.
  *
  * 1. A job runs when it is due, when a message with its id arrives, or when an effect that it
  *    requested completes. It is due at once when it begins, and when the ring or the reachability
  *    of members changes. It then evaluates its whole situation again. These events only schedule
- *    the job, so it never runs inside a call of another module, and beginning it calls no callback.
+ *    the job, so a job never runs inside a call of another module, and beginning a job calls no
+ *    callback.
  * 2. Ids are counted from a random start and never reused. An answer whose id is unknown is late,
  *    and is dropped.
  * 3. A job is freed when it has answered, has nothing more to do, and no pending effect points to
@@ -156,7 +157,7 @@ static inline size_t kvi_jobs_share(const kvi_jobs *jobs)
 {
     return jobs->budget->limit / KVI_JOBS_BUDGET_DIVISOR;
 }
-/** Pauses the job and returns true if unconsumed results have used up *result_space. A paused job
+/** If unconsumed results have used up *result_space, pauses the job and returns true. A paused job
  *  must read nothing until kvi_coordinator_resume() wakes it. result_space may be NULL. */
 static inline bool kvi_job_pauses(kvi_job *job, const _Atomic ptrdiff_t *result_space)
 {
@@ -197,8 +198,8 @@ static inline uint64_t kvi_job_order(const kvi_job *job)
 }
 void kvi_jobs_wake_all(kvi_jobs *jobs);
 
-/** Adds a job that continues after its answer to the backlog, with the memory that it holds. Called
- *  once for a job. */
+/** Adds a job to the backlog, the list of jobs that continue after they have answered their client.
+ *  `bytes` is the memory that the job holds. Called once for a job. */
 void kvi_backlog_enter(kvi_job *job, size_t bytes);
 /** Removes a job from the backlog, if it is still there. kvi_job_end() calls this. */
 void kvi_backlog_leave(kvi_job *job);

@@ -10,11 +10,12 @@
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4
-/* The window exceeds this many requests only while that adds little latency, because thousands of
- * requests evict each other from the CPU caches. */
+/* The window admits more than this many requests only while the additional ones add little latency,
+ * because thousands of requests evict each other from the CPU caches. */
 #define MANY        256
 /* A round counts as free of queueing if its latency is at most BASE_SLACK times the base latency.
- * If the base latency is below LINK_TRIPS round trips, the network dominates it, not the CPUs. */
+ * The base latency is that of an unloaded cluster. If it is below LINK_TRIPS round trips, it is due
+ * mainly to the network, not to the CPUs. */
 #define BASE_SLACK  1.25
 #define LINK_TRIPS  4
 
@@ -96,7 +97,7 @@ KVI_NOINLINE static void end_round(kvi_lane *l, kvi_lane_load load, uint64_t now
     l->target_ns = target_ns(r, base_ns);
     factor = factor_of(l, base_ns, now_ns);
     /* In a burst, the mean weight in flight is only half of the peak. If nothing has queued, the
-     * whole burst has met the latency, so size the window from the peak. */
+     * measured latency holds for the whole burst, so size the window from the peak. */
     if (!queued && took_ns <= BASE_SLACK * (double)l->base_ns &&
         base_ns < LINK_TRIPS * load.distance_ns)
         weight = (double)kvi_recent_greatest(&l->used, now_ns, 0);

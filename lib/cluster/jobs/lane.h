@@ -6,8 +6,9 @@
  * 1. A round ends when all requests that were in flight at its beginning have ended. Its latency is
  *    sum(latency^2) / sum(latency), so that quick requests do not hide a queue.
  * 2. After a round, the window becomes the weight that would take the target time (Little's law).
- *    It changes at most fourfold, and grows only while requests wait. A round shows a sudden drop
- *    in capacity late, so admission pauses while the oldest request exceeds twice the target time.
+ *    The window changes at most fourfold per round, and grows only while requests wait. A sudden
+ *    drop in capacity shows only when a round ends. So admission also pauses while the oldest
+ *    request has taken more than twice the target time.
  * 3. The target time is a small part of the timeout, plus twice the *base latency*: the round trip
  *    of idle links, or the latency with few requests in flight if that is longer. This keeps the
  *    slowest part of the cluster busy, and yet lets requests end long before their timeout.
@@ -71,10 +72,10 @@ struct kvi_lane {
     kvi_recent longest_ns; /* the highest recent latency of a completed request */
     struct kvi_lane_round {
         uint64_t begun_ns;
-        /** took_ns is the sum of the requests' latencies. The others are sums weighted by latency,
-         *  so that quick requests do not hide a queue: `squares` of the latency itself, `ahead` of
-         *  the weight in flight at entry, `each` of the request's own weight, timeout_ns of its
-         *  timeout. */
+        /** took_ns is the sum of the requests' latencies. In the other sums, each request's term is
+         *  multiplied by its latency, so that quick requests do not hide a queue. `squares` sums
+         *  the latencies, `ahead` the weights in flight when the requests entered, `each` the
+         *  requests' own weights, and timeout_ns their timeouts. */
         double took_ns, squares, ahead, each, timeout_ns;
         bool full; /* requests have waited for admission in this round */
     } round;

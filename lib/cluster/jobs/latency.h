@@ -3,7 +3,8 @@
  * (base/recent.h). A request uses it to notice an unusually slow replica, and asks another one.
  *
  * The answer of a late node mostly arrives after its request has ended, and so yields no sample.
- * Twice the time waited is recorded instead, like the backoff of a retransmission timeout.
+ * Instead, the request records twice the time that it has waited, much as a retransmission timeout
+ * backs off.
  *
  * Each peer has its own kvi_latency, and so has this node. A zeroed one has no sample.
  */

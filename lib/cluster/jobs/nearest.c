@@ -10,8 +10,8 @@
 #define MARGIN_NS      (5 * KVI_MS_NS)
 #define ZONE_MARGIN_NS (20 * KVI_MS_NS)
 
-/* Returns this node's zone, or "" if it has none. A member reads it from the ring, because a plan
- * may change it. */
+/* Returns this node's zone, or "" if it has none. A member reads its zone from the ring, because a
+ * ring change may alter the zone. */
 static inline const char *own_zone(const kvi_cluster *c)
 {
     const kvi_ring_member *self = kvi_ring_member_of(c->ring, c->self);

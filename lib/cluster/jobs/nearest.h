@@ -3,9 +3,9 @@
  *
  * 1. The order is: this node, the nodes of its zone, the others. Nodes of the same rank keep the
  *    order of the preference list, which spreads the load.
- * 2. The *delay* of a node is its latency for reads (latency.h). Without samples it is its round
- *    trip, so a node that is no longer asked gets another chance. This node's delay is at least the
- *    time for which its disk has been stalled.
+ * 2. The *delay* of a node is its latency for reads (latency.h). Without samples, the delay is the
+ *    node's round-trip time, so a node that is no longer asked gets another chance. This node's
+ *    delay is at least the time for which its disk has been stalled.
  * 3. A node is skipped if its delay exceeds twice the lowest delay plus a margin. The margin is
  *    wider for this node and its zone, because reads from other zones cost more.
  * 4. A replica is late if it takes longer than it usually does, and longer than its own round trip.

@@ -1,5 +1,6 @@
 /*
- * Starts the requests of an origin in their turns; see the header for the contract.
+ * Starts each request of this node once the earlier conflicting requests allow it; see the header
+ * for the contract.
  */
 #include "cluster/jobs/order.h"
 
@@ -49,9 +50,9 @@ static int exhausted_error(const kvi_key_order *o)
                          2 * results_max(o));
 }
 
-/* Lets one request that a blocking call waits for run although the memory for results is full.
- * Otherwise they could deadlock, because the blocked thread may be the one that consumes
- * results. */
+/* A blocking call may wait for requests that cannot run because the memory for results is full.
+ * This lets one of those requests run anyway. Otherwise the call could deadlock, because the
+ * blocked thread may be the one that consumes results. */
 KVI_COLD static void hurry_one(kvi_key_order *o)
 {
     kvi_jobs *jobs = o->turns.jobs;
@@ -111,8 +112,8 @@ void kvi_key_order_leave(kvi_turn **turn)
     *turn = NULL;
 }
 
-/* Gives a put that was never sent the outcome of the later put that replaced it. Its context names
- * no version. */
+/* Ends the put of t, which was never sent because the later put `sent` replaced it. The put of t
+ * gets the outcome of `sent`, and a context that names no version. */
 static void share_outcome(kvi_turn *t, const kvi_request *sent)
 {
     kvi_request *r = t->request;
@@ -129,8 +130,8 @@ static void share_outcome(kvi_turn *t, const kvi_request *sent)
     r->done(r);
 }
 
-/* Ends the earlier puts that the put of t was sent to replace. If its error may be specific to it,
- * they are sent after all. */
+/* Ends the earlier puts that the put of t has replaced, with the outcome of t. If t has failed with
+ * an error that may concern only t, the earlier puts are sent after all. */
 static void end_replaced(kvi_turn *t)
 {
     int err = t->request->err;
@@ -242,8 +243,8 @@ static void start(kvi_turn *t)
 
 /* Returns true if the requests before t are being answered promptly, so that t's timeout may
  * restart. A request that has begun because another one has timed out, or was slow, does not count
- * as progress yet. Each step of a range delete has a timeout of its own, so one that runs is making
- * progress. */
+ * as progress yet. Each step of a range delete has a timeout of its own, so a running range delete
+ * always counts as progress. */
 static bool is_advancing(kvi_turn *t)
 {
     const kvi_cluster *c = t->job.cluster;
@@ -264,8 +265,9 @@ static uint64_t give_way_ns(const kvi_turn *t)
                : KVI_NEVER;
 }
 
-/* Returns how long a get that begins at begin_ns may keep the write of t waiting: most_ns or, once
- * a get was canceled during this wait, at most half of the time that the write has left. */
+/* Returns how long a get that begins at begin_ns may keep the write of t waiting. That is normally
+ * most_ns. Once a get was canceled during this wait, it is at most half of the time that the write
+ * has left. */
 static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most_ns)
 {
     uint64_t limit_ns = kvi_admission_limit_ns(t->job.jobs, t->request);
@@ -378,7 +380,7 @@ static kvi_turn *enter(kvi_key_order *o, kvi_request *r)
     return t;
 }
 
-/* Enters the running requests that have no turn yet into the queues of their keys. Returns false if
+/* Gives each running request in o->unlisted its place in the queues of its keys. Returns false if
  * there is no memory. */
 KVI_NOINLINE static bool list_all(kvi_key_order *o)
 {

@@ -1,7 +1,7 @@
 /*
  * The order of the requests at their origin: a node's part of the rule in api/order.h. Before its
- * admission, a request waits for the earlier submitted requests that it conflicts with. turn.h says
- * which these are.
+ * admission, a request waits for the earlier submitted requests that it conflicts with. turn.h
+ * defines these conflicts, and a request's *turn*: its place in the order.
  *
  * 1. A blocking call gives up its turn when it begins. So blocking calls of different threads run
  *    concurrently, and need no turn while nothing is submitted.
@@ -9,21 +9,21 @@
  *    order and batches them (strong/strong.h), so a write begins as soon as its predecessor has
  *    reached the proposer. In other keyspaces, only the last of several waiting puts without a
  *    context is sent. It *replaces* the others, which take effect immediately before it.
- * 3. The wait counts towards the timeout, and ends like one for admission (admission.h). But if the
- *    earlier requests are still being answered promptly at that point, the timeout begins again. So
- *    the calls of a program do not fail on a healthy cluster only because they depend on each
- *    other. No timeout begins again behind requests that time out, or while the cluster serves
- *    none.
+ * 3. The wait counts towards the timeout, and fails as a wait for admission does, when too little
+ *    of the timeout is left (admission.h). But if the earlier requests are still being answered
+ *    promptly at that point, the timeout begins again. So the calls of a program do not fail on a
+ *    healthy cluster only because they depend on each other. No timeout begins again behind
+ *    requests that time out, or while the cluster serves no requests.
  * 4. A blocking call may keep its thread from consuming results. So the requests that it waits for
- *    run one at a time even if the memory for results is full, until it is *exhausted*: at twice
- *    its limit. A cluster has no snapshots, so a further read cannot keep its value anywhere. If no
- *    result can be consumed before the call returns, such a get fails at once with KV_EBUSY. A
- *    write still runs, but gets KV_EBUSY in place of the current value.
+ *    run one at a time even if the memory for results is full, until that memory is *exhausted*,
+ *    which is at twice its limit. A cluster has no snapshots, so a further read cannot keep its
+ *    value anywhere. If no result can be consumed before the call returns, such a get fails at once
+ *    with KV_EBUSY. A write still runs, but gets KV_EBUSY in place of the current value.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
  * 6. Outside strong keyspaces, fallback replicas take a write even while gets lack replicas. So if
- *    a write would be refused behind such gets, they fail with KV_EUNAVAILABLE instead. More gets
- *    may follow, so each further one gets at most half of the time that the write has left.
+ *    a write would time out behind such gets, the gets fail with KV_EUNAVAILABLE instead. More gets
+ *    may follow, so each further get is allowed at most half of the time that the write has left.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -72,8 +72,8 @@ static inline void kvi_key_order_note_proposed(kvi_request *request)
         kvi_turn_note_proposed(request->ordered.turn);
 }
 
-/** Returns true if a put was sent in place of earlier puts of its key. It can no longer be
- *  canceled, because that would leave their outcome uncertain. */
+/** Returns true if a put was sent in place of earlier puts of its key. Such a put can no longer be
+ *  canceled, because the outcome of the earlier puts would then be uncertain. */
 static inline bool kvi_key_order_replaces(const kvi_request *request)
 {
     return request->ordered.turn && !kvi_list_empty(&request->ordered.turn->replaced);

@@ -1,14 +1,13 @@
 /*
  * The preference list of a key, and the number of replicas that a request needs; see the header.
  *
- * While the ring changes there are two documents, the current one and its target. Reads
- * use one of them (kvi_ring_for_reads). Writes go to the primaries of
- * both.
+ * While the ring changes there are two documents, the current one and the target of the change.
+ * Reads use one of the two (kvi_ring_for_reads). Writes go to the primaries of both.
  *
  * KV_QUORUM and KV_ALL refer to the replicas that exist; a ring may have fewer members than a
  * keyspace has replicas. An explicit number is taken literally: any value up to the keyspace's n is
- * valid, but cannot be reached if there are fewer members. Each document has its own policy
- * (ring/policy.h). After a change of the policy, a number above n counts as KV_ALL.
+ * valid, but that quorum cannot be reached if the ring has fewer members. Each document has its own
+ * policy (ring/policy.h). After a change of the policy, a number above n counts as KV_ALL.
  */
 #include "cluster/jobs/preflist.h"
 
@@ -100,7 +99,8 @@ static void move_up(kvi_preflist *preflist, unsigned from, unsigned to)
     preflist->nodes[to] = node;
 }
 
-/* During a ring change, adds a primary of the ring (old or new) that only writes use. */
+/* During a ring change, reads use one of the two ring documents, and writes use both. Adds a
+ * primary of the document that reads do not use. */
 static void add_holder(kvi_preflist *preflist, uint64_t node)
 {
     unsigned at = kvi_preflist_index(preflist, node);

@@ -7,8 +7,9 @@
 
 #include "cluster/port/cluster.h"
 
-/* While the ring changes, the current ring document and its target each name primaries. Reads use
- * one of the two documents. These bits say in which of them a node is a primary. */
+/* While the ring changes, the current ring document and the target of the change each name
+ * primaries. Reads use one of the two documents. These bits say whether a node is a primary in that
+ * document (READS) or in the other one (OTHER). */
 enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
 
 /** The preference list of a key: its primaries, then the fallback replicas, with the quorums.
@@ -39,8 +40,8 @@ void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist 
  *  larger read quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
-/** Returns true if this member has returned from an absence since the list was made. Its own
- *  replica may then have answered before it knew that it lacks writes. */
+/** Returns true if this member was out of touch with the cluster, and has returned since the list
+ *  was made. Its own replica may then have answered without knowing that it lacks writes. */
 static inline bool kvi_preflist_spans_absence(const kvi_cluster *cluster, const kvi_preflist *list)
 {
     return KVI_UNLIKELY(list->returned_ns != cluster->returned_ns) && !cluster->outside;
@@ -68,8 +69,8 @@ bool kvi_preflist_is_quorum(const kvi_preflist *preflist, uint32_t nodes);
  *  extended by kvi_preflist_add_fallbacks(). */
 int kvi_preflist_check_reachable(const kvi_cluster *cluster, const kvi_preflist *preflist)
     KVI_NODISCARD;
-/** Returns KV_EUNAVAILABLE, and asks gossip to ping the dead replicas. The detail says how many are
- *  dead, and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
+/** Returns KV_EUNAVAILABLE, and asks gossip to ping the dead replicas. The error detail says how
+ *  many replicas are dead, and that the quorum `name` ("r" or "w") needs `wanted` replicas. */
 int kvi_preflist_unavailable_error(const kvi_cluster *cluster, const kvi_preflist *preflist,
                                    const char *name, unsigned wanted) KVI_NODISCARD;
 int kvi_preflist_not_serving_error(const kvi_cluster *cluster) KVI_NODISCARD;

@@ -32,7 +32,8 @@ static place *next_place(const kvi_turns *all, const place *p)
     return place_of(kvi_key_queue_next(&all->keys, &p->key));
 }
 
-/* Returns true if the request of a place need not wait for those before it. */
+/* Returns true if the request at place p of a key's queue need not wait for the requests before
+ * it. */
 static bool may_grant(const kvi_turns *all, const place *p)
 {
     const place *before = place_of(KVI_CONTAINER_OF(p->key.link.prev, kvi_key_place, link));
@@ -112,7 +113,7 @@ static bool must_follow(const kvi_turn *t, const kvi_turn *earlier)
 }
 
 /* Makes t wait for the newest earlier turn that conflicts with it through a key range. If `from` is
- * not NULL, only turns older than `from` count. Returns false if there is none. */
+ * not NULL, only turns older than `from` count. Returns false if no turn conflicts. */
 static bool depend(kvi_turn *t, const kvi_turn *from)
 {
     kvi_list *list = t->is_range ? &t->all->submitted : &t->all->ranges;

@@ -6,9 +6,10 @@
  *    together. A write waits until the requests before it have ended, or have reached their strong
  *    key's proposer.
  * 2. A range delete or a scan covers all keys with its prefix, and compares itself with each
- *    earlier request. A write waits for a page for at most an eighth of its timeout. Otherwise one
- *    partition without a quorum would stop all writes of a keyspace that is being scanned.
- * 3. When the last obstacle of a turn that waits has gone, its job is due.
+ *    earlier request. A write waits for an iterator page for at most an eighth of the write's
+ *    timeout. Otherwise one partition without a quorum would stop all writes of a keyspace that is
+ *    being scanned.
+ * 3. The job of a waiting turn becomes due when the turn's last obstacle has gone.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -71,8 +72,8 @@ void kvi_turn_note_proposed(kvi_turn *t);
 /** Stops t from waiting for iterator pages that have been pending for an eighth of its timeout. */
 void kvi_turn_pass_pages(kvi_turn *t);
 
-/** Returns a turn that t waits for, directly or through others, and that itself waits for none.
- *  That is t if it has no obstacle. */
+/** Follows the chain of turns that t waits for, and returns its head: a turn that waits for no
+ *  other. Returns t itself if t waits for nothing. */
 kvi_turn *kvi_turn_head(kvi_turn *t);
 /** Returns the first turn in the queue of t's place number i. */
 kvi_turn *kvi_turn_first(const kvi_turn *t, uint32_t i);

@@ -5,8 +5,8 @@
  *
  * 1. Every node takes KVI_VALUE_TAKEN_BY_ALL bytes, so a smaller write needs no check.
  * 2. A larger write waits briefly while the node learns the limits of its replicas
- *    (kvi_cluster.value_max_of). Then it goes on without those that have not answered, because a
- *    write must not depend on every replica.
+ *    (kvi_cluster.value_max_of). Then the write goes on without the limits of the replicas that
+ *    have not answered, because a write must not depend on every replica.
  *
  * Runs on the node's owner thread.
  */
@@ -34,9 +34,9 @@ static inline const char *kvi_value_read_error_text(int err)
                              : kvi_error_name(err);
 }
 
-/** Checks a write against the limits of the `count` replicas in `nodes`. KV_ETOOBIG. KVI_PENDING:
- *  call again after KVI_VALUE_POLL_NS; that is returned only in the first quarter of the timeout,
- *  which ends at deadline_ns. */
+/** Checks a write against the limits of the `count` replicas in `nodes`. KV_ETOOBIG. KVI_PENDING: a
+ *  limit is not known yet, so call again after KVI_VALUE_POLL_NS. KVI_PENDING is returned only in
+ *  the first quarter of the timeout. deadline_ns is the end of the whole timeout. */
 int kvi_value_check(const kvi_cluster *cluster, const kvi_request *r, const uint64_t *nodes,
                     unsigned count, uint64_t deadline_ns) KVI_NODISCARD;
 
