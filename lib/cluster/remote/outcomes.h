@@ -9,8 +9,9 @@
  * 1. A report has the outcomes since the previous one. It is sent once, and not acknowledged. So an
  *    outcome is counted by at most one member, and is lost with its message or with that member.
  * 2. A client reports at most once in KVI_OUTCOMES_PAUSE_NS, and when it closes. It sets no timer
- *    for that, so the last outcomes before a pause wait for its next heartbeat.
- * 3. The report goes to the reachable member that was heard last. Without one, it waits.
+ *    for that, so if the client becomes idle, its last outcomes wait for its next heartbeat.
+ * 3. The report goes to the reachable member that was heard last. If no member is reachable, the
+ *    report waits.
  *
  * Runs on the node's owner thread.
  */
@@ -45,7 +46,8 @@ int kvi_outcomes_open(struct kvi_remote *r) KVI_NODISCARD;
  *  r->report_at_ns. */
 void kvi_outcomes_report(struct kvi_remote *r, const struct kvi_client *client);
 
-/** Adds a report to the sums. Ignores a histogram from its first malformed number on. */
+/** Adds a report to the sums. If a histogram has a malformed number, that number and the rest of
+ *  the histogram are ignored. */
 void kvi_outcomes_receive(kvi_outcome_sums *sums, const struct kvi_wire_outcomes *m);
 
 #endif

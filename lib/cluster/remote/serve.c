@@ -116,7 +116,8 @@ static void probe_ended(kvi_disk_probe *probe)
 {
     kvi_remote *r = KVI_CONTAINER_OF(probe, kvi_remote, probe);
 
-    /* An answer to this node itself may start a new probe. The other inquiries then wait for it. */
+    /* Answering an inquiry of this node itself may start a new disk probe. The other inquiries then
+     * wait for the new probe. */
     while (r->waiting_count > 0 && !probe->running) {
         const struct kvi_remote_inquiry asked = r->waiting[--r->waiting_count];
         const kvi_wire_call call = {.id = asked.id, .what = KVI_WIRE_CALL_STATUS};
@@ -129,7 +130,8 @@ static void probe_ended(kvi_disk_probe *probe)
 
 /** Returns true if the answer to the inquiry is deferred until a disk probe ends. If the probe
  *  hangs, only a repeated inquiry gets an answer. So the answer is deferred only if the caller's
- *  timeout leaves time for a repetition, whose pause is estimated from the age of the probe. */
+ *  timeout leaves time to repeat the inquiry. The pause before that repetition is estimated from
+ *  the age of the probe. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;

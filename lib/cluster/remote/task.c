@@ -95,7 +95,8 @@ static void next_table(kvi_task *t)
 /* --- steps that the engine runs --------------------------------------------------------------- */
 
 /* Runs as t->job, and asks the engine for the next flush or compaction, which may need the disk.
- * t->woken is submitted when that has ended. The two jobs may complete in either order. */
+ * The job t->woken is submitted when the flush or compaction has ended. The two jobs may complete
+ * in either order. */
 
 static void ask_engine(kvi_storage_job *job)
 {

@@ -1,6 +1,6 @@
 /*
- * A task: a repair, verification, compaction or checkpoint that a node runs without a waiting
- * thread.
+ * A task: a repair, verification, compaction or checkpoint that a node runs in steps, so that no
+ * thread blocks until it ends.
  *
  * 1. A step on the executor handles one table, so syncs and reads of the node run in between.
  * 2. A step that the engine runs, a flush or a compaction, occupies no thread while it waits.
