@@ -4,12 +4,12 @@
  *
  * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
  * again from those of the backups. So a higher epoch or id need not be newer, until the cluster
- * has skipped those that the restore has lost (decisions/skip.h).
+ * has skipped the epochs and ids that the restore has lost (decisions/skip.h).
  *
  * 1. A restore restarts most voters. So the client asks a member for the whole ring document after
  *    it has seen as many restarts as a majority of the voters, and after it starts with a stored
- *    document. It adopts the answer whatever the epoch, unless a live member still has the client's
- *    epoch or a higher one.
+ *    document. The client adopts the returned document whatever its epoch, unless a live member
+ *    still has the client's epoch or a higher one.
  * 2. The program may have handles of keyspaces that the restore has lost. Their ids stay bound to
  *    their names as long as the client runs. So the client refuses a keyspace that gets such an id
  *    with another name (kvi_cluster_space_of()).
