@@ -63,8 +63,8 @@ static bool has_few_keys(const kvi_exchange *s, const kvi_exchange_range *range)
     return slot && slot->known && slot->tree.keys <= range->density.keys / KVI_EXCHANGE_BULK_FACTOR;
 }
 
-/* Handles a range within one partition for which one of the two nodes has no tree. That node is the
- * peer if `by_peer` is set. `empty` means that this node has no object in the range. */
+/* Handles a range within one partition for which one of the two nodes has no tree. `by_peer` means
+ * that the peer lacks the tree. `empty` means that this node has no object in the range. */
 static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, bool by_peer)
 {
     uint64_t first, last;
@@ -110,8 +110,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     if (!split && (known || range.level == s->bits) && (empty || has_few_keys(s, &range)) &&
         kvi_exchange_may_fetch(s, range.space))
         return fetch(s, &range);
-    /* Compare key by key if a sum is not available, or if one node has nothing in the range, which
-     * makes the sums of its parts useless. */
+    /* Compare key by key if a sum is not available. Also do so if one node has nothing in the
+     * range, because the sums of smaller ranges would then not help. */
     range.keys = !known || (!split && (empty || empty_there));
     return kvi_exchange_push(s, &range);
 }

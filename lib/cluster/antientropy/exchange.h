@@ -11,14 +11,15 @@
  *
  * 1. The peer only answers and keeps no state for an exchange (exchange_answer.c). If nothing
  *    differs, an exchange is one request and one answer.
- * 2. Two nodes share a partition if reads ask both for it. In a round every KVI_EXCHANGE_PERIOD_NS,
- *    the partner (partners.h) with the lower id starts the exchange. A repair that the application
- *    has requested (kv_repair()) goes first, and includes all nodes. Rounds and repairs run one
- *    exchange at a time. Other modules, the sources, run further exchanges for partitions that they
- *    select: incoming partitions (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
+ * 2. Two nodes share a partition if reads ask both for it. A round of regular exchanges begins
+ *    every KVI_EXCHANGE_PERIOD_NS. Of two partners (partners.h), the one with the lower id starts
+ *    the exchange. A repair that the application has requested (kv_repair()) goes first, and
+ *    includes all nodes. Rounds and repairs run one exchange at a time. Other modules, called
+ *    sources, run further exchanges for partitions that they select: incoming partitions
+ *    (rebalance/incoming.h), and orphaned data (rebalance/orphans.h).
  * 3. An unknown sum never counts as equal: a partition whose Merkle tree is not built is not
  *    compared. A repair waits for the tree. A keyspace without per-partition trees (trees.h) is
- *    compared key by key, unless both nodes have the same sum of it.
+ *    compared key by key, unless both nodes have the same sum for the whole keyspace.
  * 4. The regular exchanges skip single keys written within the last KVI_EXCHANGE_RECENT_MS, because
  *    the write may still be in flight to a replica.
  * 5. Both nodes merge new versions (replica/update.h, replica/intake.h), so neither order nor
@@ -28,12 +29,12 @@
  *    the lost ones. The requests are background work (port/background.h).
  * 7. Memory is bounded: pending ranges by KVI_EXCHANGE_RANGES_MAX, pages and objects by bytes_max.
  * 8. Hints go first. A round skips, or aborts, the exchanges of a node that is receiving a backlog
- *    of hints (KVI_FEATURE_CATCHING_UP). The exchanges would only send the same objects. After
- *    about an hour of skipping, one full round runs.
+ *    of hints (KVI_FEATURE_CATCHING_UP). The exchanges would only send the same objects as the
+ *    hints. After about an hour of skipping, one full round runs.
  *
  * rounds.c starts exchanges, and runs them from its timer. exchange.c compares ranges, and alone
- * decides what comes next. The files below it do one kind of step each: exchange_keys.c compares
- * the keys of ranges, exchange_fetch.c fetches pages, key_repair.c repairs single keys, and
+ * decides what comes next. Four files do one kind of step each: exchange_keys.c compares the keys
+ * of ranges, exchange_fetch.c fetches pages, key_repair.c repairs single keys, and
  * exchange_request.c sends their requests. A step that has ended calls kvi_exchange_wake(); only
  * the timer starts steps and ends exchanges. repair.c handles requested repairs. Only replication
  * uses these files, on the node's owner thread.
@@ -81,7 +82,7 @@ typedef struct kvi_exchange_counts {
 } kvi_exchange_counts;
 
 /** A repair that the application has requested: compares this node's objects with those of all
- *  nodes that share them. Belongs to the caller, and must stay valid until `done`. */
+ *  nodes that share them. The struct belongs to the caller, and must stay valid until `done`. */
 typedef struct kvi_repair {
     uint64_t timeout_ns;
     uint64_t only; /* the one node to compare with; 0: all */
@@ -134,9 +135,10 @@ typedef struct kvi_exchange kvi_exchange;
  *  ring changes, these exchanges are aborted, and only `ended` is called. */
 typedef struct kvi_exchange_source {
     enum kvi_exchange_purpose purpose; /* KVI_EXCHANGE_INCOMING or KVI_EXCHANGE_ORPHANS */
-    /** Adds the ranges to compare with kvi_exchange_push(). They form a stack, so the range to
-     *  compare last is pushed first. Each is one partition, or a whole keyspace with `keys` set.
-     *  Called once the peer has answered, which shows that it has the same ring document. */
+    /** Adds the ranges to compare with kvi_exchange_push(). The ranges form a stack, so the range
+     *  to compare last is pushed first. Each range is one partition, or a whole keyspace with
+     *  `keys` set. Called once the peer has answered, which shows that it has the same ring
+     *  document. */
     int (*push)(kvi_exchange *s);
     /** Returns true if the exchange covers this partition. */
     bool (*includes)(const kvi_exchange *s, uint32_t space, uint32_t partition);
@@ -153,11 +155,11 @@ typedef struct kvi_exchange_stream {
     uint32_t asked_count;
     uint64_t asked_bytes; /* expected size of the pages that are requested */
     uint64_t held_bytes;  /* size of the pages that are being stored */
-    /** The deadline for storing the fetched pages that are buffered (replica/intake.h), even if
-     *  they fill no batch. UINT64_MAX: no page has arrived since the last kvi_intake_push(). */
+    /** When the buffered pages must be stored (replica/intake.h), even if they do not fill a batch.
+     *  UINT64_MAX: no page has arrived since the last kvi_intake_push(). */
     uint64_t push_ns;
-    /* The estimated density of keyspace `space`: its recent pages had seen_bytes bytes in token
-     * ranges whose widths add up to seen_width. */
+    /* The data for estimating the bytes per token in keyspace `space`. The recently fetched pages
+     * had seen_bytes bytes, and covered token ranges with a total width of seen_width. */
     uint32_t space;
     uint64_t seen_bytes, seen_width;
 } kvi_exchange_stream;
@@ -167,7 +169,7 @@ typedef struct kvi_exchanges {
     kvi_replica *replica;
     kvi_trees *trees;
     /** The most bytes of pages that are being requested or stored. Repairs of single keys may use
-     *  half as many. */
+     *  half of bytes_max. */
     uint64_t bytes_max;
     uint32_t steps_max; /* most pages in flight */
     uint64_t resume_ns; /* when rate-limited work can continue; UINT64_MAX: none is waiting */
@@ -202,8 +204,8 @@ struct kvi_exchange {
     void *user;         /* the argument of the source's functions */
     bool without_trees; /* set by the source: compare key by key where a tree is not built */
     /** If true, the exchange copies the registers of strong keyspaces, instead of deciding them
-     *  again by Paxos. That is safe because a normal exchange with each replica follows, and checks
-     *  the copies. */
+     *  again by Paxos. Copying is safe because a normal exchange with each replica follows, and
+     *  checks the copied registers. */
     bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
     unsigned bits;  /* log2 of that ring's number of partitions */
@@ -289,8 +291,8 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_message *m
 void kvi_exchange_wake(kvi_exchange *s);
 /** Aborts the exchange. If it is aborted already, the first reason is kept. */
 void kvi_exchange_abort(kvi_exchange *s, kvi_exchange_problem why);
-/** Aborts the exchange if a change of the ring has invalidated its ranges. Returns false if it is
- *  aborted, for that or any earlier reason. */
+/** Aborts the exchange if a change of the ring has invalidated its ranges. Returns false if the
+ *  exchange is aborted, whether by this call or earlier. */
 bool kvi_exchange_is_live(kvi_exchange *s);
 /** Records that keys with tokens from first to last may still differ. Does not update s->counts. */
 void kvi_exchange_note_incomplete(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
@@ -364,8 +366,8 @@ bool kvi_exchange_admit(kvi_exchanges *all, uint64_t bytes);
 
 /** Starts the comparison by requesting the peer's sum of all shared data. KV_ENOMEM. */
 int kvi_exchange_start(kvi_exchange *s) KVI_NODISCARD;
-/** Starts the requests, comparisons and key repairs that the limits allow, or drops them if the
- *  exchange is aborted. Returns true if the exchange is over. */
+/** Starts as many requests, comparisons and key repairs as the limits allow. If the exchange is
+ *  aborted, drops the pending work instead. Returns true if the exchange is over. */
 bool kvi_exchange_advance(kvi_exchange *s);
 
 /* exchange_keys.c */

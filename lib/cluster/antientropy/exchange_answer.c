@@ -5,7 +5,8 @@
  *
  * DIGESTS requests take turns at the disk. A waiting request is dropped once its sender stops
  * resending it. Otherwise a slow disk would work only for exchanges that have given up, and each
- * new one would time out behind them. A sender that still wants the page just sees a lost message.
+ * new request would time out behind the abandoned ones. A sender that still wants the page just
+ * sees a lost message.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"

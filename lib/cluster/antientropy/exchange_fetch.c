@@ -4,9 +4,10 @@
  *
  *   a piece waits -> SCAN -> its page is with the intake (replica/intake.h) -> it is durable
  *
- * 1. A piece is a range of tokens within one partition, because a page has one generation. Tokens
- *    are uniform, so earlier pages show how many bytes a range has. A range that would fill several
- *    pages is cut into pieces, which are requested without waiting for each other.
+ * 1. A piece is a range of tokens within one partition, because a page carries only one tombstone
+ *    generation. Tokens are uniform, so earlier pages show how many bytes a range has. A range that
+ *    would fill several pages is cut into pieces, which are requested without waiting for each
+ *    other.
  * 2. Pieces of incoming partitions are requested in key order across all peers, because the intake
  *    stores sorted pages most cheaply. The pieces of a round or a repair go first. A silent peer
  *    does not delay the pieces of other peers.
@@ -194,8 +195,8 @@ static bool overlaps(const piece *p, uint32_t space, uint64_t first, uint64_t la
     return p->space == space && p->token_from <= last && p->token_to >= first;
 }
 
-/* Returns true if pages with tokens from first to last are still to arrive. The intake
- * (replica/intake.h), which stores the pages, asks this. */
+/* Returns true if pages with tokens from first to last are still to arrive. This is a callback of
+ * the intake (replica/intake.h), the module that stores fetched pages. */
 static bool expects(void *user, uint32_t space, uint64_t first, uint64_t last)
 {
     const kvi_exchanges *all = user;
@@ -289,9 +290,9 @@ static int check_page(const piece *p, const kvi_wire_scan_answer *m, kvi_wire_en
     return KV_OK;
 }
 
-/* Returns true if the peer has missed a tombstone collection: its page has a tombstone generation
- * below the least that this node accepts, so all its objects would be refused. Then also sends the
- * peer the current generation, because possibly no other node will. */
+/* Returns true if the peer has missed a tombstone collection. The peer's page then has a lower
+ * tombstone generation than this node accepts, so all objects in the page would be refused. Also
+ * sends such a peer the current generation, because it may not get it from any other node. */
 static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
 {
     kvi_generations *g = &p->exchange->replica->generations;
@@ -321,8 +322,8 @@ static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
     return KV_OK;
 }
 
-/* Removes a token range from the requested ones. The rate limit was charged its expected size, and
- * is corrected to `bytes`, the size of the answer. */
+/* Removes a token range from the requested ones. The rate limiter was charged the expected size of
+ * the page. That charge is now corrected to `bytes`, the real size of the answer. */
 static void end_request(piece *p, uint64_t bytes)
 {
     kvi_exchange *s = p->exchange;
@@ -381,9 +382,9 @@ static void page_answered(kvi_exchange_request *q, const kvi_wire_message *answe
 
 /* --- requests -------------------------------------------------------------------------------- */
 
-/* Sends or resends the SCAN for a token range. A resend fails with KV_EBUSY if the page is now
- * expected to exceed the request's limit, because the peer may have dropped the answer for lack of
- * memory. The range is then queued again with the new estimate. */
+/* Sends or resends the SCAN for a token range. If the page is now expected to exceed the request's
+ * byte limit, the peer may have dropped its answer for lack of memory. The resend then fails with
+ * KV_EBUSY, and the range is queued again with the new size estimate. */
 static int send_scan(kvi_exchange_request *q)
 {
     const piece *p = KVI_CONTAINER_OF(q, piece, request);

@@ -2,10 +2,11 @@
  * The requests of an exchange that are in flight, and when further ones may begin; see exchange.h.
  *
  * 1. Each request has its own resend timer. While the peer answers other requests, a missing answer
- *    means a lost message. The pause then does not grow, and the count of tries starts again.
- * 2. A receipt, which is a probe of the link (peers/link.h), may overtake an answer that waits for
- *    the peer's disk. So while background work yields to clients, a resend waits for a receipt sent
- *    after the request became overdue.
+ *    means a lost message. The pause between resends then does not grow, and the count of tries
+ *    starts again.
+ * 2. The receipt for a probe of the link (peers/link.h) may overtake an answer that waits for the
+ *    peer's disk. So while background work yields to clients, an overdue request is resent only
+ *    after a probe that was sent since then has returned.
  * 3. Receipts also overtake long answers that are queued at the peer. So while a long answer is
  *    arriving, and for a pause afterwards, later requests are not resent.
  */
@@ -132,8 +133,8 @@ static bool is_overdue(kvi_exchange_request *q, uint64_t ahead_ns)
         q->resend.due_ns = c->now_ns + KVI_EXCHANGE_RESEND_NS;
     if (kvi_retry_is_due(&q->resend, c->now_ns) && !q->doubted && kvi_background_yields(c)) {
         q->doubted = true;
-        /* The peer may still be reading its disk. So the request counts as lost only when a probe
-         * of the link that is sent from now on returns before the answer. */
+        /* The peer may still be reading its disk. So wait for a new probe of the link. The request
+         * counts as lost only if that probe returns before the answer. */
         q->resend.sent_ns = c->now_ns - 1;
     }
     return kvi_retry_is_overdue(&q->resend, c, q->exchange->peer, q->id);

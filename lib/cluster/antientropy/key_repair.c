@@ -13,8 +13,9 @@
  *
  *   refresh -> copy the version, if it is decided and only this new owner lacks it -> refresh
  *
- * Exchanges with several peers may find the same register. Their repairs run one at a time, because
- * a refresh that reads while another one writes would decide the version once more.
+ * Exchanges with several peers may find the same register. The repairs of one register run one at a
+ * time. Otherwise one refresh could read while another writes, and would then decide the same
+ * version a second time.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -172,13 +173,14 @@ static bool has_same_siblings(const kvi_object *a, const kvi_object *b)
     return same == a->count && same == b->count;
 }
 
-/* Returns true if a tombstone collection in progress probably causes the difference, so that a
- * repair would undo the collection. There are two such differences: one node has a tombstone and
- * the other nothing, or both have the same siblings but different version vectors.
+/* Returns true if the two nodes' objects probably differ only because a tombstone collection is in
+ * progress. A repair would then undo the collection. A collection causes two kinds of difference:
+ * one node has a tombstone and the other nothing, or both have the same siblings but different
+ * version vectors.
  *
- * Returns false during a ring change, even if a generation was just received: no collection runs
- * then, and new owners need all objects. Also returns false for orphaned data, which is deleted
- * after the exchange. */
+ * Returns false during a ring change, even if a new tombstone generation was just received: no
+ * collection runs then, and new owners need all objects. Also returns false for orphaned data,
+ * which is deleted after the exchange. */
 static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
 {
     const kvi_replica *r = m->sync->replica;
@@ -194,8 +196,8 @@ static bool is_to_be_deleted(const key_repair *m, const kvi_object *own)
     return has_same_siblings(own, &m->incoming);
 }
 
-/* Merges the peer's object into this node's. If one of them was written recently, and the exchange
- * skips such keys, sets *young and changes nothing. */
+/* Merges the peer's object into this node's. If either object was written recently, and the
+ * exchange skips such keys, sets *young and changes nothing. */
 static int merge_unless_young(const kvi_exchange *s, kvi_update_item *item,
                               const kvi_object *theirs, bool *young)
 {

@@ -14,9 +14,9 @@ static bool is_link(const kvi_cluster *c, const uint64_t *list, unsigned a, unsi
     return true;
 }
 
-/* Returns true if this is one of the rare rounds in which this node compares with `node`, although
- * the two are not adjacent in a preference list. The hash spreads these exchanges over the rounds,
- * differently after each restart. */
+/* Returns true if this node compares with `node` in this round. The two nodes are not adjacent in
+ * any preference list, so they compare only in a few rounds. The hash spreads these exchanges over
+ * the rounds, differently after each restart. */
 static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
 {
     return kvi_mix64(c->session_id ^ node) % KVI_PARTNERS_RARE_ROUNDS ==

@@ -164,7 +164,7 @@ kvi_exchange *kvi_exchanges_begin(kvi_exchanges *all, uint64_t peer,
 }
 
 /* Returns true if the regular exchange with `peer` must be skipped, because one of the two nodes is
- * receiving a backlog of hints, and the exchange would send the same objects. */
+ * receiving a backlog of hints, and the exchange would send the same objects as the hints. */
 static bool yields_to_hints(kvi_exchanges *all, uint64_t peer)
 {
     const kvi_cluster *c = cluster_of(all);

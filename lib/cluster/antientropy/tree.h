@@ -5,7 +5,8 @@
  * depths can be compared down to the buckets of the coarser one.
  *
  * A range is given by level and index: it is the index-th of the 2^level equal parts of all tokens.
- * The level of a partition is the number of bits of the ring, that of a bucket is bits + depth.
+ * In a ring of 2^bits partitions, a partition has level `bits`, and a bucket has level bits +
+ * depth.
  *
  * Tokens are uniform, so all buckets have about the same number of keys, except that all keys with
  * the same hash tag have one token.
@@ -57,8 +58,9 @@ void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
 /** Returns how many objects in the bucket of a token may become garbage, or an upper bound. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
-/** Copies the counts of bytes and of potential garbage into a tree that lacks them, because they
- *  are not saved. `coarse` is a freshly built tree of the same objects with fewer buckets. */
+/** Copies the counts of bytes and of potential garbage from `coarse` to t. A tree that was loaded
+ *  from the disk lacks these counts, because they are not saved. `coarse` is a freshly built tree
+ *  of the same objects as t, with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
 /** Returns the sum of a range in the tree's partition. level: from bits to bits + depth. */
@@ -67,9 +69,9 @@ kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
 /** Merges neighbouring buckets until there are 2^depth, if there are more. */
 void kvi_tree_coarsen(kvi_tree *t, const kvi_mem *mem, unsigned depth);
 
-/** Makes the tree of part `index` of a partition that is split into 2^splits equal parts. Its
- *  `keys` is an estimate until the tree is built again. The depth of `whole` must be at least
- *  `splits`, unless it is empty. KV_ENOMEM. */
+/** Splits the partition of the tree `whole` into 2^splits equal parts, and makes *out the tree of
+ *  part `index`. out->keys is an estimate until that tree is built again. Unless `whole` is empty,
+ *  its depth must be at least `splits`. KV_ENOMEM. */
 int kvi_tree_part(const kvi_tree *whole, const kvi_mem *mem, unsigned splits, uint32_t index,
                   kvi_tree *out) KVI_NODISCARD;
 
@@ -78,9 +80,9 @@ static inline unsigned kvi_tree_part_depth(const kvi_tree *whole, unsigned split
     return whole->depth > splits ? whole->depth - splits : 0;
 }
 
-/** Returns the tree's weight, which is the cost of scanning its objects: their number, or their KiB
- *  if that is more. One object counts for at most the weight of a bucket, because more buckets
- *  could not divide it. */
+/** Returns the tree's weight, which is the cost of scanning its objects: their number or their size
+ *  in KiB, whichever is greater. One large object counts for at most the weight of a full bucket,
+ *  because more buckets could not divide a single object. */
 static inline uint64_t kvi_tree_weight(const kvi_tree *t)
 {
     /* While a tree is being built, the counters can be negative: they include removals of objects

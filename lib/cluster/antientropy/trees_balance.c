@@ -3,8 +3,8 @@
  */
 #include "cluster/antientropy/trees.h"
 
-/* If memory is short, a keyspace may take the memory of another keyspace's trees. It must be larger
- * than that keyspace by this factor. */
+/* If memory is short, a keyspace may take the memory of another keyspace's trees. The keyspace that
+ * takes the memory must be larger than the other by this factor. */
 #define DISPLACE_FACTOR 2u
 
 /* Returns the scan cost (kvi_tree_weight()) of a keyspace whose per-partition trees could be freed.

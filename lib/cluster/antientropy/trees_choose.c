@@ -46,9 +46,10 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     }
 }
 
-/* Returns true if the summary of a keyspace has to be built. Gives the keyspace a tree per
- * partition instead if it has outgrown the summary, or had such trees before the restart. `slot` is
- * the saved position of the scan, and is above 0 only if there were such trees. */
+/* Returns true if the summary of a keyspace has to be built. If the keyspace has outgrown its
+ * summary, or had a tree per partition before the restart, gives it a tree per partition instead.
+ * `slot` is the scan position that was saved before the restart. It is above 0 only if the keyspace
+ * then had a tree per partition. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);

@@ -46,8 +46,9 @@ static bool find_span(void *user, uint32_t space_id, uint64_t *first, uint64_t *
 }
 
 /* Returns true if a token's tree still has to be rebuilt to count the objects that may become
- * garbage. With `needed`, schedules that rebuild early. Returns false for a tree whose range could
- * not be read (it is marked verified), so that no scan waits forever. */
+ * garbage. With `needed`, schedules that rebuild early. If the tree's range could not be read, the
+ * tree is marked as verified. The result is then false, so that no garbage scan waits for the tree
+ * forever. */
 static bool is_pending(void *user, uint32_t space, uint64_t token, bool needed)
 {
     kvi_trees *t = user;
