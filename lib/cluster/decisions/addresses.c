@@ -4,8 +4,8 @@
  * 1. An address says where a member is now, not which member it is. A member that restarts at
  *    another address announces it by gossip, under its node id and with a greater incarnation.
  * 2. A voter writes the addresses of living members to the ring document, because a node that
- *    restarts looks for the others there first. The voter whose turn it is (voters.c) does this,
- *    and batches the changes of KVI_ADDRESSES_PERIOD_NS.
+ *    restarts looks for the other members at the document's addresses first. The voters take turns
+ *    at this task (voters.c). All moves within KVI_ADDRESSES_PERIOD_NS go into one document.
  */
 #include <string.h>
 
@@ -89,8 +89,8 @@ static void tick(void *module)
     if (!d->cluster->ring || kvi_local_is_out(d->local) || !d->local->has_network || !any_moved(d))
         return;
     /* A node that has moved pings all members first, because they refuse its other messages from
-     * the new address. A node that has not moved does not ping: its gossip messages per period are
-     * limited, and it needs them to answer probes. */
+     * the new address. A node that has not moved does not ping, because it may send only a limited
+     * number of gossip messages per period, and needs those to answer probes. */
     self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);
     if (!d->address_announced && self && has_moved(d, self))
         kvi_gossip_ping_all(d->local->gossip, d->cluster->now_ns, d->local->gossip_port);

@@ -1,12 +1,14 @@
 /*
- * Finds out whether every member that is neither lost nor missed has adopted the ring document of
- * this node (kvi_cluster.adopted_by_all). A node deletes orphaned data only after that. In a ring
- * that was split, it relies on this instead of asking each member (rebalance/orphans.h).
+ * Finds out whether all members have adopted the ring document of this node
+ * (kvi_cluster.adopted_by_all). Members that were declared lost, or were replaced while absent, do
+ * not count. A node deletes orphaned data only after all members have the document. If the ring's
+ * partitions were split, the node relies on the answer from this file instead of asking each member
+ * (rebalance/orphans.h).
  *
- * 1. A voter collects the reports of the members (advance.c). Any other node asks its delegate
- *    (delegates.c), which asks the driver.
- * 2. A node answers only if it knows that all have the document. Otherwise it stays silent and
- *    finds out, so that it can answer the repeated question. No member goes back to an older
+ * 1. A voter collects the reports of the members (advance.c). Any other node asks the member that
+ *    relays for its group (delegates.c). That member asks the voter that drives plans.
+ * 2. A node answers only if it knows that all members have the document. Otherwise it stays silent
+ *    and finds out, so that it can answer the repeated question. No member goes back to an older
  *    document, so an answer stays true.
  */
 #include "cluster/decisions/impl.h"

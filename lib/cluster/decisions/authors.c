@@ -1,5 +1,6 @@
 /*
- * Logs which node or client has asked for a drop, a plan, an abort or a loss; see change.h.
+ * Logs which node or client has asked to drop a keyspace, to begin or abort a plan, or to declare a
+ * member lost; see change.h.
  */
 #include <stdio.h>
 

@@ -3,10 +3,12 @@
  * queue of changes.c.
  *
  * 1. The document for one join also admits all other nodes whose joins are queued.
- * 2. If the ring is full, a document that splits the partitions comes first. The first split waits
- *    until every member has announced that it can read such a document.
- * 3. A voter logs the author of a drop, a plan, an abort or a loss before it proposes the document
- *    (authors.c). It cannot wait for the decision, because another voter may complete the proposal.
+ * 2. If the ring has too few partitions for another member, a document that splits the partitions
+ *    precedes the join. The first split waits until every member has announced that it can read
+ *    such a document.
+ * 3. A voter logs which node has asked to drop a keyspace, to begin or abort a plan, or to declare
+ *    a member lost (authors.c). The voter logs this before it proposes the document, because
+ *    another voter may complete the proposal.
  *
  * All functions run on the node's owner thread.
  */

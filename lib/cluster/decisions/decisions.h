@@ -6,10 +6,10 @@
  *   -> the voters decide on the result by Paxos                              propose.c, vote.c
  *   -> this node adopts the document, and the requester gets its answer      the outlet
  *
- * Other changes have no requester. The driver queues them when they are due; the voters take turns
- * at that role (voters.c). These changes advance a plan (advance.c), abandon a plan whose new
- * owners have failed (abandon.c), record a new address (addresses.c), readmit a replaced member
- * that has returned (missed.c), or remove a client (gone_members.c).
+ * Other changes have no requester. One voter, the driver, queues such changes when they are due.
+ * The voters take turns as the driver (voters.c). These changes advance a plan (advance.c), abandon
+ * a plan whose new owners have failed (abandon.c), record a new address (addresses.c), readmit a
+ * replaced member that has returned (missed.c), or remove a client (gone_members.c).
  *
  * This folder never writes or adopts a document. Functions are named after their files. They run on
  * the node's owner thread.
@@ -62,8 +62,8 @@ typedef struct kvi_proposal {
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
     bool sent; /* some voters may have accepted `wanted` */
-    /** True if Paxos has decided on a document, perhaps not `wanted`, and this node is writing
-     *  it. */
+    /** True if Paxos has decided on a document, perhaps not `wanted`, and this node is writing the
+     *  decided document. */
     bool decided;
     bool foreign; /* this node has switched to another cluster since it proposed */
     unsigned tries;
@@ -145,8 +145,8 @@ struct kvi_decisions {
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    /* The time since which this voter has run without being suspended, and has reached a majority
-     * of the voters. Only failures after that time count. */
+    /* Since this time, this voter has not been suspended, and has always reached a majority of the
+     * voters. Failures of members count towards abandoning a plan only from this time on. */
     uint64_t watch_since;
     /** The member whose failure made this voter propose to abandon the plan. */
     uint64_t abandoned_for;
@@ -205,7 +205,8 @@ typedef int kvi_change_decide(const kvi_decisions *d, kvi_ring **out);
  *  document, and is called again whenever another document was decided first. KV_EBUSY,
  *  KV_ENOMEM. */
 int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide) KVI_NODISCARD;
-/** Counts a node that was not allowed to join. The reason is the error detail of this thread. */
+/** Counts a node that was not allowed to join. The reason for the refusal is taken from the
+ *  thread's error detail. */
 void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address);
 /** Answers queued changes until one needs a new document, and proposes that document. */
 void kvi_changes_decide_next(kvi_decisions *d);
@@ -231,12 +232,12 @@ void kvi_vote_resume(kvi_decisions *d);
 /* --- the progress of the members -------------------------------------------------------------- */
 
 /** Returns the number of members that the next document of a plan has to wait for, and sets *out to
- *  one of them. Members that were declared lost or replaced while absent do not count. Nor do those
- *  that `steps`, the steps of a new plan, would give up. */
+ *  one of them. Members that were declared lost or replaced while absent do not count. `steps` are
+ *  the steps of a new plan; members that these steps would give up do not count either. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
- *  that member. It is either `blocker`, or a member that `blocker` waits for. */
+ *  the member that the text names: either `blocker`, or a member that `blocker` waits for. */
 uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker, char *out,
                               size_t size);
 /** Reports how far the plan in progress has got. Requires a ring. */
@@ -287,8 +288,9 @@ extern const kvi_timer kvi_addresses_timer;
 /** Handles a FORMER message, in which a joining member reports its directory's former node id. */
 void kvi_missed_former_received(kvi_decisions *d, uint64_t from, const kvi_wire_former *former);
 /** Handles an envelope of an unknown node. Returns true if the sender has a newer ring document of
- *  this cluster. A member then pings `address`, which makes the sender pass on the document. A
- *  client sends no ping, because its SESSION messages have the same effect. */
+ *  this cluster. If this node is a member, it then pings `address`, which makes the sender pass on
+ *  the document. If this node is a client, it sends no ping, because its SESSION messages have the
+ *  same effect. */
 bool kvi_missed_has_newer_document(kvi_decisions *d, const kvi_wire_header *h, const char *address);
 extern const kvi_timer kvi_missed_timer;
 

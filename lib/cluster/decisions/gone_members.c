@@ -1,7 +1,8 @@
 /*
- * Removes members without data that have ended without kv_leave(). Stored rings may list clients
- * (KV_CLIENT) as such members. Ring changes and tombstone collection would wait for them forever,
- * and they would use up the limited number of members.
+ * Removes members without data that have ended without kv_leave(). A stored ring document may list
+ * clients (KV_CLIENT) as members without data. If such members stayed in the ring, ring changes and
+ * tombstone collection would wait for them forever. They would also count against the limit on the
+ * number of members.
  *
  * 1. A voter removes such a member when it has been silent for KVI_GONE_MEMBERS_SILENT_NS, or at
  *    once if another living member has its address. Time in which the voter was suspended, or did
@@ -10,11 +11,11 @@
  *    (membership/rejoin.c).
  * 3. A member that is leaving, or was declared lost, does not return.
  * 4. A lost member that owns nothing is removed in the same way, but at once. Such a member was
- *    missed (missed.c), or has never had weight. Its removal needs no plan.
- * 5. A member whose store is in memory cannot return once it has stopped. If it stops during a
- *    plan, or before it has weight, no newcomer can replace it (missed.c), and plans would wait for
- *    it forever. So a voter declares it lost when it is dead and another living member has its
- *    address.
+ *    replaced while absent (missed.c), or has never had weight. Its removal needs no plan.
+ * 5. A member whose store is in memory cannot return once it has stopped. If such a member stops
+ *    during a plan, or before it has weight, no newcomer can replace it (missed.c). Plans would
+ *    then wait forever. So a voter declares the member lost once it is dead and another living
+ *    member has its address.
  * 6. A member whose release is too old (peers/features.h) is removed at once if it has no data yet.
  *    Its JOINs are then refused for a while, in case it returns by itself.
  */
@@ -121,8 +122,8 @@ static int decide(const kvi_decisions *d, kvi_ring **out)
     return err;
 }
 
-/** Returns a dead member that must be declared lost, or a plan would wait for it forever: its store
- *  was in memory, and another member has its address now. NULL: there is none. */
+/** Returns a dead member whose store was in memory, and whose address another member has now. The
+ *  dead member must be declared lost, or a plan would wait for it forever. NULL: there is none. */
 static const kvi_ring_member *find_ended(const kvi_decisions *d)
 {
     uint32_t count;
@@ -156,8 +157,8 @@ static int decide_ended(const kvi_decisions *d, kvi_ring **out)
 }
 
 /** Updates when each member without data was last alive. Returns true if any member may have to be
- *  removed, now or later. blind: this node was suspended or reaches no majority, so it counts all
- *  of these members as alive. */
+ *  removed, now or later. blind: this node was suspended or reaches no majority, so all members
+ *  without data count as alive. */
 static bool note_clients(kvi_decisions *d, bool blind)
 {
     uint32_t count;

@@ -7,12 +7,14 @@
  *
  * A node that cannot read the ring document would block plans, too. Nodes announce no features
  * before they are members, so the proof also encodes a level: which ring formats the node reads. A
- * newer version alters the challenge in a way that an older one does not.
+ * newer release shows its level by changing bits of the challenge that an older release returns
+ * unchanged.
  *
  * 1. Each level has a challenge of its own. A proof that a node got earlier does not admit it when
  *    the ring needs a higher level.
- * 2. A ring with too few partitions for another member demands KVI_JOIN_SPLIT before it is split,
- *    so that it is never split for a node that could not read the result.
+ * 2. If a ring has too few partitions for another member, the joining node must prove
+ *    KVI_JOIN_SPLIT before the partitions are split. So a ring is never split for a node that could
+ *    not read the result.
  * 3. Only a node with the mode KV_SERIALIZABLE proves KVI_JOIN_SERIALIZABLE, and it answers no
  *    other challenge.
  *
@@ -49,12 +51,13 @@ uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_
 /** Returns the answer that asks a node for this proof. */
 kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proof);
 
-/** Returns the proof for a challenge that this node has received. If only one of the node and the
- *  cluster is KV_SERIALIZABLE, returns 0 and sets the error detail. */
+/** Returns the proof for a challenge that this node has received. If the node is KV_SERIALIZABLE
+ *  and the cluster is not, or the reverse, returns 0 and sets the thread's error detail. */
 uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge, bool serializable);
 
 /** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,
- *  so its version is too old. KV_ENOTFOUND: the proof is not for this level. Sets no detail. */
+ *  so its version is too old. KV_ENOTFOUND: the proof is not for this level. Does not set the
+ *  thread's error detail. */
 int kvi_join_check(enum kvi_join_level level, uint64_t proof, uint64_t sent) KVI_NODISCARD;
 
 #endif

@@ -4,14 +4,15 @@
  * The member that the next stage waits for is often not the cause. It may wait for a donor, and
  * that donor for a third member. So the text names the end of the chain, by these rules:
  *
- * 1. A silent member comes first, unless it is lost or missed. No plan can end without a silent
- *    member.
+ * 1. A silent member is named first, because no plan can end until it answers. Members that were
+ *    declared lost, or were replaced while absent, are exempt.
  * 2. Then come the members whose disks have failed, then those that report another error, then
  *    those without the document, then those that are still moving data.
- * 3. A missed member is one that was replaced while absent. It holds up a strong key if the other
- *    replicas are no majority. It also does if one of them was restored from a backup, and so needs
- *    the votes of all (repair/restored.h). It holds up any other key if all other replicas are
- *    lost.
+ * 3. A missed member is one that was replaced while absent. A missed member holds up a strong key
+ *    if the key's other replicas are no majority. It also holds up the key if another replica was
+ *    restored from a backup, because a restored replica needs the votes of all replicas
+ *    (repair/restored.h). A missed member holds up any other key if all other replicas of the key
+ *    are lost.
  * 4. An error is blamed on its source, which may be a donor of the member that reports it.
  */
 #include <inttypes.h>

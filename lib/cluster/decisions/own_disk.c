@@ -5,12 +5,14 @@
  * 1. The disk has failed if the store accepts no writes any more (KV_EIO), or if one sync has been
  *    running for KVI_OWN_DISK_HUNG_NS (KV_EUNCERTAIN).
  * 2. The voters may abandon the plan of a newcomer that reports an error of its store (abandon.c).
- *    That newcomer could not store the document with the abort, and would act on the old one. So it
- *    stops trusting its document (replica/answers/cut_off.h) before it first reports the error. It
- *    resumes when the error is over and no newer document waits to be written.
- * 3. The failed write of a document is reported for KVI_OWN_DISK_REFUSED_NS. A member that has the
- *    document sends it again before then, which renews the error. If no member has it, only the
- *    next proposal recovers it, and a lasting error would keep the voters from making one. A
+ *    The newcomer could not store the ring document that aborts the plan, and would keep acting on
+ *    its old document. So before it first reports the error, the newcomer stops trusting its
+ *    document (replica/answers/cut_off.h). It resumes when the error is over and no newer document
+ *    waits to be written.
+ * 3. The failed write of a document is reported for KVI_OWN_DISK_REFUSED_NS. Within that time, a
+ *    member that has the document sends it again, and another failed write renews the error. The
+ *    error must expire because possibly no member has the document. Only the next proposal then
+ *    recovers the document, and a lasting error would keep the voters from making a proposal. A
  *    newcomer's error does not expire, because the voters then propose to abandon its plan.
  */
 #include "cluster/decisions/impl.h"

@@ -105,8 +105,9 @@ static int decide_abort(const kvi_decisions *d, const kvi_wire_plan *plan, kvi_r
     return kvi_ring_abort(ring, out);
 }
 
-/** Returns true if the cutover of the plan was undone, but a reachable member has not reported that
- *  document yet, and so may still read from the new owners. */
+/** Returns true if a ring document has moved the plan's reads back to the old owners, but a
+ *  reachable member has not yet reported having that document. That member may still read from the
+ *  new owners. */
 static bool is_turning_back(const kvi_decisions *d)
 {
     const kvi_ring *ring = d->cluster->ring;

@@ -53,8 +53,8 @@ static bool is_given_up(const kvi_ring_step *steps, uint32_t count, uint64_t nod
 
 /** Returns true if the plan gives partitions to a member that is unfit for them: it is silent, its
  *  disk has failed, or it is joining and cannot store data. Such a member blocks the plan even
- *  after it has reported that it is ready. The next stages would make keys depend on it, and remove
- *  their old copies. */
+ *  after it has reported that it is ready. The next stages would make keys depend on the unfit
+ *  member, and remove the old copies of these keys. */
 static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member,
                            const kvi_report *report)
 {
@@ -88,8 +88,8 @@ static bool gets_weight(const kvi_ring_member *member, const kvi_ring_step *step
 }
 
 /** Returns true if a member of a KV_SERIALIZABLE cluster reports, outside a plan, that it has not
- *  copied all data yet. As a new voter it would stall the commits, which need a majority of the new
- *  voters, too. */
+ *  copied all data yet. If a plan made that member a voter, commits would stall, because during a
+ *  plan they also need a majority of the new voters. */
 static bool lacks_copy(const kvi_ring *ring, const kvi_wire_progress *progress)
 {
     return kvi_ring_is_serializable(ring) && !progress->complete && !progress->err;

@@ -8,8 +8,8 @@
  * proposed one. The outcome is uncertain only if the deadline passes, or a later document arrives,
  * before this node has learnt the decision.
  *
- * The transport may lack the space to send a long document to all voters at once. So unless a voter
- * has refused it, the document is resent with the same ballot to the voters that are silent.
+ * The transport may lack the space to send a long document to all voters at once. So the document
+ * is resent with the same ballot to the silent voters, unless some voter has refused that ballot.
  *
  * Over slow links, competing proposers can preempt each other without end. A voter that was
  * preempted often in one epoch therefore backs off for several rounds. The backoff carries over to
@@ -17,9 +17,9 @@
  *
  * Each attempt is a synced write on every voter. On slow disks, attempts that come faster than the
  * votes only lengthen the queues, and no round ever ends. So a voter proposes nothing while its own
- * votes wait for its disk. After a vote for a rival, it leaves that rival time to finish. The
- * timeout of a round grows with the duration of this voter's syncs, and with each attempt whose
- * votes arrived too late.
+ * votes wait for its disk. After voting for another voter's proposal, a voter leaves that proposal
+ * time to finish. The timeout of a round grows with the duration of this voter's syncs, and with
+ * each attempt whose votes arrived too late.
  */
 #include <string.h>
 
@@ -95,7 +95,7 @@ void kvi_propose_voted(kvi_decisions *d, uint64_t epoch, bool for_rival, uint64_
 
 /** Accounts for the outcome of the last Paxos attempt. Returns true if the next attempt must wait,
  *  to leave time to other proposers. A refused attempt counts towards that back-off only if some
- *  voter granted it, because only then has it preempted another proposer. */
+ *  voter granted the attempt. Only such an attempt can have preempted another proposer. */
 static bool yields(kvi_decisions *d)
 {
     kvi_contest *c = &d->proposal.contest;

@@ -1,9 +1,10 @@
 /*
  * Spreads the voters of an existing cluster evenly over its zones.
  *
- * Each proposal also rebalances the voters (kvi_ring_swap_voters()). They may still be uneven if a
- * member was down then, or if the stored document had uneven voters. A voter corrects that only
- * while all members run, because after a restore an absent member may have a newer document.
+ * Each proposal also rebalances the voters (kvi_ring_swap_voters()). The voters may still be uneven
+ * if a member was down during the last proposal, or if the stored document had uneven voters. A
+ * voter corrects that only while all members run, because after a restore an absent member may have
+ * a newer document.
  */
 #include "cluster/decisions/impl.h"
 #include "system/base/error.h"
