@@ -70,8 +70,8 @@
 #define KVI_GOSSIP_MESSAGE_BEATS 8u
 #define KVI_GOSSIP_BEATS_MEMBERS 64u
 
-/** Each node that learns a record sends it this many times, plus half the binary logarithm of the
- *  number of members. Nodes that still miss the record get it by comparing digests. */
+/** Each node that learns a record sends it KVI_GOSSIP_RECORD_SENDS_MIN + log2(members) / 2 times.
+ *  Nodes that still miss the record get it by comparing digests. */
 #define KVI_GOSSIP_RECORD_SENDS_MIN 4u
 
 /** Limit of queued records per message. */
@@ -131,8 +131,8 @@ struct kvi_gossip {
     uint32_t rival_returns; /* how often `rival` has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
-    /** While the incarnation `wanted` is not announced, this node waits until this time for it to
-     *  become durable. */
+    /** The deadline for the incarnation `wanted` to become durable. It applies only while `wanted`
+     *  has not been announced. */
     uint64_t wanted_until_ns;
     char *address;
     size_t address_len;
@@ -191,8 +191,8 @@ static inline uint64_t kvi_gossip_rtt_bound_us(const kvi_gossip_slot *s)
 void kvi_gossip_measure_neighbours(kvi_gossip *g);
 
 /** Returns the node to probe in this period, or NULL: normally the next neighbour. `any` is the
- *  next of all known nodes, or NULL. It is probed instead if it is not in the ring, if it has no
- *  record, or if the next neighbour is dead. */
+ *  next node in the probing order of all known nodes, or NULL. `any` is probed instead of the
+ *  neighbour if `any` is not in the ring or has no record, or if the neighbour is dead. */
 kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 
 /** Pings the live wards (neighbours that are pinged in every period), except the probe's target. */
@@ -234,8 +234,9 @@ typedef struct kvi_gossip_outgoing {
     uint64_t subject;
     bool answer; /* an answer, which is dropped first near the period's limit of messages */
     bool fetch;  /* a request for missing records; its only limit is KVI_GOSSIP_PERIOD_FETCHES */
-    /** A message with another node's digest, or NULL. The outgoing message carries this node's
-     *  records from each part of the digest in which the two nodes' hash sums differ. */
+    /** A message with another node's digest, or NULL. A digest has one hash sum for each group of
+     *  members. The outgoing message carries this node's records of the groups whose sums
+     *  differ. */
     const kvi_gossip_message *differ;
 } kvi_gossip_outgoing;
 

@@ -33,7 +33,8 @@ typedef struct kvi_gossip_message {
     const uint8_t *end;
 } kvi_gossip_message;
 
-/** Decodes body, which must outlive m. KV_OK, or KV_ECORRUPT with a detail. */
+/** Decodes body, which must outlive m. KV_OK, or KV_ECORRUPT, which also sets the thread's error
+ *  detail. */
 int kvi_gossip_decode(kvi_slice body, kvi_gossip_message *m) KVI_NODISCARD;
 
 /** These functions return the next record or heartbeat. *at starts as m->records or m->beats, and

@@ -126,9 +126,9 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
 }
 
-/* Requests missing records at once by sending a digest. With one comparison per period, a node that
- * has just started would need a minute to get the records of 1,000 members, and a whole period to
- * get that of a dead one. */
+/* Requests missing records at once by sending a digest. Otherwise digests are compared only once
+ * per period. A node that has just started would then need a minute to get the records of 1,000
+ * members, and a whole period to get the record of a dead member. */
 static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port *port)
 {
     kvi_gossip_outgoing sync = {.kind = KVI_GOSSIP_SYNC, .fetch = true};
@@ -168,8 +168,8 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
         if (!kvi_gossip_differs(g, m))
             break;
         /* While its records agree with those of other nodes, this node sends coarse digests. One
-         * part of such a digest covers more records than an answer can hold, so ask again with a
-         * full digest. */
+         * hash sum of a coarse digest covers more records than an answer can hold, so ask again
+         * with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;
@@ -281,7 +281,7 @@ int kvi_gossip_receive(kvi_gossip *g, uint64_t now_ns, uint64_t from, kvi_slice 
             KV_ECORRUPT, "a gossip message names another sender than the node that has sent it");
     kvi_gossip_set_time(g, now_ns);
     /* Answer even a ping that is meant for the node that had this address before. If members have
-     * exchanged their addresses, such pings may be all that they receive from each other. The pong
+     * swapped their addresses, such pings may be all that they receive from each other. The pong
      * names this node, so it does not count as an answer of the intended node. */
     if (from == g->node_id)
         return KV_OK;

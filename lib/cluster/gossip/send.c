@@ -133,8 +133,8 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
 static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *s,
                           const kvi_gossip_outgoing *letter)
 {
-    /* The record about the receiver goes first if it says suspect or dead, or is newer than the
-     * receiver's last message. Only the receiver can refute that record. */
+    /* The record about the receiver goes first if its state is SUSPECT or DEAD, or if the record is
+     * newer than the receiver's last message. Only the receiver can refute that record. */
     if (s && s->state != KVI_GOSSIP_UNKNOWN && (s->state != KVI_GOSSIP_ALIVE || s->behind)) {
         kvi_gossip_record r = record_of(s);
 

@@ -202,9 +202,9 @@ static bool misses_member(const kvi_gossip *g)
     return false;
 }
 
-/* Returns true if a seed is to be pinged in this period. A missing member may have moved, so that
- * only a seed leads to it. All nodes have the same few seeds, so those that see each other take
- * turns, and together send about one ping per period. */
+/* Returns true if a seed is to be pinged in this period. A missing member may have moved, and then
+ * only a seed may know its address. All nodes have the same few seeds. So the nodes that can reach
+ * each other take turns, and together send about one ping per period. */
 static bool seed_is_due(const kvi_gossip *g)
 {
     if (g->table.alive == 0 || misses_member(g))
