@@ -1,9 +1,10 @@
 /*
  * What a store records when it is opened from a backup, with KV_RESTORED or KV_NEW_CLUSTER.
  *
- * 1. If the store is opened at another address than its ring document has for it, it records the
- *    old address. As long as the document has the old address, the node is on probation, which
- *    isolates it from its original (probation.h). That holds even after a restart without the flag.
+ * 1. If the store is opened at an address that differs from its address in the ring document, the
+ *    store records the old address. As long as the document has the old address, the node is on
+ *    probation, which isolates it from its original (probation.h). That holds even after a restart
+ *    without the flag.
  * 2. With KV_NEW_CLUSTER the document gets another UUID before the node sends anything. That UUID
  *    depends only on the old one. So the backups of one cluster form one new cluster, whenever they
  *    were made, and the old cluster refuses all their messages.

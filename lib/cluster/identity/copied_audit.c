@@ -126,8 +126,8 @@ static void ask(kvi_copied_audit *s, const kvi_ring_member *member)
 }
 
 /* Returns true if the audit still waits for a member that had data when the copy was made. With
- * `asks`, sends each such member a request. The copy's original is usually dead, so it is awaited
- * only until another of these members has answered. */
+ * `asks`, sends each such member a request. The node whose directory was copied is usually dead, so
+ * the audit waits for that node only until another such member has answered. */
 static bool awaits_seniors(kvi_copied_audit *s, bool asks)
 {
     uint32_t count;
@@ -193,10 +193,10 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     return true;
 }
 
-/* Marks the partitions of `range` as stale if a member's tombstone generation, which it has raised
- * in `epoch`, is higher than this store's. A range that s->ring lacks comes from a later split. It
- * is skipped, because no tombstone collection can have completed since this node was added to the
- * ring. */
+/* Marks the partitions of `range` as stale if a member's tombstone generation is higher than this
+ * store's. `epoch` is the epoch in which the member raised its generation. A range that s->ring
+ * lacks comes from a later split of the partitions. Such a range is skipped, because no tombstone
+ * collection can have completed since this node was added to the ring. */
 static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {

@@ -1,7 +1,8 @@
 /*
  * Finds the partitions of a copied directory in which tombstones were collected since the copy was
- * made (copied_data.c). It asks members for their generations. A partition is stale if a member has
- * a higher generation of it than this store.
+ * made (copied_data.c). The audit asks members for their tombstone generations, which each
+ * collection raises. A partition is stale if a member has a higher generation of it than this
+ * store. The copy runs as a new node, and its original is the node whose directory was copied.
  *
  * 1. A member answers only if it has adopted a ring document that names the new node. From then on
  *    no collection can complete, because each one needs a report from the new node, which has sent
@@ -11,15 +12,16 @@
  * 3. If the lists were not bounded when the copy was made, the generations of that time are known
  *    to all members of that time, but not to members that joined later. So a senior member must
  *    answer: one that has data in the copy's ring document. All senior members are asked, because
- *    that document may be newer than the copy's data. That happens if a node is reset to a
- *    snapshot, gets a newer document from a member that cannot tell its age, and restarts before it
- *    finds out. After the first answer, the other senior members get a few more rounds.
+ *    that document may be newer than the copy's data. For example, a node that was reset to a
+ *    snapshot may get a newer document from a member that cannot tell that the node is outdated.
+ *    The node may then restart before it finds out. After the first answer, the other senior
+ *    members get a few more rounds.
  * 4. A partition that lacks one of these answers counts as stale.
- * 5. Comparing generations is not enough if the original was removed or declared lost. It may have
- *    raised a generation without telling any member, and the others may later have collected
- *    tombstones in a generation that is no higher. So a partition is then also stale if a member
- *    raised its generation in a later epoch than the copy's. Restarted members know only an upper
- *    bound of that epoch. The copy then deletes more than necessary.
+ * 5. Comparing generations is not enough if the original was removed or declared lost. The original
+ *    may have raised a generation without telling any member, and the other members may later have
+ *    collected tombstones in a generation that is no higher. So a partition is then also stale if a
+ *    member raised its generation in a later epoch than the copy's. Restarted members know only an
+ *    upper bound of that epoch. The copy then deletes more than necessary.
  *
  * All functions run on the node's owner thread.
  */
@@ -29,8 +31,8 @@
 #include "cluster/ring/ring.h"
 
 #define KVI_COPIED_AUDIT_WINDOW 8u /* most replicas that are asked at a time */
-/* After one member that is older than the copy has answered, the others of that age are asked this
- * many more times. */
+/* The audit asks all members that had data when the directory was copied. After the first of these
+ * members has answered, the silent ones are asked this many more times. */
 #define KVI_COPIED_AUDIT_ROUNDS 4u
 
 /* An answer is a list of (range, generation) items. An item with this bit in its range holds an
@@ -60,8 +62,8 @@ void kvi_copied_audit_free(kvi_copied_audit *s);
 const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
 /** Asks for the tombstone generations that are still missing, choosing other members than last
- *  time. Returns false if none is missing. Also returns false if a member older than the copy must
- *  answer, but there is no such member. */
+ *  time. Returns false if none is missing. Also returns false if the answer must come from a member
+ *  that had data when the directory was copied, but no such member is left. */
 bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
 /** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not

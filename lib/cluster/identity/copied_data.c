@@ -10,10 +10,10 @@
  *    (copied_audit.h), and deletes each partition whose generation is lower here. If it becomes an
  *    owner of such a partition, it fetches the data from other nodes.
  * 3. In a keyspace with one replica, this directory may have the only copy that is left. So the
- *    node keeps even a stale partition, unless the original runs (copied_original.c) or had handed
- *    it over to another owner. If the original was removed, the cluster has gone on without that
- *    data. Keeping it could bring back deleted keys, and deleting it could lose the only copy, so
- *    the node does not join.
+ *    node keeps even a stale partition, with two exceptions: the original node still runs
+ *    (copied_original.c), or the original had handed the partition over to another owner. If the
+ *    original was removed, the cluster has gone on without that data. Keeping the partition could
+ *    bring back deleted keys, and deleting it could lose the only copy, so the node does not join.
  * 4. A partition is also deleted if no member that has its generation answers within
  *    KVI_COPIED_DATA_ASK_NS.
  * 5. All this happens before the node adopts the ring document, so a crash never leaves a member
@@ -304,8 +304,8 @@ static bool is_removed(const kvi_identity *me)
 
 /** Returns true if the original node has handed a partition's data over to another owner. If the
  *  original was replaced, declared lost or removed, only the ring document in the copied directory
- *  can show a handover. It does if its plan removes the original, and has cut reads over to the new
- *  owners. */
+ *  can show a handover. That document shows one if it has a plan that removes the original, and
+ *  reads have already cut over to the new owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -318,9 +318,10 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
            kvi_ring_owner(ring, partition) != former->node_id;
 }
 
-/** Returns true if the partition has the same owner now as when the directory was copied, and that
- *  owner is neither the original node nor declared lost. The original then held at most a surplus
- *  replica, from before the replication factor was lowered to 1. */
+/** Returns true if the partition has the same owner now as when the directory was copied. That
+ *  owner must not be the node whose directory was copied, and must not be declared lost. The copied
+ *  node then held at most a surplus replica, from before the replication factor was lowered to
+ *  1. */
 static bool has_same_other_owner(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit), *then = me->copy.ring;
@@ -345,8 +346,8 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** Searches the keyspaces with one replica for data, if this directory may have the only copy of a
- *  stale partition. Returns KV_OK if there is data or it cannot be read, KV_ENOTFOUND if there is
+/** If this directory may have the only copy of a stale partition, searches the keyspaces with one
+ *  replica for data. Returns KV_OK if there is data or it cannot be read, KV_ENOTFOUND if there is
  *  none, and KVI_AGAIN while the search runs. */
 static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {

@@ -2,12 +2,12 @@
  * Finds out whether the original of a copied directory is running, which decides whether the copy
  * may delete unreplicated data.
  *
- * The original runs if it answers an inquiry (inquiry.h). It is gone if it has not answered for
- * KVI_INQUIRY_STEADY_NS, and the members have reported it as dead for that long. If neither holds
- * after KVI_COPIED_DATA_ASK_NS, the original counts as running if a member has just reported it as
- * alive. An earlier report is not enough, because members need some seconds to notice that a node
- * has stopped. It counts as gone once no member has reported it as alive for
- * KVI_COPIED_DATA_ASK_NS.
+ * The original runs if it answers an inquiry (inquiry.h). The original is gone if it has not
+ * answered for KVI_INQUIRY_STEADY_NS, and the members have reported it as dead for that long. If
+ * neither holds after KVI_COPIED_DATA_ASK_NS, the original counts as running if a member has just
+ * reported it as alive. An earlier report is not enough, because members need some seconds to
+ * notice that a node has stopped. The original counts as gone once no member has reported it as
+ * alive for KVI_COPIED_DATA_ASK_NS.
  */
 #include "cluster/identity/identity.h"
 #include "cluster/identity/inquiry.h"

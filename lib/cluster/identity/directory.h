@@ -7,19 +7,21 @@
  *    (copied_data.c).
  * 2. A directory counts as a copy in these cases. (a) kvi_lsm_copy() is not the recorded number: a
  *    checkpoint has made the directory, or a salvage has dropped some of its files. (b) The node
- *    has recorded that another one runs with the same identity (duplicate.c). (c) Neither the mark
- *    of the directory, kvi_lsm_birth_mark(), nor the address of the node is the recorded one. This
- *    finds copies that were made in other ways. A new address alone proves nothing, because a node
- *    may return at any address. If the old or the new mark is unknown, this case does not apply.
- *    (d) The member was removed or declared lost, and the others have continued without it.
+ *    has recorded that another one runs with the same identity (duplicate.c). (c) Both the
+ *    directory's creation time, kvi_lsm_birth_mark(), and the node's address differ from the
+ *    recorded ones. This finds copies that were made in other ways. A new address alone proves
+ *    nothing, because a node may return at any address. If the old or the new creation time is
+ *    unknown, this case does not apply. (d) The member was removed or declared lost, and the others
+ *    have continued without it.
  * 3. The copy keeps its old ring document until it adopts one that lists the new node. Until then
  *    KV_RESTORED can bring back its old identity. At a new address it contacts only its seeds.
- * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. It
- *    gets a new one if another node reports it as a duplicate or as removed, which shows that the
- *    cluster has grown since. The original may still run and admit members, so a copy that is
- *    opened at another address gets a new cluster UUID, and the two clusters never mix. Its seeds
- *    get some time to show that the cluster has grown (membership/startup.c). Until then the copy
- *    is *unchecked*: it keeps the records of its original, so a restart repeats the check.
+ * 4. A copy of a ring's only member keeps its identity, because it knows no cluster to join. The
+ *    copy gets a new identity if another node reports it as a duplicate or as removed, which shows
+ *    that the cluster has grown since. The original may still run and admit members, so a copy that
+ *    is opened at another address gets a new cluster UUID, and the two clusters never mix. The
+ *    copy's seeds get some time to show that the cluster has grown (membership/startup.c). Until
+ *    then the copy is *unchecked*: it keeps the records of its original, so a restart repeats the
+ *    check.
  * 5. A store that is opened without a network, such as a backup that is inspected, keeps its
  *    identity.
  *
@@ -46,8 +48,9 @@ typedef struct kvi_directory {
     uint64_t former;
     uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(), in a record of its own */
     bool salvaged; /* node `former` cannot return: this is its own directory, after a salvage */
-    /* True for a copy of a ring's only member, until its seeds have had time to report a larger
-     * cluster. Meanwhile `copy` and `birth_mark` are still those of the original. */
+    /* True if this directory is a copy of a ring's only member, and its seeds have not yet had time
+     * to report that the cluster has grown. Meanwhile `copy` and `birth_mark` are still those of
+     * the original. */
     bool unchecked;
     bool needs_new_uuid; /* an `unchecked` copy at a new address still has the old cluster UUID */
     uint64_t own_birth_mark; /* this directory's creation time; birth_mark after the check */

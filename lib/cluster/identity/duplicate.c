@@ -3,9 +3,9 @@
  * directories is a copy. Also stops it if its directory lacks synced writes
  * (identity/watermarks.h).
  *
- * Both nodes log an error, and the one whose session began later stops. It refuses requests,
- * ignores all messages and sends none, so it counts for no quorum and no vote. It also records that
- * its directory is a copy, so its next session joins as a new node (directory.h).
+ * Both nodes log an error, and the one whose session began later stops. The stopped node refuses
+ * requests, ignores all messages and sends none, so it counts for no quorum and no vote. It also
+ * records that its directory is a copy, so its next session joins as a new node (directory.h).
  */
 #include <inttypes.h>
 #include <string.h>

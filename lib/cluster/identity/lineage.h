@@ -9,12 +9,12 @@
  * 1. A session enters the lineage before it sends its first watermark. Sessions that send none
  *    never enter. So sessions that reach no member, such as inspections of a backup, do not push
  *    out the old entries that reveal the directory's age.
- * 2. Before a session writes anything else, it records the end of the previous session. A watermark
- *    above its session's end proves that the directory lacks synced writes. A full list drops its
- *    oldest session, and keeps that session's end as `dropped`. The watermark of an unlisted
- *    session is compared with `dropped`.
- * 3. KV_RESTORED begins a new era, because the operator has accepted the loss. Watermarks of
- *    earlier eras prove nothing.
+ * 2. Before a session writes anything else, it records the end of the previous session. If a
+ *    watermark is above the recorded end of its session, the directory lacks synced writes. A full
+ *    list drops its oldest session, and keeps that session's end as `dropped`. The watermark of an
+ *    unlisted session is compared with `dropped`.
+ * 3. The era is a number that each open with KV_RESTORED raises. Watermarks of earlier eras prove
+ *    nothing, because the operator has accepted the loss of writes.
  * 4. A session without a write-ahead log loses its last Paxos votes in a crash. It sets the flag
  *    `unlogged` before it votes, and clears the flag with its last write. If the next session finds
  *    the flag set, that session continues like one from a backup (repair/restored.h).

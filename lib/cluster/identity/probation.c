@@ -46,9 +46,9 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
     err = kvi_backup_is_from(lsm, me->mem,
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
-    /* Members may remember a later session of this node. That must not stop a restored backup on
-     * probation, even if it was restarted without KV_RESTORED. Once stopped, it would join as a new
-     * node at its next start. */
+    /* Members may remember a later session of this node. Gossip about that session must not stop a
+     * restored backup on probation, even if the backup was restarted without KV_RESTORED. A backup
+     * that was stopped as a duplicate would join as a new node at its next start. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -333,8 +333,9 @@ static bool has_majority(const kvi_identity *me)
     return 2 * alive > count;
 }
 
-/** Returns true if the ring document has this node's new address, and each member is alive, lost,
- *  or known only at its address in the document. */
+/** Returns true if two conditions hold. First, the ring document has this node's new address.
+ *  Second, each member is alive, is lost, or is known only at the address that the document gives
+ *  for it. */
 static bool follows_document(const kvi_identity *me)
 {
     uint32_t count;

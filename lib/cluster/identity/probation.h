@@ -9,29 +9,29 @@
  * 2. The node refuses clients and joining nodes, because its ring document would give them the
  *    addresses of the originals.
  * 3. Meanwhile the node sends inquiries (inquiry.h) to its seeds and to the addresses in the ring
- *    document. If the original of any copy answers, the probation ends in this session only if
- *    every member has a copy (4).
+ *    document. If the original of any copy answers, the timeouts below no longer apply. In this
+ *    session, the probation can then end only if every member has a copy.
  * 4. If there is a copy of every member, and no seed leads to an original, the voters record the
  *    new addresses. That ends the probation, because no node then has an original's address.
- * 5. If members that are no copies answer, the probation ends once they have reported no copy's
- *    original as alive or suspected for KVI_INQUIRY_STEADY_NS. If no seed leads to these members,
- *    the node first waits for each seed that is not in the ring document, because a copy of such a
- *    member may yet start there.
+ * 5. Members that are not copies may answer. The probation then ends when, for
+ *    KVI_INQUIRY_STEADY_NS, these members have not reported the original of any copy as alive or
+ *    suspected. If no seed leads to these members, the node first waits for each seed that is not
+ *    in the ring document, because a copy of such a member may yet start at that seed.
  * 6. If only copies answer, and they are a majority of the voters, the probation ends after
- *    KVI_PROBATION_SILENT_NS. While a seed with a new address is silent, it lasts until
+ *    KVI_PROBATION_SILENT_NS. While a seed with a new address is silent, the probation lasts until
  *    KVI_PROBATION_LONGEST_NS after the last copy was found, because that seed may be a copy with a
  *    newer ring document. The node waits equally long for a failed copy to return, because ending
- *    the probation with a copy of every member (4) is safer than a timeout.
+ *    the probation with a copy of every member is safer than a timeout.
  * 7. Copies that know each other's sessions go on working together when one of them has ended its
  *    probation. The other copy's probation ends when a member lists it at its new address. That
  *    member's ring document may arrive later, so the copy keeps refusing clients and joining nodes
  *    until it has adopted the document.
  * 8. A node on probation ignores the sessions that its backup remembers. Gossip would spread them
  *    with the addresses of the originals, and the copies would later send messages there.
- * 9. A copy that has ended its probation cannot be told from an ordinary member until it lists this
- *    node at its new address. From then on, a seed that is exactly that copy's address counts as a
- *    copy. A seed that reaches it under another name may still lead to an original, because a host
- *    name may stand for several nodes.
+ * 9. Another copy that has ended its probation looks like an ordinary member, until it lists this
+ *    node at this node's new address. From then on, a seed that is exactly the other copy's address
+ *    counts as a copy. A seed that reaches the other copy under another name may still lead to an
+ *    original, because a host name may stand for several nodes.
  *
  * The timeouts above mean that originals that are stopped or cannot be reached count as gone. If
  * they may return, the operator must open the backups with KV_NEW_CLUSTER (backup.h).
@@ -81,8 +81,8 @@ bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const ch
                             unsigned tag, kvi_wire_reader messages);
 
 /** Returns false if an envelope must be refused, because restored backups on probation and other
- *  nodes are kept apart. Nodes on probation send a substitute for the cluster's UUID. If such an
- *  envelope is accepted, *h gets the real UUID. */
+ *  nodes are kept apart. The envelopes of nodes on probation carry a substitute for the cluster's
+ *  UUID. If an envelope with the substitute is accepted, *h gets the real UUID. */
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 
 /** Returns true if the voters must not record the members' new addresses yet: some member has no
