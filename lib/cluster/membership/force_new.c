@@ -2,8 +2,8 @@
  * Continues with a new cluster after the majority of the voters was lost for good (membership.h).
  *
  * 1. Without a majority no ring document can be decided, so no member can be declared lost in it.
- *    This node records the request on its disk instead, together with the epoch. The record does
- *    not apply to later documents.
+ *    This node records the request on its disk instead, together with the epoch. The record is void
+ *    once the node has a document of a later epoch.
  * 2. If the store is then opened with KV_RESTORED, the operator has confirmed that the members are
  *    lost. If the remaining voters are no majority, the ring continues without the recorded
  *    members, under another UUID. So even if a majority was alive, the two clusters never mix.

@@ -6,14 +6,15 @@
  * 1. With each document the node stores its trail: the epochs and checksums of its last documents
  *    (peers/trail.h).
  * 2. The node accepts nothing from a node of another history: no document, notice of removal,
- *    gossip or data. Neither side wins, because each may have acknowledged writes. A copy that
- *    joins is judged by the document that it came with.
+ *    gossip or data. Neither side wins, because each may have acknowledged writes. A copied
+ *    directory that joins is judged by the ring document in that directory.
  * 3. The node also drops an envelope whose HISTORY message proves neither the same history nor a
- *    fork. To either kind of envelope it answers with its own last entry, so that the sender can
- *    compare the trails and send the entries that settle the question.
+ *    fork. The node answers both a forked and an inconclusive envelope with the last entry of its
+ *    own trail, so that the sender can compare the trails and send the entries that settle the
+ *    question.
  * 4. Each envelope is checked on its own, so a fork leaves no state once one side has stopped.
- * 5. The trail restarts if a document that skips an epoch comes without one, or if the stored
- *    document has none.
+ * 5. The trail starts afresh if a document that skips an epoch arrives without a trail, or if the
+ *    stored document has no trail.
  *
  * All functions run on the node's owner thread.
  */
@@ -47,7 +48,8 @@ static void append(kvi_buf *record, kvi_trail_entry entry)
 
 /** Sets m->history.next to the history of ring documents that ends in `document`. This node's
  *  history, `own`, is kept only if `document` descends from it. The received history, `other`,
- *  shows whether it does. If `other` is inconclusive, the caller's `is_child` decides. */
+ *  normally shows whether `document` descends from `own`. If `other` is inconclusive, the argument
+ *  `is_child` gives the answer. */
 static int encode(kvi_membership *m, kvi_trail_entry document, kvi_slice own, bool is_child,
                   kvi_slice other)
 {

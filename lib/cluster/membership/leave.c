@@ -6,10 +6,10 @@
  *    on disk. Its next session with a network joins as a new node (identity/directory.h). A session
  *    with KV_RESTORED keeps the node id, and so stays removed.
  * 2. The data stays on the disk. The node refuses requests, sends none, and can be closed.
- * 3. If a node that was removed or declared lost still sends messages as a member, they have no
- *    effect. The receiver tells it of its removal, but sends at most one such notice per
- *    KVI_MEMBERSHIP_REPEAT_NS. The notice names the node's session, so a different node that has
- *    its address by now ignores it.
+ * 3. A node that was removed or declared lost may still send messages as a member. These messages
+ *    have no effect. The receiver tells the sender of its removal, but sends at most one such
+ *    notice per KVI_MEMBERSHIP_REPEAT_NS. The notice names the node's session, so a different node
+ *    that has taken over the address ignores the notice.
  * 4. All members that the removed node knows may have left the cluster, or have moved. So the
  *    notice contains a proof that its sender has a ring document of this cluster. With that proof,
  *    a node accepts the notice from an unknown node or address.
@@ -82,7 +82,8 @@ bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *an
 
 int kvi_leave_open(kvi_membership *m, kvi_lsm *lsm)
 {
-    /* Read the record into the buffer of its write, as if this session had written it. */
+    /* Read the record of the removal into m->removed_write, as if this session had written the
+     * record. */
     kvi_buf *bytes = &m->removed_write.bytes;
     int err = kvi_record_read(lsm, KVI_RECORD_REMOVED, bytes);
 

@@ -1,15 +1,15 @@
 /*
- * Remembers that keys have lost all their replicas (membership.h). The ring document shows that
- * only until the lost members are replaced, which may take less than a second.
+ * Remembers that keys have lost all their replicas (membership.h). The ring document shows such a
+ * loss only until the lost members are replaced, which may take less than a second.
  *
- * 1. Each member compares each document that it adopts with the previous one. It keeps the last
- *    loss for each number of replicas in a record, and reports it in its status. A node that joins
- *    later knows of none.
+ * 1. Each member compares each document that it adopts with the previous one. For each replication
+ *    factor n, the member stores the last loss in a record, and reports that loss in its status. A
+ *    node that joins later knows of no earlier loss.
  * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
  *    its write fails, the node tries again with the next document.
  * 3. A keyspace's n may change later, so n does not identify the affected keyspaces. A loss
- *    therefore has a 64-bit mask of these keyspaces. Unaffected keyspaces that share a set bit are
- *    listed as *exceptions*.
+ *    therefore names the affected keyspaces by a 64-bit mask, in which several keyspaces may share
+ *    a bit. Unaffected keyspaces whose bit is set are listed as *exceptions*.
  * 4. A KV_SERIALIZABLE cluster has no such loss, because each of its members has all keys.
  */
 #include "cluster/membership/impl.h"
@@ -89,9 +89,9 @@ static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t 
     return false;
 }
 
-/** Returns the number of partitions without a replica, or 0 if none has lost its last replica since
- *  `old`. Old owners count as replicas after a plan has cut over, because they keep their copies
- *  while they are members (rebalance/orphans.h). */
+/** If some partition has lost its last replica since the document `old`, returns the number of
+ *  partitions without a replica. Otherwise returns 0. Old owners count as replicas after a plan has
+ *  cut over, because they keep their copies while they are members (rebalance/orphans.h). */
 static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring,
                                const kvi_ring_space *space)
 {

@@ -10,18 +10,18 @@
  *    member of an unused cluster may switch to another cluster (bootstrap.c).
  * 2. The document of an epoch is decided by a majority of the voters of the previous document, in a
  *    Paxos register of its own (paxos/). No node proposes to that register, or votes on it, before
- *    the previous document is durable there. So each epoch has only one document, any majority can
- *    continue, and a minority changes nothing.
- * 3. A change is requested from a voter, and from another one if that does not answer. A voter
- *    applies each request to the newest document, and again to the next one if another change was
- *    decided first. A change that the newest document already contains does nothing, so one that
- *    was requested from two voters is made once.
+ *    the node has stored the previous document durably. So each epoch has only one document, any
+ *    majority can continue, and a minority changes nothing.
+ * 3. A change is requested from a voter, and from another voter if the first does not answer. A
+ *    voter applies each request to the newest document, and again to the following document if
+ *    another change was decided first. A change that the newest document already contains does
+ *    nothing. So a change that was requested from two voters is made only once.
  * 4. A cluster starts to serve at its first request, provided that it has as many members with
  *    weight as the default keyspace has replicas. A store without a network needs only itself. A
  *    node that joins later must prove that messages to its address reach it. It is first a member
- *    without weight; a plan gives it its weight (decisions/advance.c). If the ring is full, its
- *    partitions are split first (decisions/changes.c).
- * 5. A joining node asks its seeds in turn, with back-off, forever. The reason why it is not
+ *    without weight; a plan gives it its weight (decisions/advance.c). If the ring has too few
+ *    partitions for another member, the partitions are split first (decisions/changes.c).
+ * 5. A joining node asks its seeds in turn, with back-off, forever. The reason why the node is not
  *    admitted is logged, and reported to waiting requests.
  * 6. At most KVI_CHANGES_MAX changes wait for a decision; more are refused with KV_EBUSY. A change
  *    that is not requested again is dropped after KVI_CHANGE_AGE_NS.
@@ -180,8 +180,9 @@ struct kvi_membership {
     uint64_t opened_ns;
     bool seeds_are_foreign; /* this directory is a copy, and a seed belongs to another cluster */
     bool wait_logged;       /* the reason why this node is not admitted has been logged */
-    /** The epoch in which this node last forwarded a JOIN, and the time of its first forward in
-     *  that epoch. The time since then selects the voter that gets the next JOIN. */
+    /** The epoch in which this node last forwarded a JOIN to a voter, and when it first did so in
+     *  that epoch. The time elapsed since forwarding_since selects the voter that gets the next
+     *  JOIN. */
     uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
     uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
@@ -244,8 +245,8 @@ void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_de
 void kvi_adopt_delta(kvi_membership *m);
 void kvi_requests_receive_answer(kvi_membership *m, const kvi_wire_change_answer *answer);
 void kvi_plans_end_fulfilled(kvi_membership *m);
-/** Takes note of the epoch in an envelope of a member. If the member is ahead, asks for its
- *  document; if it is behind, sends it this node's. */
+/** Takes note of the epoch in an envelope of a member. If the member has a newer ring document,
+ *  asks for that document. If the member has an older one, sends this node's document. */
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
 
 /** Takes note that an envelope of a client has arrived. Sends the client the ring document if it
@@ -257,18 +258,19 @@ void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
 
-/** Handles an envelope, and returns true, if it asks which cluster this store is in, or answers the
- *  same question from this node (question.c). Also tells a new client what this node is waiting for
- *  (waiting.c). address: the sender's; "": unknown. trusted: the sender has the same history of
- *  ring documents. */
+/** Handles the question which cluster this store is in, or another store's answer to that question
+ *  (question.c). Returns true if the envelope is either of the two. Also tells a new client what
+ *  this node is waiting for (waiting.c). address: the sender's; "": unknown. trusted: the sender
+ *  has the same history of ring documents. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
                        kvi_wire_reader messages, bool trusted);
 
 /** Handles a report of kv_connect_failed(). */
 void kvi_membership_connect_failed(kvi_membership *m, const char *address, int err,
                                    const char *why);
-/** Takes note that a message was refused because its sender was not authenticated. This changes
- *  only the details of failed requests, until a message is accepted. */
+/** Takes note that a message was refused because its sender was not authenticated. The only effect
+ *  is that the error details of failed requests mention the refusal, until a message is
+ *  accepted. */
 void kvi_membership_refused_unauthenticated(kvi_membership *m);
 /** Takes note that a message has arrived from this address, so the node there does not refuse the
  *  handshake. */
@@ -285,10 +287,10 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
  *  documents. Returns true if the envelope must be dropped. address: the sender's; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member waits for a seed to report its ring epoch. A copy of a
- *  ring's only member then also waits until it has recorded the directory as its own. send: also
- *  asks those seeds again. late: the wait for the members has timed out, so only seeds that are not
- *  members are still awaited. */
+/** Returns true while a starting member waits for a seed to report its ring epoch. For a copy of a
+ *  ring's only member, the result stays true until the node has also recorded the directory as its
+ *  own. send: also asks the awaited seeds again. late: the wait for the members has timed out, so
+ *  only seeds that are not members are still awaited. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
 /** Takes note of the epoch of a member or seed, if this node is starting. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);

@@ -8,8 +8,8 @@
  * no cluster.
  *
  * 1. Every store answers, whatever its state: also a client, a removed node, a copy that joins, and
- *    a backup on probation. Answering changes no state. These four kinds report epoch 1, because
- *    they would not hand out their ring document.
+ *    a backup on probation. Answering changes no state. These four kinds of store report epoch 1,
+ *    because they would not hand out their ring document.
  * 2. A node that has heard from a cluster, but is not admitted yet, reports that a cluster exists,
  *    without an epoch. A founder that gets such a second-hand answer does not repeat it to others.
  *    Otherwise nodes that restart in turn could keep up the rumour of a cluster long after its end.

@@ -1,6 +1,6 @@
 /*
- * Lets a member without data join again after the voters have removed it, because they did not
- * reach it (decisions/gone_members.c).
+ * Lets a member without data join again after the voters have removed it as unreachable
+ * (decisions/gone_members.c).
  *
  * 1. The node is told that it was removed (leave.c). It then asks for admission again, under the
  *    same node id, and its requests continue meanwhile.
@@ -33,8 +33,8 @@ static void searched(kvi_store_scan *scan)
     kvi_rejoin *r = KVI_CONTAINER_OF(scan, kvi_rejoin, pager.scan);
     kvi_membership *m = KVI_CONTAINER_OF(r, kvi_membership, rejoin);
 
-    /* A node with data cannot rejoin, so it stops when it is next told that it was removed. After a
-     * failed scan, that message starts the scan again. */
+    /* A node with data cannot rejoin, so it stops when it is next told that it was removed. If the
+     * scan for data has failed, the next notice of removal starts the scan again. */
     if (scan->err || scan->count > 0) {
         r->state = scan->count > 0 ? KVI_REJOIN_NEVER : KVI_REJOIN_NONE;
     } else if (kvi_slice_bytes(scan->from)[0] == KVI_KEYSPACE_DEFAULT) {

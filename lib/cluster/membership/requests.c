@@ -1,7 +1,7 @@
 /*
- * Requests of this node to change the ring (requests.h): passes on the answers of the voters.
- * spaces.c has the requests for keyspaces, plans.c those about plans, and this file the one to
- * begin serving.
+ * Passes the voters' answers on to this node's requests to change the ring (requests.h). spaces.c
+ * handles the requests for keyspaces, and plans.c the requests about plans. This file handles the
+ * request that the cluster begin to serve.
  */
 #include <stdio.h>
 

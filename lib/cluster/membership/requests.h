@@ -3,7 +3,7 @@
  * lost, or to remove this node. Another request asks all members for their progress with a plan.
  *
  * A request belongs to the requester, which must keep it unchanged until done() is called. done()
- * is called once, on the node's owner thread; if the node closes, with KV_ECANCELED.
+ * is called once, on the node's owner thread. If the node closes first, the result is KV_ECANCELED.
  */
 #ifndef KVI_MEMBERSHIP_REQUESTS_H
 #define KVI_MEMBERSHIP_REQUESTS_H
@@ -16,8 +16,8 @@
 /** A request to find, create or drop a named keyspace. Finding or creating ends when the keyspace
  *  is in this node's ring document, or with KV_ECONFLICT (it has another policy), KV_ETOOBIG (there
  *  are too many) or KV_EUNAVAILABLE (no majority of the voters answered in time). Dropping ends
- *  when it is no longer in that document, or with KV_ENOENT (it was not there), KV_ENOTSUP (a
- *  member is too old) or KV_EUNAVAILABLE. */
+ *  when the keyspace is no longer in that document, or with KV_ENOENT (it was not there),
+ *  KV_ENOTSUP (a member is too old) or KV_EUNAVAILABLE. */
 typedef struct kvi_space_request {
     kvi_list link;
     bool drop;

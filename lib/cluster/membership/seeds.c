@@ -1,14 +1,15 @@
 /*
  * What this node knows of its seeds, and why members do not answer. The transport reports failed
- * connections (kv_connect_failed()). This file names the cause in the details of failed requests,
- * and tells bootstrap.c whether a seed may have a cluster.
+ * connections (kv_connect_failed()). This file names the cause in the error details of failed
+ * requests, and tells bootstrap.c whether a seed may have a cluster.
  *
- * 1. An error detail names one seed: the one that a node waits for before it creates a cluster, or
- *    else the one with the gravest fault. A fault never replaces a detail that a seed has sent.
- * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create one
- *    remembers the refusal even if that seed stops. It forgets the refusal when another node asks
- *    it for admission.
- * 3. If no seed has a usable address, none was asked, so a cluster may exist as well.
+ * 1. An error detail names one seed: the seed that the node waits for before it creates a cluster,
+ *    or else the seed with the gravest fault. The text about a fault never replaces an error detail
+ *    that a seed has sent.
+ * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create a
+ *    cluster remembers the refusal even if that seed stops. It forgets the refusal when another
+ *    node asks it for admission.
+ * 3. If no seed has a usable address, no seed was asked, so here too a cluster may exist.
  * 4. A seed that can be reached may belong to a cluster until it answers otherwise (question.c).
  *    With KV_TRANSPORT_REPORTS, a seed counts as reachable unless a failure was reported. Without
  *    that flag, a silent seed counts as unreachable.
@@ -31,8 +32,8 @@
  * that it is in no cluster. */
 enum fault { DENIES, SILENT, DOWN, INVALID, REFUSES };
 
-/** Copies as much of text as fits. Escapes control characters, so that a detail stays one line and
- *  reveals a stray newline in a seed's address. */
+/** Copies as much of text as fits. Escapes control characters, so that an error detail stays one
+ *  line and reveals a stray newline in a seed's address. */
 static const char *escaped(const char *text, char *out, size_t cap)
 {
     size_t len = 0;
@@ -197,8 +198,8 @@ void kvi_seeds_forget_faults(kvi_membership *m)
 
 /* --- in a cluster ----------------------------------------------------------------------------- */
 
-/** Returns true if this is the address of a member, or of a seed of a client. That seed may be a
- *  port forward, and the client's only way to the cluster. */
+/** Returns true if this is the address of a member, or of a seed of a client. A client's seed
+ *  counts because it may be a forwarded port, and the client's only way to the cluster. */
 static bool is_of_cluster(const kvi_membership *m, const char *address)
 {
     for (uint32_t i = 0; m->cluster->outside && i < m->local->join.seed_count; i++)

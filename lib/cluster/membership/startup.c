@@ -2,14 +2,16 @@
  * A starting member first checks that its ring document is the newest, because its directory may be
  * an old copy. With an old document it could wrongly act as the only voter or replica.
  *
- * 1. While the node waits for its watermarks (identity/watermarks.h, 3), it also asks its seeds for
- *    their epochs (question.c). A backup on probation asks its members in that way, too.
- * 2. If any of them has a higher epoch, the node is *behind* until it has adopted such a document,
- *    without a time limit. Meanwhile it serves no request, and neither proposes nor votes.
+ * 1. While the node asks the members how far it had synced (identity/watermarks.h), it also asks
+ *    its seeds for their epochs (question.c). A backup on probation asks its members in that way,
+ *    too.
+ * 2. If a seed or member reports a higher epoch, the node is *behind* until it has adopted a
+ *    document of that epoch. There is no time limit. Meanwhile it serves no request, and neither
+ *    proposes nor votes.
  * 3. If a member at that epoch remembers a watermark whose writes the directory has, the directory
- *    is intact, and the node was only away. It may then stay one epoch behind, because deciding the
- *    last document may still need its vote. A backup whose original runs (a restore drill,
- *    identity/probation.h) does not wait at all.
+ *    is intact, and the node was only away. The node may then stay one epoch behind, because
+ *    deciding the last document may still need its vote. A backup whose original runs (a restore
+ *    drill, identity/probation.h) does not wait at all.
  * 4. The only member of a ring has decided each document itself. If it is behind, it must be an old
  *    copy, and stops. It does so even with KV_RESTORED, because its document lists no other member
  *    whose backup could be restored with it.
@@ -20,9 +22,9 @@
  *    nodes, and awaits the document from them. It must not contact the node that reported the
  *    epoch, because the original cluster would accept the backup and its writes.
  * 7. A copy of a ring's only member keeps its identity if no seed reports a newer ring
- *    (identity/directory.h, 4). It then records that the directory is its own. At another address
- *    it first adopts its document under a new UUID. After a crash between the two writes, the next
- *    session repeats both.
+ *    (identity/directory.h, 4). It then records that the directory is its own. If the copy runs at
+ *    another address than its original, it first writes its ring document under a new UUID. After a
+ *    crash between the two writes, the next session repeats both.
  *
  * All functions run on the node's owner thread.
  */
@@ -33,8 +35,9 @@
  * the default timeout of its first request.
  *
  * A backup is known to be old, so it waits longer, with or without KV_RESTORED. The longer wait
- * requires KV_TRANSPORT_REPORTS. Without failure reports, each seed that has not started would keep
- * the backups of a cluster from finding each other in time (identity/probation.h). */
+ * requires KV_TRANSPORT_REPORTS. Without failure reports, every seed that has not started would
+ * cost the full wait, and the backups of a cluster would not find each other in time
+ * (identity/probation.h). */
 #define SEEDS_NS        (3 * KVI_SECOND_NS)
 #define BACKUP_SEEDS_NS (29 * KVI_SECOND_NS)
 
@@ -57,9 +60,10 @@ static void skip_seed(kvi_membership *m, const char *address)
             m->startup.seeds &= ~(UINT64_C(1) << i);
 }
 
-/* Stops waiting for a seed whose connection has failed, with one exception. A failure after the
- * wait for members is a timeout, so the seed may only be slow. The only member of a ring then keeps
- * waiting, because only a seed can tell it that it is outdated. */
+/* Stops waiting for a seed whose connection has failed. There is one exception. If the failure
+ * comes after the wait for the members has ended, it is a timeout, and the seed may only be slow.
+ * The only member of a ring keeps waiting for such a seed, because only a seed can reveal that the
+ * member is outdated. */
 void kvi_startup_seed_failed(kvi_membership *m, const char *address)
 {
     uint32_t members = 0;
@@ -188,8 +192,8 @@ static void tick(void *module)
         m->local->port->directory_checked(m->local->user);
     } else if (m->startup.address[0] != '\0' && !m->identity->probation.on &&
                m->identity->probation.known_epoch == 0) {
-        /* Ping the node that reported the higher epoch by its address, because it may not be in
-         * this node's old ring. Its answer brings the newer document. */
+        /* Ping the node that reported the higher epoch. Use its address, because that node may not
+         * be in this node's old ring. Its answer brings the newer document. */
         kvi_gossip_ping_address(m->local->gossip, m->cluster->now_ns, m->startup.address,
                                 m->local->gossip_port);
     }
