@@ -9,32 +9,34 @@
  *    and wall_ms + apart_ms the latest. So no timestamp lies in the future, and no value expires
  *    early.
  * 3. A node that has just started knows nothing of the other clocks. It asks each member that it
- *    hears from. Its time is *checked* once one of these holds: it agrees with more than half of
- *    the clocks; it was adopted from a node with a checked time; all members have answered. From
- *    then on, a member that has not answered yet counts as agreeing. Until the time is checked:
+ *    hears from. The node's time is *checked* once one of these holds: the time agrees with more
+ *    than half of the clocks; the time was adopted from a node with a checked time; all members
+ *    have answered. From then on, a member that has not answered yet counts as agreeing. Until the
+ *    time is checked:
  *    - Requests to strong keyspaces wait while a living member has not answered. Once one member
  *      has answered, each other one is awaited for at most KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS.
  *    - In other keyspaces, writes that depend on the time wait, and so do responses with a value
  *      that expires. They wait for at most KVI_CLUSTER_TIME_WAIT_NS after a member's first message.
  *    - Timestamps are above those of all removed tombstones (stamp_bound.h), however far behind the
  *      clock is.
- * 4. Members without data are not asked, because they may run on any machine. Such a member, like a
- *    client, gives its own clock no vote once another node has answered. A distant member
- *    (peers/neighbours.h) is asked only on first contact while the time is unknown, or by a client
- *    that gets its member list from it.
+ * 4. Members without data are not asked, because they may run on any machine. Once another node has
+ *    answered, a member without data or a client gives its own clock no vote. A distant member
+ *    (peers/neighbours.h) is asked in two cases only: on first contact while the time is unknown,
+ *    and by a client that gets its member list from that member.
  * 5. A store without other nodes uses its own clock.
  * 6. The verdict on this node's clock (right, wrong or disputed) is logged once it has lasted for
  *    KVI_CLUSTER_TIME_LOG_NS.
- * 7. A value has certainly expired if the time is checked and two clocks have agreed on it, or if
- *    no other member has a vote. Otherwise the time may be wrong by any amount, and the *steady*
- *    period decides: the time since the last jump, or since a member with an unknown clock was
- *    heard, whichever is shorter. Expiry is also certain if a value's time to live fits in that
- *    period. If the value was written before the period, it has outlived its time to live. If it
- *    was written later, its expiry was computed from the clock that now judges it.
+ * 7. An expiry by the cluster time is certain if the time is checked and two clocks have agreed on
+ *    it, or if no other member has a vote. Otherwise the time may be wrong by any amount. An expiry
+ *    is then certain only if the value's time to live fits in the *steady* period. That period
+ *    began when the time last jumped, or when a member with an unknown clock was last heard,
+ *    whichever is later. If the value was written before the period, it has outlived its time to
+ *    live. If it was written later, its expiry was computed from the clock that now judges it.
  * 8. Nodes exchange expiries as dates, so a node cannot keep an offset from the wall clock as a
- *    standalone store does. But if its machine has lost the date, its own clock continues from the
- *    store's time (lsm/store_time.h). That is only a lower bound, so it advances to any later time
- *    that a member reports. Statistics and the log still judge the machine's clock.
+ *    standalone store does. But if the machine has lost the date, the node's own clock continues
+ *    from the store's time (lsm/store_time.h). The store's time is only a lower bound, so the
+ *    node's clock advances to any later time that a member reports. Statistics and the log still
+ *    judge the machine's clock.
  *
  * All functions run on the node's owner thread.
  */
@@ -46,8 +48,8 @@
 #include "cluster/port/timer.h"
 #include "cluster/vclock/clock_select.h"
 
-/* How often a node looks for peers whose time it should request: normally, and while the cluster
- * time is known and the verdict on its own clock is stable. */
+/* How often a node looks for peers whose time it should request. IDLE_CHECK_NS applies while the
+ * cluster time is known and the verdict on the node's own clock is stable; otherwise CHECK_NS. */
 #define KVI_CLUSTER_TIME_CHECK_NS          KVI_SECOND_NS
 #define KVI_CLUSTER_TIME_IDLE_CHECK_NS     (5 * KVI_SECOND_NS)
 /* Pause between two requests for the time to the same node. */

@@ -1,11 +1,11 @@
 /*
- * Finds out whether the store has data, for a ring document whose adoption depends on that. A job
- * reads the store, and the document is then received again, like a delayed message.
+ * Finds out whether the store has data, when the adoption of a ring document depends on the answer.
+ * A job reads the store, and the document is then received again, like a delayed message.
  *
  * 1. The result is used only during that second delivery of the document, and only if nothing was
  *    written to the store since the job began.
- * 2. The document is dropped if there was such a write, if memory is short, or if a search is
- *    already running. The node keeps asking for admission, so it gets the document again.
+ * 2. The document is dropped if the store was written meanwhile, if memory is short, or if a search
+ *    is already running. The node keeps asking for admission, so it gets the document again.
  *
  * Runs on the node's owner thread, except for search_run().
  */

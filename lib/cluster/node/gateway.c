@@ -136,9 +136,10 @@ static bool is_seed_address(const kvi_node *n, const char *address)
     return false;
 }
 
-/** Implements kvi_peers.relay. A client sends an envelope directly to a seed only if it is meant
- *  for no particular node. Others are relayed even if they have a seed's address, because a member
- *  has the same address if both transports use the same port. */
+/** Implements kvi_peers.relay. A client bypasses its gateway only for an envelope that goes to a
+ *  seed's address and is meant for no particular node. An envelope for a particular member is
+ *  relayed even if it goes to a seed's address. If a gateway uses the same port for both
+ *  transports, its member address equals its seed address. */
 static int send_relayed(void *user, const char *address, uint64_t node, const kvi_slice *parts,
                         size_t count, int urgency)
 {

@@ -10,7 +10,7 @@
  *    fragments work from end to end. Both ends keep their envelopes short enough to be relayed in
  *    one message of the cluster's transport.
  * 2. A RELAY is the only message of its envelope, and is unwrapped before the checks of receive.c.
- *    These apply to the inner envelope.
+ *    Those checks apply to the inner envelope.
  * 3. The gateway names the role of the client's credential, but at most KV_ROLE_ADMIN. So nothing
  *    that arrives at its listener can join, vote or speak for a member (roles.h).
  * 4. A member accepts a RELAY only from a member, and a gateway relays only to the addresses of
@@ -19,10 +19,12 @@
  * 5. Every member, including the gateway, knows the client by an address that has the gateway's
  *    node id and the client's name: "(via 597fbe5620d88d76)127.0.0.1:50712#3".
  * 6. A client first sends plain envelopes to its seeds. A gateway wraps everything that it sends to
- *    a client in a RELAY, so the client learns that it must relay, too. The client uses one
- *    gateway, until that fails or is silent for KVI_CLIENT_SUSPECT_NS, and another seed answers.
+ *    a client in a RELAY, so the client learns that it must relay, too. The client keeps to one
+ *    gateway. It switches only if that gateway fails or is silent for KVI_CLIENT_SUSPECT_NS, and
+ *    another seed answers.
  * 7. A RELAY without an envelope does what kv_unreachable() does on a direct connection. So a
- *    client suspects a stopped member at once, and the sessions of a client end with it.
+ *    client suspects a stopped member at once, and the members end a client's sessions when the
+ *    client disconnects.
  *
  * Runs on the node's owner thread.
  */
@@ -47,7 +49,7 @@ typedef struct kvi_gateway {
 int kvi_gateway_open(kvi_node *n, const kvi_node_config *config, void (*wake)(void *node))
     KVI_NODISCARD;
 /** Stops the listener, if there is one. The node's transport must still run, because the listener's
- *  thread wakes it. */
+ *  thread wakes that transport. */
 void kvi_gateway_close(kvi_gateway *g);
 
 /** If a message from the node's own transport begins with a RELAY, handles it and returns true. */

@@ -1,8 +1,8 @@
 /*
  * The listener of a gateway (gateway.h): a second transport, for clients only, on a thread of its
  * own. The node's owner waits inside the application's transport, which may have no descriptor to
- * poll, so the owner cannot wait for both. The thread also keeps TLS handshakes out of the
- * application's event loop.
+ * poll, so the owner cannot wait for both transports. The thread also keeps TLS handshakes out of
+ * the application's event loop.
  *
  * 1. Received messages wait in a mailbox of their own, so clients cannot displace the messages of
  *    members. A full mailbox pauses the client's connection.

@@ -10,9 +10,10 @@
  * 2. Asking for the node costs as many thread switches as one call saves. So a call asks only after
  *    KVI_LOAN_STREAK calls that have not overlapped, each of which began within KVI_LOAN_NS of the
  *    one before.
- * 3. Another thread with work for the node recalls it. The borrower returns it after its step.
- * 4. The node's thread also recalls it when no call has ended for KVI_LOAN_NS. So messages and
- *    timers wait for at most twice that time.
+ * 3. Another thread with work for the node recalls it. The borrower then returns the node after the
+ *    current step.
+ * 4. The node's thread also recalls the node when no call has ended for KVI_LOAN_NS. So messages
+ *    and timers wait for at most twice that time.
  *
  * Any thread may call the functions, unless a comment names one.
  */
@@ -25,8 +26,8 @@
 
 #define KVI_LOAN_STREAK 8u
 /* The longest pause between two blocking calls for which the node stays lent. No thread answers
- * messages meanwhile. So it is far below KVI_LINK_QUEUE_NS, or a peer would take the delay for a
- * queue. */
+ * messages during such a pause. So this limit must be far below KVI_LINK_QUEUE_NS, or a peer would
+ * mistake the delay for a queue on the link. */
 #define KVI_LOAN_NS     (5 * KVI_MS_NS)
 
 enum kvi_loan_state {
@@ -62,7 +63,7 @@ bool kvi_loan_take(kvi_loan *l) KVI_NODISCARD;
 /** Counts a call that could not borrow the node. Returns true if KVI_LOAN_STREAK calls have
  *  followed each other closely, so that it is worth asking for the node. */
 bool kvi_loan_pays(kvi_loan *l, uint64_t now_ns) KVI_NODISCARD;
-/** Asks the node's thread to lend the node, and returns true, if the state is OWN. The caller then
+/** If the state is OWN, asks the node's thread to lend the node, and returns true. The caller then
  *  wakes that thread, and calls kvi_loan_await(), which returns once the caller has the node. */
 bool kvi_loan_ask(kvi_loan *l) KVI_NODISCARD;
 void kvi_loan_await(kvi_loan *l);
@@ -75,8 +76,9 @@ bool kvi_loan_is_borrower(const kvi_loan *l);
  *  owner, which may still be the borrower. */
 void kvi_loan_recall(kvi_loan *l);
 
-/** Called by the node's thread in state ASKED. Lends the node, and sleeps until it is returned.
- *  Recalls it if no call ends for idle_ns, which is KVI_LOAN_NS except in tests. */
+/** Called by the node's thread in state ASKED. Lends the node, and sleeps until the node is
+ *  returned. Recalls the node if no blocking call ends for idle_ns, which is KVI_LOAN_NS except in
+ *  tests. */
 void kvi_loan_grant(kvi_loan *l, uint64_t idle_ns);
 
 /** Returns whether another thread waits for the owner to give the node up. */

@@ -32,8 +32,8 @@ typedef struct kvi_mail {
     kvi_list link;
     bool proved;  /* the transport has authenticated the peer */
     uint8_t role; /* kv_peer.role */
-    /* If not 0, this is no message, but a report of kv_connect_failed() with this error. `bytes`
-     * then has its text, with a NUL. */
+    /* If not 0, this entry is not a message, but a report of kv_connect_failed() with this error.
+     * `bytes` then holds the text of the report, with a NUL. */
     int failure;
     char *address; /* "": unknown */
     kvi_slice bytes;

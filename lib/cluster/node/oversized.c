@@ -1,9 +1,9 @@
 /*
  * Handles messages that are too long to be sent, or longer than their receiver accepts
- * (peers/peers.h). To limit the log, a refusal is logged only if the receiver's session has refused
- * no shorter message. A request that waits for the message fails at once, instead of resending it
- * until the timeout. Only a PREPARE and a REGISTER are left to time out, because their writes were
- * checked before (jobs/value_limits.h).
+ * (peers/peers.h). To limit the log, a refusal is logged only if the message is the shortest one
+ * refused so far for the receiver's session. A request that waits for the message fails at once,
+ * instead of resending it until the timeout. Only a PREPARE and a REGISTER are left to time out,
+ * because their writes were checked before (jobs/value_limits.h).
  *
  * Runs on the owner thread.
  */
@@ -28,8 +28,9 @@ static void refuse_apply(kvi_node *n, const kvi_peers_oversized *u)
     kvi_node_to_asker(n, &from, &m);
 }
 
-/** Fails a forwarded write that is too long to send, as if the receiver had refused it. It would
- *  have done so, because its limits for values and batches are below its limit for messages. */
+/** Fails a forwarded write that is too long to send, as if the receiver had refused it. The
+ *  receiver would indeed refuse the write, because its limits for values and batches are below its
+ *  limit for messages. */
 static void refuse_forward(kvi_node *n, const kvi_peers_oversized *u)
 {
     static const char why[] = "the write is longer than the node accepts: open the nodes with more "

@@ -1,8 +1,8 @@
 /*
  * Queues the relayed messages that the transport of a gateway (gateway.h) has refused with
- * KV_EBUSY. Their client does not see the refusal, and would repeat them only after a timeout.
- * Without these queues, a transport with small buffers would lose most fragments of every large
- * value.
+ * KV_EBUSY. The client that sent a message does not see the refusal, and would repeat the message
+ * only after a timeout. Without these queues, a transport with small buffers would lose most
+ * fragments of every large value.
  *
  * 1. Each member has a queue of its own, which keeps the order. So a slow member delays no other
  *    member.

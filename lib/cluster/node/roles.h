@@ -1,6 +1,7 @@
 /*
  * Enforces roles (KV_ROLE_…). The transport names the role of each envelope's credential. The
- * holder of a node's credential is trusted to follow the protocol. Other holders are not:
+ * holder of a node's credential is trusted to follow the protocol. The holders of other credentials
+ * are not trusted:
  *
  * 1. They are clients (clients/client_session.h), never members. If they send under a member's node
  *    id, the whole envelope is refused, and does not count as a sign of life.
@@ -11,8 +12,8 @@
  *    new cluster start serving.
  * 4. A writer makes versions itself, so it can give any key any value.
  *
- * A refused message is counted and dropped. libkv never sends one that its role forbids
- * (port/role.h).
+ * A refused message is counted and dropped. libkv itself never sends a message that its role
+ * forbids (port/role.h).
  *
  * Runs on the node's owner thread.
  */

@@ -1,7 +1,8 @@
 /*
- * Saves the state of the node's replica from one session to the next, and reads it before the node
- * runs: the Merkle trees (antientropy/trees.h), which are the last writes of a node that closes,
- * and the generations of partitions (replica/stored/generations.h).
+ * Carries the state of the node's replica from one session to the next. The Merkle trees
+ * (antientropy/trees.h) are saved as the last writes of a closing node. Before the node runs again,
+ * this file reads the trees and the tombstone generations of the partitions
+ * (replica/stored/generations.h).
  */
 #include "cluster/antientropy/trees.h"
 #include "cluster/node/impl.h"

@@ -81,9 +81,10 @@ bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wi
         return true;
     if (from->standing == KVI_WIRE_FROM_CLIENT)
         return kvi_client_session_may_send(&n->local, m->kind, from->header.epoch);
-    /* After a restore from a backup, members still address this node's session from before the
-     * restore, until it sees that session in their gossip and refutes it. Accept that gossip from
-     * unknown members too, because all current members may have joined after the backup. */
+    /* After a restore from a backup, members still send to the session that this node had before
+     * the restore. They stop only when this node has seen the old session in their gossip, and has
+     * refuted it. Accept that gossip from unknown members too, because all current members may have
+     * joined after the backup. */
     if (from->standing == KVI_WIRE_FROM_NEWER && m->kind == KVI_WIRE_GOSSIP)
         return n->watermarks.restored || n->cluster.status == KVI_STATUS_BEHIND;
     return kvi_wire_may_send(m->kind, from->standing) && meets_condition(n, from, m);

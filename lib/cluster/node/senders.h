@@ -2,9 +2,9 @@
  * The sender of an envelope: its *standing* at this node, such as member, client or stranger. The
  * standings are those of enum kvi_wire_sender, and the rows of wire/kinds.h say what each may send.
  *
- * A member whose messages come from another address may have moved, or may be a copy. Gossip tells
- * which (decisions/addresses.c). Until that is known, its gossip is accepted only if the sender
- * address inside the gossip equals the one that the transport reports.
+ * A member whose messages come from another address may have moved, or may be a copy. Gossip
+ * reveals which is the case (decisions/addresses.c). Until then, gossip from the new address is
+ * accepted only if the sender address inside the gossip equals the one that the transport reports.
  *
  * Runs on the node's owner thread.
  */

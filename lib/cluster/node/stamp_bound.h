@@ -1,10 +1,11 @@
 /*
  * Stores the *stamp bound* as one of the node's own records: a last-write-wins stamp above all
- * tombstones that this node may have agreed to remove (tombstones/gc.h, 8).
+ * tombstones that this node may have agreed to remove (tombstones/gc.h). Until other clocks have
+ * confirmed its time, the node stamps new writes above the bound.
  *
  * The bound is the time of a tombstone collection, so it is never ahead of the clock. No write
- * waits for it, and a node without collections has no such record. It matters only after a restart
- * with a clock that is far behind, until other clocks have corrected that.
+ * waits for it, and a node without collections has no such record. The bound matters only after a
+ * restart with a clock that is far behind, until the other clocks have corrected the node's time.
  *
  * Runs on the node's owner thread.
  */
@@ -28,9 +29,9 @@ void kvi_stamp_bound_deinit(kvi_stamp_bound *b);
  *  KV_ENOMEM. */
 int kvi_stamp_bound_open(kvi_stamp_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Begins to write the present time as the bound on the stamps of removed tombstones, unless the
- *  stored bound is within KVI_HLC_DRIFT_MAX_MS of it. The sync of any later write makes it
- *  durable. */
+/** Begins to write the present time as the bound on the stamps of removed tombstones. Does nothing
+ *  if the stored bound is within KVI_HLC_DRIFT_MAX_MS of the present time. The sync of any later
+ *  write makes the new bound durable. */
 void kvi_stamp_bound_renew(kvi_stamp_bound *b);
 
 #endif

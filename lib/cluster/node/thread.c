@@ -63,8 +63,9 @@ bool kvi_node_is_self(const kvi_node *n)
 
 /* --- blocking calls ----------------------------------------------------------------------- */
 
-/** Tries to borrow the node from its thread, and returns true if the caller is now its owner. No
- *  other call or request is then in progress, except one whose post will recall the node. */
+/** Tries to borrow the node from its thread, and returns true if the caller is now its owner. After
+ *  a success, no other call or request is in progress, or else that call's post will make the
+ *  borrower return the node. */
 static bool borrow(kvi_node *n)
 {
     kvi_loan *l = &n->loan;

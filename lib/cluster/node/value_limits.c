@@ -5,8 +5,8 @@
  *    (remote/remote.h). So it needs no message of its own.
  * 2. A member is asked when a write first needs its limit. The answer holds for the member's
  *    session, because only a restart changes a budget.
- * 3. Writes wait for the answer only during its first PATIENCE_NS. So a member that has stopped
- *    delays them once, and not until the failure detector suspects it.
+ * 3. Writes wait for the answer for at most PATIENCE_NS after the member was asked. So a stopped
+ *    member delays writes only once, instead of until the failure detector suspects the member.
  *
  * Runs on the owner thread.
  */
