@@ -3,10 +3,10 @@
  *
  * Addresses change hands: a container gets the former address of another one, a name service has
  * old data, or a host name stands for several nodes. A connection made at such a time leads to the
- * wrong node. It would stay open, because both ends work. So a node asks each member that it sends
- * to for its node id (IDENTIFY). It does so after a lost connection, a new address or a restart of
- * the member, and otherwise every KVI_ADDRESS_CHECK_PERIOD_NS. If another node answers, the
- * transport is told to reconnect (kv_transport.reroute).
+ * wrong node. That connection would stay open, because both ends work. So a node asks each member
+ * that it sends to for its node id (IDENTIFY). The node asks after a lost connection, a new address
+ * or a restart of the member, and otherwise every KVI_ADDRESS_CHECK_PERIOD_NS. If another node
+ * answers, the transport is told to reconnect (kv_transport.reroute).
  *
  * 1. Only the node that has received a request can answer it, because its token is random. So no
  *    node can end the connection between two others, and a late answer does not end a later
@@ -26,9 +26,9 @@
 #include "cluster/peers/local.h"
 #include "cluster/wire/envelope.h"
 
-/* Pause before an unanswered request is repeated. It doubles each time: up to
- * KVI_ADDRESS_CHECK_FREQUENT_NS for the first KVI_ADDRESS_CHECK_FREQUENT requests, then up to
- * KVI_ADDRESS_CHECK_PERIOD_NS. */
+/* Pause before an unanswered request is repeated. The pause doubles each time. Its limit is
+ * KVI_ADDRESS_CHECK_FREQUENT_NS for the first KVI_ADDRESS_CHECK_FREQUENT requests, and
+ * KVI_ADDRESS_CHECK_PERIOD_NS after that. */
 #define KVI_ADDRESS_CHECK_PAUSE_NS    (250 * KVI_MS_NS)
 #define KVI_ADDRESS_CHECK_FREQUENT    20u
 #define KVI_ADDRESS_CHECK_FREQUENT_NS (5 * KVI_SECOND_NS)

@@ -8,8 +8,9 @@
 /* The approximate minimum overhead of an envelope with one object, besides the object and its
  * key. */
 #define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
-/* If a full transport refuses a new fragment, it is tried again after this pause, and does not
- * count as sent. After REFUSALS_MAX refusals in a row it counts, so that the envelope can fail. */
+/* If a full transport refuses a new fragment, the fragment is tried again after this pause, and
+ * does not count as sent. After REFUSALS_MAX refusals in a row it does count as sent, so that the
+ * transfer of the envelope can fail. */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
 /* However small its window is, a link may have this many fragments of client requests in flight;
@@ -214,7 +215,7 @@ static void note_resent(kvi_link *l, const kvi_wire_fragmenter *s, uint64_t now_
     l->carried = (kvi_recent){0};
 }
 
-/** Sends one fragment of an envelope, and frees the envelope if that was complete or has failed.
+/** Sends one fragment of an envelope. Frees the envelope if its transfer is complete or has failed.
  *  KV_ENOTFOUND: no fragment is due. Other errors are those of the transport. */
 static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64_t now_ns)
 {
@@ -270,8 +271,9 @@ static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
 }
 
 /** Sends the fragments that the window allows. The peer reassembles only a few envelopes at a time,
- *  so only the oldest KVI_PEERS_FRAGMENTERS_MAX of each class, requests and background work, are
- *  sent. Envelopes of requests are interleaved; background envelopes go one after the other. */
+ *  so only the oldest KVI_PEERS_FRAGMENTERS_MAX envelopes of each class are sent. The two classes
+ *  are requests and background work. Envelopes of requests are interleaved; background envelopes go
+ *  one after the other. */
 static void send_fragments(kvi_peers *p, kvi_peer *peer, kvi_peers_queued_fn *is_queued,
                            uint64_t now_ns)
 {

@@ -25,7 +25,7 @@ static inline size_t kvi_peers_whole_max(const kvi_peers *p, const kvi_peer *pee
 }
 
 /** Returns how many bytes of background work may be in flight on a link. While requests wait for a
- *  saturated link, that is the minimum, because a larger burst would delay them. */
+ *  saturated link, returns the minimum window, because a larger burst would delay the requests. */
 static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi_peer *peer)
 {
     return p->crowded && kvi_link_is_narrow(&peer->link, p->now_ns)

@@ -109,8 +109,9 @@ static bool awaits_receipt(const kvi_link *l)
  * the receipt are expected to have arrived. */
 static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 {
-    /* Use took_ns only if it is recent, which it is while longest_ns has not expired. least_ns
-     * would not show that, because urgent receipts renew it without updating took_ns. */
+    /* Use the last round trip, took_ns, only if it is recent. It is recent as long as longest_ns
+     * has not expired. least_ns cannot serve for this test, because urgent receipts renew least_ns
+     * without updating took_ns. */
     uint64_t took_ns = kvi_recent_greatest(&l->longest_ns, now_ns, 0) ? l->took_ns : 0;
 
     l->stalled_ns = now_ns + KVI_LINK_STALLED_NS;
@@ -170,9 +171,9 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
     uint64_t wait_ns = idle_ns + idle_ns / 8 + MARGIN_NS;
     uint64_t pause_ns = kvi_max_u64(wait_ns, KVI_LINK_LONG_QUEUE_NS);
 
-    /* A probe (receipt) that was sent after the message has returned, so the message has arrived or
-     * is lost. If there was a queue, it has only just arrived, so the peer gets some more time to
-     * answer. */
+    /* A probe (receipt) was sent after the message, and has returned. So the message has arrived or
+     * is lost. If there was a queue, the message has only just arrived, so the peer gets some more
+     * time to answer. */
     if (sent_ns < l->confirmed_ns)
         return queue_ns > 0 && now_ns < sent_ns + idle_ns + queue_ns +
                                             kvi_min_u64(queue_ns, 2 * KVI_LINK_LONG_QUEUE_NS)

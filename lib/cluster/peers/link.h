@@ -5,12 +5,13 @@
  * busy sender queues a RECEIPT behind its messages, and the peer echoes it through its own queue.
  * Receipts and the acknowledgements of fragments are the samples of all estimates (base/recent.h).
  *
- * 1. The *distance* is the round trip without queueing: that of the last urgent receipt, which
- *    overtakes the queues, or any shorter one since. The rest of a round trip is the *queue*.
+ * 1. The *distance* is the round trip without queueing: it is measured by the last urgent receipt,
+ *    which overtakes the queues. Any shorter round trip since then replaces the measurement. The
+ *    rest of a round trip is the *queue*.
  * 2. The *window* is the bytes that the link carries in its least round trip plus a short target
- *    queue. Until a queue appears it is doubled, so that a sender discovers the capacity. It
- *    shrinks while the queue exceeds the target, whichever traffic is the cause, as in LEDBAT
- *    (Shalunov et al., RFC 6817).
+ *    queue. Until a queue appears, the window is doubled, so that a sender discovers the capacity.
+ *    The window shrinks while the queue exceeds the target, whichever traffic is the cause, as in
+ *    LEDBAT (Shalunov et al., RFC 6817).
  * 3. On a link that keeps the order, a returned receipt shows that all earlier messages, and the
  *    peer's immediate answers to them, have arrived or are lost. On a link that reorders, a request
  *    may be repeated too early, which only wastes bytes.
@@ -20,8 +21,9 @@
  *    returning, the queue is known and no probes are sent; they would use a fifth of a slow link.
  * 5. Some queues, such as a socket's, let no urgent message overtake. So the wait for a receipt
  *    also includes twice the transmission time of the bytes ahead of it, in both directions. Bytes
- *    that arrive during the wait extend it by their transmission time only once. Otherwise a peer
- *    that can send but not receive could postpone the deadline faster than time passes.
+ *    that arrive during the wait extend the wait by only their transmission time, not twice that
+ *    time. Otherwise a peer that can send but not receive could postpone the deadline faster than
+ *    time passes.
  *
  * Pure. Times are monotonic. known_ns: the round trip as gossip has measured it; 0: unknown.
  */
@@ -119,9 +121,9 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
 /** Returns a probe (receipt) that the caller must queue now, behind all envelopes that
  *  kvi_link_count() has counted. */
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns);
-/** Returns an urgent receipt, a probe that bypasses the queues. probe: it directly follows a queued
- *  receipt from kvi_link_ask(). If only the urgent one returns, the link has a queue; if neither
- *  does, it has failed. */
+/** Returns an urgent receipt, which is a probe that bypasses the queues. If `probe` is set, the
+ *  urgent receipt directly follows a queued receipt from kvi_link_ask(). If only the urgent receipt
+ *  then returns, the link has a queue. If neither returns, the link has failed. */
 kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns);
 /** Handles a receipt that has returned. Ignores one that is older than the last confirmed one, or
  *  that this node cannot have sent. */

@@ -22,8 +22,8 @@
 
 #define KVI_SEEDS_MAX 64u
 
-/* The shortest time before a peer is again sent a ring document, a request for one, or the session
- * id of this node. */
+/* The shortest pause before this node repeats one of these messages to a peer: a ring document, a
+ * request for a ring document, or this node's session id. */
 #define KVI_MEMBERSHIP_REPEAT_NS (300 * KVI_MS_NS)
 
 /* The first pause between two attempts to join. Each further one is 1.5 times as long, up to the

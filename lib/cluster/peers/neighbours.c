@@ -35,9 +35,9 @@ static candidate *find(const choice *c, uint64_t node)
     return low < c->count && c->all[low].node == node ? &c->all[low] : NULL;
 }
 
-/** Makes a and b neighbours. b also becomes the node that pings a in every period, if a has no such
- *  node yet. To balance the load, b also takes that duty from a node that pings at least two
- *  members more than b. */
+/** Makes a and b neighbours. If `a` has no watcher yet, `b` becomes its watcher: the node that
+ *  pings `a` in every period. To balance the load, `b` also replaces a watcher that pings at least
+ *  two members more than `b` does. */
 static void link_pair(const choice *c, candidate *a, candidate *b)
 {
     a->neighbour |= b->node == c->node;

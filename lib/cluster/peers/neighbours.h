@@ -9,9 +9,9 @@
  * 3. A member without partitions is the neighbour of the members that stand 1, 2, 4, 8, … places
  *    before and after it in the order of node ids. So any number of members may wait for
  *    partitions, and no member gets more than its share of their probes.
- * 4. The choice depends on the ring document alone, and is mutual. Exactly one neighbour of a
- *    member, its *watcher*, pings it in every period; the member is that neighbour's *ward*. Lost
- *    members take no part.
+ * 4. The choice depends on the ring document alone, and is mutual. Each member has exactly one
+ *    neighbour that pings it in every gossip period. That neighbour is the member's *watcher*, and
+ *    the member is the watcher's *ward*. Lost members take no part.
  * 5. To a client that is not a member, all members of a larger ring are distant.
  *
  * All functions run on the node's owner thread.

@@ -8,8 +8,9 @@
  *
  * 1. An envelope begins with a HISTORY, unless the receiver's session is known to have the same
  *    ring document as the sender. So requests carry no HISTORY while the ring does not change.
- * 2. A HISTORY has the sender's last entry. If the receiver may be behind, it also has the few
- *    entries before that, and those around the epoch that the receiver has shown last.
+ * 2. A HISTORY has the sender's last entry. If the receiver may be behind, the HISTORY also has a
+ *    few entries before the last one, and the entries around the epoch that the receiver last
+ *    reported.
  * 3. A HISTORY that precedes a whole ring document has all entries that the receiver lacks.
  *
  * Pure: any thread.
