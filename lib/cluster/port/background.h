@@ -3,17 +3,18 @@
  * waits for: hints, anti-entropy, moving partitions, removing tombstones.
  *
  * 1. The window of a link limits the bytes in flight on it (peers/link.h). An object that exceeds
- *    the window travels in short fragments (peers/peers.h, 4).
+ *    the window travels in short fragments (peers/peers.h).
  * 2. The steps that this node begins are charged to the rate limit kv_options.transfer_rate. A step
  *    begins only when the bytes of the earlier ones are within that limit.
  * 3. The window does not reflect an overloaded CPU or disk. So background work *yields* while
- *    requests wait at this node, or for it: steps then begin only in one eighth of each second, and
- *    have a quarter of the window.
+ *    requests wait at this node, or wait at other nodes for this one: steps then begin only in one
+ *    eighth of each second, and have a quarter of the window.
  * 4. A node without requests, such as a newcomer, would not notice that the nodes that send it
  *    data, its *donors*, are overloaded. So donors report their overload with each answer.
  *
- * The results of these functions change without kvi_timers_invalidate(). So a module asks when it
- * begins or ends a step, and never in the `due_ns` of a timer. Runs on the node's owner thread.
+ * The results of these functions change without kvi_timers_invalidate(). So a module calls them
+ * when it begins or ends a step, and never in the `due_ns` of a timer. Runs on the node's owner
+ * thread.
  */
 #ifndef KVI_PORT_BACKGROUND_H
 #define KVI_PORT_BACKGROUND_H
@@ -43,7 +44,7 @@ static inline uint64_t kvi_background_turn_ns(const kvi_cluster *c)
 
 /** Returns how many bytes of background work may be in flight to or from a member, at most `most`.
  *  A single object may exceed the result. If a transfer rate is set, the result is at most the
- *  bytes of half a second. */
+ *  bytes that this rate allows in half a second. */
 static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, size_t most)
 {
     if (c->transfer.rate > 0)

@@ -6,8 +6,8 @@
  *                       -> kvi_pager_resume() -> kvi_pager_read() …
  *
  * 1. One page is read at a time. The pager is not changed or released until `done` is called.
- * 2. The result is in `scan` (effects.h): err, count, more and holes. The caller may set its `at`
- *    and `around`, which stay set for later pages.
+ * 2. The result is in `scan` (effects.h): err, count, more and holes. The caller may set scan.at
+ *    and scan.around, which stay set for later pages.
  * 3. A length that does not fit the page is a bug of the port, and fails an assertion.
  *
  * Runs on the node's owner thread.

@@ -8,9 +8,9 @@
  * 1. A pause begins when the answer could have arrived, one round trip after the request was sent.
  *    So a distant member is asked no more often than a near one.
  * 2. A resend is not due while the request or its answer is in transit, because a second copy would
- *    only queue behind the first. Such a wait counts as no try. A message is in transit while its
- *    fragments are sent (kvi_cluster.in_transit), and while it is in a queue of the transport or of
- *    the network (kvi_cluster.queued).
+ *    only queue behind the first. Waiting for a message in transit does not count as a try. A
+ *    message is in transit while its fragments are sent (kvi_cluster.in_transit), and while it is
+ *    in a queue of the transport or of the network (kvi_cluster.queued).
  *
  * Runs on the node's owner thread.
  */
@@ -29,8 +29,8 @@ static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
-/** Returns when to check an overdue request again, if its last copy or the answer may still be in a
- *  queue. Returns 0 if neither is queued. */
+/** If the last copy of an overdue request, or its answer, may still be in a queue, returns when to
+ *  check again. Otherwise returns 0. */
 static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
 {
     if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))

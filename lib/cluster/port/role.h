@@ -20,8 +20,8 @@ static inline const char *kvi_role_name(unsigned role)
     return names[role];
 }
 
-/** Returns KV_EACCES if this node's role is weaker than `needed`. The detail begins with "cannot "
- *  and `action`. */
+/** Returns KV_EACCES if this node's role is weaker than `needed`. The thread's error detail then
+ *  begins with "cannot " and `action`. */
 static inline int kvi_role_check(const kvi_cluster *c, unsigned needed, const char *action)
 {
     if (c->role <= needed)

@@ -3,20 +3,22 @@
  * and look for tombstones and expired values. A scan reads in steps of KVI_SCAN_STEP_BYTES. It pays
  * for each step with time, and no step begins until the earlier ones are paid for.
  *
- * 1. A step costs at least the time of its bytes at the rate of its kind.
+ * 1. Each kind of scan has a rate limit. A step costs at least the time that its bytes take at that
+ *    rate.
  * 2. A step also costs a multiple of its duration, so the budget adapts to a slow or busy disk.
- *    Scans may use all the time of an idle node, and half while it serves requests. They get an
- *    eighth if requests wait (background.h, 3), the disk is slow, the engine throttles writers, or
- *    a step has taken half a second while requests were served. Verification gets at most a
- *    quarter. The duration of one step causes a pause of at most ten seconds.
+ *    Scans may use all the time of an idle node, and half while it serves requests. Scans get an
+ *    eighth of the time if requests wait (background.h), the disk is slow, the engine throttles
+ *    writers, or a step has taken half a second while requests were served. Verification gets at
+ *    most a quarter. The duration of one step causes a pause of at most ten seconds.
  * 3. Steps are ordinary jobs of the executor. They wait behind the jobs of requests and flushes,
  *    and take turns with compactions. That wait counts towards their duration.
- * 4. Verification waits for the other scans, but they do not wait for it. It slows to an eighth
- *    while requests wait, trees are rebuilt or replicas are repaired.
+ * 4. Verification waits for the other scans, but they do not wait for verification. Verification
+ *    slows to an eighth of its speed while requests wait, trees are rebuilt or replicas are
+ *    repaired.
  * 5. No scan starves, because all scans that wait for the budget resume together.
  *
- * The budget changes only when a step ends, so the `due_ns` of a timer may ask it. Runs on the
- * node's owner thread.
+ * The budget changes only when a step ends, so the `due_ns` of a timer may query the budget. Runs
+ * on the node's owner thread.
  */
 #ifndef KVI_PORT_SCAN_BUDGET_H
 #define KVI_PORT_SCAN_BUDGET_H
@@ -42,8 +44,9 @@ enum kvi_scan_kind {
     KVI_SCAN_VERIFY   /* checks tables or Merkle trees that are believed to be right */
 };
 
-/** Returns the *weight* of some objects, which is what a scan of them costs: their number, or their
- *  KiB if that is more. Thresholds of scans count weight, so they hold for any size of value. */
+/** Returns the *weight* of some objects, which is what a scan of them costs: their number or their
+ *  size in KiB, whichever is greater. The thresholds of scans are given as weights, so that they
+ *  hold for any size of value. */
 static inline uint64_t kvi_scan_weight(uint64_t keys, uint64_t bytes)
 {
     return kvi_max_u64(keys, bytes >> 10);

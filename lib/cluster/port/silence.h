@@ -1,7 +1,7 @@
 /*
- * Members that refuse the handshake, are too old, or have become another cluster, look like members
- * that are down. So the detail of a request that fails for lack of answers gets the cause, if one
- * is known.
+ * Explains why members do not answer. A member looks as if it were down if it refuses the
+ * handshake, runs a too old release, or now belongs to another cluster. So when a request fails for
+ * lack of answers, any known cause is appended to the request's error detail.
  *
  * Runs on the node's owner thread.
  */

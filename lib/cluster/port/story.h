@@ -4,12 +4,13 @@
  *
  *     request id=0c1f… at=m1 role=writer key=k step="prepare at m2"
  *
- * 1. Without the flag a line costs one test. Its arguments are not evaluated, and nothing is
- *    called.
+ * 1. Without KV_LOG_REQUESTS, a trace line costs one test. The line's arguments are not evaluated,
+ *    and nothing is called.
  * 2. A line changes nothing: it allocates no memory, and leaves the thread's error detail alone.
  *    Its arguments must have no effects either. Note that kvi_cluster.reachable has a side effect.
- * 3. `id` is that of a job. A replica uses the id in the message, so no message carries anything
- *    for the story. When a request goes on under another id, a line has both, as `id` and `link`.
+ * 3. `id` is the id of the job that runs the request. A replica logs the id that the message has
+ *    anyway, so messages need no extra field for tracing. When a request goes on under another id,
+ *    a line has both, as `id` and `link`.
  * 4. A key, or the name of a keyspace, is cut after KVI_STORY_KEY_MAX bytes. In every field, bytes
  *    that are not printable, or that mean something in a line, are written as %XX. A step does not
  *    repeat the key. Values are never logged.

@@ -31,7 +31,8 @@ uint64_t kvi_timers_due(const kvi_timers *t)
 }
 
 /* The assertion fails if a client's request has changed the time of a timer without calling
- * kvi_timers_invalidate(). It is enabled in the builds that also check the order of locks. */
+ * kvi_timers_invalidate(). The assertion is enabled in the builds that also check the order of
+ * locks. */
 void kvi_timers_check(const kvi_timers *t)
 {
 #ifdef KVI_CHECK_LOCKS

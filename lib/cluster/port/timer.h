@@ -2,22 +2,24 @@
  * Timers: how a module gets called when time has passed.
  *
  * A module defines a constant kvi_timer, and its owner adds that to a set. The module does not arm
- * its timer. It computes the time from its state, so that time is never stale. The jobs of one
- * module, of which there may be thousands, are ordered by a heap (base/heap.h), and the module's
- * time is that of the first one.
+ * its timer. Instead it computes the due time from its state, so the due time is never stale. A
+ * module may have thousands of jobs. It orders them in a heap (base/heap.h), and reports the due
+ * time of the first job.
  *
  * 1. The timers of a set run in the order in which they were added.
- * 2. A timer runs only when its own time has come, so `run` need not check that. The exception is
- *    a timer that `follows`.
+ * 2. A timer runs only when its own time has come, so `run` need not check that. The exception is a
+ *    timer with `follows` set, which runs whenever its set runs.
  * 3. A set may be a timer of another set (kvi_timers_nested).
  * 4. kvi_timers_next() remembers its result until kvi_timers_invalidate() is called, so idle
  *    modules cost a request nothing. The node invalidates after each timer, and after each message,
  *    post and storage request that is not part of a client's request. A module calls
- *    kvi_timers_invalidate() itself only if a client's request changes its time. The builds of the
- *    tests assert that the remembered result is right, after each phase that may change a time.
+ *    kvi_timers_invalidate() itself only if a client's request changes the module's due time. The
+ *    builds of the tests assert that the remembered result is right, after each phase that may
+ *    change a time.
  * 5. If a `due_ns` function calls kvi_timers_invalidate(), the result is cached only until
- *    kvi_timers_expire(). The node calls that when it has read the clock or done any work. So
- *    repeated requests of the application for the deadline ask the timers only once.
+ *    kvi_timers_expire(). The node calls that when it has read the clock or done any work. So the
+ *    timers are asked only once, even if the application queries the deadline repeatedly in
+ *    between.
  *
  * Times are monotonic, in nanoseconds; UINT64_MAX: never. Runs on the node's owner thread.
  */

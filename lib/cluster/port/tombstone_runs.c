@@ -7,8 +7,9 @@
 
 #define READERS_MAX     16u /* most scans that may add runs at a time; each write visits them all */
 #define FOUND_BYTES_MAX ((size_t)16 << 10) /* most memory of the runs that one reader finds */
-/* Puts may divide a run this many times. The next put drops the part above its key instead. So
- * writes that refill a deleted range leave few runs behind. */
+/* Puts may divide a run this many times. After that, a put drops the part of the run above the
+ * put's key, instead of keeping both parts. So writes that refill a deleted range leave few runs
+ * behind. */
 #define SPLITS_MAX      4u
 
 static bool is_below(kvi_slice a, kvi_slice b)
@@ -173,8 +174,8 @@ static void stop_keeping(kvi_run_reader *r)
     r->keeps = false;
 }
 
-/* Tells the scans in progress of a write to the keys from `first` to `last`, both inclusive. Their
- * snapshots may lack it, so they must cache no run there. */
+/* Tells the scans in progress of a write to the keys from `first` to `last`, both inclusive. The
+ * snapshots of these scans may lack the write, so the scans must not cache a run in that range. */
 static void tell_readers(kvi_runs *t, kvi_slice first, kvi_slice last)
 {
     KVI_LIST_EACH_SAFE(l, &t->readers) {

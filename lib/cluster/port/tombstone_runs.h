@@ -1,20 +1,25 @@
 /*
- * Tombstone runs: ranges of physical keys in which a survey (replica/answers/survey.h) has found no
- * value, so that later surveys skip them with one seek. Otherwise the reader of a queue would visit
- * all tombstones before its head, each time, until they are collected. The engine's own runs
- * (lsm/iter/deleted_runs.h) cannot serve here, because to the engine a tombstone is a value.
+ * A tombstone run is a range of physical keys that are all deleted or expired. A survey, which is a
+ * replica's scan for keys with a value (replica/answers/survey.h), caches the runs that it finds,
+ * so that later surveys skip each run with one seek. Without the cache, the reader of a queue would
+ * visit all tombstones before the queue's head on every read, until they are collected. The
+ * engine's own runs (lsm/iter/deleted_runs.h) cannot serve here, because to the engine a tombstone
+ * is a value.
  *
- * 1. A run describes only this node's store, and changes no answer. So a replica that has missed a
- *    delete still reports its value, and the get that follows finds the tombstones of the others.
+ * 1. A run describes only this node's store, and never changes the result of a scan. So a replica
+ *    that has missed a delete still reports its value, and the get that follows finds the
+ *    tombstones of the others.
  * 2. A write changes the runs when it is requested, which is before any scan can see it. A put
- *    divides its run. A run with a sum is forgotten at any change of its keys.
- * 3. A *reader* belongs to one scan, whose snapshot is taken when the reader begins. It has
- *    references to the runs of that moment, which never change.
- * 4. When a reader ends, the runs that it has found replace those that they overlap. Its snapshot
- *    may lack some writes, so it keeps no run between the lowest and the highest key of these
- *    writes.
+ *    divides the run that contains its key. A run that records the sum of its keys' hashes is
+ *    dropped if any of its keys changes.
+ * 3. A *reader* belongs to one scan, whose snapshot is taken when the reader begins. The reader
+ *    holds references to the runs that are cached at that moment. These runs are immutable.
+ * 4. When a reader ends, the runs that it has found replace the cached runs that they overlap. The
+ *    reader's snapshot may lack concurrent writes. So the reader caches no run between the lowest
+ *    and the highest key of those writes.
  * 5. Runs are only in memory, and may be forgotten at any time. Beyond their limit of memory,
- *    random ones are evicted. Without a run or a reader, they cost a write two loads.
+ *    random ones are evicted. While there is no run and no reader, the cache costs each write only
+ *    two memory loads.
  *
  * Runs on the node's owner thread, except for the functions that a scan's `visit` calls.
  */
@@ -89,7 +94,7 @@ static inline bool kvi_runs_are_used(const kvi_runs *t)
 }
 
 /** Reports a put or a delete of a key, before any scan can see it. A put divides the run that
- *  contains the key. If that run has a sum of its keys, any change drops it. */
+ *  contains the key. If that run has a sum of its keys, any change drops the run. */
 void kvi_runs_note_key(kvi_runs *t, kvi_slice key, bool removes);
 /** Reports a change of the keys in [from, to), and drops the runs that overlap them. */
 void kvi_runs_note_range(kvi_runs *t, kvi_slice from, kvi_slice to);
