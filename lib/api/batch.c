@@ -11,7 +11,8 @@
 /** Capacity in bytes above which an empty batch frees its buffers. */
 #define WARM_MAX ((size_t)512 << 10)
 
-/* The most that a commit of a KV_SERIALIZABLE cluster adds to each entry, and to the batch. */
+/* The maximum overhead of a commit in a KV_SERIALIZABLE cluster, in bytes: per entry, and per
+ * batch. */
 #define COMMIT_ENTRY_BYTES 42u
 #define COMMIT_OTHER_BYTES ((size_t)192 << 10)
 
@@ -23,9 +24,9 @@ void kvi_api_batch_settle(kv_batch *b)
     b->charged = now;
 }
 
-/** Makes space for `more` bytes in a buffer of the batch. The buffer gets no spare capacity beyond
- *  a size of `most` bytes. The block cache shrinks first, because the allocator may hold the old
- *  and the new buffer together. */
+/** Makes space for `more` bytes in a buffer of the batch. Spare capacity is added only up to a
+ *  total size of `most` bytes. The block cache shrinks first, because the allocator may hold the
+ *  old and the new buffer together. */
 static int reserve(kv_batch *b, kvi_buf *buf, size_t more, size_t most)
 {
     size_t growth = buf->cap <= WARM_MAX ? buf->cap : buf->cap / 8, cap;

@@ -132,8 +132,9 @@ int kvi_api_check_key(kvi_slice key)
     return KV_OK;
 }
 
-/** Returns KV_ETOOBIG with the limit that a value exceeds. The limit follows from the memory
- *  budget, except in the simulator, which may set a lower one. */
+/** Returns KV_ETOOBIG for a value that is too long, and names the exceeded limit in the error
+ *  detail. The limit follows from the memory budget, except in the simulator, which may set a lower
+ *  one. */
 KVI_COLD static int value_error(const kvi_api_store *s, size_t len)
 {
     if (len > KVI_API_VALUE_MAX)
@@ -327,7 +328,7 @@ static int check_known_fields(const kvi_api_store *s, const kv_op *op)
     return kvi_api_hashes_keys(s) ? check_for_placed(op) : check_for_ordered(s, op);
 }
 
-/** Checks an op that has a transaction, or a reserved field that is not 0. */
+/** Validates an op in two rare cases: it has a transaction, or its reserved field is not 0. */
 KVI_NOINLINE static int check_in_txn(const kvi_api_store *s, const kv_op *op, unsigned known)
 {
     int err;

@@ -14,7 +14,7 @@
 #define KVI_API_VALUE_MAX (64u << 20) /* a value is also limited to 1/8 of the memory budget */
 #define KVI_API_NAME_MAX  255u
 
-/** The fields of kv_op that a call supports. Some apply to only one layout. */
+/** The fields of kv_op that a call supports. Some apply to only one kind of store (layout). */
 enum {
     KVI_API_OP_DURABILITY = 1u << 0,
     KVI_API_OP_CONDITION = 1u << 1, /* includes context, KV_RETURN_CURRENT and KV_REQUIRE_CONTEXT */
@@ -22,10 +22,10 @@ enum {
     KVI_API_OP_SNAPSHOT = 1u << 3,
     KVI_API_OP_R = 1u << 4,
     KVI_API_OP_W = 1u << 5,
-    KVI_API_OP_TIMEOUT = 1u << 6, /* includes KV_PRIMARIES_ONLY */
+    KVI_API_OP_TIMEOUT = 1u << 6, /* this bit also stands for the flag KV_PRIMARIES_ONLY */
     KVI_API_OP_OVERWRITE = 1u << 7,
     KVI_API_OP_TXN = 1u << 8,     /* the call can be part of a transaction */
-    KVI_API_OP_TXN_OWN = 1u << 9, /* the call commits a transaction, which op may name */
+    KVI_API_OP_TXN_OWN = 1u << 9, /* the call commits a transaction, which op->txn may also name */
     KVI_API_OP_NO_WAIT = 1u << 10
 };
 
@@ -43,8 +43,8 @@ enum {
 int kvi_api_check_store(const kvi_api_store *s) KVI_NODISCARD;
 int kvi_api_check_handle(const kv *db) KVI_NODISCARD;
 
-/** Checks that this thread is neither inside a callback of the store nor its owner thread. Fails
- *  with KV_EDEADLK. */
+/** Checks that this thread is not inside a callback of the store, and is not the store's owner
+ *  thread. Fails with KV_EDEADLK. */
 int kvi_api_check_thread(const kvi_api_store *s) KVI_NODISCARD;
 
 /** Like kvi_api_check_thread(), with a fast path for the usual case. */
@@ -56,13 +56,13 @@ KVI_NODISCARD static inline int kvi_api_check_not_in_callback(const kvi_api_stor
     return kvi_api_check_thread(s);
 }
 
-/** Checks the handle and that the caller may wait. */
+/** Checks that the handle is valid, and that the calling thread is allowed to block. */
 int kvi_api_check_may_block(const kv *db) KVI_NODISCARD;
 /** Returns whether the caller may be an event loop or a callback, which must be able to open an
  *  iterator without waiting. */
 bool kvi_api_is_event_loop(const kvi_api_store *s);
 
-/** Checks that the store can be written to: KV_EREADONLY. Writes check it before their
+/** Returns KV_EREADONLY if the store cannot be written to. Writes call this before they check their
  *  arguments. */
 int kvi_api_check_writable(const kvi_api_store *s) KVI_NODISCARD;
 
@@ -91,8 +91,9 @@ KVI_NODISCARD static inline int kvi_api_check_struct(const char *name, uint32_t 
     return kvi_api_refuse_struct(name, size, known_size, flags, known_flags);
 }
 
-/** Checks an array of public structs, which may come from an older program: access its elements
- *  with kvi_struct_array_at(). All elements must have the size of the first one, and no flags. */
+/** Checks an array of public structs, which may have an older program's smaller struct size. So the
+ *  caller must access the elements with kvi_struct_array_at(). All elements must have the size of
+ *  the first one, and no flags. */
 int kvi_api_check_array(const char *name, const void *array, size_t count, size_t known_size)
     KVI_NODISCARD;
 
@@ -113,24 +114,24 @@ int kvi_api_check_bound(kvi_slice bound, const char *name) KVI_NODISCARD;
 int kvi_api_check_op(const kv *db, const kv_op *op, unsigned known) KVI_NODISCARD;
 
 /** Checks a call that waits for the cluster: the handle, that the store is a cluster node, and that
- *  op sets at most a timeout. op has the size of this version, or is NULL. call is the name for
- *  error details. */
+ *  op sets at most a timeout. op is NULL, or has the struct size of this library version. `call` is
+ *  the name to use in error messages. */
 int kvi_api_check_cluster_call(const kv *db, const kv_op *op, const char *call) KVI_NODISCARD;
 
-/** Checks that snap, which may be NULL, belongs to this store. name is that of the argument or
- *  field. */
+/** Checks that snap, which may be NULL, belongs to this store. `name` names the argument or field
+ *  in the error message. */
 int kvi_api_check_snapshot(const kvi_api_store *s, const kv_snap *snap, const char *name)
     KVI_NODISCARD;
 
 /** Returns KV_ENOTSUP, because a sharded cluster has no transactions. */
 int kvi_api_no_txn_error(void) KVI_NODISCARD;
 
-/** Checks that a call of this store can be part of txn. owner names the public struct that has txn
- *  and snap, for the error detail. */
+/** Checks that a call of this store can be part of txn. `owner` is the name of the public struct
+ *  that txn and snap came from, for the error message. */
 int kvi_api_check_txn(const kvi_api_store *s, const kv_txn *txn, const kv_snap *snap,
                       const char *owner) KVI_NODISCARD;
 
-/** Checks a time to live: 0, up to KV_TTL_MAX, or KV_TTL_NONE. */
+/** Checks a time to live: it must be from 0 to KV_TTL_MAX, or KV_TTL_NONE. */
 int kvi_api_check_ttl(uint64_t ttl_ms, const char *name) KVI_NODISCARD;
 
 /** Checks a number of replicas: up to KV_REPLICAS_MAX, KV_QUORUM or KV_ALL. */

@@ -10,7 +10,7 @@
  *    secret. An invented or damaged context, or that of another key, is refused with KV_EINVAL.
  * 3. In every layout, a call that fails without a version leaves the *failed context* in its
  *    result, which every write refuses. An empty context would let the next write replace any
- *    version, such as the lock of another holder.
+ *    version, such as a lock that another client holds.
  * 4. In a KV_SERIALIZABLE cluster, a version is the position of the write in the commit log. No
  *    power failure lets a position be reused, so there is no digest. All members have the same
  *    seed.
@@ -25,8 +25,8 @@
 
 #define KVI_API_CONTEXT_LEN 29u
 
-/** Returns the failed context, which has static storage. A failed call leaves it in its result, and
- *  every write refuses it. It is shorter than any real context. */
+/** Returns the invalid context that a failed call leaves in its result. Every write refuses this
+ *  context. It has static storage. It is shorter than any real context. */
 static inline kvi_slice kvi_api_failed_context(void)
 {
     return kvi_slice_of("failed", 6);
@@ -50,7 +50,8 @@ static inline bool kvi_api_version_eq(kvi_api_version a, kvi_api_version b)
     return a.seq == b.seq && a.digest == b.digest;
 }
 
-/** Writes the context for a version of the physical key to out. */
+/** Encodes a version of the physical key as the opaque context that the application gets, into
+ *  out. */
 void kvi_api_context_seal(const kv *db, kvi_slice key, kvi_api_version version,
                           uint8_t out[KVI_API_CONTEXT_LEN]);
 

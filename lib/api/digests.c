@@ -10,8 +10,8 @@
 
 int kvi_api_digests_init(kvi_api_digests *d, const kvi_mem *mem, size_t memory)
 {
-    /* The number of slots is odd, so that all are used even if only every second or fourth write
-     * has a large value. */
+    /* The number of slots is odd, so that all slots are used even if only every second or fourth
+     * write has a large value. */
     size_t count = kvi_min_size(memory / BUDGET_PER_SLOT, SLOTS_MAX) | 1;
     struct kvi_api_digest_slot *slots = kvi_mem_zalloc(mem, count, sizeof *slots);
 

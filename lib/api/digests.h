@@ -2,8 +2,8 @@
  * The digests of values, for the contexts of a standalone store (context.h). Hashing a large value
  * takes longer than the rest of a cached get, so the store remembers the digests of such values.
  *
- * 1. While a store is open, a key and a sequence number name one value. The cache ends with the
- *    store, because a later open may reuse the sequence numbers of lost writes.
+ * 1. While a store is open, a key and a sequence number name one value. The cache is discarded when
+ *    the store closes, because a later open may reuse the sequence numbers of lost writes.
  * 2. The cache is direct-mapped, and has no lock. A slot has the digest, and the digest XORed with
  *    a hash of the key and the sequence number. So a slot that two threads have written at once
  *    matches no lookup.
@@ -19,7 +19,8 @@
 #include "system/base/hash.h"
 #include "system/base/mem.h"
 
-/** Shorter values are hashed each time, so that they do not evict the others. */
+/** The hashes of values shorter than this are not cached, so that they do not evict those of long
+ *  values. */
 #define KVI_API_DIGESTS_LEN_MIN (8u << 10)
 
 typedef struct kvi_api_digests {
@@ -31,10 +32,11 @@ typedef struct kvi_api_digests {
 
 /** Allocates the cache for a store whose budget is `memory` bytes. Fails with KV_ENOMEM. */
 int kvi_api_digests_init(kvi_api_digests *d, const kvi_mem *mem, size_t memory) KVI_NODISCARD;
-/** Frees the cache. d may also be all zeros. */
+/** Frees the cache. d may also be a zeroed struct. */
 void kvi_api_digests_deinit(kvi_api_digests *d, const kvi_mem *mem);
 
-/** Returns the digest of the value that the published write seq has given to a physical key. */
+/** Returns the digest of the value that was written to a physical key at sequence seq. That write
+ *  must be published. */
 uint64_t kvi_api_digests_get(const kvi_api_digests *d, kvi_slice key, uint64_t seq, kvi_slice value,
                              int64_t expires_ms);
 

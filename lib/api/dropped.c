@@ -37,7 +37,7 @@ static int read_next_id(kvi_api_store *s, kvi_lsm_get *g, uint32_t *next)
 }
 
 /* A keyspace without a marker record was dropped, unless its id was still unused at the snapshot.
- * In that case the snapshot is older than the keyspace, and just shows no keys. */
+ * If the id was unused, the snapshot is older than the keyspace, and just shows no keys. */
 int kvi_api_check_not_dropped(const kv *db, uint64_t seq, uint8_t memory_only)
 {
     uint8_t key[KVI_API_MARKER_LEN];

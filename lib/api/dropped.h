@@ -1,7 +1,8 @@
 /*
  * Finds out whether a keyspace was dropped. A standalone store refuses to drop a keyspace that is
- * in use (space_use.h), but a KV_SERIALIZABLE member does not know the handles of other nodes. So a
- * read at such a member that finds nothing checks whether its keyspace still exists. Any thread.
+ * in use (space_use.h), but a KV_SERIALIZABLE member does not know which keyspaces other nodes have
+ * open. So if a read at such a member finds nothing, it checks whether the keyspace still exists.
+ * Any thread.
  */
 #ifndef KVI_API_DROPPED_H
 #define KVI_API_DROPPED_H
@@ -24,7 +25,7 @@ static inline bool kvi_api_may_be_dropped(const kv *db)
  *  the error of a read. memory_only is as in kvi_lsm_get. */
 int kvi_api_check_not_dropped(const kv *db, uint64_t seq, uint8_t memory_only) KVI_NODISCARD;
 
-/** Returns the code of a read that has found nothing in a snapshot: KV_ENOTFOUND, unless
+/** Returns the error code for a read that has found nothing in a snapshot: KV_ENOTFOUND, unless
  *  kvi_api_check_not_dropped() fails. */
 KVI_NODISCARD static inline int kvi_api_not_found(const kv *db, uint64_t seq, uint8_t memory_only)
 {

@@ -8,8 +8,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Returns the time to live of a put to db in ms; 0: no expiry. op may be NULL and has been
- *  checked. */
+/** Returns the time to live of a put to db in ms; 0: no expiry. op is NULL or already validated. */
 static inline uint64_t kvi_api_ttl(const kv *db, const kv_op *op)
 {
     uint64_t ttl_ms = op && op->ttl_ms ? op->ttl_ms : db->ttl_ms;

@@ -15,7 +15,7 @@ typedef struct kvi_api_key {
     uint8_t on_stack[KVI_API_KEY_SHORT + KVI_API_PREFIX_MAX];
 } kvi_api_key;
 
-/** Makes the physical key of user in db's keyspace. Fails with KV_ENOMEM. */
+/** Makes the physical key for the user's key `user` in db's keyspace. Fails with KV_ENOMEM. */
 int kvi_api_key_init(kvi_api_key *k, const kv *db, kvi_slice user) KVI_NODISCARD;
 void kvi_api_key_deinit(kvi_api_key *k, const kv *db);
 

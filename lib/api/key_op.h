@@ -1,6 +1,6 @@
 /*
  * The checked arguments of a get, put, delete, addition or touch. Blocking calls and submitted
- * requests share this form; after it, the layouts take different paths.
+ * requests share this form; from there on, each kind of store (layout) takes its own path.
  *
  *     op.c          the public calls: have the arguments checked, then call one of
  *     ordered_op.c    the engine, in the caller's thread
@@ -14,7 +14,7 @@
 /** A call on one key. Its bytes are borrowed from the caller, or owned by a kvi_api_submitted. */
 typedef struct kvi_api_key_op {
     uint8_t call;         /* KV_REQUEST_… */
-    kvi_slice key, value; /* the value of an addition is its delta (base/number.h) */
+    kvi_slice key, value; /* for kv_add(), `value` holds the delta (base/number.h) */
     const kv_op *op;      /* NULL: all defaults */
 } kvi_api_key_op;
 
@@ -40,9 +40,9 @@ static inline bool kvi_api_keeps_result(const kvi_api_key_op *ask, int err)
     return err == KV_ECONFLICT && ask->op && (ask->op->flags & KV_RETURN_CURRENT);
 }
 
-/** Returns true if err is the normal outcome of a read in a transaction. Like any read in a
- *  transaction, the result then gets no context at all, not even the one that marks a failed call.
- *  err is tested first, because op may be invalid after other codes. */
+/** Returns true if err is the normal outcome of a read in a transaction. As for any read in a
+ *  transaction, the result then gets no context, not even the special context that marks a failed
+ *  call. err is tested first, because op may be invalid after other codes. */
 static inline bool kvi_api_has_read_in_txn(const kvi_api_key_op *ask, int err)
 {
     return ((err == KV_ENOTFOUND && ask->call == KV_REQUEST_GET) ||
@@ -50,12 +50,13 @@ static inline bool kvi_api_has_read_in_txn(const kvi_api_key_op *ask, int err)
            ask->op && ask->op->txn;
 }
 
-/** Counts an acknowledged write, in a store of either layout. An addition or a touch counts as a
- *  put. */
+/** Counts an acknowledged write, in a standalone store or a cluster node. An addition or a touch
+ *  counts as a put. */
 void kvi_api_count_write(kvi_api_store *s, const kvi_api_key_op *ask);
 
 /* ordered_op.c: db's store is standalone, and the arguments have been checked. result may be NULL.
- * After a failure other than KV_ENOTFOUND the caller clears it, unless kvi_api_keeps_result(). */
+ * After a failure other than KV_ENOTFOUND the caller clears the result, unless
+ * kvi_api_keeps_result(). */
 
 /** Runs a get. With memory_only (see kvi_lsm_get), it returns KVI_AGAIN instead of reading the
  *  disk. If sync_seq is NULL, it waits until the version that it has read is synced. Otherwise the
@@ -66,12 +67,13 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, uint8_t memory_only, 
 /** Runs a write. On KV_OK it is readable, and result is filled. If sync_seq is NULL, a durable
  *  write is on disk on return, and a durable put or delete is on disk before any reader sees it.
  *  Otherwise the caller must sync up to *sync_seq, unless that is 0, before it reports any outcome.
- *  If later is NULL, the call waits during a write stall. Otherwise it never sleeps, and returns
- *  KVI_PENDING as kvi_api_try_write() does. */
+ *  If the argument `later` is NULL, the call waits during a write stall. Otherwise it never sleeps,
+ *  and returns KVI_PENDING as kvi_api_try_write() does. */
 int kvi_api_ordered_write(kv *db, const kvi_api_key_op *ask, kvi_api_deferred_write *later,
                           kv_result *result, uint64_t *sync_seq) KVI_NODISCARD;
 
-/** Checks that the context, if there is one, belongs to this key. Runs before the write begins. */
+/** Checks that the causal context, if the call has one, belongs to this key. Runs before the write
+ *  begins. */
 int kvi_api_ordered_check_context(const kv *db, const kvi_api_key_op *ask) KVI_NODISCARD;
 
 #endif

@@ -11,8 +11,9 @@
  *    puts and deletes unless its durability is KV_DISK. The sample is chosen by the number of
  *    requests that the thread's shard has counted, and is spread so that it does not coincide with
  *    a periodic pattern of the caller. The first request is always timed.
- * 2. Only successful requests are timed, including gets that find no value or siblings. Failed ones
- *    are counted by error code. Requests with invalid arguments are neither timed nor counted.
+ * 2. Only successful requests are timed, including gets that find no value, or that find siblings.
+ *    Failed ones are counted by error code. Requests with invalid arguments are neither timed nor
+ *    counted.
  * 3. Histograms are sharded like counters (counters.h), but over fewer shards, because a timed
  *    request takes far longer than the transfer of a cache line from another core.
  *
@@ -46,7 +47,8 @@ static inline bool kvi_api_latency_is_sample(uint64_t nth)
     return nth * UINT64_C(0x9e3779b97f4a7c15) < UINT64_MAX / KV_LATENCY_SAMPLE;
 }
 
-/** Returns the start time of the request, or KVI_API_UNTIMED. shard is this thread's. */
+/** Returns the start time of the request, or KVI_API_UNTIMED. shard holds the calling thread's
+ *  counters. */
 static inline uint64_t kvi_api_latency_begin(const kvi_api_store *s, const kvi_api_shard *shard,
                                              enum kvi_api_latency_kind what)
 {
@@ -79,7 +81,7 @@ static inline enum kvi_api_latency_kind kvi_api_latency_kind_of(uint8_t call)
                                        : KVI_API_TIME_PUT;
 }
 
-/** Returns the kinds of which the store times only a sample, as bits. */
+/** Returns a bit for each kind of call whose latency is measured only for a sample of the calls. */
 static inline unsigned kvi_api_latency_sampled_kinds(const kvi_api_store *s)
 {
     if (s->traits.in_cluster)

@@ -31,17 +31,19 @@ typedef struct kvi_api_space_info {
     char name[256];   /* "": the default keyspace */
 } kvi_api_space_info;
 
-/** Is called for each keyspace of a list. Returning an error ends the list. */
+/** Called for each keyspace while the keyspaces are listed. Returning an error stops the
+ *  listing. */
 typedef int kvi_api_space_visit_fn(void *user, const kvi_api_space_info *info);
 
-/** The iterator behind a kv_iter of a cluster node. */
+/** The implementation of a kv_iter on a cluster node. */
 typedef struct kvi_api_placed_iter kvi_api_placed_iter;
 
 typedef struct kvi_api_placed_iter_ops {
     /* Opens an iterator. range is not NULL. */
     int (*open)(const kv *db, const kv_range *range, kvi_api_placed_iter **out);
     void (*close)(kvi_api_placed_iter *w);
-    int (*renew)(kvi_api_placed_iter *w, const kv_range *range); /* NULL keeps the old range */
+    /* If `range` is NULL, the old range stays. */
+    int (*renew)(kvi_api_placed_iter *w, const kv_range *range);
     int (*seek)(kvi_api_placed_iter *w, kvi_slice key);
     int (*seek_last)(kvi_api_placed_iter *w);
     int (*move)(kvi_api_placed_iter *w, bool reverse, kv_entry *entry); /* entry may be NULL */
@@ -59,7 +61,8 @@ typedef struct kvi_api_many {
     uint8_t call;         /* KV_REQUEST_GET or KV_REQUEST_PUT */
     size_t count, window; /* total requests, and the limit of concurrent ones; neither is 0 */
     /* One prepared result for each get. If this is NULL, the gets share a temporary result, and
-     * values of discard_from bytes or more may be discarded: only their number remains. */
+     * values of discard_from bytes or more may be discarded: only the count of the values is
+     * kept. */
     kv_result *results;
     size_t discard_from;
     /* Fills in *ask for request i, or returns false to skip it. ask->op may point to *op. */
@@ -71,16 +74,18 @@ typedef struct kvi_api_many {
     int (*end)(struct kvi_api_many *self, size_t i, int err, const kv_result *found);
 } kvi_api_many;
 
-/** Writes that take effect together, and what they depend on. Keys are physical. */
+/** Writes that take effect together, and the conditions that they depend on. Keys are physical. */
 typedef struct kvi_api_writes {
     const kvi_lsm_op *ops;
     uint32_t count;
-    kvi_lsm_read_set *reads; /* NULL, or reads whose keys must not have changed */
-    const kv_snap *read_at;  /* the snapshot from which `reads` were read */
+    /* The keys that were read, which must be unchanged at the commit; may be NULL. */
+    kvi_lsm_read_set *reads;
+    const kv_snap *read_at; /* the snapshot from which `reads` were read */
+    /* Conditions: each given key must have its `value`, or no value if that is empty. */
     struct {
         kvi_slice key, value;
-    } guards[2];    /* conditions: a key that is set must have this value; empty value: no value */
-    bool if_absent; /* no key of the writes may have a value */
+    } guards[2];
+    bool if_absent; /* condition: none of the written keys has a value yet */
     bool needed;    /* see kvi_lsm_write.needed */
 } kvi_api_writes;
 
@@ -96,9 +101,9 @@ typedef struct kvi_api_layout {
     int (*space_open)(kvi_api_store *s, const char *name, const kv_policy *policy, kv **out);
     int (*space_drop)(kvi_api_store *s, const char *name);
     /* Calls visit for each keyspace in the order of the names, the default one first. Returns the
-     * first error. snap is NULL, or a snapshot that has been taken, from which the keyspace records
-     * are then read. In a node the call waits for the owner thread. KV_EUNAVAILABLE: the node is in
-     * no cluster yet. */
+     * first error. If snap is not NULL, the keyspace records are read from it, and it must already
+     * have been taken. In a node the call waits for the owner thread. KV_EUNAVAILABLE: the node is
+     * in no cluster yet. */
     int (*space_list)(kvi_api_store *s, const kv_snap *snap, kvi_api_space_visit_fn *visit,
                       void *user);
     int (*watch_open)(kv_watch *w); /* watch.h */
@@ -106,7 +111,7 @@ typedef struct kvi_api_layout {
     int (*delete_range)(const kv *db, const kv_range *range, const kv_op *op, kv_result *receipt);
     const struct kvi_api_batch_ops *batch; /* batch.h */
 
-    /* Snapshots. A node that hashes its keys has none. op may be NULL. */
+    /* Snapshots. A node of a sharded cluster has no snapshots. op may be NULL. */
     /* Makes *turn a reference to a reserved snapshot, unless it already refers to one that has not
      * failed. Never waits. Fails with KV_ENOMEM. */
     int (*reserve_snapshot)(kvi_api_store *s, const kv_op *op, kv_snap **turn);
@@ -117,8 +122,8 @@ typedef struct kvi_api_layout {
     /* Frees a snapshot that has lost its last reference. */
     void (*free_snapshot)(kv_snap *snap);
 
-    /* Initializes the layout's part of a submitted call, which is zeroed. Never fails for a
-     * watch. */
+    /* Initializes the layout-specific fields of a submitted call, which start as zeros. Never fails
+     * for a watch. */
     int (*call_init)(kvi_api_submitted *call);
     void (*call_deinit)(kvi_api_submitted *call);
     /* Queues a call for the runner or the node. Requires calls.lock. Returns whether the caller
@@ -132,13 +137,16 @@ typedef struct kvi_api_layout {
      * `cancel` after it has released the lock. */
     bool (*cancel_begin)(kvi_api_submitted *call);
     void (*cancel)(kvi_api_submitted *call);
-    /* Makes the result of an ended call on one key, and passes it to kvi_api_call_back(). */
+    /* Builds the result of a single-key call that has ended, and passes the result to
+     * kvi_api_call_back(). */
     void (*deliver)(kvi_api_submitted *call);
-    /* Returns the code of an ended batch, commit or page, and sets this thread's error detail. */
+    /* Returns the result code of an ended batch, commit or page, and sets this thread's error
+     * detail. */
     int (*outcome)(const kvi_api_submitted *call);
 
-    /* Runs the requests of a stepped store for about slice_ns. If that is 0, runs each ready
-     * request once. A standalone store also stops at end_ns, a monotonic time. */
+    /* Runs the requests of a store that the application drives with kv_step(), for about slice_ns.
+     * If slice_ns is 0, runs each ready request once. A standalone store also stops at end_ns, a
+     * monotonic time. */
     void (*step)(kvi_api_store *s, uint64_t slice_ns, uint64_t end_ns);
     /* Processes the results of the executor's jobs that kv_step() has just run. */
     void (*after_jobs)(kvi_api_store *s);
@@ -169,12 +177,14 @@ typedef struct kvi_api_layout {
     /* Copies the writes into a submitted batch or commit. Fails with KV_ENOMEM. */
     int (*log_prepare)(kvi_api_submitted *call, const kvi_api_writes *w);
 
-    /* Only a KV_SERIALIZABLE member has the next three operations. */
+    /* The next three operations are set only in a KV_SERIALIZABLE member. */
     /* Steps the node of a stepped store, which first waits for work for at most wait_ns. */
     void (*sleep)(kvi_api_store *s, uint64_t wait_ns);
-    /* Returns kvi_commit_log_generation(), which is odd while the copy is being replaced. */
+    /* Returns kvi_commit_log_generation(), which is odd while this member's copy of the data is
+     * being replaced. */
     uint64_t (*copy_generation)(const kvi_api_store *s);
-    /* Returns the position in the commit log of a snapshot that was taken. */
+    /* Returns the snapshot's position in the commit log. The snapshot must have been taken
+     * already. */
     uint64_t (*log_position)(const kv_snap *snap);
 
     /* Only a client has the next two operations. await_mode waits until the client knows whether
@@ -191,7 +201,8 @@ KVI_NODISCARD static inline int kvi_api_learn_mode(kvi_api_store *s, const kv_op
                                                                     : s->layout->await_mode(s, op);
 }
 
-/** Returns kvi_api_layout.snapshot_outcome for a snapshot of the application, in any store. */
+/** Returns whether an application's snapshot was taken (KV_OK), has failed or is pending, as
+ *  kvi_api_layout.snapshot_outcome does. Works in any kind of store. */
 KVI_NODISCARD static inline int kvi_api_snap_outcome(const kv_snap *snap, bool waits)
 {
     const kvi_api_layout *layout = snap->store->layout;
@@ -200,7 +211,7 @@ KVI_NODISCARD static inline int kvi_api_snap_outcome(const kv_snap *snap, bool w
 }
 
 const kvi_api_layout *kvi_api_ordered_layout(void);
-/** Returns NULL in a build without the cluster. */
+/** Returns the operations of a sharded cluster's node; NULL in a build without cluster support. */
 const kvi_api_layout *kvi_api_placed_layout(void);
 const kvi_api_layout *kvi_api_client_layout(void);
 
@@ -209,7 +220,8 @@ const kvi_api_layout *kvi_api_client_layout(void);
  *  document cannot be read. */
 int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set) KVI_NODISCARD;
 
-/** Returns whether this build has the cluster. If not, kv_open() refuses to open a node. */
+/** Returns whether this build includes cluster support. If not, kv_open() refuses to open a
+ *  node. */
 static inline bool kvi_api_has_cluster(void)
 {
     return kvi_api_placed_layout() != NULL;

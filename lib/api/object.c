@@ -6,9 +6,9 @@
 #include "api/layout.h"
 #include "system/base/thread_id.h"
 
-/* Counts a new object of the application. Inside a callback, the count is raised under the lock. A
- * callback may run while kv_close() checks, under the same lock, that the application has no
- * object. */
+/* Counts a new object of the application. A callback may run while kv_close() checks, under a lock,
+ * that the application holds no object. So inside a callback, the count is raised under the same
+ * lock. */
 static int count_for_host(kvi_api_store *s, enum kvi_api_borrow_kind kind)
 {
     bool closing;
@@ -93,7 +93,8 @@ static void begin_loan(kvi_api_object *o, uint32_t borrowers)
 
 static void end_loan(kvi_api_object *o, uint32_t borrowers)
 {
-    end_use(o); /* comes first, because iterators may use their transaction once it is idle */
+    /* Must precede the decrement, because iterators may use their transaction once it is idle. */
+    end_use(o);
     atomic_fetch_sub(&o->borrowers, borrowers);
     kvi_api_object_unref(o);
 }

@@ -1,5 +1,6 @@
 /*
- * The options of kv_open(), checked and with all defaults filled in. Pure.
+ * The options of kv_open(), checked and with all defaults filled in. The functions have no side
+ * effects.
  *
  * A store with a network is a cluster node. Otherwise kv_options.layout decides or, if that is not
  * set, the layout that the store was created with. Options that only cluster nodes support are
@@ -69,8 +70,8 @@ typedef struct kvi_api_settings {
     uint16_t weight;
     uint64_t transfer_rate; /* 0: no limit */
     bool client;            /* KV_CLIENT; weight is 0 */
-    /* Converted copies of an older program's structs. policy, allocator and transport may point
-     * to them, so this struct must not be copied. */
+    /* Converted copies of the structs of a program compiled with an older kv.h. policy, allocator
+     * and transport may point to them, so this struct must not be copied. */
     struct {
         kv_policy policy;
         kv_allocator allocator;
@@ -79,13 +80,13 @@ typedef struct kvi_api_settings {
 } kvi_api_settings;
 
 /** Checks and resolves the options o (NULL: all defaults) for a store at path (NULL: in memory).
- *  KV_EINVAL: the error detail names the field. KV_ENOTSUP: it names an option that this version or
- *  this build lacks. */
+ *  KV_EINVAL: the error detail names the field. KV_ENOTSUP: the error detail names an option that
+ *  this version or this build lacks. */
 int kvi_api_options_resolve(const char *path, const kv_options *o, bool has_cluster,
                             kvi_api_settings *out) KVI_NODISCARD;
 
-/** Checks kv_options.memory. `alone` selects the lower minimum of a standalone store on a disk.
- *  Fails with KV_EINVAL. */
+/** Checks kv_options.memory. If `alone` is set, applies the lower minimum for a standalone store on
+ *  a disk. Fails with KV_EINVAL. */
 int kvi_api_check_memory(size_t memory, bool alone) KVI_NODISCARD;
 
 #endif

@@ -22,7 +22,8 @@
 
 #include "api/layout.h"
 
-/** Waits for the submitted requests that must take effect before a call on all keys. */
+/** Called before a call that accesses all keys. Waits for the submitted requests that must take
+ *  effect before that call. */
 static inline void kvi_api_follow(kvi_api_store *s, enum kvi_api_access access)
 {
     s->layout->follow(s, access);
@@ -43,7 +44,8 @@ static inline void kvi_api_follow_key(kvi_api_store *s, kvi_slice key, enum kvi_
         kvi_api_runner_follow_key(s, key, access);
 }
 
-/** Returns whether kvi_api_follow_key() would return at once. */
+/** Returns true if this access to the key need not wait for any earlier submitted request, so that
+ *  kvi_api_follow_key() would return at once. */
 static inline bool kvi_api_key_is_free(kvi_api_store *s, kvi_slice key, enum kvi_api_access access)
 {
     return !kvi_api_has_earlier(s, access) || kvi_api_runner_is_past_key(s, key, access);

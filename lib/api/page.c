@@ -19,7 +19,8 @@ static int append_to_page(struct kv_result_private *held, const kv_entry *e)
     return err ? err : kvi_buf_append(&held->entries, e, sizeof *e);
 }
 
-/** Points the entries of a complete page to their copied bytes, whose buffer no longer moves. */
+/** Points the entries of a complete page to the copies of their keys and values. This is safe now
+ *  that the buffer of those copies no longer moves. */
 static void show_page(kv_result *r)
 {
     kv_entry *entries = (kv_entry *)(void *)r->held->entries.data;

@@ -16,8 +16,8 @@
 /** Moves an iterator like kv_iter_next(). It may also return KVI_AGAIN. */
 typedef int kvi_api_move_fn(void *iter, kv_entry *entry);
 
-/** Fills the empty page of a call. Returns KV_OK if it has an entry, and otherwise the code of the
- *  first move, or KV_ENOMEM. */
+/** Fills a call's empty page by moving the iterator. Returns KV_OK if the page got an entry, and
+ *  otherwise the result of the first move, or KV_ENOMEM. */
 int kvi_api_page_fill(kvi_api_submitted *call, kvi_api_move_fn *move, void *iter) KVI_NODISCARD;
 
 #endif

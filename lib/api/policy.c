@@ -14,7 +14,8 @@ static bool is_majority(uint8_t count)
     return count == 0 || count == KV_QUORUM;
 }
 
-/** Checks the policy of a mode in which a majority always decides, and there are no siblings. */
+/** Checks the policy of a strong or serializable keyspace. In these modes a majority always
+ *  decides, and there are no siblings. */
 static int check_majority(const kv_policy *p)
 {
     const char *field = !is_majority(p->r) ? "r" : !is_majority(p->w) ? "w" : NULL;

@@ -9,13 +9,14 @@
 
 #include "api/key.h"
 
-/** The bounds of a range. physical.from and physical.to are two of the four keys. */
+/** The bounds of a range. physical.from and physical.to each point into one of the four kvi_api_key
+ *  fields. */
 typedef struct kvi_api_bounds {
     kvi_api_key from, to, prefix, prefix_end;
     kvi_lsm_bounds physical; /* from <= to */
 } kvi_api_bounds;
 
-/** Checks range, which may be NULL, for a call on the store. */
+/** Validates the `range` argument of a call on store s. range may be NULL. */
 int kvi_api_check_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;
 /** Checks the range of a range delete. KV_ENOTSUP: in a cluster, its prefix has no hash tag. */
 int kvi_api_check_delete_range(const kvi_api_store *s, const kv_range *range) KVI_NODISCARD;

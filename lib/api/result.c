@@ -24,7 +24,7 @@ int kvi_api_result_prepare(kv_result *result, const kvi_api_store *s)
     if (!held)
         return kvi_error_set(KV_ENOMEM, "cannot allocate %zu bytes for a result", sizeof *held);
     held->mem = *s->env.mem;
-    held->mem.recycler = NULL; /* the result may outlive the store */
+    held->mem.recycler = NULL; /* the result may outlive the store and its recycler */
     kvi_buf_init(&held->copy, &held->mem);
     kvi_buf_init(&held->object, &held->mem);
     kvi_buf_init(&held->sealed, &held->mem);

@@ -32,16 +32,18 @@ struct kv_result_private {
     union {
         kvi_buf entries;     /* kv_entry[] of a page */
         kvi_buf ordered_key; /* the key of a watch event in a standalone store */
-        kvi_buf object; /* the encoded siblings; unless merged into `copy`, values point here */
+        /* The encoded siblings; the values point here, unless they were merged into `copy`. */
+        kvi_buf object;
     };
     /* Only a cluster node uses `object` and the fields below. */
-    kvi_buf sealed; /* the bytes of the context in a sharded cluster */
-    kvi_buf values; /* kv_value[] of siblings; a single value is in `shown` */
+    kvi_buf sealed; /* in a sharded cluster: the encoded causal context that the result returns */
+    /* kv_value[] if the key has several values (siblings); a single value is in `shown`. */
+    kvi_buf values;
 };
 
-/** Converts the result of an older program, like KVI_CURRENT_STRUCT(). A struct that is too short
- *  to have the field `held` cannot point to its private part. Such a struct stays unconverted, and
- *  kvi_api_result_check() refuses it. */
+/** Converts a kv_result of a program compiled with an older kv.h, like KVI_CURRENT_STRUCT(). A
+ *  struct that is too short to have the field `held` cannot point to its private part. Such a
+ *  struct stays unconverted, and kvi_api_result_check() refuses it. */
 static inline kv_result *kvi_api_result_current(kv_result *given, kv_result *own)
 {
     if (KVI_LIKELY(!given || given->size == sizeof *own) ||
@@ -50,18 +52,20 @@ static inline kv_result *kvi_api_result_current(kv_result *given, kv_result *own
     return KVI_CURRENT_STRUCT(given, own);
 }
 
-/** Checks that result, which may be NULL, is initialized. After KV_EINVAL it must not be filled. */
+/** Checks that result, which may be NULL, is initialized. If this returns KV_EINVAL, the caller
+ *  must not write to the result. */
 int kvi_api_result_check(const kv_result *result) KVI_NODISCARD;
 
-/** Allocates the private part before the request starts, so that its answer can always be stored.
- *  result may be NULL. Fails with KV_ENOMEM. */
+/** Allocates the result's private part before the request starts, so that the request's answer can
+ *  always be stored. result may be NULL. Fails with KV_ENOMEM. */
 int kvi_api_result_prepare(kv_result *result, const kvi_api_store *s) KVI_NODISCARD;
 
 /** Releases the contents and resets the fields, but keeps the buffers. result may be NULL. */
 void kvi_api_result_clear(kv_result *result);
 
-/** Completes the result, which may be NULL, of a call that ends with err, and returns err. If a
- *  failure has left no context, the result gets one that every write refuses (context.h). */
+/** Completes the result, which may be NULL, of a call that ends with err, and returns err. If the
+ *  call has failed without setting a context, the result gets a special context with which every
+ *  write fails (context.h). */
 static inline int kvi_api_result_end(kv_result *result, int err)
 {
     if (err && result && result->context.len == 0)
@@ -69,10 +73,12 @@ static inline int kvi_api_result_end(kv_result *result, int err)
     return err;
 }
 
-/** Stores a value in a cleared result, and takes over its pin. */
+/** Stores a value in a cleared result, and takes over the pin that keeps the value's memory
+ *  alive. */
 void kvi_api_result_set_value(kv_result *result, kvi_api_store *s, const kvi_lsm_value *value);
 
-/** Stores the context for a version of a physical key in a cleared result. */
+/** Stores in `result`, which must have been cleared, the context that names this version of a
+ *  physical key. */
 void kvi_api_result_set_context(kv_result *result, const kv *db, kvi_slice key,
                                 kvi_api_version version);
 

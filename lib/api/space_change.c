@@ -54,8 +54,9 @@ static kvi_slice first_key_of(uint8_t key[KVI_API_PREFIX_MAX], uint32_t space)
     return kvi_slice_of(key, 1 + kvi_keyspace_put_prefix(key + 1, space));
 }
 
-/* The first creation after a restore skips ids. The number of skipped ids depends on the position
- * in the commit log, so that two restores of the same backup do not give out the same ids. */
+/* The first keyspace that is created after a restore skips some keyspace ids. The number of skipped
+ * ids depends on the position in the commit log, so that two restores of the same backup do not
+ * give out the same ids. */
 uint32_t kvi_api_space_next_id(uint32_t counter, uint64_t version, uint64_t position)
 {
     const uint32_t least = KVI_API_SPACE_SKIP_MAX / 2;

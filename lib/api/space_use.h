@@ -5,8 +5,8 @@
  *
  * 1. A handle is a use of its keyspace. A batch or a submitted request with a copy of the handle
  *    holds its own reference to that use, because the handle may be closed first.
- * 2. A use begins before the record of its keyspace is read. A name is never used and being dropped
- *    at the same time.
+ * 2. A use begins before the record of its keyspace is read. A keyspace is never in use while it is
+ *    being dropped.
  * 3. An application may keep thousands of handles, so a use contains its handle, and only a hash of
  *    the name. If two names have the same hash, the only harm is that a call may be refused without
  *    need.
@@ -19,7 +19,7 @@
 #include "api/store.h"
 
 typedef struct kvi_api_space_use {
-    kv handle; /* for a drop, only `store` is set */
+    kv handle; /* if the keyspace is being dropped, only `store` is set */
     kvi_list link;
     uint64_t name_hash;
     _Atomic uint32_t refs;

@@ -7,7 +7,7 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/** Fills in the counters of this layer. */
+/** Fills in the counters of the API layer. */
 static void add_own(kvi_api_store *s, kv_statistics *out)
 {
     kvi_api_counters *c = &s->counters;
@@ -41,7 +41,8 @@ static void add_times(const kvi_api_store *s, kv_statistics *out)
     kvi_api_latency_sum(s, KVI_API_TIME_PAGE, &out->page_latency);
 }
 
-/** Adds the figures that the node has published. In a standalone store all are 0. */
+/** Adds the statistics that the cluster node has published to *out. In a standalone store all are
+ *  0. */
 static void add_figures(const kvi_api_store *s, kv_statistics *out)
 {
     const kvi_outcome_sums *clients = &s->figures.clients;
@@ -76,8 +77,8 @@ static int fill(const kv *db, kv_statistics *stats)
     return KV_OK;
 }
 
-/** Fills the shorter struct of an older program, through a copy on the heap: it is too large for
- *  the stacks of some applications. */
+/** Fills the shorter struct of an older program. Uses a full-size copy on the heap, because the
+ *  struct is too large for the stacks of some applications. */
 static int fill_older(const kv *db, kv_statistics *given)
 {
     const kvi_mem *mem = db->store->env.mem;

@@ -9,8 +9,10 @@
 
 #include "api/layout.h"
 
-#define KVI_API_JOBS_AT_ONCE 16u /* jobs in a row before the node or the requests continue */
-#define KVI_API_QUANTUM_NS   UINT64_C(50000) /* one time slice of a round */
+/* Most background jobs in a row before the node or the requests get a turn. */
+#define KVI_API_JOBS_AT_ONCE 16u
+/* The time slice of each kind of work in a round of kv_step(). */
+#define KVI_API_QUANTUM_NS   UINT64_C(50000)
 
 /** Returns the nanoseconds until kv_step() can run a job; 0: now; -1: there is none. */
 static KVI_ALWAYS_INLINE int64_t kvi_api_step_job_deadline(const kvi_api_store *s)

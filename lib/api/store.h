@@ -42,7 +42,7 @@ struct kv {
     struct kvi_api_space_use *use;
     uint64_t ttl_ms; /* standalone: default time to live of puts; 0: no expiry */
     uint32_t space;
-    /* Length of the keyspace's prefix in the engine; 0 if the node runs all calls. */
+    /* Length of the keyspace's prefix in the engine; 0 if all calls go through the cluster node. */
     uint8_t prefix_len;
     uint8_t prefix[KVI_API_PREFIX_MAX];
 };
@@ -55,7 +55,7 @@ enum kvi_api_borrow_kind {
     KVI_API_LIVE_BATCHES,
     KVI_API_LIVE_TRANSACTIONS,
     KVI_API_LIVE_PINNED_VALUES, /* values pinned by results */
-    KVI_API_LIVE_CALLS,         /* blocking calls that use the store after a callback */
+    KVI_API_LIVE_CALLS, /* blocking calls that run a callback, and use the store again afterwards */
     KVI_API_LIVE_KINDS
 };
 
@@ -85,10 +85,11 @@ typedef struct kvi_api_serial_state {
     kv_snap *shared; /* a snapshot not yet taken, which the next read may share; or NULL */
     kvi_post cancel;
     bool cancel_posted;
-    /* A read that checks the watches' contact with the cluster is due or running
-     * (serial_watch.c). */
+    /* True while a probe is due or running. A probe is a read that checks, for the watches, whether
+     * the cluster can be reached (serial_watch.c). */
     bool probing;
-    /* When the next probe is due; 0: none is. May be read without the lock. */
+    /* When the next read that checks contact with the cluster is due; 0: none is planned. May be
+     * read without the lock. */
     _Atomic uint64_t probe_ns;
     /* This step has passed reads to the runner; only the owner thread uses the field. */
     bool reads_ready;
@@ -97,7 +98,7 @@ typedef struct kvi_api_serial_state {
 
 /** Whether a client knows that its cluster is KV_SERIALIZABLE (client/client.h). */
 enum kvi_api_client_mode {
-    KVI_API_MODE_PLAIN, /* the cluster is sharded, or the store is no client */
+    KVI_API_MODE_PLAIN, /* the cluster is sharded, or the store is not a client */
     KVI_API_MODE_UNKNOWN,
     KVI_API_MODE_SERIAL
 };
@@ -116,18 +117,20 @@ typedef struct kvi_api_client_state {
  *  in a standalone store. */
 typedef struct kvi_api_traits {
     /* The store has a node. Calls have timeouts, values expire by the cluster's clock, and the
-     * node's thread replaces that of the runner. */
+     * node's thread also does the work of the runner's thread. */
     bool in_cluster;
-    /* The node runs and counts all calls on data. So the store has no runner, and handles have no
-     * key prefix. */
+    /* The node runs and counts all calls on data. So the store has no runner (the queue that
+     * executes submitted requests), and handles have no key prefix. */
     bool node_runs_calls;
-    bool data_is_remote;      /* the store's own files have none of the cluster's data */
-    bool copies_log;          /* the engine has a copy of all keys, written by the commit log */
-    bool has_serial_prefix;   /* physical keys begin with KVI_KEYSPACE_SERIAL */
-    bool stores_versions;     /* the engine stores a version after each value */
-    bool reads_need_snapshot; /* each read of the engine waits for a snapshot of the commit log */
-    bool shows_only_synced;   /* a majority has synced each write that the engine shows */
-    bool others_drop_spaces;  /* another node may drop a keyspace that is in use here */
+    bool data_is_remote;    /* the store's own files have none of the cluster's data */
+    bool copies_log;        /* the engine has a copy of all keys, written by the commit log */
+    bool has_serial_prefix; /* physical keys begin with KVI_KEYSPACE_SERIAL */
+    bool stores_versions;   /* the engine stores each value with its version appended */
+    /* Before it reads the engine, each call waits for a snapshot from the commit log. */
+    bool reads_need_snapshot;
+    /* Each write that is readable in the engine has been synced by a majority of members. */
+    bool shows_only_synced;
+    bool others_drop_spaces; /* another node may drop a keyspace that is in use here */
 } kvi_api_traits;
 
 struct kvi_api_store {
@@ -139,32 +142,36 @@ struct kvi_api_store {
     kvi_os_env env;
     kvi_budget budget;
     kvi_lsm *lsm;
-    struct kvi_lsm_key_files *key_files; /* NULL: the store has none */
+    struct kvi_lsm_key_files *key_files; /* NULL: the store uses no key file */
     const struct kvi_api_layout *layout; /* layout.h; NULL until the engine is open */
     kvi_os_fork_detector fork;
     uint64_t context_seed;
     kvi_api_digests digests;     /* cached hashes of large values; only in a standalone store */
     size_t value_max, batch_max; /* size limits in bytes */
-    uint8_t durability;          /* default of requests; KV_MEMORY: the store has no log */
-    bool read_only;              /* writes are refused; a node keeps its records in memory only */
-    kvi_api_traits traits;       /* a copy of layout->traits, which saves hot paths a load */
-    /* The kinds of requests of which only a sample is timed, as bits (latency.h). */
+    uint8_t durability; /* the default durability of requests; KV_MEMORY: the store has no log */
+    /* Writes are refused; a cluster node keeps its own metadata records only in memory. */
+    bool read_only;
+    /* A copy of layout->traits, so that hot paths avoid one pointer dereference. */
+    kvi_api_traits traits;
+    /* A bit for each kind of request whose latency is measured only for a sample of the requests
+     * (latency.h). */
     unsigned sampled;
     bool has_network;       /* a cluster node that listens, or is a client */
     bool stepped;           /* the application runs the store, with kv_step() */
     bool callbacks_in_step; /* kv_step() runs the callbacks */
-    bool offloads;          /* kv_step(), or the runner's thread, leaves the disk to workers */
+    bool offloads; /* kv_step(), or the runner's thread, leaves disk I/O to worker threads */
     /** If set, kv_step() and the calls that wait for the node also run jobs of the executor. */
     bool helps;
-    /** If set, kv_open() has made an executor without threads, whose jobs the application's calls
-     *  run. */
+    /** If set, kv_open() has made an executor without threads. Its jobs run inside the
+     *  application's calls. */
     bool host_works;
     kvi_os_fs_mem memory_files; /* used if the store has no path */
     struct kvi_api_machine_env *machine_env;
     const kv_tcp *tcp; /* the network that kv_open() made, owned by `machine_env`; NULL: none */
     struct kv root;
     kvi_os_mutex spaces_lock;
-    kvi_list spaces_used, spaces_dropping; /* lists of space_use.h; under spaces_lock */
+    /* Keyspaces in use, and being dropped (space_use.h); require spaces_lock. */
+    kvi_list spaces_used, spaces_dropping;
 
     /* Cluster nodes only. */
     kvi_node *node; /* NULL again after kv_close() has ended the node */
@@ -175,12 +182,13 @@ struct kvi_api_store {
     void *idle_user;
     /* The iterator requests that wait because undelivered results are at their limit
      * (submitted.h): */
-    kvi_list paused_pages; /* kvi_api_submitted.link; only the owner thread uses it */
+    kvi_list paused_pages; /* linked by kvi_api_submitted.link; only the owner thread uses it */
     kvi_post resume;
     atomic_bool resume_posted;
     kvi_api_serial_state serial_state;
     kvi_api_client_state client_state;
-    kvi_service *service; /* the node's hooks into serial_state or client_state; or NULL */
+    /* The callbacks by which the node drives serial_state or client_state; or NULL. */
+    kvi_service *service;
 
     /* Submitted requests. */
     kvi_api_submitted_state calls;
@@ -192,16 +200,17 @@ struct kvi_api_store {
 
 struct kv_snap {
     kvi_api_store *store;
-    kvi_lsm_snapshot view; /* view.seq is KVI_LSM_SEQ_LATEST until the snapshot is taken */
-    uint64_t ticket;       /* the runner takes the snapshot after the requests with lower tickets */
+    /* view.seq is KVI_LSM_SEQ_LATEST while the snapshot is only reserved, and not taken yet. */
+    kvi_lsm_snapshot view;
+    uint64_t ticket; /* the runner takes the snapshot after the requests with lower tickets */
     _Atomic uint32_t refs;
 };
 
-/** Allocates a snapshot with one reference. Its view has yet to be taken. Without memory, returns
- *  NULL and sets the error detail. */
+/** Allocates a snapshot with one reference. The engine's snapshot inside it is not taken yet. If
+ *  out of memory, returns NULL and sets the error detail. */
 kv_snap *kvi_api_snap_new(kvi_api_store *s);
-/** Initializes a snapshot with one reference in zeroed memory, which kvi_api_layout.free_snapshot
- *  will free. */
+/** Initializes a zeroed snapshot, and gives it one reference. kvi_api_layout.free_snapshot will
+ *  free its memory. */
 void kvi_api_snap_init(kv_snap *snap, kvi_api_store *s);
 /** Takes and drops a reference to a snapshot. The last drop frees it. */
 void kvi_api_snap_ref(kv_snap *snap);
@@ -249,8 +258,8 @@ static inline void kvi_api_set_prefix(kv *db)
     db->prefix_len = (uint8_t)kvi_api_put_prefix(db->store, db->prefix, db->space);
 }
 
-/** Returns a copy of a handle with its key prefix and time to live filled in, which the handles of
- *  a client lack. */
+/** Returns a copy of a handle with its key prefix and time to live filled in. A client's handles
+ *  lack these two fields. */
 static inline kv kvi_api_prefixed(const kv *db)
 {
     kv space = *db;

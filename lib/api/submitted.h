@@ -35,27 +35,29 @@ enum kvi_api_submitted_status {
 
 typedef struct kvi_api_submitted {
     kvi_list link;
-    kv space; /* a copy: the handle may be closed first */
-    /** ask.key, ask.value and op.context point into the memory after this struct. There the prefix
-     *  of the keyspace precedes the key. ask.op is &op. */
+    kv space; /* a copy of the keyspace handle, which may be closed before the call ends */
+    /** ask.key, ask.value and op.context point into the memory after this struct. In that memory,
+     *  the keyspace's prefix precedes the key. ask.op is &op. */
     kvi_api_key_op ask;
     union {
         kv_op op;
-        kv_watch *watch; /* for KV_REQUEST_WATCH (watch.h), whose `ask` has only `call` set */
+        /* for KV_REQUEST_WATCH (watch.h), in which case only the field `call` of `ask` is set. */
+        kv_watch *watch;
     };
     uint64_t ticket;
     kv_done_fn *done;
     void *user;
     size_t cost; /* bytes charged to the budget */
-    /** The size of the result, which counts against calls.result_space, and the part of it that is
-     *  charged to the budget. */
+    /** result_bytes is the size of the result, which counts against calls.result_space.
+     *  result_charge is the part of it that is charged to the budget. */
     size_t result_bytes, result_charge;
     uint64_t begin; /* start time (latency.h) */
     /* Changed under calls.lock, except by the owner thread of a node. */
     _Atomic(enum kvi_api_submitted_status) state;
     bool cancel_posted; /* under calls.lock: a cancellation is on its way to the node */
-    bool orphan;        /* under calls.lock: the cancellation frees the call when it arrives */
-    bool crossed;       /* cancel_posted was set when the delivering thread took the call */
+    /* Under calls.lock: the call is freed when its pending cancellation arrives at the node. */
+    bool orphan;
+    bool crossed; /* cancel_posted was set when the delivering thread took the call */
     union {
         struct {
             kv_result result;
@@ -69,17 +71,19 @@ typedef struct kvi_api_submitted {
             /* Only in a KV_SERIALIZABLE member (serial/serial.h): */
             kvi_post post;
             struct kvi_api_submitted_commit *commit; /* NULL: the call writes nothing */
-            kv_snap *turn;                           /* a reference to the snapshot of a get */
-            /* For a page whose iterator still waits for its snapshot: iter_snap is the
-             * application's snapshot, and iter_turn points to the iterator's own. */
+            kv_snap *turn; /* for a get: a reference to the snapshot that it reads */
+            /* Used by a page request whose iterator still waits for its snapshot. iter_snap is the
+             * application's snapshot, and iter_turn points to the iterator's own snapshot. */
             const kv_snap *iter_snap;
             kv_snap **iter_turn;
         } ordered;
         struct {
             kvi_post begin, cancel;
             kvi_request request;
-            kvi_turn *turn; /* keeps a page's place in the order between its requests */
-            /* Only at a client (client/client.h), for a call that is not at the coordinator: */
+            /* If a page takes several requests, keeps its place in the order of calls between
+             * them. */
+            kvi_turn *turn;
+            /* Only at a client (client/client.h), for a call that the coordinator does not run: */
             struct kvi_api_client_task *task;
             void (*cancel_elsewhere)(struct kvi_api_submitted *call);
         } placed;
@@ -107,11 +111,11 @@ int kvi_api_submitted_new(const kv *db, const kv_request *request, kvi_api_submi
 int kvi_api_submitted_start(kvi_api_store *s, kvi_api_submitted *call, size_t bytes,
                             uint64_t *ticket) KVI_NODISCARD;
 /** Queues a finished call for its callback. `bytes` is the size of the values in the call's result;
- *  a page has already counted its own bytes. `charged` says that the values are charged to the
- *  budget already. The call may be freed afterwards. Any thread. */
+ *  an iterator's page is left out, because it is counted already. `charged` says that the values
+ *  are charged to the budget already. The call may be freed afterwards. Any thread. */
 void kvi_api_submitted_end(kvi_api_submitted *call, size_t bytes, bool charged);
-/** Returns the bytes that the result of a call of a standalone store adds to the limit of
- *  results. */
+/** Returns the bytes that a call's result counts against the memory limit for results, in a
+ *  standalone store. */
 static inline size_t kvi_api_ordered_result_bytes(const kvi_api_submitted *call)
 {
     const kv_result *r = &call->ordered.result;
@@ -149,15 +153,15 @@ void kvi_api_wake_host(kvi_api_store *s);
 /** Tells the runner thread, or the application's loop, that there is work. */
 void kvi_api_runner_wake(kvi_api_store *s);
 
-/* callback.c */
+/* Implemented in callback.c: */
 
 #define KVI_API_NO_DEADLINE UINT64_MAX
 
 /** Runs, on this thread, the callbacks of the requests that have ended by now. Runs at least one if
  *  there is any, and starts none after end_ns, a monotonic time, or KVI_API_NO_DEADLINE. */
 void kvi_api_run_callbacks(kvi_api_store *s, uint64_t end_ns);
-/** Runs the callback of a call. After a failure, the result has a context that every write refuses
- *  (context.h). */
+/** Runs the callback of a call. After a failure, the result has an invalid context, so that any
+ *  write which passes it is refused (context.h). */
 void kvi_api_call_done(const kvi_api_submitted *call, int err, const kv_result *result);
 /** Records the latency of a call on one key, and runs its callback. */
 void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result);
@@ -171,12 +175,14 @@ void kvi_api_call_back(kvi_api_submitted *call, int err, const kv_result *result
 void kvi_api_runner_init(kvi_api_store *s);
 /** Frees the runner, which is closed or was never started. */
 void kvi_api_runner_deinit(kvi_api_store *s);
-/** Allocates what the runner needs from its first request on. Fails with KV_ENOMEM. */
+/** Allocates the memory that the runner (which executes submitted requests) needs before its first
+ *  request. Fails with KV_ENOMEM. */
 int kvi_api_runner_prepare(kvi_api_store *s) KVI_NODISCARD;
 /** Starts the runner thread if the store needs one and it is not running. Fails with KV_ENOMEM. */
 int kvi_api_runner_start(kvi_api_store *s) KVI_NODISCARD;
-/** Runs one iteration of the runner's thread. Returns the nanoseconds to sleep unless runner.work
- *  is set; -1: no limit. A simulation calls this in place of the thread. */
+/** Runs one iteration of the runner's thread. Returns how many nanoseconds the thread may sleep, or
+ *  -1 for no limit. runner.work ends the sleep early. A simulation calls this in place of the
+ *  thread. */
 int64_t kvi_api_runner_iterate(kvi_api_store *s);
 /** Ends the runner's thread, if there is one. */
 void kvi_api_runner_stop(kvi_api_store *s);
@@ -210,12 +216,12 @@ static inline int64_t kvi_api_earlier(int64_t a, int64_t b)
 bool kvi_api_step_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 /** Returns whether all requests up to a ticket are known to have run. Any thread. */
 bool kvi_api_step_runner_is_past(kvi_api_store *s, uint64_t ticket);
-/** Runs the requests up to a ticket for a blocking call, and waits for stalled and throttled
- *  writes. Callbacks may be unable to run meanwhile. So reads whose results would exceed
- *  calls.result_space stay in the queue, each with a snapshot that preserves its answer. */
+/** On behalf of a blocking call, runs the submitted requests up to `ticket`, and waits for stalled
+ *  and throttled writes. Callbacks may be unable to run meanwhile. So reads whose results would
+ *  exceed calls.result_space stay in the queue, each with a snapshot that preserves its answer. */
 void kvi_api_step_runner_run_up_to(kvi_api_store *s, uint64_t ticket);
-/** Returns a reference to a snapshot that is taken after all requests that were submitted so far,
- *  and before any later write. Never waits. Any thread. Fails with KV_ENOMEM. */
+/** Returns a reference to a snapshot that will be taken after all requests submitted so far have
+ *  run, and before any later write. Never waits. Any thread. Fails with KV_ENOMEM. */
 int kvi_api_step_runner_snapshot(kvi_api_store *s, kv_snap **out) KVI_NODISCARD;
 /** Returns the nanoseconds until kvi_api_step_runner_run() has
  *  work; 0: it has some now; -1: not before kvi_api_runner_wake(). */
@@ -226,8 +232,8 @@ void kvi_api_step_runner_close(kvi_api_store *s);
 /* step_sync.c: the requests of a standalone store that wait for a sync. */
 
 void kvi_api_step_sync_init(kvi_api_store *s);
-/** Queues a call that has run until ordered.sync_seq is on disk. It then ends with err and this
- *  thread's current error detail. Any thread. */
+/** Makes a call that has already run wait until ordered.sync_seq is on disk. The call then ends
+ *  with err and this thread's current error detail. Any thread. */
 void kvi_api_step_sync_await(kvi_api_submitted *call, int err);
 /** Ends the requests whose sync is complete, and starts the next sync if others need one. The
  *  caller must own the runner (step_worker.c). */

@@ -19,8 +19,9 @@
  *  number. */
 typedef struct kvi_api_tickets {
     const kvi_mem *mem; /* borrowed */
-    uint64_t **slots;   /* each points to a ticket, in the memory of its holder; NULL: free */
-    size_t slot_count;  /* 0 or a power of two */
+    /* Each points to a ticket, in the memory of the call that holds it; NULL: free. */
+    uint64_t **slots;
+    size_t slot_count; /* 0 or a power of two */
     size_t count;
     uint64_t last;
 } kvi_api_tickets;
@@ -32,8 +33,8 @@ void kvi_api_tickets_deinit(kvi_api_tickets *t);
 /** Doubles the table, for kvi_api_tickets_issue(). Fails with KV_ENOMEM. */
 int kvi_api_tickets_grow(kvi_api_tickets *t) KVI_NODISCARD;
 
-/** Writes a new ticket to *ticket, which stays valid and unchanged until it is removed. Fails with
- *  KV_ENOMEM. */
+/** Writes a new ticket to *ticket, which must stay valid and unchanged until the ticket is removed.
+ *  Fails with KV_ENOMEM. */
 KVI_NODISCARD static inline int kvi_api_tickets_issue(kvi_api_tickets *t, uint64_t *ticket)
 {
     int err = KVI_LIKELY(t->count < t->slot_count / 2) ? KV_OK : kvi_api_tickets_grow(t);
@@ -59,7 +60,8 @@ static inline void kvi_api_tickets_remove(kvi_api_tickets *t, const uint64_t *ti
     t->count--;
 }
 
-/** Returns where the holder of a ticket keeps it; NULL: the table does not have the number. */
+/** Returns the address of the field in which a request stores this ticket, or NULL if the ticket is
+ *  not in the table. */
 uint64_t *kvi_api_tickets_find(const kvi_api_tickets *t, uint64_t ticket);
 
 #endif

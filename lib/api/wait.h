@@ -16,21 +16,21 @@
  *  invalidated. */
 #define KVI_API_TRIES_MAX 1000000u
 
-/** Writes w (and sets its waiter), then waits until the write is readable. Returns KV_OK,
- *  KVI_STALE, or an error, after which nothing was written (but see kv_put() on KV_EIO). Counts
- *  write stalls. */
+/** Sets w->waiter, writes w, and waits until the write is readable. Returns KV_OK, KVI_STALE, or an
+ *  error, after which nothing was written (but see kv_put() on KV_EIO). Counts write stalls. */
 int kvi_api_write(kvi_api_store *s, kvi_lsm_write *w) KVI_NODISCARD;
 
-/** Waits for a throttling delay. Without workers, it runs background jobs in that time. */
+/** Waits until a throttling delay is over. In a store without worker threads, runs background jobs
+ *  meanwhile. */
 void kvi_api_hold_back(kvi_api_store *s, kvi_lsm_delay *delay);
 
 /** Writes a->write without sleeping, for the runner. Returns KVI_PENDING if there is no space for
  *  the write yet: nothing was written, and a->space tells when to try again. Otherwise behaves like
- *  kvi_api_write(), except that the caller handles a->write.delay. It does wait for writers
- *  that other threads are about to complete. */
+ *  kvi_api_write(), except that the caller handles a->write.delay. This function does wait for
+ *  writes that other threads are about to complete. */
 int kvi_api_try_write(kvi_api_store *s, kvi_api_deferred_write *a) KVI_NODISCARD;
 
-/** Calls kvi_api_write() if later is NULL. Otherwise calls kvi_api_try_write(), and w is
+/** Calls kvi_api_write() if later is NULL. Otherwise calls kvi_api_try_write(), and w must be
  *  &later->write. */
 KVI_NODISCARD static inline int kvi_api_write_or_try(kvi_api_store *s, kvi_lsm_write *w,
                                                      kvi_api_deferred_write *later)
@@ -43,19 +43,21 @@ void kvi_api_deferred_wait_init(kvi_api_deferred_wait *w, kvi_api_store *s);
 void kvi_api_deferred_wait_begin(kvi_api_deferred_wait *w);
 /** Ends the wait and wakes the runner. Does not touch w afterwards. Any thread. */
 void kvi_api_deferred_wait_end(kvi_api_deferred_wait *w, int result);
-/** Returns whether the wait is still pending. If not, stores its result. */
+/** Returns whether the wait is still pending. If not, stores the wait's result in *result. */
 bool kvi_api_deferred_wait_pending(kvi_api_deferred_wait *w, int *result);
 /** Sleeps until the wait has ended, and returns its result. For kv_close(). */
 int kvi_api_deferred_wait_join(kvi_api_deferred_wait *w);
 
-/** Takes a precondition on the physical key. Waits for writes to that key that are in flight. */
+/** Sets *out to a precondition that holds until the physical key is written again. Waits for writes
+ *  to that key that are in flight. */
 int kvi_api_precondition(kvi_api_store *s, kvi_slice key, kvi_lsm_precondition *out) KVI_NODISCARD;
 
 /** Waits until the write with the sequence seq, if another thread has one in flight, has ended. */
 void kvi_api_await_write(kvi_api_store *s, uint64_t seq);
 
-/** Waits until all writes up to seq are on disk. seq is readable, and the store has a log. Every
- *  failure is KV_EIO, because other codes would imply that nothing was written. */
+/** Waits until all writes up to seq are on disk. The write seq must already be readable, and the
+ *  store must have a log. Every failure is KV_EIO, because other codes would imply that nothing was
+ *  written. */
 int kvi_api_sync(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
 /** Delays an answer that reveals a durable write until that write is synced. err is the answer's
@@ -87,7 +89,8 @@ static inline uint64_t kvi_api_unsynced_version(kvi_api_store *s, int err, const
     return !err || err == KV_ENOTFOUND ? kvi_api_unsynced(s, v->seq, v->seq) : 0;
 }
 
-/** Like kvi_api_sync(), for a call that has written nothing itself, and so may return KV_ENOSPC. */
+/** Like kvi_api_sync(), for a call that has written nothing itself. Unlike kvi_api_sync(), it may
+ *  therefore return KV_ENOSPC. */
 int kvi_api_sync_earlier(kvi_api_store *s, uint64_t seq) KVI_NODISCARD;
 
 /** Waits until all data that was readable before the call is in tables. */

@@ -75,7 +75,8 @@ static int call_new(kv_watch *w, kvi_api_submitted **out)
     return KV_OK;
 }
 
-/** Makes the call the reader of its watch, and gives it a ticket. Requires calls.lock. */
+/** Makes the call the one that reads its watch's next event, and gives it a ticket (submission
+ *  number). Requires calls.lock. */
 static int admit(kvi_api_store *s, kvi_api_submitted *call)
 {
     int err = kvi_api_watch_check_unused(call->watch);
@@ -90,8 +91,8 @@ static int admit(kvi_api_store *s, kvi_api_submitted *call)
     return KV_OK;
 }
 
-/** Returns the error of a request that has no memory. An application that has closed the watch
- *  waits for KV_ECANCELED, so that error takes precedence over KV_ENOMEM. */
+/** Returns the error for a request whose memory could not be allocated. An application that has
+ *  closed the watch waits for KV_ECANCELED, so that error takes precedence over KV_ENOMEM. */
 static int refuse_without_memory(kv_watch *w)
 {
     kvi_os_mutex *lock = &w->space.store->calls.lock;

@@ -65,7 +65,8 @@ static int compact(compaction *c, kvi_lsm_bounds keys)
 
 static int compact_range(compaction *c, const kv *db, const kv_range *range)
 {
-    kv space = *db; /* a copy that gets the key prefix, which handles of a sharded cluster lack */
+    /* A copy, to add the keyspace's key prefix; in a sharded cluster, handles lack it. */
+    kv space = *db;
     kvi_api_bounds b;
     int err;
 
@@ -95,7 +96,8 @@ int kv_compact(kv *db, const kv_range *range, kv_compact_fn *progress, void *use
     c.store = db->store;
     kvi_api_follow(c.store, KVI_API_READS);
     kvi_api_borrow(c.store, KVI_API_LIVE_CALLS);
-    cancel = kvi_os_cancel_defer(); /* the progress callback must not be canceled */
+    /* The thread must not be canceled inside the progress callback. */
+    cancel = kvi_os_cancel_defer();
     err =
         range ? compact_range(&c, db, range) : compact(&c, (kvi_lsm_bounds){{NULL, 0}, {NULL, 0}});
     kvi_os_cancel_restore(cancel);

@@ -1,5 +1,6 @@
 /*
- * kv_delete_range(): checks its arguments, and passes the range to the transaction or the layout.
+ * kv_delete_range(): checks its arguments, and passes the range to the transaction or to the
+ * store's layout.
  */
 #include "api/check.h"
 #include "api/latency.h"

@@ -25,8 +25,8 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* The keys in progress take 1/32 of the budget, which is more requests than a node admits at
- * once. */
+/* The gets in progress may take 1/32 of the memory budget. That allows more requests than a node
+ * admits at once. */
 #define WINDOW_DIVISOR 32u
 
 typedef struct many {
@@ -37,9 +37,10 @@ typedef struct many {
     const kv_op *op;
     kv_result *results; /* NULL: the caller wants the codes only */
     int *codes;         /* NULL: the caller wants the results only */
-    kvi_slice *keys;    /* NULL, or copies of all keys, which may point into results */
-    kv_snap *turn;      /* NULL, or the snapshot that the commit log has taken for the call */
-    int failed;         /* the code of the first key that failed, or KV_OK */
+    /* NULL, or copies of all keys, made because the caller's keys may point into `results`. */
+    kvi_slice *keys;
+    kv_snap *turn; /* the snapshot that the commit log has taken for the call, or NULL */
+    int failed;    /* the code of the first key that failed, or KV_OK */
     size_t failed_at;
     char detail[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first key that failed */
 } many;
@@ -75,7 +76,8 @@ static int no_memory(const many *m)
     return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %zu values", m->count);
 }
 
-/* Returns physical copies of count keys in one block, or NULL. */
+/* Copies count keys, each with its keyspace prefix, into one allocation. Returns NULL on
+ * failure. */
 static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 {
     uint64_t bytes = count * (sizeof(kvi_slice) + db->prefix_len);
@@ -84,7 +86,8 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 
     for (size_t i = 0; i < count; i++)
         bytes += asked[i].len;
-    if (bytes <= PTRDIFF_MAX) /* the sum can be larger: a long key may occur many times */
+    /* The sum can exceed PTRDIFF_MAX, because one long key may occur many times. */
+    if (bytes <= PTRDIFF_MAX)
         keys = kvi_mem_alloc(db->store->env.mem, (size_t)bytes);
     if (!keys)
         return NULL;
@@ -100,9 +103,9 @@ static kvi_slice *copy_keys(const kv *db, const kv_slice *asked, size_t count)
 
 /* --- a standalone store ------------------------------------------------------------------- */
 
-/* The state of the store that all windows of one call read. */
+/* The snapshot of the store from which one call reads all its groups of keys (windows). */
 typedef struct moment {
-    kvi_lsm_view *view; /* referenced; NULL unless there are several windows */
+    kvi_lsm_view *view; /* holds a reference; NULL unless the keys are read in several windows */
     uint64_t seq;
     /* The time by which expiry is judged. The clock is read before the view is taken, so the view
      * has every renewal of a time to live up to this time. */
@@ -119,7 +122,7 @@ static void expire(const kvi_api_store *s, const moment *at, kvi_lsm_read *read)
     read->err = KV_ENOTFOUND;
 }
 
-/* Waits for the sync of the version that was read. Drops the value if that fails. */
+/* Waits for the sync of the version that was read. If the sync fails, drops the value. */
 static void await_sync(kvi_api_store *s, kvi_lsm_read *read)
 {
     uint64_t unsynced = kvi_api_unsynced_version(s, read->err, &read->value);
@@ -146,7 +149,8 @@ static void fill_ordered(const many *m, size_t i, const kvi_lsm_read *read)
         kvi_api_result_set_context(result, m->db, read->key, version);
 }
 
-/* Reads count keys, beginning with key number `first`. keys: their physical copies. */
+/* Reads count keys, beginning with key number `first`. `keys` has copies of them with their
+ * keyspace prefix. */
 static int read_window(many *m, moment *at, size_t first, const kvi_slice *keys, size_t count)
 {
     kvi_api_store *s = m->db->store;
@@ -246,8 +250,8 @@ static int get_placed(many *m)
 
 /* --- the call ----------------------------------------------------------------------------- */
 
-/* Waits for the earlier requests that write one of the keys, in a store that reads its own
- * engine. */
+/* Waits for the earlier submitted requests that write one of the keys. Only for a store that reads
+ * from its local engine. */
 static int follow(many *m)
 {
     kvi_api_store *s = m->db->store;
@@ -393,7 +397,8 @@ int kv_get_many(kv *db, const kv_slice *keys, size_t count, const kv_op *op, kv_
     kv_op own;
 
     kvi_os_cancel_point();
-    /* A negative number that was converted is refused here too, before any array is accessed. */
+    /* This also refuses a negative count that was converted to size_t, before any array is
+     * accessed. */
     if (count > KV_GET_MANY_MAX)
         return kvi_error_set(KV_ETOOBIG, "%zu keys are more than the fixed limit of %u", count,
                              KV_GET_MANY_MAX);

@@ -38,7 +38,8 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
     err = check_name(db, name);
     if (!err)
         err = kvi_api_check_not_null(out, "out");
-    /* A client refuses invalid fields before it waits for the mode of its cluster. */
+    /* A client refuses invalid fields before it waits to learn whether its cluster is
+     * KV_SERIALIZABLE. */
     if (!err && policy && db->store->layout->await_mode)
         err = kvi_api_check_policy(policy, true);
     if (!err)
@@ -108,11 +109,12 @@ kv kvi_api_space_reader(kvi_api_store *s, const kvi_api_space_info *info)
 
 /* --- kv_spaces() ---------------------------------------------------------------------------- */
 
-/* A failed call must not change its output, so the entries wait here until the list is complete. */
+/* A failed call must not change its output, so the keyspace entries are collected here until the
+ * list is complete. */
 typedef struct showing {
     size_t capacity; /* entries that fit into the caller's array */
     size_t named;    /* keyspaces listed so far */
-    kvi_buf staged;  /* for each entry a kv_policy, then the name with its NUL */
+    kvi_buf staged;  /* for each keyspace, its kv_policy followed by its NUL-terminated name */
 } showing;
 
 static int stage(void *user, const kvi_api_space_info *info)
@@ -126,7 +128,8 @@ static int stage(void *user, const kvi_api_space_info *info)
     return err ? err : kvi_buf_append(&w->staged, info->name, strlen(info->name) + 1);
 }
 
-/** Copies a staged entry to *out, and returns its size in the buffer. */
+/** Copies one keyspace's policy and name from the buffer `staged` to *out. Returns how many bytes
+ *  they take in that buffer. */
 static size_t show(const uint8_t *staged, kv_space_info *out)
 {
     kv_space_info shown = KV_SPACE_INFO_INIT;
@@ -194,7 +197,8 @@ int kv_space_policy(kv *db, kv_policy *given)
     if (err)
         return err;
     found.id = db->space;
-    if (db->space == KVI_KEYSPACE_DEFAULT) /* a client reads this policy without a majority */
+    /* A client can get the default keyspace's policy even without a majority. */
+    if (db->space == KVI_KEYSPACE_DEFAULT)
         err = kvi_api_space_default_policy(db->store, &found.policy);
     else
         err = db->store->layout->space_list(db->store, NULL, copy_if_same_id, &found);

@@ -1,5 +1,6 @@
 /*
- * The functions on keyspaces that kv_close(), dumps and loads use in every layout. Any thread.
+ * The functions on keyspaces that kv_close(), dumps and loads use in every kind of store (layout).
+ * Any thread.
  */
 #ifndef KVI_API_SPACE_H
 #define KVI_API_SPACE_H

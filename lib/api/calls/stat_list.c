@@ -14,7 +14,7 @@ typedef struct row {
     const char *name, *unit, *help;
     uint16_t offset; /* position in kv_statistics */
     uint8_t kind;
-    uint8_t figures; /* 1, or KV_LEVELS */
+    uint8_t figures; /* number of values: 1, or KV_LEVELS for one per level */
 } row;
 
 /* clang-format off */

@@ -15,10 +15,11 @@
 #include "system/base/thread_id.h"
 #include "system/os/fork.h"
 
-#define ROUNDS_MAX 1024u /* rounds in one kv_step(); ends it even if the clock is stopped */
+/* Most rounds in one kv_step(), so that it returns even if the clock is stopped. */
+#define ROUNDS_MAX 1024u
 
-/** Runs the callbacks that are due, and returns whether there were any. Requests that they submit
- *  do not wake the transport, which saves system calls; kv_step() checks for new work
+/** Runs the callbacks that are due, and returns whether there were any. Requests that the callbacks
+ *  submit do not wake the transport, which saves system calls; kv_step() checks for new work
  *  afterwards. */
 static KVI_ALWAYS_INLINE bool run_callbacks(kvi_api_store *s, uint64_t end_ns)
 {
@@ -51,8 +52,9 @@ static void set_stepping_thread(kvi_api_store *s, uintptr_t id)
         atomic_store_explicit(&s->lsm->sst.stepping_thread, id, memory_order_relaxed);
 }
 
-/** Returns whether the descriptor must be readable after a step. The timers of a node's transport
- *  are left to kv_next_deadline(), which the application calls next. */
+/** Returns whether the descriptor that the application polls must be readable after a step. The
+ *  timers of a node's transport are left to kv_next_deadline(), which the application calls
+ *  next. */
 static bool has_work(kvi_api_store *s, bool called_back)
 {
     if (!s->stepped || !s->layout->has_work)
@@ -73,7 +75,7 @@ int kv_step(kv *db, uint64_t budget_ns)
     s = db->store;
     if (budget_ns > 0)
         end = kvi_os_mono_ns(s->env.clock) + kvi_min_u64(budget_ns, INT64_MAX);
-    if (s->stepped) /* otherwise the node's own thread owns the recycler */
+    if (s->stepped) /* else the allocator's cache of freed blocks belongs to the node's thread */
         kvi_mem_enter(s->env.mem);
     else
         atomic_store_explicit(&s->calls.stepper, kvi_thread_id(), memory_order_relaxed);
@@ -90,8 +92,8 @@ int kv_step(kv *db, uint64_t budget_ns)
     set_stepping_thread(s, 0);
     if (s->stepped)
         kvi_mem_leave(s->env.mem);
-    /* Work that has arrived since the last check of the deadline has set calls.wake, or will set
-     * it. */
+    /* No work is missed here: any work that has arrived since the last check of the deadline has
+     * set calls.wake, or will set it. */
     if (idle && !atomic_load(&s->calls.wake.set))
         return KV_OK;
     kvi_os_notifier_clear(&s->calls.wake);

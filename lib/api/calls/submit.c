@@ -16,7 +16,7 @@
  * watch. */
 #define NAMES_OBJECT 1
 
-/** Returns the name of a field that is set although the request's call does not take it, or
+/** Returns the name of a field that is set although the request's kind of call does not use it, or
  *  NULL. */
 static const char *stray_field(const kv_request *q)
 {
@@ -33,7 +33,8 @@ static const char *stray_field(const kv_request *q)
     return q->key.len > 0 ? "key" : q->value.len > 0 ? "value" : q->delta != 0 ? "delta" : NULL;
 }
 
-/** Checks a request that is no call on a key, or that names an object. */
+/** Checks a request that is not a single-key call, or that sets `batch`, `iter`, `watch` or
+ *  `limit`. */
 KVI_NOINLINE static int check_other(const kv_request *request)
 {
     const char *field = stray_field(request);
@@ -70,8 +71,8 @@ static int check_request(const kv *db, const kv_request *request)
     return db->store->traits.node_runs_calls ? KV_OK : kvi_api_ordered_check_context(db, &ask);
 }
 
-/* Converts the request and its op, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and
- * check_request() refuses them. */
+/* Converts an older program's request and its op to the current layout, like KVI_CURRENT_STRUCT().
+ * Invalid structs stay unconverted, and check_request() refuses them. */
 static const kv_request *current_request(const kv_request *given, kv_request *own, kv_op *own_op)
 {
     const kv_request *request = KVI_CURRENT_STRUCT(given, own);

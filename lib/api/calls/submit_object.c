@@ -51,7 +51,8 @@ static int object_call_new(const kv *db, const kv_request *request, kvi_api_subm
     if (err)
         return err;
     call->ask.call = request->call;
-    call->op.txn = NULL; /* a commit borrows its transaction exclusively, as its object */
+    /* A commit holds its transaction exclusively through `object`, not op.txn. */
+    call->op.txn = NULL;
     err = c.object->ops->prepare ? c.object->ops->prepare(call) : KV_OK;
     if (err)
         kvi_api_submitted_free(call);

@@ -8,8 +8,8 @@
 #include "api/store.h"
 
 /** Checks and submits a request for a batch, a commit or a page, or a request on a key within a
- *  transaction. The caller has completely checked a request on a key. For the other requests, the
- *  caller has only checked that they set no field that their call does not take. */
+ *  transaction. A request on a key is already fully checked by the caller. For the other requests,
+ *  the caller has only checked that no inapplicable field is set. */
 int kvi_api_submit_object(kv *db, const kv_request *request, kv_done_fn *done, void *user,
                           uint64_t *ticket) KVI_NODISCARD;
 

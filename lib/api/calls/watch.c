@@ -68,7 +68,7 @@ int kv_watch_open(kv *db, const kv_watch_options *options, kv_watch **out)
     return KV_OK;
 }
 
-/** Makes this thread the reader of the watch while it waits for an event. */
+/** Waits for an event. Meanwhile this thread is registered as the watch's reader. */
 static int read_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
 {
     kvi_os_mutex *lock = &w->space.store->calls.lock;
@@ -87,8 +87,8 @@ static int read_event(kv_watch *w, uint64_t wait_ns, kv_result *result)
     return err;
 }
 
-/** Does the work of kv_watch_next(). too_old: the application's result has no field for the
- *  event. */
+/** Does the work of kv_watch_next(). too_old: the application's kv_result is of an older version,
+ *  and has no field for the event. */
 static int next_current(kv_watch *w, uint32_t wait_ms, kv_result *result, bool too_old)
 {
     int err = kvi_api_result_check(result);

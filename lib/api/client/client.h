@@ -1,8 +1,9 @@
 /*
- * The layout of a client (KV_CLIENT). It passes each call on data to the placed layout or, in a
- * KV_SERIALIZABLE cluster, to its channel (cluster/channel/channel.h). Through the channel, a
- * member reads and commits for the client (serial/serve.h). The client runs the standalone code for
- * transactions, keyspaces, dumps and watches on top of these calls to the member.
+ * The implementation (layout) of the API for a client (KV_CLIENT). It passes each call that
+ * accesses data to the layout for sharded clusters (placed) or, in a KV_SERIALIZABLE cluster, to
+ * its channel (cluster/channel/channel.h). Through the channel, a member reads and commits for the
+ * client (serial/serve.h). The client runs the standalone code for transactions, keyspaces, dumps
+ * and watches on top of these calls to the member.
  *
  *     client_layout.c  the table of the layout, and the mode
  *     client_held.c    the work that waits for the mode
@@ -46,9 +47,10 @@ typedef struct kvi_api_client {
     bool mismatch; /* the options name a policy that the cluster does not have */
     kvi_list held; /* work that waits for the first ring document, by kvi_api_held.link */
     uint64_t held_ns;
-    int64_t offset_ms; /* the offset of the commit log's time that the engine was last given */
-    kvi_list ready;    /* the tasks that are now first in their transaction */
-    kvi_list paused;   /* the pages that wait until undelivered results take less memory */
+    int64_t offset_ms; /* the clock offset of the commit log, as last passed to the engine */
+    kvi_list ready;    /* the tasks that are now at the head of their transaction's queue */
+    /* The requests for iterator pages that wait until undelivered results take less memory. */
+    kvi_list paused;
     bool starts_tasks;
     struct kvi_api_client_watches *watches;
 } kvi_api_client;
@@ -60,26 +62,29 @@ static inline kvi_api_client *kvi_api_client_of(const kvi_api_store *s)
 
 /* --- client_held.c ---------------------------------------------------------------------------- */
 
-/** Work that waits for the first ring document. */
+/** Work that waits until the client has received its first ring document. */
 typedef struct kvi_api_held {
     kvi_list link;
     uint64_t end_ns;
-    /* Continues the work. err and the thread's error detail are set after a timeout or if the store
-     * is closing. */
+    /* Resumes the work that was waiting. After a timeout, or if the store is closing, err is an
+     * error and the thread's error detail is set. */
     void (*go)(struct kvi_api_held *self, int err);
 } kvi_api_held;
 
-/** Calls held->go when the ring is known, which may be at once. On the owner thread. */
+/** Calls held->go as soon as the ring is known, possibly before this call returns. Runs on the
+ *  owner thread. */
 void kvi_api_client_hold(kvi_api_client *c, kvi_api_held *held, uint64_t timeout_ns);
-/** Returns what is left of the timeout of work that was held, at least a millisecond. */
+/** Returns the remaining timeout of work that has waited for the ring document. The result is at
+ *  least a millisecond. */
 uint64_t kvi_api_held_time_left(const kvi_api_client *c, const kvi_api_held *held);
-/** Continues the held work whose timeout has passed. Continues all held work once the ring is
- *  known, the client has stopped, or the client is out of its cluster. On the owner thread. */
+/** Resumes the work that is held back until the ring is known, if its timeout has passed. Resumes
+ *  all such work once the ring is known, the client has stopped, or the client is out of its
+ *  cluster. On the owner thread. */
 void kvi_api_client_release_held(kvi_api_client *c);
 /** Implements kvi_api_layout.await_mode. */
 int kvi_api_client_await_mode(kvi_api_store *s, const kv_op *op) KVI_NODISCARD;
-/** Waits until the mode of the cluster is known. In a KV_SERIALIZABLE one, checks op again, because
- *  other rules apply there. op may be NULL. */
+/** Waits until the mode of the cluster is known. If the mode is KV_SERIALIZABLE, checks op again,
+ *  because other rules apply there. op may be NULL. */
 int kvi_api_client_learn(const kv *db, const kv_op *op) KVI_NODISCARD;
 
 /* --- client_fetch.c --------------------------------------------------------------------------- */
@@ -95,21 +100,23 @@ typedef struct kvi_api_fetch {
     bool awaits;               /* the fetch sends nothing, and only waits until `snap` is taken */
     /* Processes the member's answer, and returns the code of the fetch. May be NULL. */
     int (*take)(struct kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a);
-    void *target;                                   /* for `take` */
-    void (*done)(struct kvi_api_fetch *f, int err); /* the thread's error detail is set */
-    void *user;                                     /* for `done` */
-    bool takes; /* output: this call has asked the member to take `snap` */
+    void *target; /* for `take` */
+    /* Called with the thread's error detail set for err. */
+    void (*done)(struct kvi_api_fetch *f, int err);
+    void *user; /* for `done` */
+    bool takes; /* output: this call has asked the member to take the snapshot `snap` */
     /* private */
-    kvi_api_held held; /* held.link also serves for the list of a snapshot's waiters */
+    kvi_api_held held; /* held.link is also the link in the list of a snapshot's waiters */
     bool in_channel;
 } kvi_api_fetch;
 
 /** Initializes a fetch. `what` is a KVI_WIRE_CHANNEL_… constant. op may be NULL. */
 void kvi_api_fetch_init(kvi_api_fetch *f, kvi_api_store *s, uint8_t what, const kv_op *op);
-/** Begin and cancel a fetch, on the owner thread. f->done may run before they return. */
+/** These functions begin and cancel a fetch, on the owner thread. f->done may run before they
+ *  return. */
 void kvi_api_fetch_begin(kvi_api_fetch *f);
 void kvi_api_fetch_cancel(kvi_api_fetch *f);
-/** Runs a fetch for a blocking call, and returns its code. */
+/** Runs a fetch (one call to the member) for a blocking call, and returns its result code. */
 int kvi_api_fetch_run(kvi_api_fetch *f) KVI_NODISCARD;
 
 enum kvi_api_snap_state {
@@ -124,14 +131,17 @@ enum kvi_api_snap_state {
 struct kvi_api_client_snap {
     kv_snap snap;
     _Atomic(enum kvi_api_snap_state) state;
-    uint8_t keep;  /* KVI_WIRE_KEEP_… */
-    bool retries;  /* after a reported failure, the next read takes the snapshot again */
-    kvi_buf asked; /* bounds of a first page to fetch with the snapshot; or empty */
-    kvi_buf page;  /* the entries of the first page */
+    uint8_t keep; /* KVI_WIRE_KEEP_… */
+    bool retries; /* after a reported failure, the next read takes the snapshot again */
+    /* Key bounds of an iterator's first page, which is fetched together with the snapshot; empty:
+     * no page. */
+    kvi_buf asked;
+    kvi_buf page; /* the entries of the first page */
     bool has_page, more;
     /* private */
     uint64_t channel, handle;
-    kvi_channel_release *release; /* NULL: the member keeps nothing */
+    /* Releases the snapshot at the member; NULL: the member holds none. */
+    kvi_channel_release *release;
     kvi_list waiters;
     kvi_post post;
     kvi_api_fetch reservation;
@@ -139,7 +149,8 @@ struct kvi_api_client_snap {
     char detail[KVI_ERROR_DETAIL_MAX];
 };
 
-/* Entries of the first page, which comes with the snapshot. Most scans are shorter. */
+/* The number of entries in an iterator's first page, which is fetched together with the snapshot.
+ * Most scans are shorter. */
 #define KVI_API_FIRST_PAGE_ENTRIES 32u
 
 static inline kvi_api_client_snap *kvi_api_client_snap_of(const kv_snap *snap)
@@ -147,7 +158,7 @@ static inline kvi_api_client_snap *kvi_api_client_snap_of(const kv_snap *snap)
     return snap ? KVI_CONTAINER_OF((kv_snap *)(uintptr_t)snap, kvi_api_client_snap, snap) : NULL;
 }
 
-/** Returns a snapshot that is not taken yet, with one reference. Without memory, returns NULL and
+/** Returns a snapshot that is not taken yet, with one reference. If out of memory, returns NULL and
  *  sets the error detail. */
 kvi_api_client_snap *kvi_api_client_snap_new(kvi_api_store *s, uint8_t keep, bool retries);
 /** Asks the member to take a new snapshot, without waiting for its answer. */
@@ -159,13 +170,15 @@ int kvi_api_client_snap_await(kvi_api_client_snap *snap) KVI_NODISCARD;
 int kvi_api_client_txn_snap(kv_txn *t, kvi_api_client_snap **out) KVI_NODISCARD;
 /** Implements kvi_api_layout.free_snapshot. */
 void kvi_api_client_snap_free(kv_snap *snap);
-/** Has the channel release the snapshots that other threads have freed. On the owner thread. */
+/** Tells the member, through the channel, to release the snapshots that other threads have freed.
+ *  Runs on the owner thread. */
 void kvi_api_client_take_releases(kvi_api_client *c);
 
 /** Decodes the next entry of an answer. out->seq is the version, or 0 if the key has no value.
  *  Fails with KV_ECORRUPT. */
 int kvi_api_entry_next(kvi_field_reader *r, kvi_lsm_entry *out) KVI_NODISCARD;
-/** Replaces the contents of body by the bounds of a page. Fails with KV_ENOMEM. */
+/** Replaces the contents of body by the encoded key range of a page to read. Fails with
+ *  KV_ENOMEM. */
 int kvi_api_bounds_encode(kvi_buf *body, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 
 /* --- client_op.c ------------------------------------------------------------------------------ */
@@ -174,7 +187,8 @@ int kvi_api_bounds_encode(kvi_buf *body, kvi_slice from, kvi_slice to) KVI_NODIS
 typedef struct kvi_api_client_call {
     kvi_api_fetch fetch;
     kvi_api_commit commit; /* holds the encoded body of the request */
-    uint8_t durability;    /* the durability asked for; after a write, the one reached */
+    /* The requested durability; after a write, the durability that was reached. */
+    uint8_t durability;
     /* Only for a call on one key: */
     kv space;
     kvi_api_key key;
@@ -184,14 +198,14 @@ typedef struct kvi_api_client_call {
 
 void kvi_api_client_call_init(kvi_api_client_call *c, kvi_api_store *s, const kv_op *op);
 void kvi_api_client_call_deinit(kvi_api_client_call *c);
-/** Sets c up as a call on one key. ask and result, which may be NULL, are borrowed. Fails with
+/** Sets c up as a call on one key. ask and result are borrowed; result may be NULL. Fails with
  *  KV_ENOMEM, or with KV_EINVAL if the context belongs to another key. */
 int kvi_api_client_call_set_key_op(kvi_api_client_call *c, const kv *db, const kvi_api_key_op *ask,
                                    kv_result *result) KVI_NODISCARD;
-/** Sets c up as a commit of the writes, which are copied. Fails with KV_ENOMEM. */
+/** Prepares c to commit the writes w, which it copies. Fails with KV_ENOMEM. */
 int kvi_api_client_call_set_writes(kvi_api_client_call *c, const kvi_api_writes *w) KVI_NODISCARD;
-/** Runs a call on a key in its transaction, if that needs no read of the member. Otherwise returns
- *  KVI_AGAIN, and the fetch has to run. */
+/** Runs a transaction's call on one key locally, if nothing has to be read from the member.
+ *  Otherwise returns KVI_AGAIN, and the caller must run c->fetch. */
 int kvi_api_client_call_try(kvi_api_client_call *c) KVI_NODISCARD;
 
 /** Fills a prepared result, which may be NULL, with an entry of a physical key. Returns KV_OK,
@@ -199,11 +213,11 @@ int kvi_api_client_call_try(kvi_api_client_call *c) KVI_NODISCARD;
 int kvi_api_client_fill(kv_result *result, const kv *space, kvi_slice key, const kvi_lsm_entry *e)
     KVI_NODISCARD;
 
-/** Runs a call in its transaction, with the entry that the snapshot has for its key. */
+/** Runs a call in its transaction, given e, the snapshot's entry for the call's key. */
 int kvi_api_client_run_with_entry(kv *space, const kvi_api_key_op *ask, const kvi_lsm_entry *e,
                                   kv_result *result) KVI_NODISCARD;
 
-/* These implement kvi_api_layout. */
+/* These functions are a client's implementation of the operations in kvi_api_layout. */
 int kvi_api_client_run(kv *db, const kvi_api_key_op *ask, kv_result *result) KVI_NODISCARD;
 int kvi_api_client_run_many(const kv *db, kvi_api_many *many) KVI_NODISCARD;
 int kvi_api_client_write(kvi_api_store *s, const kvi_api_writes *w, const kv_op *op,
@@ -224,8 +238,9 @@ typedef struct kvi_api_client_task {
     bool fetches;
 } kvi_api_client_task;
 
-/** Allocates the task of a submitted call. If `mode` is unknown, the call will wait for the mode,
- *  and is then prepared again. Fails with KV_ENOMEM. */
+/** Allocates the task of a submitted call. If the cluster's mode (sharded or KV_SERIALIZABLE) is
+ *  still unknown, the call waits until it is known, and is then prepared again. Fails with
+ *  KV_ENOMEM. */
 int kvi_api_client_task_add(kvi_api_submitted *call, enum kvi_api_client_mode mode) KVI_NODISCARD;
 /** Sends the task's call to the member. In `done`, f->user is the task. */
 void kvi_api_client_task_fetch(kvi_api_client_task *t, void (*done)(kvi_api_fetch *f, int err));

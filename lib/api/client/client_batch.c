@@ -63,7 +63,8 @@ static int client_add(kv_batch *b, enum kvi_kind kind, kvi_slice key, kvi_slice 
 
     if (adds_placed(b))
         return kvi_api_placed_batches.add(b, kind, key, value, op);
-    if (ttl_ms == 0 && b->space.use) /* only a named keyspace's time to live is sure to be known */
+    /* The client is sure to know the default time to live only for a named keyspace. */
+    if (ttl_ms == 0 && b->space.use)
         ttl_ms = b->space.ttl_ms ? b->space.ttl_ms : KV_TTL_NONE;
     return kvi_api_batch_add(b, kind, key, value, ttl_ms);
 }
@@ -97,7 +98,7 @@ static int client_add_range(kv_batch *b, const kv_range *range)
 /* --- converting ------------------------------------------------------------------------------- */
 
 /** A batch, converted for the commit log. During the conversion, the keys and the ends of ranges in
- *  `ops` have only their lengths, because `keys` moves as it grows. */
+ *  `ops` have lengths but no pointers yet, because the buffer `keys` may be reallocated. */
 typedef struct converted {
     kvi_buf keys, ops;
 } converted;
@@ -170,8 +171,8 @@ static int convert_batch(converted *c, const kv_batch *b, kvi_api_writes *w)
 
 /* --- committing ------------------------------------------------------------------------------- */
 
-/** Passes a batch to the member. If call is NULL, waits for the commit; otherwise only prepares
- *  that submitted call. */
+/** Passes a batch to the member. If call is NULL, waits for the commit; otherwise only prepares the
+ *  submitted request `call`. */
 static int pass_batch(kv_batch *b, kvi_api_submitted *call, const kv_op *op, uint8_t *durability)
 {
     kvi_api_store *s = b->object.store;

@@ -127,8 +127,8 @@ static int adopt_first_page(kvi_api_cursor *c)
         c->adopts = false;
         return KV_OK;
     }
-    /* The member may have released the snapshot, so the page cannot be fetched again. So after a
-     * failure, the page is given back to `snap`. */
+    /* Take the page from `snap`, and give it back after a failure. It cannot be fetched again,
+     * because the member may have released the snapshot. */
     kvi_buf_swap(&c->page, &snap->page);
     err = adopt_page(c, &snap->asked, false, snap->more);
     if (err)
@@ -170,7 +170,8 @@ int kvi_api_cursor_fetch_now(kvi_api_cursor *c)
     return kvi_api_fetch_run(&f);
 }
 
-/** Prepares the request for the page that begins or ends at a key, and returns KVI_AGAIN. */
+/** Prepares the request for the page that begins or ends at the key `start`, and returns
+ *  KVI_AGAIN. */
 static int need_page(kvi_api_cursor *c, bool reverse, kvi_slice start)
 {
     bool goes_on = c->has_page && kvi_slice_eq(start, kvi_buf_slice(reverse ? &c->low : &c->high));
@@ -210,7 +211,8 @@ int kvi_api_cursor_seek(void *cursor, kvi_slice key)
     return set_position(c, key, false);
 }
 
-/** Returns where a move starts: it searches at or above this key or, in reverse, below it. */
+/** Returns the key at which the cursor's next move starts. A forward move searches at or above this
+ *  key, and a reverse move below it. */
 static kvi_slice start_of_move(const kvi_api_cursor *c, bool reverse)
 {
     if (c->place == KVI_API_CURSOR_FRESH)
@@ -218,7 +220,7 @@ static kvi_slice start_of_move(const kvi_api_cursor *c, bool reverse)
     return kvi_slice_of(c->at.data, c->at.len - (reverse || c->place == KVI_API_CURSOR_BEFORE));
 }
 
-/** Returns how many entries of the page are below the start of a move. */
+/** Returns how many entries of the page sort before `start`, the key at which a move begins. */
 static size_t entries_below(const kvi_api_cursor *c, bool reverse, kvi_slice start)
 {
     size_t low = 0, high = entry_count(c);
@@ -242,7 +244,7 @@ static bool page_has(const kvi_api_cursor *c, kvi_slice start)
                                                     !is_less(kvi_buf_slice(&c->high), start)));
 }
 
-/** Ends a move that has reached a bound. */
+/** Ends a move of the cursor that has reached a bound of the cursor's range. */
 static int end_at(kvi_api_cursor *c, kvi_slice bound)
 {
     int err = set_position(c, bound, false);

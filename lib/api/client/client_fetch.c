@@ -58,7 +58,7 @@ static void settle_snapshot(kvi_api_fetch *f, int err, const kvi_wire_channel_an
         snap->release = NULL;
     if (release) {
         *release = (kvi_channel_release){.channel = snap->channel, .handle = snap->handle};
-        if (!a && snap->handle != 0) /* the member may still take the snapshot */
+        if (!a && snap->handle != 0) /* no answer came, so the member may still take the snapshot */
             kvi_channel_release_handle(&c->channel, release);
         else if (!snap->release)
             kvi_mem_free(f->store->env.mem, release);
@@ -91,8 +91,8 @@ static void end_taking(kvi_api_fetch *f, int err, const kvi_wire_channel_answer 
     kvi_list waiters;
     bool taken;
 
-    /* The member may have released the snapshot after the first page. So if there is no memory for
-     * that page, the snapshot fails. */
+    /* The member may have released the snapshot after sending the first page, so that page cannot
+     * be fetched again. If there is no memory for it, the snapshot fails. */
     if (a && f == &snap->reservation && kvi_buf_reserve(&snap->page, a->body.len) != KV_OK) {
         err = KV_ENOMEM;
         a = NULL;
@@ -180,15 +180,15 @@ static void take_snapshot_with(kvi_api_fetch *f)
         end_taking(f, kvi_error_set(KV_ENOMEM, "cannot allocate memory for a snapshot"), NULL);
 }
 
-/* Keeps the first page that came with a snapshot. If there is none, the iterator asks for one when
- * it moves. */
+/* Keeps the iterator's first page, if the member has sent one along with the new snapshot.
+ * Otherwise the iterator requests a page when it moves. */
 static int take_first_page(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *a)
 {
     kvi_api_client_snap *snap = f->snap;
 
     snap->more = a->more;
     snap->has_page = !err && snap->asked.len > 0;
-    if (snap->has_page) /* end_taking() has made space */
+    if (snap->has_page) /* the copy cannot fail, because end_taking() has reserved the memory */
         (void)!kvi_buf_set(&snap->page, a->body.data, a->body.len);
     return KV_OK;
 }
@@ -326,8 +326,8 @@ static void reservation_arrived(kvi_post *post, kvi_node *n)
     kvi_api_client_snap *snap = KVI_CONTAINER_OF(post, kvi_api_client_snap, post);
 
     (void)n;
-    /* If only this post still has a reference, the snapshot's user has freed it, and the member
-     * need not take it. */
+    /* If only this posted callback still has a reference, the snapshot's user has freed the
+     * snapshot, so no cluster member needs to create it. */
     if (snap->state == KVI_API_SNAP_NEW && snap->snap.refs > 1)
         begin_reservation(snap);
     kvi_api_snap_unref(&snap->snap);

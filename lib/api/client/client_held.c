@@ -7,7 +7,7 @@
 #include "api/client/client.h"
 #include "cluster/jobs/preflist.h"
 
-/** Returns why no ring document has come. */
+/** Returns the error that says why the client has received no ring document. */
 static int no_ring_error(const kvi_api_client *c)
 {
     const kvi_cluster *cluster = c->service.cluster;

@@ -1,8 +1,8 @@
 /*
  * The iterators of a client. In a KV_SERIALIZABLE cluster, an iterator is a cursor
- * (client_cursor.h), which a transaction merges with its writes. In a sharded cluster, it is an
- * iterator of placed_iter.c. An iterator that is opened before the mode of the cluster is known has
- * the state for both kinds.
+ * (client_cursor.h), whose entries a transaction merges with its own writes. In a sharded cluster,
+ * it is an iterator of placed_iter.c. An iterator that is opened before the mode of the cluster is
+ * known has the state for both kinds.
  */
 #include "api/check.h"
 #include "api/client/client_cursor.h"
@@ -19,9 +19,10 @@ typedef struct member_walk {
 } member_walk;
 
 typedef struct kvi_api_client_iter {
-    kv space; /* without a prefix */
+    kv space; /* the keyspace's handle, without a key prefix */
     kvi_api_placed_iter *placed;
-    int refused; /* the error of a seek in `placed` while the mode was unknown, or KV_OK */
+    /* The error of a seek in `placed` while the cluster's mode was unknown, or KV_OK. */
+    int refused;
     member_walk walk;
     bool walks;
 } client_iter;
@@ -54,8 +55,8 @@ static void walk_deinit(member_walk *w)
     kvi_api_cursor_deinit(&w->cursor);
 }
 
-/** Gives *out a reference to the snapshot for a range. Sets *is_new if the member has not been
- *  asked to take it yet. */
+/** Gives *out a reference to the snapshot in which `range` is to be read. Sets *is_new if the
+ *  member has not been asked to take it yet. */
 static int snapshot_for(kvi_api_store *s, const kv_range *range, kvi_api_client_snap **out,
                         bool *is_new)
 {
@@ -72,13 +73,13 @@ static int snapshot_for(kvi_api_store *s, const kv_range *range, kvi_api_client_
     return err || *out ? err : KV_ENOMEM;
 }
 
-/* Asks the member for the snapshot. If the caller may block, waits for it, so that the iterator
- * shows no later write of another node. */
+/* Asks the member for the snapshot. If the caller may block, waits until the snapshot is taken, so
+ * that the iterator shows no write that another node makes after this call. */
 static int take_new_snapshot(kvi_api_store *s, kvi_api_cursor *cursor)
 {
     int err = kvi_api_cursor_prefetch(cursor);
 
-    if (err) { /* a transaction keeps the snapshot, so forget the page request */
+    if (err) { /* forget the page request, because a transaction may keep the snapshot */
         kvi_buf_clear(&cursor->snap->asked);
         return err;
     }
@@ -265,7 +266,8 @@ static int try_move(client_iter *it, bool reverse, kv_entry *entry)
     kvi_lsm_entry e;
     int err;
 
-    /* A transaction needs the time of the snapshot even for its own writes. */
+    /* A transaction needs the snapshot's time even to read its own writes, so the snapshot must
+     * exist first. */
     if (txn && !kvi_api_cursor_has_snapshot(c))
         return KVI_AGAIN;
     if (txn)
@@ -297,8 +299,8 @@ static int client_iter_move(kvi_api_placed_iter *w, bool reverse, kv_entry *entr
 
 /* --- submitted pages -------------------------------------------------------------------------- */
 
-/** The argument of the moves of kvi_api_page_fill(). The struct keeps the code of the last move,
- *  because kvi_api_page_fill() does not return that code if the page has entries. */
+/** The argument that kvi_api_page_fill() passes to its move callback. It saves the last move's
+ *  result, because kvi_api_page_fill() does not return that result if the page has entries. */
 typedef struct page_move {
     client_iter *it;
     bool reverse;
@@ -319,7 +321,8 @@ static void page_fetched(kvi_api_fetch *f, int err)
 {
     kvi_api_client_task *t = f->user;
 
-    if (err) /* the iterator has passed the entries that the page has, so they are delivered */
+    /* The iterator has already moved past the page's entries, so deliver them despite the error. */
+    if (err)
         kvi_api_client_task_end(t, kvi_api_object_call_of(t->call)->result.count > 0 ? KV_OK : err);
     else
         run_client_page(t);
@@ -347,8 +350,8 @@ static void run_client_page(kvi_api_client_task *t)
     page_move m = {t->iter, t->call->ask.call == KV_REQUEST_PREV, KV_OK};
     int err;
 
-    /* A page pauses only after its snapshot is taken. Otherwise it could show writes that were
-     * submitted later. */
+    /* Pause the request for a page only after its snapshot is taken. Otherwise the page could show
+     * writes that were submitted later. */
     if (pauses_pages(c) && t->iter->walk.cursor.snap->state == KVI_API_SNAP_TAKEN &&
         kvi_api_object_call_of(t->call)->result.count == 0) {
         t->fetches = false;

@@ -1,6 +1,6 @@
 /*
- * The operations of a client, and its mode; see layout.h for the contract, and client.h for the
- * design.
+ * The operations of a client, and its mode (sharded or KV_SERIALIZABLE cluster); see layout.h for
+ * the contract, and client.h for the design.
  */
 #include "api/client/client.h"
 #include "api/client/client_watch.h"
@@ -9,8 +9,8 @@
 
 static void become_serial(kvi_api_store *s, uint64_t ttl_ms)
 {
-    /* Once the engine has been given a time, it turns each time to live into a relative expiry
-     * (kvi_lsm_expiry_after()), which the commit log resolves at the commit. */
+    /* Give the engine a time, so that it turns each time to live into a relative expiry
+     * (kvi_lsm_expiry_after()). The commit log makes that expiry absolute at the commit. */
     kvi_lsm_give_time(s->lsm, 1, 0);
     s->client_state.ttl_ms = ttl_ms;
     s->client_state.mode = KVI_API_MODE_SERIAL;
@@ -177,8 +177,8 @@ static void client_follow(kvi_api_store *s, enum kvi_api_access access)
         kvi_api_placed_follow(s, access);
 }
 
-/* Only a sharded cluster restricts the range. If the mode is still unknown, client_batch.c checks
- * the range later. */
+/* Only a sharded cluster restricts the range of a range delete. If the client does not know yet
+ * whether its cluster is sharded, client_batch.c checks the range later. */
 static int client_check_delete_range(const kvi_api_store *s, const kv_range *range)
 {
     return s->client_state.mode == KVI_API_MODE_PLAIN ? kvi_api_placed_check_delete_range(range)

@@ -6,7 +6,7 @@
 #include "api/txn_state.h"
 #include "cluster/commits/commit_format.h"
 
-#define KEYS_AT_ONCE 1024u /* limits of the keys, and of their bytes, in one fetch */
+#define KEYS_AT_ONCE 1024u /* most keys in one fetch; KEY_BYTES limits their total size */
 #define KEY_BYTES    ((size_t)64 << 10)
 
 /** The gets of a kvi_api_many, which all read one snapshot. */
@@ -15,9 +15,9 @@ typedef struct many_gets {
     kvi_api_many *many;
     kv space;
     kvi_api_client_snap *snap;
-    kvi_buf keys, entries; /* the bodies of the last fetch */
+    kvi_buf keys, entries; /* the bodies of the last request to the member, and of its answer */
     bool answered;         /* the member's answer to the last fetch had a snapshot */
-    size_t next;           /* the first get that has not ended */
+    size_t next;           /* index of the first get that has not ended */
     kv_result spare;
 } many_gets;
 
@@ -29,7 +29,8 @@ static int take_entries_of_many(kvi_api_fetch *f, int err, const kvi_wire_channe
     return err ? err : kvi_buf_set(&g->entries, a->body.data, a->body.len);
 }
 
-/** Encodes the next keys. *op receives their options. *all is set if they are the last keys. */
+/** Encodes the next group of keys to get. *op receives the options for that group. *all is set if
+ *  no keys remain after the group. */
 static int encode_keys(many_gets *g, kv_op *op, bool *all)
 {
     size_t i = g->next;
@@ -70,7 +71,7 @@ static int choose_snapshot(many_gets *g, const kv_op *op, bool all)
     return err || g->snap ? err : KV_ENOMEM;
 }
 
-/** Ends the next get with its entry or, if that is NULL, with err. */
+/** Completes the next get of the batch with the entry e, or with err if e is NULL. */
 static int end_next_get(many_gets *g, kvi_slice key, const kvi_lsm_entry *e, int err)
 {
     kvi_api_key_op ask = {.call = KV_REQUEST_GET};
@@ -102,8 +103,8 @@ static int fetch_next_gets(many_gets *g, const kv_op *op)
     g->fetch.take = take_entries_of_many;
     g->answered = false;
     err = kvi_api_fetch_run(&g->fetch);
-    /* An error that the member met while reading belongs to the first key, unless the keyspace is
-     * gone or memory is short. */
+    /* If the member has answered with a read error, fail only the get of the first requested key.
+     * This does not apply if the keyspace is gone or memory is short. */
     if (err && g->answered && err != KV_ENOENT && err != KV_ENOMEM)
         return end_next_get(g, kvi_slice_of(NULL, 0), NULL, err);
     entries = kvi_field_reader_of(kvi_buf_slice(&g->entries));
@@ -137,7 +138,8 @@ static int get_many_at_member(many_gets *g)
     return err;
 }
 
-/* The caller has waited until the mode of the cluster is known. */
+/* The caller must have waited until the client knows its cluster's mode (sharded or
+ * KV_SERIALIZABLE). */
 int kvi_api_client_run_many(const kv *db, kvi_api_many *many)
 {
     many_gets g = {.many = many, .spare = KV_RESULT_INIT};

@@ -140,7 +140,8 @@ int kvi_api_client_call_set_writes(kvi_api_client_call *c, const kvi_api_writes 
     return err;
 }
 
-/** Makes the fetch read the key at a snapshot, which may be NULL. */
+/** Sets up the call's request to the member so that it reads the key at the snapshot `snap`, which
+ *  may be NULL. */
 static int set_read(kvi_api_client_call *c, kvi_api_client_snap *snap)
 {
     int err = kvi_commit_string_append(&c->commit.ops, kvi_api_key_slice(&c->key));
@@ -218,10 +219,10 @@ static int run_in_mode(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/** While the mode of the cluster is unknown, tries a call with the code for sharded clusters. That
- *  code waits for the cluster, and logs the wait if KV_LOG_REQUESTS is set. Does not try while
- *  submitted requests wait for the mode, because the call would overtake them. KVI_AGAIN: the call
- *  has had no effect, and must wait for the mode. */
+/** While the client does not know the cluster's mode (sharded or KV_SERIALIZABLE), tries a call
+ *  with the code for sharded clusters. That code waits for the cluster, and logs the wait if
+ *  KV_LOG_REQUESTS is set. Does not try while submitted requests wait for the mode, because the
+ *  call would overtake them. KVI_AGAIN: the call has had no effect, and must wait for the mode. */
 static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     int err;
@@ -232,8 +233,8 @@ static int try_placed(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err == KV_ENOTSUP || err == KV_EINVAL ? KVI_AGAIN : err;
 }
 
-/** Waits until the mode of the cluster is known, and then runs the call with the rest of its
- *  timeout. */
+/** Waits until the client knows whether its cluster is KV_SERIALIZABLE, and then runs the call with
+ *  the rest of its timeout. */
 KVI_COLD static int run_first(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
     kvi_api_store *s = db->store;
@@ -256,7 +257,8 @@ KVI_COLD static int run_first(kv *db, const kvi_api_key_op *ask, kv_result *resu
 
 int kvi_api_client_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 {
-    /* The mode may have become known since the arguments were checked. */
+    /* The client may have learned its cluster's mode only after the arguments were checked, so they
+     * may need another check. */
     bool is_checked = !ask->op || (ask->op->r | ask->op->w | ask->op->flags) == 0;
     enum kvi_api_client_mode mode = db->store->client_state.mode;
 

@@ -1,6 +1,7 @@
 /*
- * The keyspaces of a client; see layout.h for the contract. In a KV_SERIALIZABLE cluster it reads
- * their records (keyspace_format.h) like other keys, and has a member change them.
+ * The keyspaces of a client; see layout.h for the contract. In a KV_SERIALIZABLE cluster the client
+ * reads the keyspaces' records (keyspace_format.h) like other keys, and asks a member to change
+ * them.
  */
 #include "api/client/client_cursor.h"
 #include "api/ordered/ordered.h"
@@ -45,7 +46,7 @@ static int take_space(kvi_api_fetch *f, int err, const kvi_wire_channel_answer *
     return KV_OK;
 }
 
-/** Runs a fetch whose body is two strings. */
+/** Runs a request to the member whose body consists of the strings `first` and `second`. */
 static int run_with_strings(kvi_api_fetch *f, kvi_slice first, kvi_slice second)
 {
     kvi_buf body;
@@ -85,7 +86,7 @@ static int change_space(kvi_api_store *s, uint8_t what, kvi_slice name, const fo
 
 /* --- opening and dropping --------------------------------------------------------------------- */
 
-/** Makes one attempt to find or create a keyspace. KVI_STALE: another one was created
+/** Makes one attempt to find or create a keyspace. KVI_STALE: another keyspace was created
  *  concurrently. */
 static int find_or_create(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
                           found_space *found)
@@ -153,7 +154,8 @@ static int keep_default(void *user, const kvi_api_space_info *info)
     return KV_OK;
 }
 
-/** Visits the keyspaces whose records a cursor finds. They inherit the policy in *info. */
+/** Visits the keyspaces whose records a cursor finds. Each keyspace is reported with the policy in
+ *  *info as its default. */
 static int visit_records(kvi_api_cursor *c, kvi_api_space_info *info, kvi_api_space_visit_fn *visit,
                          void *user)
 {

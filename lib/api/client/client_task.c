@@ -34,7 +34,7 @@ static void task_fetched(kvi_api_fetch *f, int err)
     kvi_api_client_task *t = f->user;
 
     /* The durability that the write has reached is stored twice, because a transaction reads it
-     * from call->op, and a batch from the request. */
+     * from call->op, while a batch reads it from the request. */
     if (!err && kvi_api_has_object(t->call))
         t->call->op.durability = t->call->placed.request.reached = t->work.durability;
     kvi_api_client_task_end(t, err);
@@ -56,7 +56,7 @@ static void start_task(kvi_api_client_task *t)
 }
 
 /** Starts a task that is now first in its transaction. A task may end at once and start the next,
- *  so a loop replaces the recursion over a long queue. */
+ *  so this function loops instead of recursing over a possibly long queue. */
 static void start_in_turn(kvi_api_client *c, kvi_api_client_task *t)
 {
     kvi_list_push_back(&c->ready, &t->held.link);
@@ -71,8 +71,8 @@ static void start_in_turn(kvi_api_client *c, kvi_api_client_task *t)
     c->starts_tasks = false;
 }
 
-/** Fails the later reads of a transaction whose snapshot has failed. A snapshot that they took now
- *  would show writes that were submitted after them. */
+/** Fails the later reads of a transaction whose snapshot has failed. If these reads took a new
+ *  snapshot now, they would see writes that were submitted after them. */
 static void refuse_followers(const kv_txn *txn, int err)
 {
     KVI_LIST_EACH(l, &txn->tasks) {
@@ -255,7 +255,8 @@ int kvi_api_client_submitted_init(kvi_api_submitted *call)
 {
     int err = kvi_api_placed_layout()->call_init(call);
 
-    if (err || call->ask.key.len == 0) /* watches and the calls on objects have no key */
+    /* Watches and calls on batches, iterators or transactions have no key. */
+    if (err || call->ask.key.len == 0)
         return err;
     err = prepare_key_op(call, call->space.store->client_state.mode);
     if (err)
@@ -278,7 +279,8 @@ void kvi_api_client_deliver(kvi_api_submitted *call)
         kvi_api_placed_layout()->deliver(call);
         return;
     }
-    /* The keyspace may be dropped once the callback has run. */
+    /* Release the keyspace before the callback, because the application may drop the keyspace once
+     * the callback has run. */
     if (t->work.ask)
         kvi_api_space_use_unref(call->space.use);
     call->space.use = NULL;

@@ -7,9 +7,11 @@
 #include "api/result.h"
 
 #define WATCH_PROBE_NS KVI_SECOND_NS
-/* After its timeout, a reader still waits this long for a running round that may find an event. */
+/* After its timeout, a call that waits for a watch event still waits this long for a running round
+ * of reads, which may find one. */
 #define ROUND_GRACE_NS (500 * KVI_MS_NS)
-/* A round without a reader for this long is abandoned, and releases its snapshot. */
+/* If the application does not read a watch for this long, the watch abandons its current round of
+ * reads and releases its snapshot. */
 #define ABSENT_NS      (5 * KVI_SECOND_NS)
 
 static kvi_api_client_watch *side_of(const kv_watch *w)
@@ -81,7 +83,8 @@ static void end_reader(kvi_api_client_watch *w, int err)
     reader->done(reader, err);
 }
 
-/** Gives the reader its event, or notes when to try again. */
+/** Passes the watch's next event to the call that waits for it. If there is none yet, notes when to
+ *  try again. */
 static void serve_reader(kvi_api_client *c, kvi_api_client_watch *w)
 {
     uint64_t end_ns = w->reader->end_ns, due_ns = UINT64_MAX;

@@ -29,7 +29,7 @@
 
 /** A reader that waits for an event. */
 typedef struct kvi_api_watch_reader {
-    kv_result *result; /* cleared, and prepared before it gets an event */
+    kv_result *result; /* must be cleared; its memory is prepared before it gets an event */
     uint64_t end_ns;   /* when the wait ends; UINT64_MAX: never */
     bool opens;        /* the reader is kv_watch_open(), which waits only for the subscription */
     void (*done)(struct kvi_api_watch_reader *self, int err);
@@ -37,31 +37,33 @@ typedef struct kvi_api_watch_reader {
 
 typedef struct kvi_api_client_watch {
     kv_watch *of;
-    kv space; /* the watch's handle, with its key prefix */
+    kv space; /* the handle of the watch's keyspace, with its key prefix */
     kvi_post close;
-    kvi_list link, woken;         /* in kvi_api_client_watches.all and .woken */
+    kvi_list link, woken;         /* links in the lists kvi_api_client_watches.all and .woken */
     kvi_api_watch_reader *reader; /* NULL: no call waits for an event now */
-    uint64_t left_ns;             /* when the last reader has left */
+    uint64_t left_ns;             /* when the last call that waited for an event ended */
     /* The watch's submitted request: */
     kvi_api_watch_reader request;
     kvi_api_submitted *call;
     kv_result result;
     /* The remaining fields belong to client_watch_round.c. Keys are physical. */
-    kvi_slice key; /* stored after this struct */
+    kvi_slice key; /* the watched key or prefix; its bytes are stored after this struct */
     kvi_watch_rounds rounds;
     kvi_channel_release *subscription; /* the watch's handle at a member, or NULL */
-    bool has_missed;                   /* changes before the next subscription are not known */
-    bool news;                         /* the next round has to ask the member */
+    bool has_missed; /* the watch may have missed changes before its next subscription */
+    bool news;       /* the watch's next round has to ask the member for changes */
     kvi_api_fetch fetch;
     bool fetching;
     kvi_api_client_snap *snap;      /* the snapshot of the current round, or NULL */
-    kvi_buf asked, answered;        /* the bodies of the last fetch */
+    kvi_buf asked, answered;        /* the request body and the answer body of the last fetch */
     kvi_field_reader keys, entries; /* the unread parts of `asked` and `answered` */
-    bool is_listing, more;          /* `entries` is a page of a listing; another page follows */
-    kvi_buf listed;                 /* the key at which the listing goes on */
-    uint64_t retry_ns; /* no round begins for a failure or an expiry before this time */
+    /* is_listing: `entries` is a page of a scan of the watched range; more: another page
+     * follows. */
+    bool is_listing, more;
+    kvi_buf listed;    /* the key at which the listing goes on */
+    uint64_t retry_ns; /* before this time, neither a retry nor an expiry starts a round of reads */
     int err;           /* an error that the next reader gets, or KV_OK */
-    bool ended;        /* the watch has ended, so every reader gets `err` */
+    bool ended;        /* the watch has ended, so every call that waits for an event gets `err` */
     char *detail;      /* the error detail of `err`, or NULL */
 } kvi_api_client_watch;
 
@@ -79,14 +81,15 @@ typedef struct kvi_api_client_watches {
 /** Implements kvi_api_layout.watch_open. */
 int kvi_api_client_watch_open(kv_watch *w) KVI_NODISCARD;
 void kvi_api_client_watches_tick(kvi_api_client *c);
-/** Implements kvi_channel.news. */
+/** Implements the callback kvi_channel.news: the member reports changes for the watch with this
+ *  handle. */
 void kvi_api_client_watches_news(kvi_api_client *c, uint64_t handle);
-/** Frees c->watches, which may be NULL, after the last watch. */
+/** Frees c->watches, which may be NULL, after the last watch has been closed. */
 void kvi_api_client_watches_free(kvi_api_client *c);
 
-/* client_watch_round.c */
+/* Implemented in client_watch_round.c: */
 
-/** Has the next tick call kvi_api_client_watch_read() if the watch has a reader. */
+/** Makes the client's next tick call kvi_api_client_watch_read() if the watch has a reader. */
 static inline void kvi_api_client_watch_wake(kvi_api_client_watch *w)
 {
     kvi_api_client *c = kvi_api_client_of(w->space.store);
@@ -96,20 +99,23 @@ static inline void kvi_api_client_watch_wake(kvi_api_client_watch *w)
     kvi_service_due(&c->service, 0);
 }
 
-/** Works towards an event for the reader. KV_OK: its result has one. KVI_PENDING: the watch waits
- *  for a fetch. KV_ENOTFOUND: it has no work until kvi_api_client_watch_due_ns(), unless the member
- *  reports changes. Any other code is an error for the reader. */
+/** Tries to produce the next event for the watch's reader. KV_OK: the reader's result has an event.
+ *  KVI_PENDING: the watch waits for a fetch. KV_ENOTFOUND: the watch has no work until
+ *  kvi_api_client_watch_due_ns(), unless the member reports changes. Any other code is an error for
+ *  the reader. */
 int kvi_api_client_watch_read(kvi_api_client_watch *w) KVI_NODISCARD;
 /** Returns when a watch has work even if the member reports no change; UINT64_MAX: never. */
 uint64_t kvi_api_client_watch_due_ns(const kvi_api_client_watch *w);
-/** Ends the round, if one runs, with err and this thread's error detail. No fetch may run. */
+/** Ends the watch's round of reads, if one is running, with err and this thread's error detail. No
+ *  fetch may be in progress. */
 void kvi_api_client_watch_fail(kvi_api_client_watch *w, int err);
-/** Abandons the round, and releases its snapshot. The next round reads the remaining keys. No fetch
- *  may run. */
+/** Abandons the watch's current round of reads, and releases the round's snapshot. The next round
+ *  reads the remaining keys. No fetch may be in progress. */
 void kvi_api_client_watch_put_back(kvi_api_client_watch *w);
-/** Ends the subscription, if there is one. */
+/** Ends the watch's subscription at the member, if there is one. */
 void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w);
-/** Cancels the watch's fetch, and frees all except the struct. May be called more than once. */
+/** Cancels the watch's fetch, and frees everything except the struct itself. May be called more
+ *  than once. */
 void kvi_api_client_watch_stop(kvi_api_client_watch *w);
 
 #endif

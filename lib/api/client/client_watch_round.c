@@ -7,8 +7,8 @@
 
 #define WATCH_KEYS_AT_ONCE 64u
 #define WATCH_PAGE_ENTRIES 256u
-/* Pause between rounds that wait for an expiry. The commit log's time may lag behind the client's
- * estimate, so a round can come too early. */
+/* Pause between a watch's rounds of reads while it waits for a key to expire. The commit log's time
+ * may lag behind the client's estimate, so a round can come too early. */
 #define EXPIRY_PAUSE_NS    (20 * KVI_MS_NS)
 
 static kvi_api_client *client_of_watch(const kvi_api_client_watch *w)
@@ -53,7 +53,7 @@ void kvi_api_client_watch_unsubscribe(kvi_api_client_watch *w)
     w->subscription = NULL;
 }
 
-/** Keeps an error, with this thread's error detail, for the reader. */
+/** Saves an error and this thread's error message, for the call that next reads the watch. */
 static void keep_error(kvi_api_client_watch *w, int err)
 {
     const kvi_mem *mem = w->space.store->env.mem;
@@ -92,7 +92,8 @@ void kvi_api_client_watch_stop(kvi_api_client_watch *w)
     w->detail = NULL;
 }
 
-/** Handles an error of the round. KV_ENOENT and KV_ETOOBIG end the watch. */
+/** Handles an error in the watch's current round of reads. KV_ENOENT and KV_ETOOBIG end the
+ *  watch. */
 static void round_failed(kvi_api_client_watch *w, int err)
 {
     if (err != KV_ENOENT && err != KV_ETOOBIG) {
@@ -106,8 +107,8 @@ static void round_failed(kvi_api_client_watch *w, int err)
 
 /* --- fetches ---------------------------------------------------------------------------------- */
 
-/** Sets aside the first key of a fetch, which the member cannot read, so that the other keys are
- *  still reported. */
+/** Skips the first key of a fetch, because the member cannot read that key, so that the other keys
+ *  are still reported. */
 static void skip_first_key(kvi_api_client_watch *w, int err)
 {
     kvi_field_reader r = kvi_field_reader_of(kvi_buf_slice(&w->asked));
@@ -129,7 +130,8 @@ static void watch_fetched(kvi_api_fetch *f, int err)
 
     w->fetching = false;
     if (err && what == KVI_WIRE_CHANNEL_WATCH && f->call.m.id != 0)
-        name_subscription(w); /* the member may still create the subscription */
+        /* Record the subscription's handle, because the member may still create it. */
+        name_subscription(w);
     /* The member may have sent and forgotten its changed keys, so all keys must be compared. */
     if (err && what == KVI_WIRE_CHANNEL_CHANGES && f->call.m.id != 0)
         kvi_watch_rounds_mark_all(&w->rounds);
@@ -297,7 +299,8 @@ static int fill_event(const kvi_api_client_watch *w, const kvi_lsm_entry *e, kv_
     return KV_OK;
 }
 
-/** Passes the next entry of the last fetch to the round. KVI_AGAIN: the entry causes no event. */
+/** Passes the next entry of the last fetch to the watch's current round. KVI_AGAIN: the entry
+ *  causes no event. */
 static int note_entry(kvi_api_client_watch *w, kv_result *result)
 {
     kvi_lsm_entry e;
@@ -309,7 +312,8 @@ static int note_entry(kvi_api_client_watch *w, kv_result *result)
         err = kvi_error_set(KV_ECORRUPT, "the answer of a member has a key that is not watched");
     if (!err)
         err = fill_event(w, &e, result);
-    if (!err && w->is_listing) /* nothing may fail once the event counts as reported */
+    /* Reserve first, because nothing may fail once the event counts as reported. */
+    if (!err && w->is_listing)
         err = kvi_buf_reserve(&w->listed, e.key.len + 1);
     if (!err)
         err = kvi_watch_rounds_note(&w->rounds, e.key, e.seq, e.expires_ms, &result->event);
@@ -318,7 +322,7 @@ static int note_entry(kvi_api_client_watch *w, kv_result *result)
         w->listed.data[e.key.len] = 0;
         w->listed.len = e.key.len + 1;
     }
-    /* Free the memory, because the reader may stay away for long. */
+    /* Free the memory, because the application may not read the watch again for a long time. */
     if (kvi_field_left(&w->entries) == 0)
         kvi_buf_deinit(&w->answered);
     return err || result->event ? err : KVI_AGAIN;

@@ -47,7 +47,8 @@ static int add_entry(dump *d, const kv_entry *e)
     return err;
 }
 
-/* The siblings of a key have a chunk of their own. */
+/* Adds one of a key's concurrent values (siblings) to the dump. The siblings of a key get a chunk
+ * of their own. */
 static int add_sibling(dump *d, const kv_entry *e)
 {
     kvi_dump_entry entry = {e->key, {e->value.data, e->value.len}, e->value.expires_ms};
@@ -86,7 +87,8 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
     int err;
 
     kvi_put_u64(head, p->ttl_ms == KV_TTL_NONE ? 0 : p->ttl_ms);
-    if (!d->snap) { /* only a sharded cluster dumps its replication policy */
+    /* No snapshot means a sharded cluster, and only such a cluster dumps its replication policy. */
+    if (!d->snap) {
         head[8] = p->n;
         head[9] = p->r;
         head[10] = p->w;
@@ -105,9 +107,10 @@ static int begin_space(dump *d, const kvi_api_space_info *info)
 static int dump_space(void *user, const kvi_api_space_info *info)
 {
     dump *d = user;
-    /* kv_space() is avoided, because it could create a dropped keyspace again. */
+    /* Do not use kv_space(), because it would recreate a keyspace that was dropped meanwhile. */
     kv space = kvi_api_space_reader(d->db->store, info);
-    /* The dump begins only here, so a node that has no list of keyspaces writes nothing. */
+    /* The dump's header is written only now. So if a node cannot list its keyspaces, nothing is
+     * written. */
     int err = d->spaces == 0 ? kvi_dump_begin(&d->out) : KV_OK;
 
     if (!err)
@@ -155,11 +158,12 @@ int kv_dump(kv *db, kv_write_fn *write, void *user, kv_dump_report *given)
         return err;
     s = db->store;
     kvi_api_follow(s, KVI_API_READS);
-    d.db = &s->root; /* the callback may close a keyspace handle */
+    d.db = &s->root; /* not `db`, because the callback may close that handle */
     kvi_dump_stream_init(&d.out, s->env.mem, &s->budget, user);
     d.out.write = write;
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);
-    /* Neither the callback `write` nor the reads of pages between its calls may be canceled. */
+    /* Defer thread cancellation, both in the callback `write` and in the reads of pages between its
+     * calls. */
     cancel = kvi_os_cancel_defer();
     err = dump_all(&d);
     kvi_os_cancel_restore(cancel);

@@ -38,7 +38,8 @@ enum kvi_dump_kind {
     KVI_DUMP_END = 4
 };
 
-#define KVI_DUMP_SPACE_LEN 16u /* fixed part of a keyspace; the name follows */
+/* Bytes of the fixed part of a keyspace's record; the name follows. */
+#define KVI_DUMP_SPACE_LEN 16u
 #define KVI_DUMP_ENTRY_LEN 16u /* fixed part of an entry; key and value follow */
 #define KVI_DUMP_END_LEN   16u
 

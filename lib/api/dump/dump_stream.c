@@ -41,7 +41,7 @@ int kvi_dump_callback_error(const kvi_dump_stream *s, const char *what, int err)
                          what, err, s->bytes);
 }
 
-/** Hashes a header. Its first 16 bytes include the hash of the payload. */
+/** Hashes a header. The hashed bytes, the header's first 16, include the hash of the payload. */
 static uint64_t header_sum(const uint8_t *header, uint64_t before)
 {
     return kvi_hash64(header, KVI_DUMP_AT_HEADER_SUM, before);

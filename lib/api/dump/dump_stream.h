@@ -11,7 +11,8 @@
 #include "system/base/budget.h"
 #include "system/base/buf.h"
 
-/** Payload size of entry chunks; one larger entry makes a larger chunk. */
+/** The payload size of a chunk of entries. A single entry that exceeds this size gets a larger
+ *  chunk. */
 #define KVI_DUMP_CHUNK ((size_t)128 << 10)
 
 /** Checks the arguments of kv_dump() and kv_load(). `given` says whether the callback is set, and
@@ -27,8 +28,8 @@ typedef struct kvi_dump_stream {
     kvi_budget *budget; /* charged for the capacity of `chunk` */
     size_t charged;
     kvi_buf chunk;  /* the current chunk: header and payload */
-    uint64_t sum;   /* hash that seeds the next chunk */
-    uint64_t bytes; /* written or read so far */
+    uint64_t sum;   /* hash that seeds the next chunk's checksum */
+    uint64_t bytes; /* bytes written or read so far */
 } kvi_dump_stream;
 
 /** An entry whose key and value point into the stream's chunk. */
@@ -37,7 +38,7 @@ typedef struct kvi_dump_entry {
     int64_t expires_ms;
 } kvi_dump_entry;
 
-/** Initializes a stream, without calling write or read. */
+/** Initializes a stream, without calling the application's write or read callback. */
 void kvi_dump_stream_init(kvi_dump_stream *s, const kvi_mem *mem, kvi_budget *budget, void *user);
 void kvi_dump_stream_deinit(kvi_dump_stream *s);
 

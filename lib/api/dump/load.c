@@ -33,21 +33,25 @@
 typedef struct load {
     kv *db;
     kvi_dump_stream in;
-    kv_policy own;   /* the policy of this store's default keyspace */
-    kv *space;       /* NULL before the first space; root, or a handle to close */
+    kv_policy own; /* the policy of this store's default keyspace */
+    /* The keyspace being loaded: the root handle, or one that must be closed; NULL before the
+     * first. */
+    kv *space;
     kvi_buf entries; /* kvi_dump_entry[]: the entries of the current chunk */
-    kvi_buf keys;    /* standalone: physical keys, end to end */
+    kvi_buf keys;    /* only in a standalone store: the entries' physical keys, concatenated */
     kvi_buf ops;     /* standalone: kvi_lsm_op[] */
     uint64_t last_seq;
-    uint64_t spaces, loaded; /* `loaded` counts the keys that were written, kept or expired */
+    /* `loaded` counts the keys that were written, were present already, or had expired. */
+    uint64_t spaces, loaded;
     char name[KVI_API_NAME_MAX + 1]; /* the name of `space` */
     kv_policy policy;                /* the policy of `space` */
     bool keeps;                      /* the call is kv_load_missing() */
     kvi_load_missing missing;
+    /* Keys that were skipped because they have siblings, which a strong keyspace cannot hold. */
     struct {
         uint64_t count, loaded_before;
         char first[KVI_KEY_TEXT_MAX];
-    } skipped; /* keys with siblings that a strong keyspace cannot hold */
+    } skipped;
 } load;
 
 static size_t count_of(const load *l)
@@ -124,8 +128,8 @@ static int load_space(load *l, kvi_slice payload)
         return err;
     KVI_ASSERT(l->space);
     l->policy = l->own;
-    /* Outside a sharded cluster, the handle has the policy. kv_space_policy() would read the
-     * records of all keyspaces. */
+    /* Outside a sharded cluster, take the policy from the handle, because kv_space_policy() would
+     * read the records of all keyspaces. */
     if (!kvi_api_hashes_keys(l->db->store))
         l->policy.ttl_ms = kvi_api_prefixed(l->space).ttl_ms;
     else if (*l->name)
@@ -252,8 +256,8 @@ static void skip_key(load *l, kvi_slice key)
     (void)kvi_name_text(key, l->skipped.first, sizeof l->skipped.first);
 }
 
-/* Drops the siblings that have expired since the dump. If all have, the first one stays, and is
- * loaded like any expired entry. */
+/* Drops the siblings that have expired since the dump was made. If all of them have expired, the
+ * first one stays, and is loaded like any expired entry. */
 static void drop_expired_siblings(load *l)
 {
     kvi_dump_entry *e = (kvi_dump_entry *)(void *)l->entries.data;
@@ -268,7 +272,7 @@ static void drop_expired_siblings(load *l)
 
 /* Writes all siblings of a key. Each put carries the context of the old value, so it replaces that
  * value and not the other siblings. `before` receives the old value, unless kv_load_missing() has
- * already read it there. */
+ * already read that value into `before`. */
 static int put_siblings(load *l, kv_result *before)
 {
     kvi_slice key = entry_at(l, 0)->key;
@@ -390,7 +394,7 @@ int kvi_api_check_dump_args(const kv *db, bool given, const char *function,
     return err || given ? err : kvi_error_set(KV_EINVAL, "%s is NULL", function);
 }
 
-/* Does the work of kv_load() or, with `keeps`, of kv_load_missing(). */
+/* Does the work of kv_load() or, if `keeps` is set, of kv_load_missing(). */
 static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differs, void *user,
                      kv_dump_report *given)
 {
@@ -406,7 +410,7 @@ static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differ
         return err;
     s = db->store;
     kvi_api_follow(s, KVI_API_WRITES);
-    l.db = &s->root; /* the callback may close a keyspace handle */
+    l.db = &s->root; /* not `db`, because the callback may close that handle */
     kvi_dump_stream_init(&l.in, s->env.mem, &s->budget, user);
     l.in.read = read;
     l.missing =
@@ -415,7 +419,8 @@ static int load_dump(kv *db, kv_read_fn *read, bool keeps, kv_differs_fn *differ
     kvi_buf_init(&l.keys, db->store->env.mem);
     kvi_buf_init(&l.ops, db->store->env.mem);
     kvi_api_borrow(s, KVI_API_LIVE_CALLS);
-    /* Neither the callbacks nor the calls between them may be canceled. */
+    /* Defer thread cancellation, which must interrupt neither the application's callbacks nor the
+     * store calls between them. */
     cancel = kvi_os_cancel_defer();
     err = load_all(&l);
     leave_space(&l);

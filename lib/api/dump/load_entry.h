@@ -1,6 +1,7 @@
 /*
  * Converts an entry of a dump (dump_stream.h) to a write. The entry has an expiry time, which a
- * standalone store takes as it is. A put in a cluster takes a time to live, by the cluster's clock.
+ * standalone store uses unchanged. A put in a cluster needs a time to live instead, which is
+ * computed by the cluster's clock.
  *
  * Any thread.
  */
@@ -25,7 +26,7 @@ static inline bool kvi_load_has_expired(const kvi_dump_entry *e, int64_t now_ms)
     return e->expires_ms != 0 && e->expires_ms <= now_ms;
 }
 
-/** Returns the put for the engine. key: the physical key. */
+/** Converts a dump entry to a put for the engine. `key` is the entry's physical key. */
 static inline kvi_lsm_op kvi_load_lsm_op(const kvi_api_store *s, const kvi_dump_entry *e,
                                          kvi_slice key)
 {

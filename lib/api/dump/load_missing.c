@@ -10,12 +10,15 @@
 #include "engine/lsm/read/read_set.h"
 #include "system/base/error.h"
 
-#define VALUES_DIVISOR 8u /* the values that one group of gets keeps take 1/8 of the budget */
+/* The values held by one group of gets may use 1/8 of the memory budget. */
+#define VALUES_DIVISOR 8u
 
 enum key_state {
-    KEY_EXPIRED,  /* the dump's value has expired */
-    KEY_MISSING,  /* the key has no known value; at the end of the window, it was written */
-    KEY_PRESENT,  /* the store has a value, which is still to be compared */
+    KEY_EXPIRED, /* the dump's value has expired */
+    /* The store has no known value; as a final state, it means that the dump's value was
+     * written. */
+    KEY_MISSING,
+    KEY_PRESENT,  /* the store has a value, which is not yet compared with the dump's */
     KEY_SAME,     /* the store has the dump's value, and keeps it */
     KEY_DIFFERENT /* the store has another value, and keeps it */
 };
@@ -35,7 +38,8 @@ static bool is_same(const kvi_dump_entry *e, const kv_value *v)
     return kvi_slice_eq(e->value, kvi_slice_of(v->data, v->len));
 }
 
-/* Compares the dump's values of a key with the store's, as sets and without their expiry. */
+/* Compares the dump's values of a key with the store's, ignoring their order and their expiry
+ * times. */
 static enum key_state compare(const kvi_dump_entry *dumped, size_t count, const kv_result *stored)
 {
     for (size_t i = 0, k; i < count; i++) {
@@ -53,7 +57,7 @@ static enum key_state compare(const kvi_dump_entry *dumped, size_t count, const 
     return KEY_SAME;
 }
 
-/* Counts a key in its final state, and reports it if it differs. */
+/* Counts the outcome for a key. Reports the key if its stored value differs from the dump's. */
 static int report(kvi_load_missing *m, kvi_slice key, enum key_state state)
 {
     int err;
@@ -72,7 +76,8 @@ static kv_op get_op(const kvi_load_missing *m)
 {
     kv_op op = KV_OP_INIT;
 
-    /* Ask all primaries, because the put would replace a value that the get has missed. */
+    /* Ask all primaries, because the following put would overwrite any value that this get fails to
+     * see. */
     if (m->policy->mode == KV_AP && m->policy->conflict == KV_LAST_WRITE_WINS) {
         op.r = KV_ALL;
         op.flags = KV_PRIMARIES_ONLY;
@@ -80,7 +85,7 @@ static kv_op get_op(const kvi_load_missing *m)
     return op;
 }
 
-/* Returns the error of a get. A missing key and siblings are no errors here. */
+/* Returns the error of a get. A missing key and siblings do not count as errors here. */
 static int failure_of_get(int err)
 {
     return err == KV_ENOTFOUND || err == KV_ESIBLINGS ? KV_OK : err;
@@ -105,7 +110,7 @@ int kvi_load_missing_find(kvi_load_missing *m, const kvi_dump_entry *siblings, s
 /* --- a standalone store ------------------------------------------------------------------- */
 
 typedef struct attempt {
-    kvi_key_pool pool; /* has the physical keys, the operations and the read set */
+    kvi_key_pool pool; /* holds the memory of the physical keys, the operations and the read set */
     kvi_lsm_read_set reads;
     kvi_buf value;
     kvi_lsm_op *ops;
@@ -124,7 +129,8 @@ static int take_physical_key(kvi_key_pool *pool, const kv *space, kvi_slice key,
     return KV_OK;
 }
 
-/* Compares entry i with the snapshot of the attempt, or adds it to the write. */
+/* Looks up the key of dump entry i in the attempt's snapshot. If the key has a value, compares the
+ * entry with it. Otherwise adds the entry to the write. */
 static int examine(window *w, attempt *a, size_t i, int64_t now_ms)
 {
     const kv *space = w->m->space;
@@ -213,11 +219,11 @@ static int load_ordered(window *w)
 
 /* --- a cluster ---------------------------------------------------------------------------- */
 
-/* The gets or the puts of a window. */
+/* The concurrent gets, or puts, for one group (window) of the dump's entries. */
 typedef struct requests {
     kvi_api_many many;
     window *w;
-    kvi_buf *contexts; /* the context of each entry's get */
+    kvi_buf *contexts; /* for each entry, the causal context that its get has returned */
 } requests;
 
 static bool begin_get(kvi_api_many *many, size_t i, kvi_api_key_op *ask, kv_op *op)
@@ -287,8 +293,8 @@ static int get_and_put(window *w, kvi_buf *contexts)
     return err ? err : s->layout->run_many(w->m->space, &r.many);
 }
 
-/* Compares the keys that the store has with the dump. A key that has been deleted since it was
- * found stays deleted, and counts as different. */
+/* For the keys that the store already has, compares the stored values with those in the dump. A key
+ * that has been deleted since it was found stays deleted, and counts as different. */
 static int compare_present(window *w)
 {
     kv_result found = KV_RESULT_INIT;
@@ -332,7 +338,7 @@ static int end_member_get(kvi_api_many *many, size_t i, int err, const kv_result
     return failure_of_get(err);
 }
 
-/* Writes the missing keys at once. KV_ECONFLICT: one of them has a value by now. */
+/* Writes all missing keys in one write. KV_ECONFLICT: one of them has a value by now. */
 static int put_missing(window *w, kvi_key_pool *pool)
 {
     const kv space = kvi_api_prefixed(w->m->space);

@@ -3,8 +3,8 @@
  *
  * Requests run one after the other, with two exceptions. First, after a slow request the runner
  * prefetches what the following requests will read, so that their disk reads overlap. Second, while
- * the first request waits, later gets that memory can answer overtake it. Such a get returns what
- * it would have returned without overtaking.
+ * the first request waits, later gets overtake it if they need no disk read. Such a get returns
+ * what it would have returned without overtaking.
  */
 #ifndef KVI_API_EXECUTE_H
 #define KVI_API_EXECUTE_H
@@ -18,11 +18,11 @@
 
 /* overtake.c */
 
-/** Records the keys of a call that has just joined the queue, so that later calls do not overtake
- *  it wrongly. Requires calls.lock. */
+/** Records the keys of a call that has just joined the queue, so that later calls with conflicting
+ *  keys do not run before it. Requires calls.lock. */
 void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call);
-/** Records a read of all keys, which later writes must not overtake. ticket is the newest one.
- *  Requires calls.lock. */
+/** Records a read of all keys, which later writes must not overtake. `ticket` is the ticket of the
+ *  newest submitted request. Requires calls.lock. */
 void kvi_api_overtake_note_reader(kvi_api_store *s, uint64_t ticket);
 /** Returns the ticket of the last request that must run before a blocking call on a physical
  *  key. */
@@ -30,22 +30,23 @@ uint64_t kvi_api_overtake_ticket(kvi_api_store *s, kvi_slice key, enum kvi_api_a
 /** Waits while another thread tries to answer the first request of the queue from memory. The
  *  caller owns the runner. */
 void kvi_api_overtake_await_try(kvi_api_store *s);
-/** Answers from memory the gets that may overtake the queue, until end_ns, a monotonic time. Tries
- *  at least one. */
+/** Answers, from memory, the gets that need not wait for earlier queued requests. Stops at the
+ *  monotonic time end_ns, but tries at least one get. */
 void kvi_api_overtake(kvi_api_store *s, uint64_t end_ns);
 /** Returns whether kvi_api_overtake() has work. */
 bool kvi_api_may_overtake(kvi_api_store *s);
 
 /* read_ahead.c */
 
-/** Prefetches for the first calls of the queue. Waits for the disk only to open tables. The caller
- *  owns the runner. */
+/** Prefetches the data that the first queued calls will read. Waits for the disk only to open
+ *  tables. The caller owns the runner. */
 void kvi_api_read_ahead(kvi_api_store *s);
 
-/** Starts the next disk read that a call needs, without waiting. Returns true if it needs none. */
+/** Starts the next disk read that a call needs, without waiting. Returns true if the call needs no
+ *  disk read. */
 bool kvi_api_prefetch(kvi_api_submitted *call);
 
-/** Returns the physical key of a call on a key. */
+/** For a call on one key, returns that key with its keyspace prefix. */
 static inline kvi_slice kvi_api_key_of(const kvi_api_submitted *call)
 {
     return kvi_slice_of(call + 1, call->space.prefix_len + call->ask.key.len);
@@ -66,7 +67,7 @@ static inline bool kvi_api_is_write(const kvi_api_submitted *call)
            !call->op.snapshot;
 }
 
-/** Returns whether a call on a key reads it. */
+/** Returns whether a single-key call has to read its key. */
 static inline bool kvi_api_reads_key(const kvi_api_submitted *call)
 {
     return call->ask.call == KV_REQUEST_GET || call->ask.call == KV_REQUEST_ADD ||
@@ -84,7 +85,7 @@ static inline kvi_api_submitted *kvi_api_runner_take_one(kvi_api_submitted *call
 }
 
 /** Runs the call, but does not wait for a sync. If the call needs one, call->ordered.sync_seq
- *  receives the sequence number to sync. later is NULL unless the call writes. `later` and the
+ *  receives the sequence number to sync. `later` is NULL unless the call writes. `later` and the
  *  return value are as in kvi_api_ordered_write(). */
 KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                                 kvi_api_deferred_write *later)
@@ -100,8 +101,9 @@ KVI_NODISCARD static inline int kvi_api_execute(kvi_api_submitted *call,
                                &call->ordered.sync_seq);
 }
 
-/** Counts and ends a call that has run and is on no list. A call that needs a sync ends only after
- *  that sync. Batches, iterators and transactions count their own calls. */
+/** Updates the statistics for a call, and ends it. It must be a call that has run and is on no
+ *  list. A call that needs a sync ends only after that sync. Batches, iterators and transactions
+ *  count their own calls. */
 static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
 {
     kvi_api_store *s = call->space.store;
@@ -117,7 +119,7 @@ static inline void kvi_api_execute_end(kvi_api_submitted *call, int err)
     kvi_api_submitted_end_ordered(call, err);
 }
 
-/** Runs and ends a plain get if memory has its answer. Otherwise returns false. */
+/** Runs and ends a plain get if it can be answered without the disk. Otherwise returns false. */
 static inline bool kvi_api_execute_in_memory(kvi_api_submitted *call)
 {
     int err = kvi_api_ordered_get(&call->space, &call->ask, true, &call->ordered.result,

@@ -10,7 +10,7 @@
 #include "api/wait.h"
 #include "system/base/error.h"
 
-/** Deletes the keys, or writes a range tombstone. */
+/** Deletes a range, either key by key or with a range tombstone. */
 static int write_range(const kv *db, const kvi_lsm_bounds *b, const kv_op *op, uint8_t *durability)
 {
     const kvi_lsm_op entry = {KVI_KIND_DELETE_RANGE, b->from, b->to, 0};
@@ -80,11 +80,11 @@ static int add_range(kv_batch *b, const kv_range *range)
     return err;
 }
 
-/** Converts the entries to the operations of w. */
+/** Converts the entries of the batch to the operations of the engine write w. */
 static int make_ops(kv_batch *b, kvi_lsm_write *w)
 {
     const kvi_api_batch_entry *entries = kvi_api_batch_entries(b);
-    int64_t now_ms = 0; /* the time is read only if a value expires */
+    int64_t now_ms = 0; /* the clock is read only if some value has an expiry */
     kvi_lsm_op *ops;
     int err = kvi_api_batch_reserve_ops(b, kvi_api_batch_count(b) * sizeof *ops);
 

@@ -34,7 +34,8 @@ static int ordered_call_init(kvi_api_submitted *call)
 
     *result = (kv_result)KV_RESULT_INIT;
     kvi_list_init(&call->ordered.candidate);
-    if (call->ask.call == KV_REQUEST_WATCH) /* a watch may wait long, so it gets no memory yet */
+    /* A watch may wait long, so its result gets no memory yet. */
+    if (call->ask.call == KV_REQUEST_WATCH)
         return KV_OK;
     err = KVI_LIKELY(s->runner.prepared) ? KV_OK : kvi_api_runner_prepare(s);
     if (!err)
@@ -42,7 +43,7 @@ static int ordered_call_init(kvi_api_submitted *call)
     if (err)
         return err;
     result->held->submitted = true;
-    /* The result may use the store's recycler, because kv_close() ends this result. */
+    /* The result may use the store's recycler, because the result does not outlive kv_close(). */
     result->held->mem = *s->env.mem;
     kvi_api_space_use_ref(call->space.use);
     return KV_OK;
@@ -73,7 +74,8 @@ static bool ordered_cancel_begin(kvi_api_submitted *call)
 
 void kvi_api_ordered_cancel(kvi_api_submitted *call)
 {
-    kvi_api_store *s = call->space.store; /* another thread may free the call once it has ended */
+    /* Read first, because another thread may free the call once it has ended. */
+    kvi_api_store *s = call->space.store;
 
     kvi_api_submitted_end_ordered(call, kvi_error_set(KV_ECANCELED, "canceled by kv_cancel()"));
     kvi_api_runner_wake(s);
@@ -95,7 +97,7 @@ void kvi_api_ordered_deliver(kvi_api_submitted *call)
             kvi_api_result_clear(&call->ordered.result);
         kvi_error_note("%s", call->ordered.detail);
     }
-    /* The keyspace may be dropped once the callback has run. */
+    /* Release the keyspace, because the application may drop it once the callback has run. */
     kvi_api_space_use_unref(call->space.use);
     call->space.use = NULL;
     if (call->op.txn)

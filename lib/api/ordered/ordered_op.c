@@ -10,9 +10,9 @@
  * revive an expired value.
  *
  * A durable update is readable before its sync, like a submitted write. Otherwise the next update
- * of the key would wait for that sync, and no two could share one. But only writes may use an
- * unsynced version at once. A call that has read an unsynced version answers only after the sync.
- * If such a call also writes, its own write is durable, too.
+ * of the key would wait for that sync, and no two could share one. But only writes may act on an
+ * unsynced version without waiting. A call that has read an unsynced version answers only after the
+ * sync. If such a call also writes, its own write is durable, too.
  */
 #include "api/check.h"
 #include "api/dropped.h"
@@ -29,8 +29,9 @@
 
 #define NOTHING_EXPIRES INT64_MIN
 
-/** Reads the value that g asks for, if it has not expired. Unless g has a time, expiry is checked
- *  here instead of in the engine, so that the clock is read only for values that can expire. */
+/** Reads the value that g asks for, if it has not expired. Unless g specifies a time,
+ *  expiry is checked here instead of in the engine, so that the clock is read only for values that
+ *  can expire. */
 static int find(const kv *db, const kvi_lsm_get *g, kvi_buf *copy, kvi_lsm_value *out)
 {
     kvi_api_store *s = db->store;
@@ -113,24 +114,29 @@ int kvi_api_ordered_get(kv *db, const kvi_api_key_op *ask, uint8_t memory_only, 
 
 /* --- put, delete, add and touch ----------------------------------------------------------- */
 
-/** An addition or a touch in progress. */
+/** An addition to a number, or a touch (a renewal of the TTL), that is in progress. */
 typedef struct update {
     bool touches;
     int64_t delta;
-    uint64_t ttl_ms;   /* TTL of a touch, or of an addition that creates the key; 0: none */
-    kvi_lsm_op *entry; /* gets the sum, or the value that a touch has read */
-    uint64_t sync_seq; /* a blocking call syncs up to here after the write; 0: no sync */
+    uint64_t ttl_ms; /* TTL of a touch, or of an addition that creates the key; 0: none */
+    /* The put to write: it receives the sum, or the value that a touch has read. */
+    kvi_lsm_op *entry;
+    /* A blocking call syncs up to this sequence number after the write; 0: no sync. */
+    uint64_t sync_seq;
     kvi_number sum;
-    kvi_lsm_value touched; /* the value that a touch has read, until it is written */
-    kvi_buf copy;          /* the memory of `touched`, unless that is pinned */
+    /* The value that a touch has read and will write back. */
+    kvi_lsm_value touched;
+    kvi_buf copy; /* holds a copy of the value in `touched`, unless the value is pinned */
 } update;
 
-/** The preconditions of a write. */
+/** The condition and the version that a conditional write requires of its key. */
 typedef struct demand {
     uint8_t condition;
     bool has_context;
     kvi_api_version version; /* valid if has_context */
-    uint64_t unsynced; /* output: the version that was read needs a sync up to here; 0: none */
+    /* output: the sequence number to sync so that the version read is durable; 0: no sync is
+     * needed. */
+    uint64_t unsynced;
 } demand;
 
 static int demand_of(const kv *db, kvi_slice key, const kv_op *op, demand *out)
@@ -168,7 +174,8 @@ static int judge(const demand *d, kvi_api_version now)
     return err;
 }
 
-/** Sets the entry of an addition. found: the value of the key; NULL: it has none. */
+/** Computes the sum of an addition, and fills in the entry to write. found: the key's current
+ *  value; NULL: the key has none. */
 static int compute(const kv *db, update *a, const kvi_lsm_value *found)
 {
     kvi_lsm_op *entry = a->entry;
@@ -184,12 +191,13 @@ static int compute(const kv *db, update *a, const kvi_lsm_value *found)
     return KV_OK;
 }
 
-/** Sets the entry of a touch. found: the value of the key; NULL: it has none. On success, u has
- *  taken over the value's pin and its copy. */
+/** Builds the entry that a kv_touch() writes. `found` is the key's current value; NULL: the key has
+ *  none. On success, u has taken over the value's pin and its copy. */
 static int renew(const kv *db, update *u, kvi_lsm_value *found, kvi_buf *copy)
 {
     kvi_lsm_op *entry = u->entry;
-    /* The store may have been opened with a larger budget when the value was written. */
+    /* Check the size of the stored value again: it may have been written under a larger memory
+     * budget, which allows larger values. */
     int err = found ? kvi_api_check_value(db->store, found->data) : kvi_condition_touch_error();
 
     if (err)
@@ -212,9 +220,9 @@ static void release_touched(update *u)
     kvi_buf_deinit(&u->copy);
 }
 
-/** Reads the key, and checks the preconditions d. If u is not NULL, sets the entry of that update.
- *  After KV_ECONFLICT, `current` receives the value that was read, unless it is NULL. After any
- *  other outcome, `current` keeps its contents, which may be the value to write. */
+/** Reads the key, and checks the preconditions d. If u is not NULL, also computes the entry that
+ *  the update u will write. After KV_ECONFLICT, a non-NULL `current` receives the value that was
+ *  read. After any other outcome, `current` keeps its contents, which may be the value to write. */
 static int examine(kv *db, kvi_slice key, demand *d, update *u, kv_result *current)
 {
     kvi_api_version now = NO_VERSION;
@@ -271,7 +279,8 @@ KVI_NOINLINE static int write_demanding(kv *db, kvi_lsm_write *w, kvi_api_deferr
     return kvi_api_conflict_error();
 }
 
-/** Writes one entry. Its key is physical. u: the update that completes the entry, or NULL. */
+/** Writes one entry. Its key includes the keyspace prefix. u is the read-modify-write update that
+ *  fills in the entry, or NULL. */
 static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *op,
                        kvi_api_deferred_write *later, kv_result *result, uint64_t *sync_seq)
 {
@@ -312,7 +321,8 @@ static int write_entry(kv *db, const kvi_lsm_op *entry, update *u, const kv_op *
     return KV_OK;
 }
 
-/** Writes the entry of an addition or a touch, of which only the key is set. */
+/** Writes the entry for a counter addition or a touch. The caller has set only the key of
+ *  `entry`. */
 KVI_NOINLINE static int write_update(kv *db, const kvi_api_key_op *ask, kvi_lsm_op *entry,
                                      kvi_api_deferred_write *later, kv_result *result,
                                      uint64_t *sync_seq)

@@ -2,9 +2,9 @@
  * The keyspaces of a standalone store: maps each name to a key prefix and a policy, which are
  * recorded in the store itself (keyspace_format.h).
  *
- * 1. A record is written once and never changes. It is written atomically with the id counter by
- *    one conditional write, as durably as the store can. A drop deletes the record in the same way,
- *    together with the keys.
+ * 1. A keyspace's record is written once and never changes. It is written atomically with the id
+ *    counter by one conditional write, as durably as the store can. A drop deletes the record in
+ *    the same way, together with the keys.
  * 2. A keyspace is used only after its record is readable. The log preserves the order of writes,
  *    so after a crash no entry of a keyspace exists without its record.
  * 3. A KV_SERIALIZABLE member reads the records from a snapshot of the commit log, and writes them
@@ -28,8 +28,8 @@
 
 typedef kvi_api_space_record record;
 
-/** The keys of a keyspace's record and of its second copy. Without a name, they are those of the id
- *  counter. */
+/** The keys of the record that describes a keyspace, and of that record's redundant copy. If no
+ *  keyspace name is given, they are the two keys of the counter of keyspace ids. */
 typedef struct own_key {
     uint8_t data[2][KVI_API_PREFIX_MAX + 1 + KVI_API_NAME_MAX];
     kvi_slice own, copy;
@@ -92,8 +92,8 @@ static int read_one(kvi_api_store *s, const own_key *key, bool of_copy, uint8_t 
     return err;
 }
 
-/** Returns whether the store's records have copies. If the record of the default keyspace has a
- *  copy, all records have one. */
+/** Returns whether the store keeps a second copy of each keyspace's metadata record. Checks only
+ *  the default keyspace: if its record has a copy, all records have one. */
 static bool has_copies(kvi_api_store *s)
 {
     uint8_t value[KVI_KEYSPACE_RECORD_LEN];
@@ -105,8 +105,8 @@ static bool has_copies(kvi_api_store *s)
     return read_one(s, &first, true, value, sizeof value, &lost, &seq) == KV_OK;
 }
 
-/** Reads a record, or its copy if the record is damaged or a salvage has restored an older
- *  version. */
+/** Reads a metadata record. Falls back to the record's backup copy if the record is damaged, or if
+ *  a salvage has restored an older version of it. */
 static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t len)
 {
     uint8_t other[KVI_KEYSPACE_RECORD_LEN];
@@ -116,14 +116,14 @@ static int own_read(kvi_api_store *s, const own_key *key, uint8_t *out, size_t l
     int err = read_one(s, key, false, out, len, &lost, &own_seq);
 
     /* One write stores the record and its copy, and gives the copy the next sequence number. So the
-     * record is outdated only if the copy is newer than that. */
+     * record is outdated only if the copy's sequence number is ahead by more than one. */
     if (!lost && (copy || copy_seq <= own_seq + 1))
         return err;
     if (!copy)
         memcpy(out, other, len);
     if (!copy || (copy == KV_ENOTFOUND && has_copies(s)))
         return copy;
-    /* Read the record again to set the error detail. */
+    /* The copy did not help. Read the original record again, only to set its error detail. */
     return read_one(s, key, false, out, len, &lost, &own_seq);
 }
 
@@ -155,8 +155,8 @@ int kvi_api_space_record_read(kvi_api_store *s, kvi_slice name, uint64_t seq, re
     return record_read(s, &key, out);
 }
 
-/** Finds the highest keyspace id in use: that of the last named keyspace with a key, or the default
- *  one. */
+/** Finds the highest keyspace id in use: the id of the last named keyspace that has a key or, if
+ *  there is none, that of the default keyspace. */
 static int last_used(kvi_api_store *s, uint32_t *id)
 {
     uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX];
@@ -176,8 +176,8 @@ static int last_used(kvi_api_store *s, uint32_t *id)
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/** Reads the next free id. A salvage may have lost the counter or restored an older one, so the
- *  keys are checked too: no id may be reused. */
+/** Reads the next free keyspace id. No id may be reused, but a salvage may have lost the counter or
+ *  restored an older one. So the ids in the stored keys are checked too. */
 static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
 {
     uint8_t p[KVI_KEYSPACE_COUNTER_LEN];
@@ -187,20 +187,22 @@ static int counter_read(kvi_api_store *s, const own_key *key, uint32_t *next)
     if (err && err != KV_ENOTFOUND)
         return err;
     *next = err ? KVI_KEYSPACE_NAMED : kvi_get_u32(p + KVI_KEYSPACE_ID_AT);
-    /* The counter of a KV_SERIALIZABLE member is always current, because the member's data is never
-     * salvaged in part. That data consists of whole commits, or else is transferred again. */
+    /* In a KV_SERIALIZABLE member, the counter of keyspace ids is always up to date, because the
+     * member's data is never salvaged in part. That data consists of whole commits, or else is
+     * transferred again. */
     if (s->traits.copies_log)
         return KV_OK;
     err = last_used(s, &last);
     if (!err && last >= *next)
         *next = last + 1;
-    /* If the search has met damage, no salvage has run, because a salvage removes damage. The
-     * counter is then current. */
+    /* Ignore damage that the search for the last used id has met. A salvage would have removed that
+     * damage, so no salvage has run, and the stored id counter is current. */
     return kvi_sst_is_damage(err) ? KV_OK : err;
 }
 
-/** Writes the record of a new keyspace through the commit log. r->id is the counter in the
- *  snapshot, and may rise. KVI_STALE: another keyspace was created concurrently. */
+/** Writes the record of a new keyspace through the commit log. On entry, r->id is the keyspace id
+ *  counter as read from the snapshot; this function may raise it. KVI_STALE: another keyspace was
+ *  created concurrently. */
 static int record_commit(kvi_api_store *s, kvi_slice name, const own_key *counter_key,
                          const kv_snap *snap, record *r)
 {
@@ -253,8 +255,8 @@ static int count_named(void *count, const kvi_api_space_info *info)
     return KV_OK;
 }
 
-/* Ids are never reused, so there cannot be too many keyspaces while the id is below the limit. Only
- * higher ids need a count. */
+/* Keyspace ids are never reused. So while the new id is below the limit on keyspaces, there cannot
+ * be too many. Only for a higher id must the keyspaces be counted. */
 int kvi_api_space_check_limit(kvi_api_store *s, uint32_t id)
 {
     uint32_t named = 0;
@@ -288,7 +290,8 @@ int kvi_api_space_check_policy(const kvi_api_space_record *r, kvi_slice name,
         (unsigned long long)kvi_api_space_ttl(policy));
 }
 
-/** Logs that the policy of the default keyspace is lost. The rest of its record is constant. */
+/** Logs that the policy of the default keyspace is lost. Nothing else is lost, because the rest of
+ *  that keyspace's metadata record is constant. */
 static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
 {
     kvi_os_log(&s->env, KV_LOG_ERROR, "default-policy-lost",
@@ -296,8 +299,8 @@ static void log_default_lost(const kvi_api_store *s, const kv_policy *policy)
                kvi_log_text("error", kvi_error_detail()));
 }
 
-/** Makes one attempt to find or create the record. KVI_STALE: another keyspace was created
- *  concurrently. */
+/** Makes one attempt to find or create the keyspace's record. KVI_STALE: another keyspace was
+ *  created concurrently. */
 static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy *policy,
                                const kv_snap *snap, uint64_t seq, record *out)
 {
@@ -337,8 +340,8 @@ static int record_find_or_make(kvi_api_store *s, kvi_slice name, const kv_policy
     return record_write(s, &record_key, &counter_key, out, &precondition);
 }
 
-/** Waits until the records can be read at *seq. *snap gets a reference or stays NULL. The caller
- *  passes *snap to end_reading(), also after a failure. */
+/** Waits until the records that describe the keyspaces can be read at *seq. *snap gets a reference
+ *  or stays NULL. The caller passes *snap to end_reading(), also after a failure. */
 static int begin_reading(kvi_api_store *s, kv_snap **snap, uint64_t *seq)
 {
     int err = s->layout->await_snapshot(s, NULL, snap);
@@ -419,7 +422,8 @@ static int commit_drop(kvi_api_store *s, kvi_slice name, const record *r)
     return s->layout->log_write(s, &change.writes, NULL, NULL);
 }
 
-/** Deletes a keyspace's record and its keys in one write. The id counter stays as it is. */
+/** Deletes a keyspace's record and its keys in one write. The counter of keyspace ids is not
+ *  changed. */
 static int drop_ordered(kvi_api_store *s, kvi_slice name, uint64_t seq)
 {
     uint8_t from[KVI_API_PREFIX_MAX], to[KVI_API_PREFIX_MAX];

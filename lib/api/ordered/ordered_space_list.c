@@ -4,10 +4,11 @@
 #include "api/ordered/ordered.h"
 #include "engine/sstable/table.h"
 
-/** A cursor over the names in the records, or in their copies. */
+/** A cursor over the keyspace names in the metadata records, or in the second copies of those
+ *  records. */
 typedef struct names {
     kvi_lsm_iter *it;
-    size_t skip; /* bytes of a key before the name */
+    size_t skip; /* length of the key prefix that precedes the keyspace's name */
     kvi_slice name;
     int err; /* KV_OK: the cursor is at a name; KV_ENOTFOUND: at the end */
 } names;
@@ -40,8 +41,8 @@ static void names_open(names *n, kvi_api_store *s, uint32_t space, uint64_t seq)
         names_next(n);
 }
 
-/** Returns the error of a cursor. Damage to the second copies is ignored, because the records
- *  themselves are readable. */
+/** Returns the error of either cursor. Damage to the redundant copies of the keyspace records is
+ *  ignored if the records themselves are readable. */
 static int names_error(const names *own, const names *copies)
 {
     if (own->err && own->err != KV_ENOTFOUND)
@@ -73,7 +74,8 @@ int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_sp
     if (err)
         return err;
     names_open(&copies, s, KVI_KEYSPACE_COPIES, seq);
-    names_open(&own, s, KVI_KEYSPACE_OWN, seq); /* opened last, so that its error detail wins */
+    /* Opened last, so that its error text is kept if both fail. */
+    names_open(&own, s, KVI_KEYSPACE_OWN, seq);
     while ((err = names_error(&own, &copies)) == KV_OK && !(own.err && copies.err)) {
         int order = own.err ? 1 : copies.err ? -1 : kvi_slice_cmp(own.name, copies.name);
         kvi_slice name = order <= 0 ? own.name : copies.name;
@@ -81,7 +83,8 @@ int kvi_api_ordered_space_list(kvi_api_store *s, const kv_snap *snap, kvi_api_sp
         err = kvi_api_space_record_read(s, name, seq, &r);
         if (!err)
             err = visit_one(visit, user, name, &r);
-        else if (err == KV_ENOTFOUND) /* a salvage has restored the copy of a dropped keyspace */
+        else if (err == KV_ENOTFOUND)
+            /* A salvage has restored the redundant record of a dropped keyspace. */
             err = KV_OK;
         if (err)
             break;

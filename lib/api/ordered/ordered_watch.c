@@ -12,7 +12,8 @@
 
 /* --- waiting ------------------------------------------------------------------------------ */
 
-/** Reads until there is an event, or until a round that began in this call has found none. */
+/** Reads until there is an event, or until a round (one pass over the watch's changed keys) that
+ *  began in this call has found no event. */
 static int read_until_idle(kvi_api_ordered_watch *ow, kv_result *result)
 {
     bool began_earlier = kvi_watch_rounds_step(&ow->rounds) != KVI_WATCH_IDLE;
@@ -27,7 +28,8 @@ static int read_until_idle(kvi_api_ordered_watch *ow, kv_result *result)
     }
 }
 
-/** Returns the nanoseconds until the watch has work without a write; UINT64_MAX: it has none. */
+/** Returns the nanoseconds until the watch has work to do even if no write arrives; UINT64_MAX:
+ *  never. */
 static uint64_t until_due(const kvi_api_ordered_watch *ow, uint64_t now_ns)
 {
     int64_t expires_ms = kvi_watch_rounds_next_expiry_ms(&ow->rounds);
@@ -77,7 +79,8 @@ static uint64_t step_or_sleep(kvi_api_store *s, const kvi_api_follower *f, uint6
     }
     kvi_os_notifier_clear(&s->calls.wake);
     due_ns = kvi_api_earlier(kvi_api_step_job_deadline(s), s->layout->deadline(s));
-    if (f && kvi_api_feed_has_news(f)) /* a worker has written before the notifier was cleared */
+    /* A worker's write came before the notifier was cleared, so do not sleep. */
+    if (f && kvi_api_feed_has_news(f))
         due_ns = 0;
     if (due_ns > 0)
         wait_ns = kvi_min_u64(wait_ns, (uint64_t)due_ns);
@@ -102,7 +105,7 @@ static uint64_t wait_for_work(kvi_api_ordered_watch *ow, uint64_t wait_ns)
     uint64_t begin_ns = kvi_os_mono_ns(s->env.clock), slept_ns;
     uint64_t ns = kvi_min_u64(wait_ns, until_due(ow, begin_ns));
 
-    if (s->stepped) /* only submitted requests and the node write meanwhile */
+    if (s->stepped) /* during this wait, only submitted requests and the node can write */
         slept_ns = step_or_sleep(s, ow->rounds.failing ? NULL : &ow->follower, ns);
     else
         slept_ns = sleep_on_feed(s, ow, ns) ? ns : 0;
@@ -113,7 +116,8 @@ static int ordered_next(kv_watch *w, uint64_t wait_ns, kv_result *result)
 {
     const kvi_api_ordered_watch *ow = w->side;
 
-    if (kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE) /* a round reads one snapshot */
+    /* Only between rounds, because a round of reads keeps one snapshot. */
+    if (kvi_watch_rounds_step(&ow->rounds) == KVI_WATCH_IDLE)
         kvi_api_follow(w->space.store, KVI_API_READS);
     for (;;) {
         int err = read_until_idle(w->side, result);
@@ -142,7 +146,7 @@ void kvi_api_ordered_watches_set_outage(kvi_api_store *s, int err, const char *d
 
 /* --- opening and freeing ------------------------------------------------------------------ */
 
-/** Counts a watch, and reserves its place among the expiries. */
+/** Counts a new watch, and reserves a slot for it in the heap of expiry times. */
 static int count_watch(kvi_api_store *s)
 {
     kvi_api_watches *ws = &s->watches;

@@ -36,28 +36,31 @@
 #include "api/ordered/watch_snapshot.h"
 #include "api/watch.h"
 
-/* Pause before the next round, after two rounds have failed. */
+/* Pause before a watch's next round of reads, after two rounds have failed. */
 #define KVI_API_WATCH_RETRY_NS     KVI_SECOND_NS
-/* Longest sleep until an expiry, because timers stop while the machine is suspended. */
+/* The longest sleep while a watch waits for a value to expire. The limit is needed because timers
+ * stop while the machine is suspended. */
 #define KVI_API_WATCH_SLEEP_MAX_MS 10000
 
 typedef struct kvi_api_ordered_watch {
     kv_watch *watch;
-    /* Only the reader uses these fields. Keys are physical. */
+    /* Only the call that waits for the watch's next event uses these fields. Their keys include the
+     * keyspace prefix. */
     kvi_api_follower follower;
     kvi_watch_rounds rounds;
-    kvi_api_watch_snapshot *snapshot; /* NULL: the round has nothing left to read */
+    kvi_api_watch_snapshot *snapshot; /* NULL: the watch's current round has nothing left to read */
     kvi_buf next_listed;              /* the user key at which the listing goes on */
     int64_t round_ms;                 /* the wall clock when the last round began */
-    uint64_t unsynced;                /* events wait for a sync up to here; 0: no sync needed */
-    uint64_t retry_ns;                /* while rounds.failing: no round begins before this time */
-    int ended;                        /* the error that has ended the watch, or KV_OK */
-    bool paused;                      /* `snapshot` is paused (watch_snapshot.h) */
-    bool checks_space;                /* the round has yet to check that its keyspace exists */
-    bool owes_error; /* a round has failed silently, so the next error is reported */
+    uint64_t unsynced; /* events wait for a sync up to this sequence number; 0: no sync needed */
+    uint64_t retry_ns; /* while rounds.failing: no round begins before this time */
+    int ended;         /* the error that has ended the watch, or KV_OK */
+    bool paused;       /* `snapshot` is paused (watch_snapshot.h) */
+    bool checks_space; /* the current round of reads has yet to check that its keyspace exists */
+    /* A round of reads has failed without reporting an error, so the next error is reported. */
+    bool owes_error;
     /* The remaining fields describe the watch's request, and are under calls.lock. */
     bool served;
-    bool canceled;        /* the request was canceled while it was served */
+    bool canceled;        /* the request was canceled while it was being served */
     kvi_heap_node expiry; /* in watches.expiries */
 } kvi_api_ordered_watch;
 
@@ -80,19 +83,19 @@ static inline bool kvi_api_watch_await(kvi_api_ordered_watch *ow)
     return !ow->watch->space.store->watches.outage && kvi_api_feed_await(&ow->follower);
 }
 
-/* watch_read.c */
+/* Implemented in watch_read.c: */
 
-/** Does a limited amount of work towards the next event. KV_OK: result, which was cleared, has an
- *  event. KVI_AGAIN: call again. KV_ENOTFOUND: no round is running. Any other code is an error for
- *  the application. A result whose `held` is NULL belongs to a submitted request. With memory_only,
- *  returns KVI_PENDING instead of waiting for the disk. */
+/** Does a limited amount of work towards the next event. `result` must be cleared on entry. KV_OK:
+ *  `result` has an event. KVI_AGAIN: call again. KV_ENOTFOUND: no round is running. Any other code
+ *  is an error for the application. A result whose `held` is NULL belongs to a submitted request.
+ *  With memory_only, returns KVI_PENDING instead of waiting for the disk. */
 int kvi_api_watch_read(kvi_api_ordered_watch *ow, bool memory_only, kv_result *result)
     KVI_NODISCARD;
 
 /** Frees the keys and the snapshot of a watch. */
 void kvi_api_watch_stop_reading(kvi_api_ordered_watch *ow);
 
-/** Returns the nanoseconds to sleep for an expiry at this time. */
+/** Returns the nanoseconds to sleep until a value expires at expires_ms. */
 uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms);
 
 /* watch_runner.c */
@@ -101,20 +104,20 @@ uint64_t kvi_api_watch_sleep_ns(const kvi_api_store *s, int64_t expires_ms);
 bool kvi_api_watch_runner_begin(kvi_api_submitted *call);
 void kvi_api_watch_runner_deliver(kvi_api_submitted *call);
 
-/** Cancels a waiting request. Returns false if the runner ends it; otherwise the caller does, as
- *  with any other request. Requires calls.lock. */
+/** Cancels a waiting request. Returns false if the runner will end the request. Otherwise the
+ *  caller must end it, like any other request. Requires calls.lock. */
 bool kvi_api_watch_runner_cancel(kvi_api_submitted *call);
 
-/** Returns whether the store has requests of watches. If not, kvi_api_watch_runner_run() has no
- *  work and no deadline. */
+/** Returns whether the store has submitted watch requests in flight. If not,
+ *  kvi_api_watch_runner_run() has no work and no deadline. */
 static inline bool kvi_api_watch_runner_is_used(const kvi_api_store *s)
 {
     return atomic_load_explicit(&s->watches.requests, memory_order_relaxed) > 0;
 }
 
-/** Serves a limited number of the ready requests of watches. Serves at least one, and no further
- *  one after end_ns, a monotonic time or KVI_API_NO_DEADLINE. memory_only is set on the stepping
- *  thread, which must not wait for the disk. */
+/** Serves a limited number of watch requests that are ready. Always serves the first, but begins no
+ *  other after end_ns (a monotonic time, or KVI_API_NO_DEADLINE). memory_only is set on the
+ *  stepping thread, which must not wait for the disk. */
 void kvi_api_watch_runner_run(kvi_api_store *s, bool memory_only, uint64_t end_ns);
 
 /** Returns the nanoseconds until kvi_api_watch_runner_run() has work; 0: it has some now; -1: not

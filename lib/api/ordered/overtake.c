@@ -1,7 +1,7 @@
 /*
- * Decides which calls overtake the queue of a standalone store; see api/order.h for the rule, and
- * execute.h for the contract. Two filters (write_filter.h) have the keys that waiting requests
- * write and read.
+ * Decides which calls may run ahead of the queued requests of a standalone store; see api/order.h
+ * for the rule, and execute.h for the contract. Two filters (write_filter.h) have the keys that
+ * waiting requests write and read.
  *
  * 1. A blocking call on a key waits until the newest request that it conflicts with has run. A
  *    write also waits for the writes of other keys, so that the log has all writes of a thread in
@@ -11,7 +11,8 @@
  * 3. A candidate keeps its place in the queue during the try, and the runner starts no request
  *    behind it. So the get sees no later write.
  *
- * The stepping thread and the job (step_worker.c) try candidates, also at the same time.
+ * Both the stepping thread (the store's own, or the one in kv_step()) and the worker job
+ * (step_worker.c) try candidates, possibly at the same time.
  */
 #include "api/ordered/execute.h"
 
@@ -50,7 +51,8 @@ void kvi_api_overtake_note(kvi_api_store *s, kvi_api_submitted *call)
         note_get(r, call);
         return;
     }
-    /* A transaction takes its snapshot at any read, and its commit checks all that it has read. */
+    /* Every call of a transaction counts as a reader: any read may take the transaction's snapshot,
+     * and the commit checks everything that was read. */
     if (call->op.txn || call->ask.call == KV_REQUEST_COMMIT)
         kvi_api_overtake_note_reader(s, call->ticket);
     if (!kvi_api_is_write(call))

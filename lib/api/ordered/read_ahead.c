@@ -7,7 +7,8 @@
  * kvi_os_file_ops.read_cached, the get never learns that these blocks have arrived, so the
  * prefetches for one call are limited. */
 #define PREFETCHES_MAX 16u
-#define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX /* limit of the calls prefetched at a time */
+/* Most queued calls whose data is prefetched at a time. */
+#define READ_AHEAD     KVI_LSM_OPEN_KEYS_MAX
 
 bool kvi_api_prefetch(kvi_api_submitted *call)
 {

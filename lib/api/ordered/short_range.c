@@ -17,10 +17,11 @@
 
 /* A range tombstone costs about as much as deleting this many keys. */
 #define KEYS_MAX  128u
-#define BYTES_MAX ((size_t)128 << 10) /* limit of the keys and values that the read loads */
+/* Limit on the bytes of keys and values loaded when reading the range. */
+#define BYTES_MAX ((size_t)128 << 10)
 
 typedef struct short_range {
-    kvi_key_pool pool; /* has the keys and `ops` */
+    kvi_key_pool pool; /* the memory of the keys and of `ops` */
     kvi_lsm_read_set reads;
     kvi_lsm_op *ops;
     uint32_t count;
@@ -57,7 +58,8 @@ static int list_keys(short_range *r, kvi_lsm *l, const kvi_lsm_bounds *b)
     if (err)
         return err;
     r->ops = (void *)ops;
-    kvi_lsm_iter_set_time(it, 0); /* expired values are deleted, too */
+    /* At time 0 nothing has expired, so expired values are deleted, too. */
+    kvi_lsm_iter_set_time(it, 0);
     kvi_lsm_iter_limit_skips(it, KEYS_MAX);
     while (!err && (err = kvi_lsm_iter_next(it, &e)) == KV_OK)
         err = add_delete(r, &e);

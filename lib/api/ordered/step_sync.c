@@ -4,8 +4,9 @@
  *
  * 1. Syncs are jobs of the executor. A worker runs them or, without workers, kv_step() itself. One
  *    sync serves all requests that have waited when it began.
- * 2. A failed sync is KV_EIO, because other codes would imply that nothing was written. Pages and
- *    the events of watches keep their outcome, because they cannot be repeated.
+ * 2. A failed sync is KV_EIO, because other codes would imply that nothing was written. A failed
+ *    sync does not change the outcome of iterator pages and watch events, because they cannot be
+ *    repeated.
  */
 #include <stdio.h>
 
@@ -88,8 +89,8 @@ static void end_call(kvi_api_submitted *call, bool failed)
         kvi_api_execute_end(call, err);
 }
 
-/** Moves the calls that a sync up to seq covers to `served`. Returns the highest sequence number
- *  that the other calls need; 0: there are none. */
+/** Moves each waiting call that needs a sync no further than seq to the list `served`. Returns the
+ *  highest sequence number that the other calls need; 0: there are none. */
 static uint64_t take_served(kvi_api_store *s, uint64_t seq, kvi_list *served)
 {
     kvi_api_step_syncs *y = &s->runner.syncs;

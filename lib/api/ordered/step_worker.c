@@ -48,14 +48,15 @@ static bool try_to_own(kvi_api_runner *r)
     return !atomic_exchange(&r->owned, true);
 }
 
-/** A thread that waits for the owner of the runner. The struct is on its stack. */
+/** A thread that waits for the thread that is currently running the requests. The struct is on the
+ *  waiting thread's stack. */
 typedef struct follower {
     kvi_list link;
     kvi_os_event woken;
 } follower;
 
-/* No wake-up is lost: a follower sets `wanted` and then tries to own the runner, and the owner
- * clears `owned` and then reads `wanted`. */
+/* Gives up the ownership of the runner. No wake-up is lost, because a waiting thread sets `wanted`
+ * and then tries to become the owner, while the owner clears `owned` and then reads `wanted`. */
 static void give_up(kvi_api_store *s)
 {
     kvi_api_runner *r = &s->runner;
@@ -74,7 +75,8 @@ static void give_up(kvi_api_store *s)
     kvi_os_mutex_unlock(&s->calls.lock);
 }
 
-/** Returns true if this thread now owns the runner. Otherwise waits until the owner gives it up. */
+/** Returns true if this thread has become the one that runs the requests (the runner's owner).
+ *  Otherwise waits until the current owner gives up that role. */
 static bool own_or_wait(kvi_api_store *s, uint64_t ticket)
 {
     kvi_api_runner *r = &s->runner;
@@ -111,7 +113,7 @@ static void worker_run(void *user)
     s->env.exec->ops->submit(s->env.exec, &r->job);
 }
 
-/** Passes the ownership of the runner from this thread to a worker's job. */
+/** Hands the running of requests over from this thread to a job on a worker thread. */
 static void hand_over(kvi_api_store *s)
 {
     kvi_api_runner *r = &s->runner;
@@ -135,7 +137,7 @@ static bool is_at_worker(kvi_api_runner *r)
 void kvi_api_step_requests(kvi_api_store *s, uint64_t end_ns)
 {
     kvi_api_runner *r = &s->runner;
-    bool held_up = true; /* requests may wait for the disk, or for space */
+    bool held_up = true; /* requests may be waiting for the disk, or stalled for lack of space */
 
     if (s->offloads)
         run_watches(s, true, end_ns);
@@ -161,7 +163,8 @@ void kvi_api_step_follow(kvi_api_store *s, uint64_t ticket)
             continue;
         kvi_api_step_runner_run_up_to(s, ticket);
         give_up(s);
-        /* The store's thread may have found the runner owned, and gone to sleep. */
+        /* The store's thread may have gone to sleep because this thread was running the
+         * requests. */
         if (!s->stepped || kvi_api_has_callbacks(s) || kvi_api_step_requests_deadline(s) == 0)
             kvi_api_runner_wake(s);
     }
@@ -181,8 +184,8 @@ int64_t kvi_api_step_requests_deadline(kvi_api_store *s)
 {
     int64_t due = -1;
 
-    /* Only the owner of the runner may read its state, and a blocking call can become the owner at
-     * any time. */
+    /* Only the thread that owns the runner may read the runner's state, and a blocking call can
+     * become the owner at any time. */
     if (!is_at_worker(&s->runner) && try_to_own(&s->runner)) {
         due = runner_deadline(s);
         give_up(s);

@@ -17,7 +17,8 @@ static uint64_t seen_by(kvi_list *follower)
 
 /* --- the writer's part, under the engine's lock ------------------------------------------- */
 
-/** The operation that the feeds are told of. */
+/** One written operation, as it is reported to the feeds, which collect changed keys for
+ *  watches. */
 typedef struct feed_news {
     kvi_api_store *store;
     kvi_slice key;
@@ -52,8 +53,9 @@ static void forget_up_to(kvi_api_feed *feed, uint64_t seq)
     kvi_watch_changes_drop(&feed->changes, seq);
 }
 
-/** Records a changed key. If the feed is full, forgets the oldest keys. Records nothing if every
- *  follower has already missed keys, because each must then list its whole range anyway. */
+/** Records a changed key. If the feed is full, forgets the oldest keys. Records nothing if the feed
+ *  has already forgotten keys that every watch (follower) still needed, because each watch must
+ *  then list its whole range anyway. */
 static void record_key(kvi_api_feed *feed, kvi_slice key, uint64_t seq)
 {
     while (feed->lost <= seen_by(feed->followers.prev)) {
@@ -131,7 +133,8 @@ static void feed_free(kvi_api_store *s, kvi_api_feed *feed)
     kvi_api_watch_free(s, feed, sizeof *feed + feed->range.key.len);
 }
 
-/** Creates a feed without followers, and adds it to the index. Requires the engine's lock. */
+/** Creates a feed (the changed keys of one watched range) that no watch follows yet, and adds it to
+ *  the index. Requires the engine's lock. */
 static int feed_new(kvi_api_store *s, const kvi_watch_range *range, kvi_api_feed **out)
 {
     kvi_api_watches *ws = &s->watches;
@@ -182,7 +185,7 @@ int kvi_api_feed_follow(kvi_api_store *s, kvi_api_follower *f, kvi_slice key, bo
     return err;
 }
 
-/** Removes the keys that all followers have taken. */
+/** Removes the keys that every watch of the feed has already taken. */
 static void trim_feed(kvi_api_feed *feed)
 {
     if (kvi_list_empty(&feed->followers))
@@ -232,8 +235,8 @@ static int copy_changes(const kvi_api_follower *f, kvi_buf *keys)
     return err;
 }
 
-/** Works like kvi_api_feed_take_keys(). If the feed has only one key, reports its change in
- *  *of_one_key instead, which needs no memory. */
+/** Works like kvi_api_feed_take_keys(). If the feed watches a single key, sets *of_one_key to
+ *  whether that key has changed, instead of appending it. That needs no memory. */
 static bool take_changes(kvi_api_store *s, kvi_api_follower *f, size_t known_bytes, kvi_buf *keys,
                          kvi_lsm_snapshot *snapshot, bool *of_one_key)
 {

@@ -49,8 +49,8 @@ static uint64_t generation_of(const kvi_api_store *s)
     return s->layout->copy_generation ? s->layout->copy_generation(s) : 0;
 }
 
-/** Gives up a round whose snapshot was taken while a KV_SERIALIZABLE member's copy was being
- *  replaced. */
+/** Abandons a watch's round of reads, and schedules a retry. The round's snapshot was taken while
+ *  this KV_SERIALIZABLE member's copy of the data was being replaced. */
 static int await_whole_copy(kvi_api_ordered_watch *ow)
 {
     kvi_watch_rounds_mark_all(&ow->rounds);
@@ -126,7 +126,8 @@ static void leave_snapshot(kvi_api_ordered_watch *ow)
         kvi_api_watch_snapshot_pause(store_of(ow), ow->snapshot);
         return;
     }
-    /* The check that the keyspace still exists needs the snapshot, and no key is left to read. */
+    /* No key is left to read, so the snapshot is dropped. Also skip the check that the keyspace
+     * still exists, because it needs the snapshot. */
     ow->checks_space = false;
     kvi_api_watch_snapshot_drop(store_of(ow), ow->snapshot);
 }
@@ -207,7 +208,7 @@ static int prepare_result(const kvi_api_store *s, kv_result *result)
     return err;
 }
 
-/** Fills result with the key and with what a get of it finds in the snapshot. */
+/** Fills result with the key and with the key's value in the snapshot, as a get would. */
 static int get_into(kvi_api_ordered_watch *ow, kvi_slice key, bool memory_only, kv_result *result)
 {
     const kvi_lsm_get get = {key, ow->snapshot->view.seq, ow->round_ms, memory_only};
@@ -279,7 +280,8 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
     case KVI_WATCH_READ:
         return read_next_key(ow, memory_only, result, skipped);
     case KVI_WATCH_LIST:
-        return memory_only ? KVI_PENDING : list_page(ow); /* any iterator may read the disk */
+        /* list_page() uses an iterator, which may always need the disk. */
+        return memory_only ? KVI_PENDING : list_page(ow);
     case KVI_WATCH_IDLE:
     case KVI_WATCH_END:
         break;
@@ -287,8 +289,9 @@ static int take_step(kvi_api_ordered_watch *ow, bool memory_only, kv_result *res
     return end_round(ow, result);
 }
 
-/** Abandons the round, and keeps its keys for the next one. Only the first error of a series is
- *  reported, and the next call then retries at once. */
+/** Abandons the watch's current round of reads, and keeps its keys for the next round. Of
+ *  consecutive errors, only the first is reported, and the next call retries at once. Later retries
+ *  follow a pause. */
 static int fail_round(kvi_api_ordered_watch *ow, int err)
 {
     bool is_first = kvi_watch_rounds_fail(&ow->rounds) || ow->owes_error;

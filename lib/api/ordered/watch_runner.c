@@ -4,7 +4,7 @@
  */
 #include "api/ordered/ordered_watch.h"
 
-#define WATCH_STEPS_MAX 64u /* limit of the requests that one run serves */
+#define WATCH_STEPS_MAX 64u /* most watch requests that are served in one go */
 
 static kvi_api_submitted *call_of(kvi_list *link)
 {
@@ -91,15 +91,15 @@ static void fire_timers(kvi_api_store *s)
         make_ready(ws, call_of(ws->retrying.next));
 }
 
-/** Returns the list from which a thread serves requests. */
+/** Returns the queue of watch requests that the calling thread serves. */
 static kvi_list *queue_of(kvi_api_store *s, bool memory_only)
 {
     return s->offloads && !memory_only ? &s->watches.cold : &s->watches.ready;
 }
 
-/** Returns whether a request of the queue may be served. One event at a time may exceed the limit
- *  of undelivered results. Otherwise a stream of gets, which take each freed byte at once, would
- *  starve the watches. */
+/** Returns whether a request of the queue may be served. One event at a time may exceed the memory
+ *  limit for undelivered results. Otherwise a stream of gets, which take each freed byte at once,
+ *  would starve the watches. */
 static bool can_serve(const kvi_api_store *s, const kvi_list *queue)
 {
     return !kvi_list_empty(queue) && (s->watches.served == 0 || !kvi_api_results_are_full(s));
@@ -155,8 +155,8 @@ static void park(kvi_api_watches *ws, kvi_api_submitted *call)
     }
 }
 
-/** Returns a request without an event to the queue or, if its watch has no work, lets it wait for a
- *  write. Returns false if it was canceled meanwhile. */
+/** Puts a request that has found no event back on the queue. If its watch has no work, the request
+ *  waits for a write instead. Returns false if the request was canceled meanwhile. */
 static bool give_back(kvi_api_store *s, kvi_api_submitted *call, kvi_list *queue, bool has_work)
 {
     kvi_api_ordered_watch *ow = side_of(call);

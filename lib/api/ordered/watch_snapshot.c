@@ -14,7 +14,7 @@ static void snapshot_free(kvi_api_store *s, kvi_api_watch_snapshot *snapshot)
     kvi_mem_free(s->env.mem, snapshot);
 }
 
-/** Revokes the snapshots that have been paused since the previous run. */
+/** Revokes the snapshots of watches that have stayed paused since this function last ran. */
 static void revoke_overdue(void *user)
 {
     kvi_api_store *s = user;

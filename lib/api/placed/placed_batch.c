@@ -76,7 +76,8 @@ KVI_NOINLINE static int hash_tag_error(kvi_slice key, kvi_slice first_key)
                          kvi_name_text(first_key, first, sizeof first));
 }
 
-/** Checks that a key has the hash tag of the first entry, if there is one. */
+/** Checks that `key` has the same hash tag as the batch's first entry, unless the batch is
+ *  empty. */
 static int check_hash_tag(const kv_batch *b, kvi_slice key)
 {
     kvi_slice first = key;
@@ -151,7 +152,7 @@ int kvi_api_placed_check_batch(const kv_batch *b)
 
 /* --- committing a batch ----------------------------------------------------------------------- */
 
-/** Encodes the entries for the coordinator. */
+/** Encodes the entries of the batch as wire operations for the coordinator. */
 static int make_wire_ops(kv_batch *b, kvi_wire_items *out)
 {
     const kvi_api_batch_entry *entries = kvi_api_batch_entries(b);

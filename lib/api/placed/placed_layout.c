@@ -6,7 +6,8 @@
 
 static int placed_call_init(kvi_api_submitted *call)
 {
-    kvi_api_placed_set_begin(call, kvi_api_placed_begin); /* objects and watches replace it */
+    /* Calls on objects and watches set another function later. */
+    kvi_api_placed_set_begin(call, kvi_api_placed_begin);
     kvi_api_request_init_zeroed(&call->placed.request, &call->space, &call->ask, NULL);
     return KV_OK;
 }

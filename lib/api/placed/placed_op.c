@@ -22,7 +22,7 @@ typedef struct window {
     size_t next;      /* the index of the next request to begin */
     bool discards;    /* the requests are gets that share a result */
     kv_result shared;
-    int err; /* the first error of many->end */
+    int err; /* the first error that the callback many->end has returned */
     char detail[KVI_ERROR_DETAIL_MAX];
 } window;
 
@@ -31,7 +31,7 @@ static kv_result *result_of(window *w, size_t i)
     return w->discards ? &w->shared : w->many->results ? &w->many->results[i] : NULL;
 }
 
-/* Makes q the next request. Returns false if there is none. */
+/* Initializes q as the next request of the multi-key call. Returns false if no request is left. */
 static bool window_take(window *w, kvi_request *q)
 {
     while (w->next < w->many->count) {
@@ -48,7 +48,7 @@ static bool window_take(window *w, kvi_request *q)
     return false;
 }
 
-/* Completes q, which has ended. Returns true if q is now the next request. */
+/* Completes q, which has ended. Returns true if q has been reused for the call's next request. */
 static bool window_refill(window *w, kvi_request *q)
 {
     const kvi_api_key_op get = {KV_REQUEST_GET, q->key, {NULL, 0}, NULL};
@@ -68,9 +68,9 @@ static bool window_refill(window *w, kvi_request *q)
     return window_take(w, q);
 }
 
-/* The requests of a blocking call, on the caller's stack. The caller posts owner_call, which begins
- * the requests in `due`, and then receives the ended requests in `handed`. The caller repeats this
- * until no request is left. */
+/* The requests of a blocking call, on the caller's stack. The caller posts owner_call to the node's
+ * thread, which begins the requests in `due`. The caller then receives the ended requests in
+ * `handed`. The caller repeats this until no request is left. */
 typedef struct waited {
     kvi_api_owner_call owner_call;
     const window *window; /* NULL for a single request */
@@ -78,8 +78,8 @@ typedef struct waited {
     /* Used by the owner thread only: */
     kvi_list ended;
     size_t running;
-    bool posted;         /* the caller waits */
-    bool eager;          /* the caller takes requests that have ended while others still run */
+    bool posted;         /* the calling thread is waiting for ended requests */
+    bool eager;          /* ended requests are handed to the caller even while others still run */
     bool blocks_results; /* see kvi_request.blocks_results; set by the caller */
 } waited;
 
@@ -100,8 +100,8 @@ static void waited_done(kvi_request *q)
 
     KVI_ASSERT(w->running > 0);
     w->running--;
-    /* The value is discarded on this thread, because values would pile up while the caller gets no
-     * CPU time. */
+    /* Discard the value here, instead of on the caller's thread. Otherwise values would pile up
+     * while the caller's thread gets no CPU time. */
     if (w->window && w->window->discards && q->object.len >= w->window->many->discard_from &&
         !kvi_api_placed_discard(w->window->db->store, q))
         w->eager = true;
@@ -126,7 +126,8 @@ static void waited_begin(kvi_post *post, kvi_node *n)
         w->running++;
         kvi_node_begin(n, q);
     }
-    w->posted = true; /* set only now, because a request may end inside kvi_node_begin() */
+    /* Set only after the requests have begun, because a request may end inside kvi_node_begin(). */
+    w->posted = true;
     hand_over(w);
 }
 
@@ -203,7 +204,7 @@ void kvi_api_placed_follow(kvi_api_store *s, enum kvi_api_access access)
         &q, &s->root, access == KVI_API_READS ? KVI_REQUEST_SCAN : KVI_REQUEST_DELETE_RANGE, NULL,
         s->env.mem);
     q.order = KVI_ORDER_BARRIER;
-    q.timeout_ns = UINT64_MAX; /* each of the earlier requests has a timeout */
+    q.timeout_ns = UINT64_MAX; /* needs no timeout: each request that it waits for has one */
     kvi_api_request_run(s, &q);
     kvi_request_deinit(&q);
 }
@@ -253,7 +254,8 @@ int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 
     if (result)
         return run_into(db, ask, result);
-    err = run_into(db, ask, &own); /* even the error code may need a result's buffers */
+    /* The caller wants no result, but finding the error code may need a result's buffers. */
+    err = run_into(db, ask, &own);
     kv_result_free(&own);
     return err;
 }
@@ -312,8 +314,8 @@ void kvi_api_placed_resume(kvi_api_store *s)
     kvi_node_post(s->node, &s->resume);
 }
 
-/* Runs on the owner thread, which alone ends calls. So a call that has not ended yet stays valid
- * meanwhile. */
+/* Runs on the owner thread, the only thread that completes calls. So a call that is still pending
+ * stays valid while this function runs. */
 static void cancel_arrived(kvi_post *post, kvi_node *n)
 {
     kvi_api_submitted *call = KVI_CONTAINER_OF(post, kvi_api_submitted, placed.cancel);
@@ -326,7 +328,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
     ended = call->state == KVI_API_SUBMITTED_ENDED;
     kvi_os_mutex_unlock(&c->lock);
     if (!ended && (call->ask.call == KV_REQUEST_NEXT || call->ask.call == KV_REQUEST_PREV))
-        kvi_api_object_call_of(call)->canceled = true; /* a page may need further requests */
+        /* Stops the further requests that an iterator's page may need. */
+        kvi_api_object_call_of(call)->canceled = true;
     if (orphan)
         kvi_api_submitted_free(call);
     else if (!ended && call->placed.cancel_elsewhere)

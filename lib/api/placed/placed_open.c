@@ -50,9 +50,9 @@ static int identify(kvi_api_store *s, const kvi_api_settings *set, kvi_node_conf
     return s->memory_files.mem ? KV_OK : kvi_api_flush(s);
 }
 
-/** Finds out whether a salvage during this open has dropped data. Such a salvage changes the number
- *  that kvi_lsm_copy() returns, so this function must run before identify() records the new
- *  number. */
+/** Finds out whether a salvage during this open has dropped data. Such a salvage changes the
+ *  directory's copy id (kvi_lsm_copy()), so this function must run before identify() records the
+ *  new id. */
 static int find_salvaged(kvi_api_store *s, bool *salvaged)
 {
     uint64_t numbers[2] = {0, 0};
@@ -73,7 +73,7 @@ static bool callbacks_due(void *user)
     return kvi_api_has_callbacks(user);
 }
 
-/** Returns true if no request is submitted, not even that of a watch. */
+/** Returns true if no submitted request is in flight, not even one that waits for a watch. */
 static bool lendable(void *user)
 {
     kvi_api_submitted_state *c = &((kvi_api_store *)user)->calls;

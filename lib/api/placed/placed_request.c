@@ -14,7 +14,7 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* The merge callback is called at most this often, each time with the buffer size that it last
+/* The merge callback is called at most this many times, each time with the buffer size that it last
  * asked for. */
 #define MERGE_TRIES_MAX    8u
 #define MERGE_CAPACITY_MIN 256u
@@ -31,7 +31,8 @@ static inline void set_options(kvi_request *q, const kv *db, enum kvi_request_ca
     q->call = call;
     q->order = KVI_ORDER_BLOCKING;
     q->space = db->space;
-    q->flags = op->flags & ~(uint32_t)KV_REQUIRE_CONTEXT; /* the wire has no such flag */
+    /* This flag is not part of the network protocol. */
+    q->flags = op->flags & ~(uint32_t)KV_REQUIRE_CONTEXT;
     /* A read-only store reads its own replica only. */
     q->r = op->r == 0 && db->store->read_only ? 1 : op->r;
     q->alone = db->store->read_only;
@@ -138,7 +139,7 @@ int kvi_api_placed_collect(const kvi_api_store *store, const kvi_request *q, kvi
     return err;
 }
 
-/** Collects the values of a request on one key. */
+/** Gathers into *a the values that a request on one key has returned. */
 static inline int collect(const kvi_api_store *store, const kvi_request *q, kvi_api_answer *a)
 {
     if (q->object.len > 0)
@@ -173,7 +174,7 @@ static size_t first_capacity(const kv_value *values, uint32_t count)
     return capacity;
 }
 
-/** Returns the expiry time of a merged value: the latest one of the siblings. */
+/** Returns the expiry time of a merged value: the latest expiry time among its siblings. */
 static int64_t last_expiry(const kv_value *values, uint32_t count)
 {
     int64_t last = values[0].expires_ms;
@@ -247,7 +248,8 @@ static int siblings_error(const kvi_request *q, const kv_result *result)
     return kvi_error_set(KV_ESIBLINGS, "%s", q->detail);
 }
 
-/** Answers a get, or a write that was refused because of siblings or with KV_RETURN_CURRENT. */
+/** Answers a get, or a refused write that returns the current values: the key has siblings, or the
+ *  write has KV_RETURN_CURRENT. */
 static int answer_values(const kv *db, kvi_slice key, const kvi_request *q, kvi_api_answer *a,
                          kv_result *result)
 {
@@ -310,8 +312,8 @@ int kvi_api_placed_show(const kv *db, const kvi_api_key_op *ask, const kvi_reque
     return err;
 }
 
-/** Makes the result own the values that it shows, by swapping buffers with *a and *q. The result's
- *  old buffers are then freed together with *a and *q. */
+/** Makes the result own the values that it points to, by swapping buffers with *a and *q. The
+ *  result's old buffers are then freed together with *a and *q. */
 static void keep_values(kvi_request *q, kvi_api_answer *a, kv_result *result)
 {
     struct kv_result_private *held = result->held;

@@ -15,7 +15,7 @@ typedef struct asked {
     kvi_api_owner_call owner_call;
     kvi_space_request ask;
     bool may_make;
-    unsigned nodes; /* number of nodes that store data, for the warning */
+    unsigned nodes; /* number of nodes that store data, for a warning in the log */
     kvi_node *node;
 } asked;
 
@@ -43,7 +43,8 @@ static void ask_begin(kvi_post *post, kvi_node *n)
     ask_done(&a->ask);
 }
 
-/** Initializes the handle of the keyspace called name. If the cluster has none, creates it. */
+/** Initializes the handle of the keyspace called name. Creates the keyspace if the cluster does not
+ *  have it. */
 static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_policy *policy)
 {
     const kvi_ring_policy wanted = kvi_api_policy_convert(policy);
@@ -65,7 +66,7 @@ static int handle_init(kv *handle, kvi_api_store *s, const char *name, const kv_
         return kvi_error_set(a.ask.err, "%s", a.ask.detail);
     if (policy)
         kvi_api_policy_log_ignored(&s->env, name, &wanted, &a.ask.found);
-    if (*name) /* listings ask for the default keyspace, too, but do not open it */
+    if (*name) /* no warning for the default keyspace, which listings look up without opening it */
         kvi_api_policy_warn(&s->env, name, &a.ask.found, a.nodes);
     *handle = (kv){.store = s, .space = a.ask.id};
     return KV_OK;

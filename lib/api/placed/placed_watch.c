@@ -213,8 +213,8 @@ static void begin_read(void *node, kvi_request *request)
     kvi_node_begin(node, request);
 }
 
-/* Ends the wait of kv_watch_open(). An error that ends the watch meanwhile is left to the first
- * kv_watch_next(). */
+/* Ends the wait of kv_watch_open(). If an error has ended the watch meanwhile, it is reported by
+ * the first kv_watch_next(). */
 static void opened(kvi_watch_wait *wait, int err)
 {
     (void)err;
@@ -222,7 +222,7 @@ static void opened(kvi_watch_wait *wait, int err)
 }
 
 /* Starts the watch on the owner thread. A watch with KV_WATCH_CHANGES does not list its range
- * first, so the caller waits for its subscriptions. */
+ * first, so the caller waits until the replicas have confirmed the watch's subscriptions. */
 static void open_arrived(kvi_post *post, kvi_node *n)
 {
     blocking *b = blocking_of(post);

@@ -1,7 +1,7 @@
 /*
- * The calls on data of a KV_SERIALIZABLE member. Its copy has the layout of a standalone store, so
- * the standalone code reads it (api/layout.h). This folder connects that code with the commit
- * log (cluster/commits/commit_log.h).
+ * The calls on data of a KV_SERIALIZABLE member. Its copy of the data has the layout of a
+ * standalone store, so the standalone code reads it (api/layout.h). This folder connects that code
+ * with the commit log (cluster/commits/commit_log.h).
  *
  *     serial_layout.c  opens, steps and closes the store
  *     serial_turn.c    the snapshots of reads
@@ -25,11 +25,12 @@
 
 #include "api/placed/placed.h"
 
-/* All members and clients use the same seed, so that each accepts the contexts of the others. */
+/* All members and clients use the same seed, so that each accepts the causal contexts that the
+ * others have issued. */
 #define KVI_API_SERIAL_CONTEXT_SEED UINT64_C(0x6c61697265737bd1)
 
-/** If a call that has just ended was canceled, replaces its code by the reason that the application
- *  should see. On the owner thread. */
+/** If a call that has just ended was canceled, replaces its KV_ECANCELED by the error that the
+ *  application should see. Runs on the owner thread. */
 static inline void kvi_api_commit_settle(const kvi_api_store *s, kvi_commit_call *call)
 {
     int err = call->err == KV_ECANCELED ? kvi_node_outcome(s->node, call->err) : call->err;
@@ -54,11 +55,12 @@ int kvi_api_turn_await(kvi_api_store *s, const kv_op *op, kv_snap **turn) KVI_NO
 int kvi_api_turn_outcome(const kv_snap *snap, bool waits) KVI_NODISCARD;
 void kvi_api_turn_free(kv_snap *snap);
 
-/** Returns the position in the log of a snapshot that was taken. */
+/** Returns the snapshot's position in the commit log. The snapshot must have been taken already. */
 uint64_t kvi_api_turn_position(const kv_snap *snap);
 
-/** Passes a submitted call that writes nothing to the runner, or lets it wait until its snapshot is
- *  taken. Returns like kvi_api_layout.enqueue. Requires calls.lock. */
+/** Passes a submitted call that writes nothing to the runner, which executes requests, or lets the
+ *  call wait until its snapshot is taken. Returns whether the caller must call `wake`, as
+ *  kvi_api_layout.enqueue does. Requires calls.lock. */
 bool kvi_api_turn_enqueue(kvi_api_store *s, kvi_api_submitted *call);
 
 /** Adds a call to the runner's queue. Requires calls.lock. */
@@ -66,13 +68,13 @@ void kvi_api_serial_hand_to_runner(kvi_api_store *s, kvi_api_submitted *call);
 
 /* --- serial_request.c ------------------------------------------------------------------------- */
 
-/** A call of the log that the API makes for writes. */
+/** A call by which the API submits writes to the commit log. */
 typedef struct kvi_api_commit {
     kvi_commit_call call;
     kvi_api_store *store;
     kvi_buf ops;
     size_t charged;          /* bytes charged to the budget */
-    kvi_lsm_read_set *reads; /* NULL, or what call.validate compares */
+    kvi_lsm_read_set *reads; /* the read set that call.validate checks, or NULL */
 } kvi_api_commit;
 
 /** Initializes a call without operations, which only waits for the earlier calls. op may be

@@ -46,7 +46,7 @@ static int64_t after_step_due(void *user)
 
 static void serial_wake(kvi_api_store *s)
 {
-    if (s->node) /* kv_close() ends the last requests after the node */
+    if (s->node) /* kv_close() ends the last requests after it has closed the node */
         kvi_node_wake(s->node);
 }
 
@@ -64,7 +64,7 @@ static void serial_after_jobs(kvi_api_store *s)
 
 static int64_t serial_deadline(kvi_api_store *s)
 {
-    if (!s->node) /* a callback may ask during kv_close() */
+    if (!s->node) /* the node is gone, but a callback may still ask during kv_close() */
         return -1;
     return kvi_api_earlier(kvi_node_deadline(s->node), own_deadline(s));
 }
@@ -81,8 +81,8 @@ static uint64_t serial_generation(const kvi_api_store *s)
 
 /* --- keyspaces -------------------------------------------------------------------------------- */
 
-/** The state of a listing of keyspaces. Each one inherits the cluster's policy, except for its time
- *  to live. */
+/** The state of a listing of keyspaces. Each keyspace inherits the cluster's policy, except for its
+ *  time to live. */
 typedef struct listing {
     kvi_api_space_visit_fn *visit;
     void *user;
@@ -136,7 +136,7 @@ static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
     s->service = &server->service;
     s->context_seed = KVI_API_SERIAL_CONTEXT_SEED;
     s->batch_max = kvi_min_size(s->batch_max, s->value_max + KVI_LSM_KEY_MAX);
-    s->runner.stop = false; /* kv_open() may have started and stopped the runner's thread */
+    s->runner.stop = false; /* kv_open() may have left this set by stopping the runner's thread */
     kvi_api_txns_init(s);
     kvi_api_ordered_watches_init(s);
     s->root.store = s;
@@ -151,8 +151,8 @@ static int serial_open(kvi_api_store *s, const kvi_api_settings *set, uint8_t ri
 }
 
 /* The runner's job must end before the node is closed, because the job wakes the node. But the
- * runner itself is closed after the node, because closing the node ends the calls of the commit
- * log, and some of these calls then pass to the runner. */
+ * runner itself is closed after the node, because closing the node ends the pending calls to the
+ * commit log, and some of them are then handed to the runner. */
 static void serial_close(kvi_api_store *s)
 {
     kvi_node_stop(s->node);

@@ -1,6 +1,6 @@
 /*
- * Passes blocking and submitted calls to the commit log, and makes their results; see serial.h for
- * the contract.
+ * Passes blocking and asynchronous (submitted) calls to the commit log, and builds their results;
+ * see serial.h for the contract.
  */
 #include "api/key.h"
 #include "api/ordered/execute.h"
@@ -22,7 +22,8 @@ static void fill_written(const kvi_api_commit *c, const kv *db, kvi_slice key,
     result->sum = ask->call == KV_REQUEST_ADD ? c->call.sum : 0;
 }
 
-/** Makes `snap` show the view in which a write was refused. The view stays owned by the call. */
+/** Makes `snap` read the state of the store against which a write was refused. The call still owns
+ *  that view. */
 static void borrow_view(const kvi_api_commit *c, kv_snap *snap)
 {
     snap->view.seq = c->call.view->snapshot.seq;
@@ -31,7 +32,7 @@ static void borrow_view(const kvi_api_commit *c, kv_snap *snap)
 
 /* --- blocking calls --------------------------------------------------------------------------- */
 
-/** A call of the log, on the stack of the thread that waits for it. */
+/** A blocking call to the commit log, on the stack of the thread that waits for it. */
 typedef struct blocking {
     kvi_api_owner_call owner;
     kvi_api_commit commit;
@@ -107,7 +108,7 @@ static int get(kv *db, const kvi_api_key_op *ask, kv_result *result)
     return err;
 }
 
-/** For KV_RETURN_CURRENT: reads the key in the view in which the write was refused. */
+/** For KV_RETURN_CURRENT: reads the key in the snapshot (view) in which the write was refused. */
 static int get_current(const kvi_api_commit *c, kv *db, kvi_slice key, kv_result *result)
 {
     kv_snap snap = {.store = db->store};
@@ -161,11 +162,13 @@ int kvi_api_serial_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 typedef struct kvi_api_submitted_commit {
     kvi_api_commit commit;
     kvi_api_submitted *call;
-    bool at_log; /* under calls.lock: the call has not passed to the runner */
+    /* Under calls.lock: the call is still at the commit log, and was not yet passed to the
+     * runner. */
+    bool at_log;
 } submitted_commit;
 
-/** For KV_RETURN_CURRENT: passes a refused write to the runner, which reads the key in the view of
- *  the refusal. */
+/** For KV_RETURN_CURRENT: passes a refused write to the runner, which reads the key in the snapshot
+ *  in which the write was refused. */
 static void pass_refused(submitted_commit *c)
 {
     kvi_api_submitted *call = c->call;
@@ -192,7 +195,7 @@ static void submitted_done(kvi_commit_call *ended)
         pass_refused(c);
         return;
     }
-    /* The batch or transaction reports this durability. */
+    /* Store the durability that was reached, so that the batch or transaction can report it. */
     if (!ended->err && kvi_api_has_object(call))
         call->op.durability = durability_of(&c->commit, kvi_api_durability(s, &call->op));
     else if (!ended->err)
@@ -234,7 +237,7 @@ int kvi_api_serial_call_init(kvi_api_submitted *call)
 {
     int err = kvi_api_ordered_layout()->call_init(call);
 
-    /* Watches and the calls on objects have no key. */
+    /* Watches and the calls on a batch, an iterator or a transaction have no key. */
     if (err || call->ask.key.len == 0 || !kvi_api_is_write(call))
         return err;
     err = add_commit(call);
@@ -251,7 +254,8 @@ void kvi_api_serial_call_deinit(kvi_api_submitted *call)
     submitted_commit *c = call->ordered.commit;
 
     if (c)
-        call->op.snapshot = NULL; /* ordered.own is borrowed, so it must not be dropped */
+        /* The snapshot, ordered.own, is borrowed, so call_deinit must not drop it. */
+        call->op.snapshot = NULL;
     kvi_api_ordered_layout()->call_deinit(call);
     if (call->ordered.turn)
         kvi_api_snap_unref(call->ordered.turn);
@@ -281,8 +285,8 @@ static void cancel_arrived(kvi_post *post, kvi_node *n)
 }
 
 /* A submitted write may end and be freed as soon as calls.lock is released. So the cancellation is
- * not posted through the call's own memory. One post in the store serves all cancellations, and the
- * node is woken under the lock. */
+ * not posted through the call's own memory. Instead, all cancellations share one kvi_post in the
+ * store, and the node is woken under the lock. */
 bool kvi_api_serial_cancel_begin(kvi_api_submitted *call)
 {
     kvi_api_store *s = call->space.store;

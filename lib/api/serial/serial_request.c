@@ -11,7 +11,7 @@
 #include "system/base/number.h"
 
 /* A request checks once that each of its keyspaces exists. The request remembers this many checked
- * keyspaces, and repeats checks if its writes alternate between more. */
+ * keyspaces, and repeats checks if its writes alternate between more keyspaces than that. */
 #define SPACES_REMEMBERED 16u
 
 void kvi_api_commit_init(kvi_api_commit *c, kvi_api_store *s, const kv_op *op)
@@ -52,7 +52,8 @@ static int require_space(kvi_api_commit *c, uint32_t space)
     return append_condition(c, KVI_OP_IF_KEYSPACE, 0, kvi_api_marker_key(marker, space));
 }
 
-/** Completes the call after its operations were appended with the result err. Returns err. */
+/** Finishes building the commit request. err is the result of appending its operations. Returns
+ *  err. */
 static int seal(kvi_api_commit *c, int err)
 {
     if (err)

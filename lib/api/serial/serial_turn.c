@@ -3,7 +3,7 @@
  * contract.
  *
  * Reads share a reserved snapshot until the owner thread asks the commit log to take it, or until a
- * write is posted to the node. So the snapshot is always taken after each of these reads has begun.
+ * write is posted to the node. So the snapshot is taken only after all of these reads have begun.
  */
 #include <stdio.h>
 
@@ -20,16 +20,19 @@ typedef struct turn {
     kvi_post post;
     kvi_commit_call call;
     _Atomic(enum turn_state) state; /* changed under calls.lock */
-    kvi_list parked;                /* kvi_api_submitted.link; under calls.lock */
-    kvi_list waiters;               /* waiter.link; only the owner thread uses it */
+    kvi_list parked;  /* list of calls, linked by kvi_api_submitted.link; requires calls.lock */
+    kvi_list waiters; /* waiter.link; only the owner thread uses it */
 } turn;
 
-/** A blocking call that waits until a snapshot is taken. The struct is on its stack. */
+/** A blocking call that waits until a snapshot is taken. The struct is on the calling thread's
+ *  stack. */
 typedef struct waiter {
     kvi_api_owner_call call;
     kvi_list link;
     turn *turn;
-    bool begins; /* this waiter's post also requests the snapshot, which saves a wake-up */
+    /* The function that this waiter posts also requests the snapshot, which saves waking the owner
+     * thread again. */
+    bool begins;
 } waiter;
 
 static turn *turn_of(const kv_snap *snap)
@@ -55,7 +58,8 @@ void kvi_api_turn_free(kv_snap *snap)
 void kvi_api_serial_hand_to_runner(kvi_api_store *s, kvi_api_submitted *call)
 {
     kvi_list_push_back(&s->runner.waiting, &call->link);
-    if (kvi_api_is_plain_get(call)) /* with its snapshot, a get may overtake any request */
+    /* The get has its own snapshot, so it may overtake any request. */
+    if (kvi_api_is_plain_get(call))
         kvi_list_push_back(&s->runner.candidates[0], &call->ordered.candidate);
 }
 
@@ -65,8 +69,8 @@ static bool reads(const kvi_api_submitted *call)
            (!kvi_api_has_object(call) && kvi_api_reads_key(call));
 }
 
-/** Passes the calls that have waited for a snapshot to the runner. If the snapshot has failed,
- *  moves those that need it to `failed` instead. */
+/** Hands the runner the calls that have waited for a snapshot. If taking the snapshot has failed,
+ *  moves the calls that need it to `failed` instead. */
 static void release_parked(kvi_api_store *s, turn *t, kvi_list *failed)
 {
     kvi_os_mutex_lock(&s->calls.lock);
@@ -137,7 +141,7 @@ static void waiter_arrived(kvi_post *post, kvi_node *n)
 /* --- reserving -------------------------------------------------------------------------------- */
 
 /** Allocates a snapshot that is yet to be taken, with one reference for the caller and one for the
- *  node. Returns NULL without memory. */
+ *  node. Returns NULL if out of memory. */
 static turn *turn_new(kvi_api_store *s, const kv_op *op)
 {
     turn *t = kvi_mem_zalloc(s->env.mem, 1, sizeof *t);
@@ -163,8 +167,8 @@ static bool is_usable(const kv_snap *snap)
     return snap && turn_of(snap)->state != TURN_FAILED;
 }
 
-/** Makes *held refer to t. *held was NULL or referred to a failed snapshot, so nothing has to be
- *  dropped in the engine. */
+/** Makes *held refer to t. *held was NULL or referred to a failed snapshot, so no snapshot of the
+ *  engine has to be released. */
 static void replace(kv_snap **held, turn *t)
 {
     if (*held)
@@ -247,8 +251,8 @@ static void refusal_arrived(kvi_post *post, kvi_node *n)
     kvi_api_execute_end(call, kvi_error_set(call->ordered.err, "%s", call->ordered.detail));
 }
 
-/** Has the owner thread end a call with err and this thread's error detail. The caller cannot end
- *  the call itself, because that takes calls.lock, which the caller already holds. Returns like
+/** Asks the owner thread to end a call with err and this thread's error detail. The caller cannot
+ *  end the call itself, because that takes calls.lock, which the caller already holds. Returns like
  *  kvi_node_post_locked(). */
 static bool refuse(kvi_api_store *s, kvi_api_submitted *call, int err)
 {
@@ -259,7 +263,8 @@ static bool refuse(kvi_api_store *s, kvi_api_submitted *call, int err)
     return kvi_node_post_locked(s->node, &call->ordered.post);
 }
 
-/** Returns where the snapshot of a call is kept, or NULL if the library need not reserve one. */
+/** Returns the address of the field that holds a call's snapshot, or NULL if the library need not
+ *  reserve one. */
 static kv_snap **turn_slot(kvi_api_submitted *call)
 {
     if (call->op.txn)

@@ -12,7 +12,7 @@
 #define PROBE_PAUSE_NS KVI_SECOND_NS
 
 /** A read that tests whether the cluster is reachable. It does not use a reserved snapshot
- *  (serial_turn.c), because that would be kept until the next step. */
+ *  (serial_turn.c), because such a snapshot would be held until the next step. */
 typedef struct probe {
     kvi_api_store *store;
     kvi_post post;
@@ -42,7 +42,8 @@ static void probe_arrived(kvi_post *post, kvi_node *n)
     kvi_commit_log_begin(kvi_node_commit_log(n), &KVI_CONTAINER_OF(post, probe, post)->call);
 }
 
-/** Posts a probe to the owner thread. Requires calls.lock. Returns like kvi_node_post_locked(). */
+/** Asks the owner thread for a probe: a read that tests whether this member is cut off from the
+ *  cluster. Requires calls.lock. Returns like kvi_node_post_locked(). */
 static bool post_probe(kvi_api_store *s)
 {
     probe *p = kvi_mem_zalloc(s->env.mem, 1, sizeof *p);
@@ -97,8 +98,8 @@ static void begin_probing(kvi_api_store *s)
         kvi_node_wake(s->node);
 }
 
-/* Waits until the copy has all acknowledged writes before it opens the watch. That also shows that
- * the cluster is reachable, as a probe would. */
+/* Opens the watch, after waiting until this member's copy of the data has all acknowledged writes.
+ * That wait also proves that the cluster is reachable, as a probe would. */
 int kvi_api_serial_watch_open(kv_watch *w)
 {
     kvi_api_store *s = w->space.store;

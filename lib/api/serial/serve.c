@@ -13,7 +13,7 @@ static kvi_api_served *api_served_of(kvi_served *call)
     return KVI_CONTAINER_OF(call, kvi_api_served, base);
 }
 
-/** Records the outcome of a call with this thread's error detail. */
+/** Records the result code of a call and, after an error, this thread's error message. */
 static void set_outcome(kvi_api_served *c, int err)
 {
     c->call.err = err;
@@ -142,7 +142,8 @@ static int make_request(kvi_api_served *c, kvi_slice body, const kvi_api_checked
     return append_api_writes(c, &change.writes);
 }
 
-/** Compares the reads of a transaction with the latest state, in a job. */
+/** Checks that the data that a transaction has read is unchanged in the latest state. Runs in a
+ *  job. */
 static int validate_reads(kvi_commit_call *call)
 {
     const kvi_api_served *c = KVI_CONTAINER_OF(call, kvi_api_served, call);
@@ -191,7 +192,7 @@ static int serve_take(kvi_served *call, const kvi_service_peer *from, kvi_slice 
     return kvi_buf_set(&call->body, body.data, body.len);
 }
 
-/** Completes a read after the commit log has ordered it. */
+/** Completes a read after the commit log has fixed its position among the commits. */
 static int complete_read(kvi_api_served *c)
 {
     const kvi_wire_channel_call *m = &c->base.m;

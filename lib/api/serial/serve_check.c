@@ -1,9 +1,9 @@
 /*
  * Checks the calls of clients; see serve.h for the contract.
  *
- * A client may read any key of the copy. It may write only user keys within keyspaces. It may not
- * write the records that describe keyspaces, which only the calls to create and drop a keyspace
- * change.
+ * A client may read any key of the member's copy of the data. It may write only user keys within
+ * keyspaces. It may not write the records that describe keyspaces, which only the calls to create
+ * and drop a keyspace change.
  */
 #include "api/serial/serve.h"
 #include "cluster/commits/commit_format.h"
@@ -29,7 +29,8 @@ static bool is_bound(kvi_slice key)
     return key.len > 1 && *kvi_slice_bytes(key) == KVI_KEYSPACE_SERIAL;
 }
 
-/** Returns the length of the prefix of a keyspace with which a key begins; 0: it has none. */
+/** Returns the length of the keyspace prefix at the start of key, or 0 if key has no such
+ *  prefix. */
 static size_t prefix_len_of(kvi_slice key)
 {
     uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
@@ -98,8 +99,8 @@ typedef struct write_tally {
     bool updates;
 } write_tally;
 
-/* Returns whether a request may have this operation. An addition or a touch must be its only write,
- * because the size of its entry is not known here. */
+/* Returns whether a request may have this operation. An addition or a touch must be the request's
+ * only write, because the size of the resulting log entry is not known here. */
 static bool is_allowed(const kvi_wire_channel_call *m, const kvi_commit_op *op, write_tally *t)
 {
     if (op->kind > KVI_OP_TOUCH)

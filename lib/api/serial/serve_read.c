@@ -11,7 +11,7 @@
 #define READ_JOBS_MAX 4u
 #define LINK_POLL_NS  (20 * KVI_MS_NS)
 
-/** One attempt to read an answer. */
+/** One attempt to read the data that answers a client's call. */
 typedef struct answer_read {
     const kvi_api_served *call;
     kvi_api_store *store;
@@ -156,7 +156,7 @@ static int read_answer(const answer_read *r)
 
 /* --- sending ---------------------------------------------------------------------------------- */
 
-/** Returns the answer to a call, as far as the log has decided it. */
+/** Returns the answer to a call, with the fields that the commit log has determined. */
 static kvi_wire_channel_answer outcome_of(const kvi_api_served *c)
 {
     const kvi_api_store *s = kvi_api_server_of(c)->store;
@@ -175,8 +175,8 @@ static kvi_wire_channel_answer outcome_of(const kvi_api_served *c)
     return a;
 }
 
-/** Sends an answer whose read has returned err, with this thread's error detail. body may be
- *  NULL. */
+/** Sends the answer to a read call. The answer carries err, the result of the read, and this
+ *  thread's error detail. body may be NULL. */
 static void send_read(kvi_api_served *c, kvi_wire_channel_answer *a, int err, const kvi_buf *body)
 {
     kvi_served *call = &c->base;
@@ -241,7 +241,7 @@ static bool waits_for_link(const kvi_api_served *c)
     return cluster->backlog_bytes(cluster->user, c->base.channel->client.node) > BACKLOG_BYTES;
 }
 
-/** Answers a call if memory has all that it reads. */
+/** Answers a call if all data that it reads is in memory. */
 static bool answer_from_memory(kvi_api_served *c)
 {
     kvi_api_server *server = kvi_api_server_of(c);

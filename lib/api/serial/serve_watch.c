@@ -1,9 +1,9 @@
 /*
  * The member's part of a client's watch; see serve.h for the contract.
  *
- * The client runs the rounds (client/client_watch.h). The member only follows the feed of the
- * range, and tells the client when the feed has changes. The message may be lost, so it is repeated
- * until the client takes the changes.
+ * The client runs the rounds of reads (client/client_watch.h). The member only follows the change
+ * feed of the watched range, and tells the client when the feed has changes. The message may be
+ * lost, so it is repeated until the client takes the changes.
  */
 #include "api/ordered/watch_feed.h"
 #include "api/serial/serve.h"
@@ -11,8 +11,8 @@
 #include "cluster/commits/commit_format.h"
 #include "system/base/retry.h"
 
-/* Limit of the changed keys in one answer. If they take more bytes, the client lists its whole
- * range instead. */
+/* Limit of the changed keys in one answer. If they take more bytes, the client lists the whole
+ * watched range instead. */
 #define CHANGED_BYTES_MAX ((size_t)256 << 10)
 
 static const kvi_backoff remind_backoff = {200 * KVI_MS_NS, 3 * KVI_SECOND_NS, false};
@@ -63,7 +63,8 @@ int kvi_api_serve_watch(kvi_api_served *c)
     return err;
 }
 
-/** Encodes the keys of kvi_api_feed_take_keys(). Returns false if they do not fit. */
+/** Encodes the changed keys from kvi_api_feed_take_keys() into body. Returns false if they do not
+ *  fit into an answer. */
 static bool encode_changed(const kvi_buf *keys, kvi_buf *body)
 {
     kvi_slice key;
@@ -127,8 +128,9 @@ static void remind(kvi_api_server *server)
     }
 }
 
-/** Returns a number that rises after the feeds have seen a write. The engine's sequence number
- *  would not do, because a job's thread may raise it before the feeds see the write. */
+/** Returns a number that rises after the watches' change feeds have seen a write. The engine's
+ *  sequence number would not do, because a job's thread may raise it before the feeds see the
+ *  write. */
 static uint64_t progress_of(const kvi_api_server *server)
 {
     return kvi_lsm_last_seq(server->store->lsm) +

@@ -24,7 +24,7 @@ struct kvi_api_txn_iter {
     const kvi_mem *mem;
     kvi_buf from, to; /* the bounds */
     enum place place;
-    kvi_buf at;    /* the key that the iterator stands before or on, then a 0 byte */
+    kvi_buf at;    /* the key that the iterator is at or just before, followed by a 0 byte */
     kvi_buf spare; /* the buffer in which a move builds the next `at` */
     kvi_buf value; /* the entry's value, if the transaction has written it */
     /* The direction and the result of the last move of the engine's iterator. The snapshot has no
@@ -32,7 +32,8 @@ struct kvi_api_txn_iter {
     enum heading heading;
     bool ended; /* the last move of the engine's iterator found no entry */
     kvi_lsm_entry ahead;
-    bool met_passed; /* the current move has skipped a span of `passed` */
+    /* The current move has skipped a key range that txn->passed records as having no values. */
+    bool met_passed;
 };
 
 static bool is_below(kvi_slice a, kvi_slice b)
@@ -106,7 +107,8 @@ static int check_open(const kvi_api_txn_iter *it)
                                     "close the iterator, or renew it with a range");
 }
 
-/** Prepares a move to key, which take_place() completes. */
+/** Copies key to it->spare, followed by a zero byte. take_place() later makes that key the
+ *  iterator's position. */
 static int set_spare(kvi_api_txn_iter *it, kvi_slice key)
 {
     int err = kvi_buf_set(&it->spare, key.data, key.len);
@@ -159,7 +161,8 @@ static bool has_passed(const kvi_api_txn_iter *it, kvi_slice start)
     return !it->ended && is_below(it->ahead.key, start) == (it->heading == HEADING_UP);
 }
 
-/** Makes `ahead` the first value of the snapshot at or above start, or the last one below it. */
+/** Sets it->ahead to the snapshot's first entry at or above `start` or, if heading backward, to its
+ *  last entry below `start`. */
 static int look_ahead(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum heading heading,
                       kvi_slice start)
 {
@@ -177,7 +180,7 @@ static int look_ahead(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum headi
 }
 
 /** Finds the snapshot's first value in the range from <= key < to, in the given direction.
- *  KV_ENOTFOUND: the range has none. KVI_AGAIN: a client must fetch a page, and `spare` has the
+ *  KV_ENOTFOUND: the range has none. KVI_AGAIN: a client must fetch a page, and it->spare has the
  *  bound at which the search began. */
 static int read_stretch(kvi_api_txn_iter *it, const kvi_api_walk *walk, enum heading heading,
                         kvi_slice from, kvi_slice to, kvi_lsm_entry *out)
@@ -221,14 +224,15 @@ static int read_own(kvi_api_txn_iter *it, const kvi_key_node *own, kvi_lsm_entry
     return err;
 }
 
-/** Keys for which the snapshot need not be read: from <= key < to. */
+/** A key range, from <= key < to, in which the iterator need not read the snapshot. */
 typedef struct gap {
     kvi_slice from, to;
     bool passed;
 } gap;
 
-/** Returns the first gap at or above `at`, or an empty gap at `end` if none begins below `end`. If
- *  several gaps include `at`, prefers a span of `passed`. */
+/** A gap is a key range that needs no read of the snapshot. Returns the first gap at or above `at`,
+ *  or an empty gap at `end` if none begins below `end`. If several gaps include `at`, prefers a
+ *  span of `passed`. */
 static gap gap_above(const kv_txn *t, kvi_slice at, kvi_slice end)
 {
     const kvi_key_node *n = kvi_key_spans_from(&t->passed, at);
@@ -292,7 +296,7 @@ static int find_up(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice at,
     return KV_ENOTFOUND;
 }
 
-/** Finds the last entry below `at`, and puts its key into `spare`. */
+/** Finds the last entry below `at`, and copies its key to the buffer it->spare. */
 static int find_down(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice at,
                      kvi_lsm_entry *out)
 {
@@ -323,8 +327,9 @@ static int find_down(kvi_api_txn_iter *it, const kvi_api_walk *walk, kvi_slice a
     return KV_ENOTFOUND;
 }
 
-/** Records in `passed` that the keys from `at` to `spare` have no value. Otherwise a client's move
- *  that spans several pages would fetch the first page again on each retry. */
+/** Records in txn->passed that the keys from `at` to it->spare have no value. Without this record,
+ *  an iterator move at a client that spans several pages would fetch the first page again on each
+ *  retry. */
 static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
 {
     kvi_slice from = up ? at : key_in(&it->spare), to = up ? key_in(&it->spare) : at;
@@ -335,8 +340,8 @@ static int remember_progress(kvi_api_txn_iter *it, bool up, kvi_slice at)
     return err ? err : KVI_AGAIN;
 }
 
-/** Finds the next entry from `at`. Caches the skipped range in `passed` if the search took many
- *  steps, or if the range only extends a span that is cached already. */
+/** Finds the next entry from `at`. Caches the key range that the search has skipped in t->passed,
+ *  if the search took many steps or the range only extends a cached range. */
 static int find_entry(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool up, kvi_slice at,
                       kvi_lsm_entry *out)
 {

@@ -31,17 +31,17 @@ kv_txn *kvi_api_txn_iter_txn(const kvi_api_txn_iter *it);
 /** Makes the iterator unpositioned again. */
 int kvi_api_txn_iter_rewind(kvi_api_txn_iter *it) KVI_NODISCARD;
 
-/** An iterator over the snapshot: that of the engine, or the cursor of a client. Its functions work
- *  like kvi_lsm_iter_next(), kvi_lsm_iter_prev() and kvi_lsm_iter_seek(). */
+/** An iterator over a transaction's snapshot. It is either an engine iterator or a client's cursor.
+ *  Its functions work like kvi_lsm_iter_next(), kvi_lsm_iter_prev() and kvi_lsm_iter_seek(). */
 typedef struct kvi_api_walk {
     void *self;
     int (*move)(void *self, bool reverse, kvi_lsm_entry *out);
     int (*seek)(void *self, kvi_slice key);
 } kvi_api_walk;
 
-/** These two functions move and seek like those of kvi_api_walk. If walk->move returns KVI_AGAIN,
- *  the move returns KVI_AGAIN too, and its next attempt continues after the keys that were
- *  skipped. */
+/** These two functions work like `move` and `seek` of kvi_api_walk. If walk->move returns
+ *  KVI_AGAIN, the move returns KVI_AGAIN too, and its next attempt continues after the keys that
+ *  were skipped. */
 int kvi_api_txn_iter_move(kvi_api_txn_iter *it, const kvi_api_walk *walk, bool reverse,
                           kvi_lsm_entry *out) KVI_NODISCARD;
 int kvi_api_txn_iter_seek(kvi_api_txn_iter *it, kvi_slice key) KVI_NODISCARD;

@@ -25,7 +25,7 @@ int kvi_api_txn_follow(kv_txn *t, const kv_op *op)
 
     if (t->reads.has_snapshot)
         return KV_OK;
-    if (!s->traits.reads_need_snapshot) { /* a reserved snapshot is queued like a read */
+    if (!s->traits.reads_need_snapshot) { /* a request for a snapshot is queued like a read */
         kvi_api_follow(s, t->turn ? KVI_API_WRITES : KVI_API_READS);
         return KV_OK;
     }
@@ -94,7 +94,8 @@ static int find(kv_txn *t, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     const kvi_key_node *own;
     int err;
 
-    (void)kvi_lsm_read_set_seq(&t->reads); /* any first read takes the snapshot */
+    /* A transaction's first read takes its snapshot, even for a key that it has written. */
+    (void)kvi_lsm_read_set_seq(&t->reads);
     if (has_written(t, key, &own))
         return read_own(own, copy, out);
     if (t->fetched)
@@ -196,8 +197,8 @@ static int64_t new_expiry(const kv *db, const kv_op *op)
     uint64_t ttl_ms = kvi_api_ttl(db, op);
     int64_t time_ms = atomic_load_explicit(&s->client_state.time_ms, memory_order_relaxed);
 
-    /* A client knows the time of the commit log only after its first answer. Until then, it leaves
-     * the expiry to the log. */
+    /* A client knows the time of the commit log only after the first answer from a member. Until
+     * then, the expiry is computed at the commit. */
     if (time_ms != 0 && ttl_ms != 0)
         return time_ms + (int64_t)(kvi_os_mono_ns(s->env.clock) / KVI_MS_NS + ttl_ms);
     if (!s->traits.copies_log || ttl_ms == 0)
@@ -231,8 +232,8 @@ static int add(kv_txn *t, const kv *db, kvi_slice key, const kvi_api_key_op *ask
                   found ? old.expires_ms : new_expiry(db, ask->op));
 }
 
-/* Renews the expiry of a value. The value is copied, because the new write may replace the
- * transaction's own put. */
+/* Renews the expiry of a value. The value is copied, because it may come from the transaction's own
+ * put, which the new write replaces. */
 static int touch(kv_txn *t, const kv *db, kvi_slice key, const kv_op *op)
 {
     kvi_lsm_value old = {.unpin = NULL};
@@ -310,7 +311,8 @@ static int delete_span(kv_txn *t, const kv *db, const kvi_lsm_bounds *b)
     int err;
 
     if (kvi_slice_eq(b->from, b->to)) {
-        t->failed = false; /* even an empty range delete allows a commit again after a failed one */
+        /* After a failed commit, even an empty range delete allows the next commit. */
+        t->failed = false;
         return KV_OK;
     }
     if (t->ranges == KV_BATCH_RANGES_MAX)

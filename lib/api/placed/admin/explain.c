@@ -1,9 +1,9 @@
 /*
  * kv_explain(): shows which nodes hold a key, and what each replica has of it. Combines the replies
- * of the replicas, which the coordinator collects (coordinator/dispatch/explain.h), with this
- * node's view of them.
+ * of the replicas, which the coordinator collects (coordinator/dispatch/explain.h), with what this
+ * node knows about those replicas.
  *
- * The owner thread fills in all of it while the caller waits, as in members.c.
+ * The owner thread fills in the whole result while the caller waits, as in members.c.
  */
 #include "cluster/coordinator/dispatch/explain.h"
 

@@ -14,7 +14,8 @@
 #include "system/base/error.h"
 #include "system/os/cancel.h"
 
-/* Problems of a member that have a sentence of their own, beside the KV_HEALTH_… bits. */
+/* Problems of a member that get their own sentence in the health report. These bits extend the
+ * KV_HEALTH_… bits. */
 #define DISK_HANGS  (UINT32_C(1) << 31)
 #define TOO_OLD     (UINT32_C(1) << 30)
 #define AWAITS_COPY (UINT32_C(1) << 29)
@@ -70,7 +71,8 @@ static void add_problem(kv_health *h, uint32_t problem, const char *sentence)
     (void)snprintf(h->why + len, sizeof h->why - len, "%s%s", len > 0 ? "; " : "", sentence);
 }
 
-/** Marks the members that have the problem, and names the first one. */
+/** Marks the members that have the health problem `problem`, and names the first of them in the
+ *  report. */
 static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicate)
 {
     char sentence[KVI_ERROR_DETAIL_MAX + sizeof c->members->address], others[48] = "";
@@ -100,7 +102,7 @@ static void judge_members(kvi_checkup *c, uint32_t problem, const char *predicat
     add_problem(&c->health, bit, sentence);
 }
 
-/** Counts the members, and adds the problems that no single member has. */
+/** Counts the members, and reports the problems of the cluster as a whole. */
 static void judge_cluster(kvi_checkup *c)
 {
     unsigned voters = 0, voters_running = 0, owners = 0;
@@ -131,8 +133,9 @@ static void judge_cluster(kvi_checkup *c)
     }
 }
 
-/** Measures each copy of a commit log against the last commit that any member knows of, because a
- *  member that is cut off does not know which commits it lacks. */
+/** Computes how far each member lags behind the last commit that any member knows of. A member's
+ *  own report is not enough, because a member that is cut off does not know which commits it
+ *  lacks. */
 static void measure_lag(kvi_checkup *c)
 {
     uint64_t last = 0;

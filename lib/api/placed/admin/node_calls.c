@@ -1,5 +1,5 @@
 /*
- * kv_node_stats() and the other calls on a member of the cluster: passes them to the node
+ * kv_node_stats() and the other calls on a member of the cluster: passes each call to that member
  * (remote/remote.h), waits, and converts the numbers of the report.
  */
 #include "api/placed/admin/node_calls.h"
@@ -63,7 +63,8 @@ static int prepare(const kv *db, uint64_t node, const kv_op *op, uint8_t what,
     return err;
 }
 
-/** Makes the call. numbers receives up to `capacity` uint64_t. */
+/** Makes the remote call to a node. `numbers` receives up to `capacity` results of type
+ *  uint64_t. */
 static int make(const kv *db, kvi_remote_call *call, void *numbers, size_t capacity)
 {
     call->numbers = numbers;

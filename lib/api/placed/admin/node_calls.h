@@ -1,6 +1,6 @@
 /*
- * What the calls on other nodes (node_calls.c) share with kv_cluster_health(). Any thread that may
- * wait for the node.
+ * Declarations shared by kv_cluster_health() and the calls that run on other nodes (node_calls.c).
+ * They may be used on any thread that may wait for the node.
  */
 #ifndef KVI_API_NODE_CALLS_H
 #define KVI_API_NODE_CALLS_H

@@ -19,7 +19,7 @@
  * Gbit/s can carry this rate. */
 #define RATE_BYTES (UINT64_C(64) << 20)
 
-/* A search for the number of replicas of a keyspace. */
+/* The state of a lookup of a keyspace's replication factor (n) by name. */
 typedef struct lookup {
     const char *name;
     uint8_t n;
@@ -37,7 +37,8 @@ int kvi_api_plan_step(kvi_api_store *s, const kv_ring_change *c, kvi_ring_step *
 {
     kv_policy own;
     const kv_policy *policy = KVI_CURRENT_STRUCT(c->policy, &own);
-    lookup has = {c->space, KV_REPLICAS_MAX}; /* the plan fails later if the keyspace is missing */
+    /* A missing keyspace is no error here, because the plan fails later. */
+    lookup has = {c->space, KV_REPLICAS_MAX};
     int err;
 
     *out = (kvi_ring_step){.what = c->what,
@@ -75,8 +76,8 @@ static uint64_t share(uint64_t partitions, uint64_t all, uint64_t bytes)
     return all > 0 ? bytes / all * partitions + bytes % all * partitions / all : 0;
 }
 
-/* Returns the largest number of partitions that one node receives. Moves to the same node are
- * adjacent. */
+/* Returns the largest number of partitions that one node receives. In `moves`, the moves to the
+ * same node must be adjacent. */
 static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
 {
     uint64_t most = 0, sum = 0;
@@ -88,8 +89,8 @@ static uint64_t most_to_one(const kvi_ring_move *moves, uint32_t count)
     return most;
 }
 
-/* Finds the member that lacks most disk space. Outgoing partitions free no space, because they are
- * deleted only after the plan. */
+/* Finds the member that would be shortest of disk space. Outgoing partitions free no space, because
+ * they are deleted only after the plan. */
 static void find_full_node(kv_plan *plan, const kvi_checkup *c, const kvi_ring_move *moves,
                            uint32_t count, uint64_t stored)
 {
@@ -102,7 +103,8 @@ static void find_full_node(kv_plan *plan, const kvi_checkup *c, const kvi_ring_m
         reserve_max =
             kvi_max_u64(reserve_max, c->statuses[i].numbers[KVI_WIRE_STATUS_DISK_RESERVE]);
     }
-    stored = kvi_min_u64(stored, share(weight, answered, on_disk)); /* tables are compressed */
+    /* The data may be smaller on disk, because tables are compressed. */
+    stored = kvi_min_u64(stored, share(weight, answered, on_disk));
     for (size_t i = 0; i < c->count; i++) {
         const kv_member *m = &c->members[i];
         uint64_t partitions = 0, bytes;

@@ -1,5 +1,5 @@
 /*
- * Counts the replicas that changes of the ring leave; see the header for the rules.
+ * Counts the replicas that remain after changes of the ring; see the header for the rules.
  */
 #include "api/placed/admin/redundancy.h"
 
@@ -11,7 +11,7 @@
 #include "cluster/ring/loss.h"
 #include "system/base/struct_size.h"
 
-/** The replicas of one partition. */
+/** How many replicas of one partition are left, and how many of those are running. */
 typedef struct replica_count {
     uint8_t left, running;
 } replica_count;
@@ -45,8 +45,8 @@ static bool keeps_majority(const kvi_checkup *c)
     return left > count / 2;
 }
 
-/** Declares the plan's nodes lost in c->ring, one after the other, as long as c->ring has a running
- *  plan that a loss may abort. */
+/** Marks the nodes named in `plan` as lost in c->ring, one after the other. A loss may abort the
+ *  ring change in progress in c->ring. Stops once none is in progress. */
 static int assume_abort(kvi_checkup *c, const kv_plan *plan)
 {
     for (size_t i = 0; i < plan->change_count && kvi_ring_target(c->ring); i++) {
@@ -111,7 +111,8 @@ static replica_count fewer_of(replica_count a, replica_count b)
                            a.running < b.running ? a.running : b.running};
 }
 
-/** Counts the copies of a KV_SERIALIZABLE cluster: each member that stays has all keys. */
+/** Counts the replicas in a KV_SERIALIZABLE cluster. Every member has all keys, so each member that
+ *  stays in the ring counts. */
 static replica_count count_copies(const kvi_checkup *c, const kvi_ring *planned)
 {
     const kvi_ring *last = kvi_ring_target(c->ring) ? kvi_ring_target(c->ring) : planned;
@@ -127,7 +128,7 @@ static replica_count count_copies(const kvi_checkup *c, const kvi_ring *planned)
     return found;
 }
 
-/** Counts the replicas of a partition. planned: the result of the changes, or NULL. */
+/** Counts the replicas of a partition. planned: the ring after the planned changes, or NULL. */
 static replica_count count_after(const kvi_checkup *c, const kvi_ring *planned, uint32_t p,
                                  uint32_t space)
 {
@@ -145,7 +146,8 @@ static replica_count count_after(const kvi_checkup *c, const kvi_ring *planned, 
     return then;
 }
 
-/** Returns the figures of a keyspace that depend only on its n, now and after the changes. */
+/** Returns the redundancy figures of a keyspace that depend only on its replica count n, both now
+ *  and after the planned changes. */
 static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, uint32_t space)
 {
     uint8_t n = n_of(planned ? planned : c->ring, space);
@@ -167,10 +169,11 @@ static kv_redundancy count_all(const kvi_checkup *c, const kvi_ring *planned, ui
     return all;
 }
 
-/** A member's status reports, for each n, the last time that all replicas of some partitions were
- *  lost. Returns true if the keyspace with this index had n replicas at the time of that loss. Only
- *  a keyspace whose policy was changed can have had another n. Also returns false if the answer is
- *  unknown, because the status refers to a ring document with other keyspace indexes. */
+/** A member's status reports, for each replication factor n, the last time that all replicas of
+ *  some partitions were lost. Returns true if the keyspace with this index had n replicas at the
+ *  time of that loss. Only a keyspace whose policy was changed can have had another n. Also returns
+ *  false if the answer is unknown, because the status refers to a ring document with other keyspace
+ *  indexes. */
 static bool had_n(const kvi_ring *ring, const uint64_t *status, size_t index, unsigned n)
 {
     uint32_t count;
@@ -187,7 +190,8 @@ static bool had_n(const kvi_ring *ring, const uint64_t *status, size_t index, un
              kvi_wire_exception_bit(index, n));
 }
 
-/** Adds the latest loss of the keyspace that a member reports for this n (membership/losses.c). */
+/** Adds to *out the keyspace's latest data loss, as a member reports it for the replication factor
+ *  n (membership/losses.c). */
 static void add_last_loss(const kvi_checkup *c, const kvi_ring_space *space, size_t index,
                           unsigned n, kv_redundancy *out)
 {

@@ -1,5 +1,5 @@
 /*
- * Counts the replicas that changes of the ring leave: kv_ring_redundancy().
+ * Counts how many replicas would remain after changes of the ring, for kv_ring_redundancy().
  *
  * 1. A replica is a primary that is not lost. Fallback replicas and orphaned data do not count.
  * 2. A plan copies a partition to all its new primaries if one of the old ones is left. A lost

@@ -103,8 +103,8 @@ static int ask(const kv *db, asking *x, enum kvi_plan_request_kind what, const k
 
 /* --- arguments -------------------------------------------------------------------------------- */
 
-/* Begins each public call of this file, and is its cancellation point. Replaces *given by a
- * converted copy in own if it comes from an older program. */
+/* Runs first in each public call of this file, and is the call's cancellation point. If the program
+ * was built with an older kv_op, converts *given into `own`, and points *given there. */
 static int check(const kv *db, const kv_op **given, kv_op *own)
 {
     kvi_os_cancel_point();
@@ -112,7 +112,7 @@ static int check(const kv *db, const kv_op **given, kv_op *own)
     return kvi_api_check_cluster_call(db, *given, "changes of the ring");
 }
 
-/* Checks a call that changes the ring. */
+/* Checks that a call which changes the ring is valid and allowed. */
 static int check_may(const kv *db, const kv_op **op, kv_op *own)
 {
     int err = check(db, op, own);
@@ -183,14 +183,14 @@ static int check_moves(const kv_plan *plan)
     return kvi_api_check_array("kv_ring_move", plan->moves, plan->move_count, sizeof *plan->moves);
 }
 
-/* Converted copies of an older program's plan and its changes. */
+/* A plan and its changes, converted from the structs of a program built with an older header. */
 typedef struct plan_copy {
     kv_plan plan;
     kv_ring_change changes[KV_RING_CHANGES_MAX];
 } plan_copy;
 
-/* Converts the plan and its changes, like KVI_CURRENT_STRUCT(). Invalid structs stay unconverted,
- * and check_plan() refuses them. */
+/* Converts an older program's plan and its changes to the current layout, like
+ * KVI_CURRENT_STRUCT(). Invalid structs stay unconverted, and check_plan() refuses them. */
 static const kv_plan *current_plan(const kv_plan *given, plan_copy *own)
 {
     const kv_plan *plan = KVI_CURRENT_STRUCT(given, &own->plan);
@@ -229,7 +229,7 @@ static int add_changes(const kv *db, asking *x, const kv_plan *plan)
     return err;
 }
 
-/* Logs the guarantees that the new policies do not give. */
+/* Warns in the log of guarantees that the plan's new keyspace policies do not give. */
 static void warn_of_policies(const kv *db, const kv_plan *plan)
 {
     for (size_t i = 0; i < plan->change_count; i++) {

@@ -1,5 +1,5 @@
 /*
- * How many more members may stop before requests fail; see the header for the rules.
+ * Computes how many more members may stop before requests fail; see the header for the rules.
  */
 #include "api/placed/admin/tolerance.h"
 
@@ -8,13 +8,14 @@
 #include "cluster/ring/policy.h"
 #include "system/base/sort.h"
 
-/** The largest quorums that any keyspace with one placement needs in a partition; 0: none. */
+/** The largest quorums that a partition needs, over all keyspaces that have the same primaries
+ *  (placement); 0: no such quorum is needed. */
 typedef struct needs {
     int r, w, majority;
 } needs;
 
-/** The nodes of a partition: the primaries, the fallback replicas, and then the nodes that are
- *  primaries only in the other of the two rings of a running plan. */
+/** The nodes of a partition: the primaries, the fallback replicas, and, while a plan changes the
+ *  ring, the nodes that are primaries only in the plan's other ring (old or new). */
 typedef struct replicas {
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_HOLDERS_MAX];
     unsigned n, fallbacks_end, count;
@@ -121,16 +122,17 @@ static replicas replicas_of(const kvi_ring *ring, const kvi_ring *document, uint
     return r;
 }
 
-/* Returns true unless the replica's member has been unreachable recently. A member with a broken
- * link does not qualify, because it is suspected again and again. */
+/* Returns true unless the replica's member has been unreachable recently. Also returns false for a
+ * member with a broken link, because such a member is suspected again and again. */
 static bool is_current(const kvi_member_statuses *all, const kvi_member_status *s)
 {
     return !s->numbers[KVI_WIRE_STATUS_WAS_AWAY] &&
            kvi_api_first_unreached(all, (size_t)(s - all->at)) == all->count;
 }
 
-/** Returns how many more replicas of one partition are usable than requests need. origin is the
- *  member that sends the requests; NULL: one that reaches all running members. */
+/** Returns the number of usable replicas of one partition, minus the number that requests need.
+ *  `origin` is the member that sends the requests. NULL stands for a sender that reaches all
+ *  running members. */
 static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *origin,
                       const replicas *r, needs need)
 {
@@ -169,7 +171,7 @@ static int surplus_of(const kvi_member_statuses *all, const kvi_member_status *o
 
 /** Returns the smallest number of spare replicas in any partition of the ring `document`, for
  *  requests that the member `origin` sends. The result is at most `surplus`. Stops at the first
- *  negative number. */
+ *  partition whose number is negative. */
 static int surplus_at(const kvi_ring *ring, const kvi_ring *document,
                       const kvi_member_statuses *all, const kvi_member_status *origin, int surplus)
 {

@@ -1,5 +1,6 @@
 /*
- * kv_wait_cluster(): waits until the store knows its cluster (coordinator/dispatch/await_ring.h).
+ * kv_wait_cluster(): waits until the store has its cluster's ring document
+ * (coordinator/dispatch/await_ring.h).
  */
 #include <stdio.h>
 
