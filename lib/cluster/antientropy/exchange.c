@@ -1,6 +1,6 @@
 /*
- * The exchange with a peer, from the sum of everything down to the ranges that differ; see the
- * header for the contract.
+ * An anti-entropy exchange with a peer. It compares Merkle hashes, from the hash of all data down
+ * to the ranges that differ; see the header for the contract.
  *
  * The pending ranges are a stack. Comparing depth-first keeps it small, however much differs.
  */
@@ -10,8 +10,8 @@
 #include "system/base/error.h"
 #include "system/base/sort.h"
 
-/* At most SUM_REQUESTS requests for sums are in flight. More than one is sent only while fewer than
- * SUMS_AHEAD ranges are pending or requested. */
+/* At most SUM_REQUESTS requests for Merkle tree sums are in flight. More than one is sent only
+ * while fewer than SUMS_AHEAD ranges are pending or requested. */
 #define SUM_REQUESTS 16u
 #define SUMS_AHEAD   (KVI_EXCHANGE_RANGES_MAX / 4)
 
@@ -31,8 +31,9 @@ static const kvi_cluster *cluster_of(const kvi_exchange *s)
 
 /* --- comparing sums -------------------------------------------------------------------------- */
 
-/* Returns the level of the parts whose sums are requested for a range. Returns the range's own
- * level if the range cannot be divided further, and must be compared key by key. */
+/* Returns the Merkle tree level of the subranges whose hashes are requested next for this range.
+ * Returns the range's own level if the range cannot be divided further, and must be compared key by
+ * key. */
 static unsigned level_below(const kvi_exchange *s, const kvi_exchange_range *range)
 {
     unsigned bits = kvi_ring_bits(cluster_of(s)->ring), end = bits;
@@ -80,8 +81,8 @@ static int judge_unknown(kvi_exchange *s, kvi_exchange_range range, bool empty, 
     return KV_OK;
 }
 
-/* Compares this node's sum of a range with the peer's. Unless they are equal, queues the range for
- * a finer comparison or for a fetch. */
+/* Compares this node's hash sum of a range with the peer's. Unless they are known to be equal,
+ * queues the range for a finer comparison or for a fetch. */
 static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *theirs)
 {
     kvi_trees *trees = s->trees;
@@ -99,8 +100,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
         (empty_there && kvi_exchange_only_takes(s, range.space)))
         return KV_OK;
     if (split && say != KVI_TREES_UNKNOWN && kvi_trees_is_summarized(trees, range.space)) {
-        /* This keyspace has only one sum, and none for its parts. So compare key by key, unless
-         * this node's range is known to be empty. */
+        /* This keyspace has only one overall hash, and no hashes for subranges. So compare key by
+         * key, unless this node's range is known to be empty. */
         range.keys = !known || !empty;
         return kvi_exchange_push(s, &range);
     }
@@ -116,7 +117,8 @@ static int judge(kvi_exchange *s, kvi_exchange_range range, const kvi_wire_sum *
     return kvi_exchange_push(s, &range);
 }
 
-/* Compares the two nodes' sums of all shared data, and pushes the ranges to compare next. */
+/* Compares the two nodes' hash sums of all data that they share, and queues the ranges to compare
+ * next. */
 static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
 {
     uint32_t count;
@@ -129,8 +131,8 @@ static int judge_all(kvi_exchange *s, const kvi_wire_sum *theirs)
     if (kvi_trees_sum(s->trees, s->peer, 0, 0, 0, &own) == KVI_TREES_KNOWN &&
         theirs->say == KVI_WIRE_SUM_KNOWN && kvi_sum_eq(own, (kvi_sum){theirs->low, theirs->high}))
         return KV_OK;
-    /* Each round begins with a different keyspace, so that all are reached even if exchanges are
-     * often aborted. */
+    /* Each round begins with a different keyspace, so that all keyspaces are compared even if
+     * exchanges are often aborted. */
     for (uint32_t i = count; i-- > 0 && !err;) {
         uint64_t at = (i + kvi_mix64(s->all->rounds) % count) % count;
         kvi_exchange_range range = {.space = spaces[at].id, .itself = count > 1};
@@ -220,8 +222,8 @@ static const kvi_exchange_request_ops SUMS_OPS = {KVI_WIRE_TREE_ANSWER, send_sum
                                                   end_sums};
 
 /* Returns the first partition from p on that the exchange may include; UINT64_MAX: there is none.
- * An exchange includes only partitions that have a tree here, unless it sends orphaned data. So a
- * search in the list of trees skips most partitions of a large ring. */
+ * An exchange includes only partitions that have a Merkle tree on this node, unless it sends
+ * orphaned data. So a search in the list of trees skips most partitions of a large ring. */
 static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_t p)
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->trees, space_id);
@@ -234,8 +236,8 @@ static uint64_t next_candidate(const kvi_exchange *s, uint32_t space_id, uint64_
     return at < held->count ? held->partitions[at] : UINT64_MAX;
 }
 
-/* Takes the next partition that the exchange includes from `list`, a range of partitions. Returns
- * false if there is none. */
+/* `list` is a range of partitions. Takes from it the next partition that belongs to the exchange.
+ * Returns false if there is none. */
 static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exchange_range *out)
 {
     uint64_t p = next_candidate(s, list->space, list->index);
@@ -253,8 +255,8 @@ static bool take_listed(const kvi_exchange *s, kvi_exchange_range *list, kvi_exc
     return true;
 }
 
-/* Moves ranges from the stack into one request for sums. Stops at a range that must be compared key
- * by key, which stays on top of the stack. */
+/* Moves ranges from the stack into one request for their hash sums. Stops at a range that must be
+ * compared key by key, which stays on top of the stack. */
 static void take_ranges(kvi_exchange *s, sum_request *q, uint32_t most)
 {
     while (s->range_count > 0 && q->count < most) {
@@ -295,8 +297,8 @@ static int ask_sums(kvi_exchange *s, uint32_t most)
 
 /* --- the next steps -------------------------------------------------------------------------- */
 
-/* Returns true if more sums may be requested, because there is space for the ranges that their
- * answers may add. */
+/* Returns true if more Merkle tree sums may be requested. That requires space for the token ranges
+ * that the answers may add to the queue. */
 static bool wants_sums(const kvi_exchange *s)
 {
     return s->waiting_count + s->sum_requests * KVI_WIRE_SPANS_MAX < 2 * s->all->steps_max &&

@@ -3,7 +3,7 @@
  *
  * An exchange is one comparison of this node with one other, the peer:
  *
- *   the sum of everything shared -> the sums of smaller and smaller ranges, where they differ ->
+ *   the hash sum of all shared data -> the sums of smaller and smaller ranges, where they differ ->
  *   the digests of the keys of a bucket -> the keys that differ, each merged on both nodes
  *
  * If this node has few or no objects in a range, it fetches the peer's objects in pages instead.
@@ -11,7 +11,7 @@
  *
  * 1. The peer only answers and keeps no state for an exchange (exchange_answer.c). If nothing
  *    differs, an exchange is one request and one answer.
- * 2. Two nodes share a partition if reads ask both for it. A round of regular exchanges begins
+ * 2. Two nodes share a partition if both serve reads of it. A round of regular exchanges begins
  *    every KVI_EXCHANGE_PERIOD_NS. Of two partners (partners.h), the one with the lower id starts
  *    the exchange. A repair that the application has requested (kv_repair()) goes first, and
  *    includes all nodes. Rounds and repairs run one exchange at a time. Other modules, called
@@ -55,7 +55,7 @@
 #define KVI_EXCHANGE_RESEND_NS (200 * KVI_MS_NS) /* first pause before a resend; it doubles */
 
 #define KVI_EXCHANGE_SOURCE_PEERS 16u /* most concurrent exchanges of a kvi_exchange_source */
-#define KVI_EXCHANGE_SPLIT_BITS   4u  /* each range is split into 2^4 parts */
+#define KVI_EXCHANGE_SPLIT_BITS   4u  /* a token range that differs is split into 2^4 parts */
 #define KVI_EXCHANGE_RANGES_MAX   16384u
 
 /* A range is fetched in pages, instead of key by key, if the peer has at least BULK_KEYS keys in
@@ -64,20 +64,23 @@
 #define KVI_EXCHANGE_BULK_FACTOR 4u
 
 enum kvi_exchange_purpose {
-    KVI_EXCHANGE_REGULAR,  /* compares all shared keys, except recently written ones */
-    KVI_EXCHANGE_REPAIR,   /* compares all shared keys, for a requested repair */
-    KVI_EXCHANGE_INCOMING, /* fetches incoming partitions, and changes nothing on the peer */
-    KVI_EXCHANGE_ORPHANS   /* sends orphaned data, and changes nothing on this node */
+    KVI_EXCHANGE_REGULAR, /* compares all shared keys, except recently written ones */
+    KVI_EXCHANGE_REPAIR,  /* compares all shared keys, for a requested repair */
+    /* Fetches the partitions that a ring change gives to this node, and changes nothing on the
+     * peer. */
+    KVI_EXCHANGE_INCOMING,
+    /* Sends data of partitions that this node does not own, and changes nothing on this node. */
+    KVI_EXCHANGE_ORPHANS
 };
 
 typedef struct kvi_exchange_counts {
     uint64_t compared;  /* keys whose digests were compared */
     uint64_t different; /* keys whose digests differed */
     uint64_t received;  /* objects that were updated on this node */
-    uint64_t sent;      /* objects that were updated on another node */
-    uint64_t failed;    /* keys that could not be repaired, ranges that could not be read */
+    uint64_t sent;      /* objects that were updated on the peer */
+    uint64_t failed;    /* keys that could not be repaired, plus ranges that could not be read */
     uint64_t young;     /* keys skipped because they were written recently */
-    uint64_t unknown;   /* partitions for which one of the nodes has no tree yet */
+    uint64_t unknown;   /* partitions for which one of the nodes has no Merkle tree yet */
     uint64_t bytes;     /* bytes of the objects received */
 } kvi_exchange_counts;
 
@@ -85,11 +88,12 @@ typedef struct kvi_exchange_counts {
  *  nodes that share them. The struct belongs to the caller, and must stay valid until `done`. */
 typedef struct kvi_repair {
     uint64_t timeout_ns;
-    uint64_t only; /* the one node to compare with; 0: all */
+    uint64_t only; /* the only node to compare data with; 0: all nodes */
     bool copies;   /* copy the registers of strong keyspaces, and run no Paxos round for them */
     void (*done)(struct kvi_repair *repair);
     /* The results, which are valid when `done` is called. */
-    int err; /* KV_OK: all were equal or are repaired; else KV_EUNAVAILABLE or KV_ECANCELED */
+    /* KV_OK: all replicas were equal or are repaired; else KV_EUNAVAILABLE or KV_ECANCELED. */
+    int err;
     char detail[KVI_ERROR_DETAIL_MAX + 1];
     /** Number of nodes that share data with this one, and how many of them were compared. */
     uint32_t nodes, nodes_done;
@@ -132,7 +136,7 @@ typedef struct kvi_exchange_problem {
 typedef struct kvi_exchange kvi_exchange;
 
 /** A module, such as rebalancing, that starts exchanges for partitions that it selects. When the
- *  ring changes, these exchanges are aborted, and only `ended` is called. */
+ *  ring changes, these exchanges are aborted, and of the callbacks below only `ended` is called. */
 typedef struct kvi_exchange_source {
     enum kvi_exchange_purpose purpose; /* KVI_EXCHANGE_INCOMING or KVI_EXCHANGE_ORPHANS */
     /** Adds the ranges to compare with kvi_exchange_push(). The ranges form a stack, so the range
@@ -168,27 +172,29 @@ typedef struct kvi_exchange_stream {
 typedef struct kvi_exchanges {
     kvi_replica *replica;
     kvi_trees *trees;
-    /** The most bytes of pages that are being requested or stored. Repairs of single keys may use
-     *  half of bytes_max. */
+    /** The limit on the total size of the pages that are being requested or stored. Repairs of
+     *  single keys may use half of bytes_max. */
     uint64_t bytes_max;
     uint32_t steps_max; /* most pages in flight */
     uint64_t resume_ns; /* when rate-limited work can continue; UINT64_MAX: none is waiting */
     kvi_exchange_stream stream;
-    kvi_list running;   /* the running exchanges (kvi_exchange) */
-    kvi_exchange *own;  /* the running exchange of a round or a repair; NULL: none */
-    kvi_repair *repair; /* the repair that `own` is for; NULL: none, or it has ended */
-    bool woken;         /* a step has ended since the last tick, so the timer is due */
+    kvi_list running; /* the running exchanges (kvi_exchange) */
+    /* The running exchange of a periodic round or a requested repair; NULL: none. */
+    kvi_exchange *own;
+    /* The repair that the exchange `own` works for; NULL: none, or it has ended. */
+    kvi_repair *repair;
+    bool woken; /* a step of some exchange has ended since the last tick, so the timer is due */
     uint64_t key_repair_bytes;
-    kvi_list refreshing; /* the key repairs that decide a register again by Paxos, oldest first */
+    kvi_list refreshing; /* the repairs that run Paxos again for their key, oldest first */
 
     uint64_t period_ns;
     uint64_t round_ns;        /* when the next round begins or continues */
-    uint64_t rounds;          /* number of completed rounds */
+    uint64_t rounds;          /* number of completed anti-entropy rounds */
     uint64_t round_last_node; /* the last node that the current round has compared with */
     uint64_t complete_rounds; /* the value of `rounds` after the last round that skipped no node */
     bool skips;               /* the current round has skipped a node that is receiving hints */
-    unsigned postponed;       /* how often load has postponed the current round by period_ns */
-    kvi_list repairs;         /* the pending kvi_repair structs, in order of arrival */
+    unsigned postponed; /* how often the current round was postponed by period_ns because of load */
+    kvi_list repairs;   /* the pending kvi_repair structs, in order of arrival */
 } kvi_exchanges;
 
 struct kvi_exchange {
@@ -201,35 +207,38 @@ struct kvi_exchange {
     /* The module that began the exchange; NULL in a regular exchange or repair, or after a
      * cancellation. */
     const kvi_exchange_source *source;
-    void *user;         /* the argument of the source's functions */
-    bool without_trees; /* set by the source: compare key by key where a tree is not built */
+    void *user; /* passed to the callbacks in `source` */
+    /* Set by `source`: where no Merkle tree is built, compare the replicas key by key. */
+    bool without_trees;
     /** If true, the exchange copies the registers of strong keyspaces, instead of deciding them
      *  again by Paxos. Copying is safe because a normal exchange with each replica follows, and
      *  checks the copied registers. */
     bool copying;
     uint64_t epoch; /* epoch of the ring when the exchange began */
-    unsigned bits;  /* log2 of that ring's number of partitions */
+    unsigned bits;  /* log2 of the number of partitions in the ring of `epoch` */
 
-    kvi_exchange_problem aborted; /* if set, the exchange ends as soon as nothing is in progress */
-    kvi_exchange_problem first;   /* the first problem that has left a range incomplete */
+    /* If set, the exchange ends as soon as its operations in progress have ended. */
+    kvi_exchange_problem aborted;
+    kvi_exchange_problem first; /* the first problem that has left a range incomplete */
     kvi_exchange_counts counts;
     /** The exchange must compare once more, because it has fetched ranges in pages. A fetch does
      *  not reveal the keys that the peer lacks. */
     bool again;
-    bool repeated; /* the exchange is in its second comparison */
+    bool repeated; /* the exchange is comparing for the second time (see `again`) */
 
     /* The state of exchange.c. */
-    kvi_exchange_range *ranges; /* pending ranges, a stack */
+    kvi_exchange_range *ranges; /* the stack of token ranges that still have to be compared */
     uint32_t range_count, range_cap;
-    uint32_t sum_requests, sums_asked; /* requests for sums in flight, and the sums they ask for */
+    /* Number of Merkle sum requests in flight, and total number of sums that they ask for. */
+    uint32_t sum_requests, sums_asked;
 
     /* The state of exchange_request.c. */
     kvi_map requests;       /* id -> kvi_exchange_request */
     uint64_t resend_ns;     /* no request is overdue before then */
     uint64_t answers;       /* number of answers so far */
-    uint64_t long_sent_ns;  /* when the request with the last large answer was sent */
-    uint64_t long_until_ns; /* until this time, answers may be queued behind a large one */
-    bool silent;            /* a request has been sent three times since the peer last answered */
+    uint64_t long_sent_ns;  /* send time of the last request that got a large answer */
+    uint64_t long_until_ns; /* until this time, answers may be queued behind a large answer */
+    bool silent;            /* the peer has not answered although a request was sent three times */
 
     /* The state of exchange_keys.c. */
     kvi_list key_ranges;
@@ -252,7 +261,8 @@ struct kvi_exchange {
 
 void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, uint64_t period_ns,
                         const kvi_budget *budget);
-/** Frees the memory of `all`. No effect may be pending; outstanding answers do not matter. */
+/** Frees the memory of `all`. No storage operation may be pending; outstanding answers do not
+ *  matter. */
 void kvi_exchanges_deinit(kvi_exchanges *all);
 /** Returns true while an exchange that this node has begun with the peer is running. */
 bool kvi_exchanges_has(const kvi_exchanges *all, uint64_t peer);
@@ -285,9 +295,9 @@ void kvi_answer_digests(kvi_replica *r, uint64_t from, const kvi_wire_message *m
 
 /* --- between the files of the exchange -------------------------------------------------------- */
 
-/* exchange_state.c */
+/* Implemented in exchange_state.c: */
 
-/** Makes the timer due, so that it continues the exchanges. */
+/** Makes the timer of all exchanges due now, so that they continue. */
 void kvi_exchange_wake(kvi_exchange *s);
 /** Aborts the exchange. If it is aborted already, the first reason is kept. */
 void kvi_exchange_abort(kvi_exchange *s, kvi_exchange_problem why);
@@ -304,10 +314,10 @@ void kvi_exchange_fail(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t
 bool kvi_exchange_includes(const kvi_exchange *s, uint32_t space, uint32_t partition);
 /** Returns true if the exchange may fetch objects of this keyspace in pages. */
 bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space);
-/** Returns true if the exchange only fetches from the peer in this keyspace, and ignores keys that
- *  only this node has. */
+/** Returns true if, for this keyspace, the exchange only fetches from the peer. It then ignores
+ *  keys that only this node has. */
 bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space);
-/** Adds a pending range. KV_EBUSY: there are too many. KV_ENOMEM. */
+/** Queues a range to be compared with the peer. KV_EBUSY: too many ranges are queued. KV_ENOMEM. */
 int kvi_exchange_push(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;
 
 static inline kvi_exchange_problem kvi_exchange_here(int err)
@@ -352,7 +362,7 @@ struct kvi_exchange_request {
  *  `failed` is called. */
 int kvi_exchange_request_begin(kvi_exchange *s, kvi_exchange_request *q,
                                const kvi_exchange_request_ops *ops) KVI_NODISCARD;
-/** Returns true if m has answered a request of this exchange. */
+/** Returns true if the message m is the answer to a request of this exchange. */
 bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m);
 /** Resends the overdue requests. If the exchange is aborted, fails all its requests. */
 void kvi_exchange_request_tick(kvi_exchange *s);
@@ -377,35 +387,39 @@ uint32_t kvi_exchange_page_keys(const kvi_cluster *c, uint64_t peer);
 /** Returns true if the keys of one more range may be compared now. */
 bool kvi_exchange_keys_admit(kvi_exchange *s);
 int kvi_exchange_keys_begin(kvi_exchange *s, const kvi_exchange_range *range) KVI_NODISCARD;
-/** Continues the comparisons, or drops those of an aborted exchange. */
+/** Continues the exchange's key-by-key comparisons. If the exchange is aborted, drops them. */
 void kvi_exchange_keys_advance(kvi_exchange *s);
 
 /* exchange_fetch.c */
 
 void kvi_exchange_fetch_init(kvi_exchanges *all);
-/** Queues the tokens from first to last, all of one partition, for a fetch in pages. KV_ENOMEM. */
+/** Queues the token range from first to last, whose objects are then fetched page by page. The
+ *  range lies within one partition. KV_ENOMEM. */
 int kvi_exchange_fetch(kvi_exchange *s, uint32_t space, uint64_t first, uint64_t last,
                        kvi_exchange_density density) KVI_NODISCARD;
 /** Requests the next pages of all exchanges. */
 void kvi_exchange_fetch_advance(kvi_exchanges *all);
-/** Frees the ranges that wait to be fetched, and are not requested yet. */
+/** Frees the token ranges that are queued for a fetch, but have not been requested from the peer
+ *  yet. */
 void kvi_exchange_fetch_drop(kvi_exchange *s);
 
 /* key_repair.c */
 
 /** Returns true if the repair of a key with an object of this size may start now. */
 bool kvi_key_repair_admit(kvi_exchange *s, uint32_t space, uint64_t bytes);
-/** Starts to repair a key. If `there` is true, first reads the peer's object. KV_ENOMEM. */
+/** Starts to repair a key. If `there` is true, the peer has the key, and the repair first reads the
+ *  peer's object. KV_ENOMEM. */
 int kvi_key_repair_begin(kvi_exchange *s, uint32_t space, uint64_t token, kvi_slice key,
                          uint64_t bytes, bool there) KVI_NODISCARD;
 
 /* repair.c */
 
-/** Starts a repair, and calls `done` later. KV_EUNAVAILABLE, KV_ECANCELED: `done` is not called. */
+/** Starts a repair, and calls `done` later. If it returns KV_EUNAVAILABLE or KV_ECANCELED, `done`
+ *  is not called. */
 int kvi_repair_begin(kvi_exchanges *s, kvi_repair *repair) KVI_NODISCARD;
 void kvi_repair_cancel(kvi_exchanges *s);
 
-/** Returns the peer of the next exchange of the oldest pending repair; 0: none is due. */
+/** Returns the peer with which the oldest pending repair compares data next; 0: none is due. */
 uint64_t kvi_repair_next(kvi_exchanges *s);
 void kvi_repair_exchange_ended(kvi_exchanges *s, uint64_t peer, int err,
                                const kvi_exchange_counts *counts);

@@ -1,12 +1,12 @@
 /*
  * Answers TREE and DIGESTS requests, with which another node finds out where its objects differ
  * from those of this replica (exchange.h). Nothing is kept of a request after its answer. A
- * DIGEST_SUM counts as a DIGESTS request whose answer is shortened.
+ * DIGEST_SUM is handled like a DIGESTS request, but with a shorter answer.
  *
- * DIGESTS requests take turns at the disk. A waiting request is dropped once its sender stops
- * resending it. Otherwise a slow disk would work only for exchanges that have given up, and each
- * new request would time out behind the abandoned ones. A sender that still wants the page just
- * sees a lost message.
+ * DIGESTS requests queue for the disk. A waiting request is dropped once its sender stops resending
+ * it. Otherwise a slow disk would work only for exchanges that have given up, and each new request
+ * would time out behind the abandoned ones. A sender that still wants the page just sees a lost
+ * message.
  */
 #include "cluster/antientropy/exchange.h"
 #include "cluster/port/background.h"
@@ -15,7 +15,7 @@
 #include "cluster/replica/stored/key.h"
 #include "system/base/error.h"
 
-#define READS_MAX    4u /* most pages of digests that are being read for other nodes */
+#define READS_MAX    4u /* most pages of digests that are read concurrently for other nodes */
 /* A waiting request is dropped if it was not resent for this long: twice the longest pause between
  * resends (exchange_request.c). */
 #define ABANDONED_NS (16 * KVI_EXCHANGE_RESEND_NS)
@@ -33,9 +33,9 @@ static int sum_span(const kvi_trees *trees, uint64_t with, const kvi_wire_span *
         enum kvi_trees_say say =
             kvi_trees_sum(trees, with, span->space, span->level, span->first + i, &sum);
 
-        /* If the sum of several partitions is not available (COARSE), report it as unknown. Given
-         * COARSE, the peer could compare all keys of the range, even of partitions that the two
-         * nodes do not share. */
+        /* If the range spans several partitions and its hash is not available (COARSE), answer
+         * UNKNOWN. After the answer COARSE, the peer might compare all keys of the range, even of
+         * partitions that the two nodes do not share. */
         if (say == KVI_TREES_COARSE && (span->space == 0 || span->level < trees->bits))
             say = KVI_TREES_UNKNOWN;
         item.say = (uint8_t)say;
@@ -116,8 +116,8 @@ static int read_page(digests_job *job)
     kvi_replica *r = job->replica;
     uint32_t limit = m->limit;
 
-    /* Shorten the page on a congested link. A new node asks for its first page before it has
-     * noticed the congestion. */
+    /* Shorten the page on a congested link. The requester cannot always do that itself: a new node
+     * asks for its first page before it has noticed the congestion. */
     if (kvi_background_is_congested(r->cluster))
         limit = (uint32_t)kvi_min_u64(limit, kvi_exchange_page_keys(r->cluster, job->request.from));
     job->reading = true;

@@ -2,7 +2,7 @@
  * Fetches ranges in which this node has few or no objects, in pages of whole objects instead of key
  * by key; see exchange.h.
  *
- *   a piece waits -> SCAN -> its page is with the intake (replica/intake.h) -> it is durable
+ *   a piece waits -> SCAN -> the intake (replica/intake.h) stores its page -> it is durable
  *
  * 1. A piece is a range of tokens within one partition, because a page carries only one tombstone
  *    generation. Tokens are uniform, so earlier pages show how many bytes a range has. A range that
@@ -21,10 +21,10 @@
 
 #define WIDTH_BITS 20u  /* a range's width is measured in 2^-20 of a partition */
 #define WIDTH_MIN  256u /* the least width of a requested range */
-#define SEEN_PAGES 8u   /* window of the moving average of the density, in pages */
+#define SEEN_PAGES 8u   /* pages over which the data density of token ranges is averaged */
 
-/* A token range is cut so that its page has about 1 / FLIGHT_PAGES of the bytes that the link
- * allows in flight, and at most PAGE_BYTES_MAX. */
+/* A token range is sized so that the page with its objects has about 1 / FLIGHT_PAGES of the bytes
+ * that the link allows in flight, and at most PAGE_BYTES_MAX. */
 #define FLIGHT_PAGES   4u
 #define PAGE_BYTES_MAX (96u << 10) /* a much longer message needs fragmentation and mmap() */
 #define PAGE_SLACK     4096u       /* a SCAN's byte limit is twice the expected size, plus this */
@@ -37,7 +37,9 @@ typedef struct piece {
     kvi_exchange *exchange;
     uint32_t space;
     uint64_t token_from, token_to;
-    kvi_buf after; /* the range begins after this key of token_from; empty: at its start */
+    /* The range begins after this key, whose token is token_from; empty: at that token's first
+     * key. */
+    kvi_buf after;
     kvi_exchange_density density;
     uint64_t at_least; /* a lower bound of the range's bytes, learnt from an earlier page */
     uint64_t expected; /* the expected bytes of the page, while it is requested */
@@ -157,7 +159,8 @@ static uint64_t expected_of(const piece *p)
     return kvi_max_u64(bytes, p->at_least) + PAGE_OVERHEAD;
 }
 
-/* Updates the estimate of bytes per token: a page of `bytes` bytes has covered p up to `token`. */
+/* Updates the estimate of bytes per token: a page of `bytes` bytes has covered the token range p up
+ * to `token`. */
 static void learn(const piece *p, uint64_t token, uint64_t bytes)
 {
     kvi_exchange_stream *stream = &p->exchange->all->stream;
@@ -303,9 +306,10 @@ static bool is_outdated(const piece *p, const kvi_wire_scan_answer *m)
     return true;
 }
 
-/* Ends a token range at the last entry of its page, and queues the rest as a new range. The next
- * page is expected to be about as long as this one. An estimate from the width of the range could
- * be far too low, because all keys of a hash tag have one token. KV_ENOMEM. */
+/* Shortens a token range so that it ends at the last entry of the fetched page, and queues the rest
+ * as a new range. The next page is expected to be about as long as this one. An estimate from the
+ * width of the range could be far too low, because all keys of a hash tag have one token.
+ * KV_ENOMEM. */
 static int queue_rest(piece *p, const kvi_wire_entry *last, uint64_t bytes)
 {
     piece *rest = new_piece(p->exchange, p->space, last->token, p->token_to, p->density);
@@ -422,7 +426,8 @@ static void page_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 static const kvi_exchange_request_ops PAGE_OPS = {KVI_WIRE_SCAN_ANSWER, send_scan, page_answered,
                                                   page_failed};
 
-/* Requests a page for the first waiting range of an exchange. Returns false if it has to wait. */
+/* Requests a page for the first waiting range of an exchange. Returns false if the request cannot
+ * be sent yet. */
 static bool ask_page(kvi_exchange *s)
 {
     kvi_exchange_stream *stream = &s->all->stream;

@@ -97,7 +97,8 @@ bool kvi_exchange_request_answer(kvi_exchange *s, const kvi_wire_message *m)
     return true;
 }
 
-/* Resends an overdue request. Returns a problem with err set if the request has failed instead. */
+/* Resends an overdue request. If the request has failed, returns a kvi_exchange_problem with `err`
+ * set instead. */
 static kvi_exchange_problem repeat(kvi_exchange_request *q)
 {
     if (q->answers != q->exchange->answers)
@@ -109,8 +110,8 @@ static kvi_exchange_problem repeat(kvi_exchange_request *q)
 }
 
 /* Returns the send time of the oldest request whose large answer is arriving in fragments, or has
- * just arrived; UINT64_MAX: there is none. The answers to later requests may be queued behind
- * it. */
+ * just arrived; UINT64_MAX: there is none. The answers to later requests may be queued behind that
+ * answer. */
 static uint64_t arriving_ns(const kvi_exchange *s)
 {
     const kvi_cluster *c = s->replica->cluster;

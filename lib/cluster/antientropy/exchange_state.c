@@ -58,8 +58,9 @@ bool kvi_exchange_may_fetch(const kvi_exchange *s, uint32_t space)
     return s->purpose != KVI_EXCHANGE_ORPHANS;
 }
 
-/* In a strong keyspace, a register that only this node has may be the copy of a proposal that was
- * never decided. So an exchange must decide it again by Paxos, unless it only copies registers. */
+/* In a strong keyspace, a register that only this node has may hold a proposal that was never
+ * decided. So an exchange must decide that register again by Paxos, unless the exchange is set to
+ * only copy registers. */
 bool kvi_exchange_only_takes(const kvi_exchange *s, uint32_t space)
 {
     if (kvi_cluster_is_strong(s->replica->cluster, space))

@@ -25,7 +25,7 @@
 #include "system/base/error.h"
 
 #define REPAIR_OVERHEAD 1024u /* bytes of memory for a repair, beside its object */
-#define REFRESHES_MAX   64u   /* most registers that one exchange decides at a time */
+#define REFRESHES_MAX   64u   /* most keys for which one exchange runs Paxos at a time */
 
 typedef struct key_repair {
     kvi_exchange *sync;
@@ -33,11 +33,12 @@ typedef struct key_repair {
     uint64_t token, bytes;
     kvi_buf key, theirs;
     kvi_object incoming; /* `theirs`, decoded */
-    uint64_t generation; /* the tombstone generation of `theirs` */
+    uint64_t generation; /* the tombstone generation of the peer's object, `theirs` */
     bool young, gained;
     kvi_update update;
-    kvi_refresh refresh; /* decides the register again; only in strong keyspaces */
-    kvi_list turn;       /* link in kvi_exchanges.refreshing, if the repair starts with a refresh */
+    /* Repairs the key by deciding its newest version again with Paxos; only in strong keyspaces. */
+    kvi_refresh refresh;
+    kvi_list turn; /* link in kvi_exchanges.refreshing, if the repair starts with a refresh */
     kvi_exchange_request request;
 } key_repair;
 
@@ -50,7 +51,8 @@ static bool is_register(const key_repair *m)
 
 /* --- the end --------------------------------------------------------------------------------- */
 
-/* Returns the oldest other repair that decides the same register by Paxos; NULL: there is none. */
+/* Returns the oldest of the other key repairs that run Paxos on the same key; NULL: there is
+ * none. */
 static key_repair *rival_of(const key_repair *m)
 {
     KVI_LIST_EACH(n, &m->sync->all->refreshing) {
@@ -79,7 +81,7 @@ static void free_repair(key_repair *m)
     kvi_mem_free(mem, m);
 }
 
-/* Ends a repair, and returns the next one that waits for the same register, or NULL. */
+/* Ends the repair of a key. Returns the next repair that waits for the same strong key, or NULL. */
 static key_repair *end_turn(key_repair *m, kvi_exchange_problem why)
 {
     kvi_exchange *s = m->sync;
@@ -105,8 +107,8 @@ static void end(key_repair *m, kvi_exchange_problem why)
     }
 }
 
-/* Ends a repair after a write. If either store refuses writes, also aborts the exchange, because
- * all other keys would fail too. */
+/* Ends a repair after a write. If this node's store or the peer's refuses writes, also aborts the
+ * exchange, because all other keys would fail too. */
 static void end_write(key_repair *m, kvi_exchange_problem why)
 {
     if (why.err == KV_EIO || why.err == KV_ENOSPC || why.err == KV_EUNAVAILABLE)
@@ -114,7 +116,8 @@ static void end_write(key_repair *m, kvi_exchange_problem why)
     end(m, why);
 }
 
-/* Ends a repair whose request has failed. In an aborted exchange, that counts as no failure. */
+/* Ends a repair whose request has failed. If the exchange was aborted, the failure is not
+ * counted. */
 static void request_failed(kvi_exchange_request *q, kvi_exchange_problem why)
 {
     key_repair *m = KVI_CONTAINER_OF(q, key_repair, request);
@@ -324,16 +327,17 @@ static void refreshed(kvi_refresh *refresh)
     }
     s->counts.received += refresh->wrote && !m->gained;
     s->counts.bytes += !err && refresh->wrote && !m->gained ? m->bytes : 0;
-    /* If other replicas were unavailable, had a full disk or could not send their version, the
-     * error counts as the peer's. */
+    /* If other replicas were unavailable, had a full disk or could not send their version,
+     * attribute the error to the peer, not to this node. */
     end(m, (kvi_exchange_problem){
                err, err == KV_EUNAVAILABLE || err == KV_ETOOBIG ||
                         (err == KV_ENOSPC && refresh->full != s->replica->cluster->self)});
 }
 
-/* Starts to decide a register again by Paxos (a refresh). The first refresh of a key may instead
- * return a decided version for this node to copy. The copy is stored under this node's current
- * tombstone generation, which is safe because no tombstone collection ends without this node. */
+/* Starts a refresh: a Paxos round that decides a key's value again. The first refresh of a key may
+ * instead return a decided version for this node to copy. The copy is stored under this node's
+ * current tombstone generation, which is safe because no tombstone collection ends without this
+ * node. */
 static int refresh(key_repair *m)
 {
     kvi_replica *r = m->sync->replica;

@@ -23,8 +23,8 @@ static bool is_rare_round(const kvi_cluster *c, uint64_t node, uint64_t round)
            round % KVI_PARTNERS_RARE_ROUNDS;
 }
 
-/* Finds the next partner in a large ring. It searches the preference lists of this node's
- * partitions, which name far fewer nodes than the ring has. */
+/* Finds the next node to run anti-entropy with, in a large ring. It searches the preference lists
+ * of this node's partitions, which name far fewer nodes than the ring has. */
 static uint64_t next_in_chains(const kvi_trees *t, uint64_t after, uint64_t round)
 {
     const kvi_cluster *c = t->cluster;

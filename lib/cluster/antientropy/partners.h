@@ -21,8 +21,8 @@
 #define KVI_PARTNERS_ALL_MAX     64u
 #define KVI_PARTNERS_RARE_ROUNDS 30u
 
-/** Returns the reachable partner with the least id above `after`, in the given round; 0: there is
- *  none. `after` must be at least the id of this node. */
+/** Returns the reachable node with the lowest id above `after` that this node compares data with in
+ *  this anti-entropy round, or 0 if there is none. `after` must be at least the id of this node. */
 uint64_t kvi_partners_next(const kvi_trees *t, uint64_t after, uint64_t round);
 
 #endif

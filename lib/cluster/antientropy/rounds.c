@@ -7,10 +7,10 @@
 #include "cluster/port/background.h"
 #include "system/base/check.h"
 
-#define POSTPONED_MAX  5u   /* most periods for which one round is postponed */
+#define POSTPONED_MAX  5u   /* an anti-entropy round is postponed by at most this many periods */
 #define SKIPPING_MAX   360u /* most rounds in a row that leave out peers with a hint backlog */
-/* The exchanges share 1 / BUDGET_DIVISOR of the budget, at most BYTES_MAX. One page may be in
- * flight for each STEP_BYTES of that memory. */
+/* The anti-entropy exchanges share 1 / BUDGET_DIVISOR of the memory budget, at most BYTES_MAX. One
+ * page may be in flight for each STEP_BYTES of that memory. */
 #define BUDGET_DIVISOR 8u
 #define BYTES_MAX      (UINT64_C(32) << 20)
 #define STEP_BYTES     4096u
@@ -41,7 +41,7 @@ void kvi_exchanges_init(kvi_exchanges *all, kvi_replica *r, kvi_trees *trees, ui
     all->steps_max = (uint32_t)kvi_min_u64(bytes / STEP_BYTES + 1, STEPS_MAX);
     all->resume_ns = UINT64_MAX;
     kvi_exchange_fetch_init(all);
-    /* Spreads the nodes' first rounds over time, and leaves the cluster time to settle. */
+    /* Spreads the nodes' first rounds over time, and gives the cluster some time to settle. */
     all->round_ns =
         later(all, all->period_ns / 2 + kvi_mix64(r->cluster->session_id) % all->period_ns / 2);
 }
@@ -176,7 +176,7 @@ static bool yields_to_hints(kvi_exchanges *all, uint64_t peer)
     return yields;
 }
 
-/* Returns the peer of this round's next exchange; 0: the round is over. */
+/* Returns the peer for the next exchange of this anti-entropy round; 0: the round is over. */
 static uint64_t next_of_round(kvi_exchanges *all)
 {
     uint64_t node = kvi_max_u64(cluster_of(all)->self, all->round_last_node);
@@ -194,9 +194,9 @@ static uint64_t next_of_round(kvi_exchanges *all)
     return node;
 }
 
-/* Returns true if the rest of the round is postponed by a period because of load. While requests
- * wait behind long queues or for slow disks, most differences are only writes that are still in
- * flight. */
+/* Returns true if the rest of the anti-entropy round is postponed by one period because of load.
+ * While requests wait behind long queues or for slow disks, most differences are only writes that
+ * are still in flight. */
 static bool postpone(kvi_exchanges *all)
 {
     const kvi_cluster *c = cluster_of(all);

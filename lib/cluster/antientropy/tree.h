@@ -20,10 +20,11 @@
 #include "cluster/replica/stored/sum.h"
 #include "system/base/mem.h"
 
-/* A tree gets so many buckets that the mean bucket has at most this many keys, and at most this
- * many KiB. */
+/* A Merkle tree gets enough buckets that the average bucket holds at most this many keys, and at
+ * most this many KiB. */
 #define KVI_TREE_BUCKET_KEYS       64u
-/** A tree is too coarse if its mean bucket has this many times KVI_TREE_BUCKET_KEYS keys or KiB. */
+/** A tree is too coarse if the average bucket's size, in keys or in KiB, is this many times
+ *  KVI_TREE_BUCKET_KEYS. */
 #define KVI_TREE_TOO_COARSE_FACTOR 4u
 #define KVI_TREE_DEPTH_MAX         20u
 
@@ -32,7 +33,8 @@ typedef struct kvi_tree {
     /** If true, `bytes` and the counts of objects that may become garbage are unknown, because the
      *  tree was loaded from the disk, or split. */
     bool lacks_bytes;
-    uint32_t transient; /* number of objects that may become garbage (tombstones/transient.h) */
+    /* Number of objects that may become garbage, such as tombstones (tombstones/transient.h). */
+    uint32_t transient;
     uint64_t keys;
     uint64_t bytes; /* size of the keys and objects; the tree's owner keeps it up to date */
     kvi_sum root;   /* sum of the hashes of all objects */
@@ -50,20 +52,22 @@ static inline size_t kvi_tree_bytes(unsigned depth)
     return depth > 0 ? (sizeof(kvi_sum) + sizeof(uint32_t)) << depth : 0;
 }
 
-/** Replaces the hash `old` of one object by `new`. Either is zero if there is no object. The token
- *  must belong to the tree's partition. */
+/** Replaces the hash `old` of one object by `new`. A hash of zero stands for a missing object. The
+ *  token must belong to the tree's partition. */
 void kvi_tree_change(kvi_tree *t, uint64_t token, kvi_sum old, kvi_sum new);
 
 /** Adds `change` to the count of objects that may become garbage in the bucket of a token. */
 void kvi_tree_add_transient(kvi_tree *t, uint64_t token, int change);
-/** Returns how many objects in the bucket of a token may become garbage, or an upper bound. */
+/** Returns how many objects in the bucket of a token may become garbage, or an upper bound of that
+ *  number. */
 uint32_t kvi_tree_transient_at(const kvi_tree *t, uint64_t token);
 /** Copies the counts of bytes and of potential garbage from `coarse` to t. A tree that was loaded
  *  from the disk lacks these counts, because they are not saved. `coarse` is a freshly built tree
  *  of the same objects as t, with fewer buckets. */
 void kvi_tree_take_counts(kvi_tree *t, const kvi_tree *coarse);
 
-/** Returns the sum of a range in the tree's partition. level: from bits to bits + depth. */
+/** Returns the hash sum of a token range in the tree's partition. `level` must be between the
+ *  tree's bits and bits + depth. */
 kvi_sum kvi_tree_range(const kvi_tree *t, unsigned level, uint64_t index);
 
 /** Merges neighbouring buckets until there are 2^depth, if there are more. */

@@ -30,8 +30,8 @@ void kvi_trees_deinit(kvi_trees *t)
 
 /* --- updates --------------------------------------------------------------------------------- */
 
-/* Returns the tree that covers a token: that of its partition, or the one for a whole keyspace that
- * has only a summary. NULL: there is none. */
+/* Returns the tree that covers a token: the Merkle tree of the token's partition or, if the
+ * keyspace has only a summary, the single tree of the whole keyspace. NULL: there is none. */
 static kvi_trees_slot *slot_for(const kvi_trees *t, kvi_trees_space *space, uint64_t token)
 {
     if (!space)

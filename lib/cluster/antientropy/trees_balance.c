@@ -1,5 +1,6 @@
 /*
- * Decides which keyspaces have a tree for each partition, and which only a summary; see trees.h.
+ * Decides which keyspaces have a Merkle tree for each partition, and which have only hash sums for
+ * the whole keyspace (a summary); see trees.h.
  */
 #include "cluster/antientropy/trees.h"
 
@@ -8,7 +9,8 @@
 #define DISPLACE_FACTOR 2u
 
 /* Returns the scan cost (kvi_tree_weight()) of a keyspace whose per-partition trees could be freed.
- * UINT64_MAX: it is the default keyspace, has no such trees, or its size is unknown. */
+ * Returns UINT64_MAX if the keyspace is the default one, has no such trees, or has an unknown
+ * size. */
 static uint64_t weight_in_slots(const kvi_trees_space *space)
 {
     uint64_t weight = 0;

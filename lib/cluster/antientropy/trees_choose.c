@@ -1,8 +1,9 @@
-/* Chooses the trees that the next scan builds; see trees.h. A tree has priority if it is not built,
- * was requested early, or has outgrown its buckets. All others are verified in turn. */
+/* Chooses the Merkle trees that the next scan builds; see trees.h. A tree has priority if it is not
+ * built, was requested for early verification, or has outgrown its buckets. All others are verified
+ * in turn. */
 #include "cluster/antientropy/trees.h"
 
-#define DEPTH_FIRST 3u /* the depth of a tree about which nothing is known */
+#define DEPTH_FIRST 3u /* the depth of a Merkle tree while nothing is known about its data */
 
 /* Returns true if a tree is due: to be verified if `verifies` is set, otherwise to be built. */
 static bool is_due(const kvi_trees_slot *slot, bool verifies)
@@ -20,7 +21,7 @@ unsigned kvi_trees_depth_wanted(const kvi_trees_slot *slot)
     if (!slot->known)
         return DEPTH_FIRST;
     /* A tree that was loaded from the disk lacks the sizes of its objects, so it would seem to need
-     * fewer buckets. Keep its depth. */
+     * fewer buckets than it does. Keep at least its present depth. */
     return (unsigned)kvi_max_size(kvi_tree_depth_for(kvi_tree_weight(&slot->tree)),
                                   slot->tree.lacks_bytes ? slot->tree.depth : 0);
 }
@@ -46,10 +47,10 @@ static void choose(kvi_trees *t, uint32_t space_at, uint32_t i, bool verifies)
     }
 }
 
-/* Returns true if the summary of a keyspace has to be built. If the keyspace has outgrown its
- * summary, or had a tree per partition before the restart, gives it a tree per partition instead.
- * `slot` is the scan position that was saved before the restart. It is above 0 only if the keyspace
- * then had a tree per partition. */
+/* Returns true if the summary of a keyspace (one hash per peer, in place of Merkle trees) has to be
+ * built. If the keyspace has outgrown its summary, or had a tree per partition before the restart,
+ * gives it a tree per partition instead. `slot` is the scan position that was saved before the
+ * restart. It is above 0 only if the keyspace then had a tree per partition. */
 static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, bool verifies)
 {
     bool wants_slots = kvi_trees_wants_slots(space) || (slot > 0 && !space->whole.known);
@@ -61,8 +62,9 @@ static bool is_summary_due(kvi_trees *t, kvi_trees_space *space, uint32_t slot, 
     return !space->whole.known || space->whole.doubted || space->rescan;
 }
 
-/* Chooses the next trees that are due. Starts where the last scan of the same kind, building or
- * verifying, has ended. So a tree that fails repeatedly does not block the others. */
+/* Chooses the next Merkle trees that are due to be built or verified. Starts where the last scan of
+ * the same kind, building or verifying, has ended. So a tree that fails repeatedly does not block
+ * the others. */
 static bool choose_next(kvi_trees *t, bool verifies)
 {
     kvi_trees_position *next = verifies ? &t->verify_at : &t->due_at, from = *next;
@@ -85,8 +87,8 @@ static bool choose_next(kvi_trees *t, bool verifies)
     return false;
 }
 
-/* A tree whose range cannot be read stays due for building, and could starve verification. So
- * verification gets a turn after each failed build. */
+/* If a Merkle tree's token range cannot be read, its build is retried forever, which could starve
+ * the verification of other trees. So verification gets a turn after each failed build. */
 bool kvi_trees_choose_run(kvi_trees *t)
 {
     bool may_verify = t->maybe_unverified &&

@@ -1,6 +1,6 @@
 /*
- * Saves the trees at a clean close (tree_format.h), so that the next session need not read all
- * objects to build them again. See trees.h.
+ * Saves the Merkle trees at a clean close (tree_format.h), so that the next session need not read
+ * all objects to build them again. See trees.h.
  */
 #include "cluster/antientropy/tree_format.h"
 #include "cluster/antientropy/trees.h"

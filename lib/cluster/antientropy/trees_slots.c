@@ -1,6 +1,7 @@
 /*
- * The slots of a replica's trees: one for each partition that it shares with other nodes. Adapts
- * them to the ring, and sums them up for comparisons. See trees.h for the contract.
+ * A replica has a slot with a Merkle tree for each partition that it shares with other nodes. This
+ * file adapts the slots to the ring, and adds up their hashes for comparisons. See trees.h for the
+ * contract.
  */
 #include "cluster/antientropy/trees.h"
 
@@ -85,7 +86,7 @@ kvi_trees_space *kvi_trees_find_space(const kvi_trees *t, uint32_t id)
     return low < t->count && t->spaces[low].space == id ? &t->spaces[low] : NULL;
 }
 
-/* Returns the index of the first slot of this partition or a later one. */
+/* Returns the index of the first slot whose partition is `partition` or higher. */
 static uint32_t slot_from(const kvi_trees_space *space, uint64_t partition)
 {
     return (uint32_t)KVI_LOWER_BOUND(kvi_trees_slot, partition, space->slots, space->count,
@@ -94,14 +95,16 @@ static uint32_t slot_from(const kvi_trees_space *space, uint64_t partition)
 
 kvi_trees_slot *kvi_trees_find_slot(const kvi_trees_space *space, uint64_t partition)
 {
-    /* In a ring of at most n nodes every partition has a slot, so its number is the index. */
+    /* In a ring of at most n nodes every partition has a slot, so the partition's number is the
+     * index of its slot. */
     bool direct = partition < space->count && space->slots[partition].partition == partition;
     uint32_t i = direct ? (uint32_t)partition : slot_from(space, partition);
 
     return i < space->count && space->slots[i].partition == partition ? &space->slots[i] : NULL;
 }
 
-/* Returns true if this node has a tree of the partition, because it shares it with another node. */
+/* Returns true if this node keeps a Merkle tree for the partition, which it does if it shares the
+ * partition with another node. */
 static bool has_tree(const kvi_trees *t, const kvi_ring *ring, unsigned placement,
                      uint32_t partition)
 {
@@ -287,8 +290,8 @@ void kvi_trees_take_slots(kvi_trees *t, kvi_trees_space *space)
     space->summarized = t->maybe_due = true;
 }
 
-/* Makes the trees of a keyspace for the new ring. old: its trees for the previous ring, or NULL.
- * moved: the replicas of some of its partitions have changed. */
+/* Sets up the hash trees of a keyspace for the new ring. old: the trees for the previous ring, or
+ * NULL. moved: true if some partitions of the keyspace have changed their replicas. */
 static void follow_space(kvi_trees *t, const kvi_ring_space *from, kvi_trees_space *old, bool moved,
                          kvi_trees_space *out)
 {
@@ -337,7 +340,7 @@ void kvi_trees_follow_ring(kvi_trees *t)
     for (uint32_t i = 0; i < count && good; i++)
         if (placements[from[i].placement].hash == 0)
             good = make_placement(t, ring, from[i].placement, &placements[from[i].placement]);
-    if (!good) { /* out of memory: no tree counts as built until the next attempt */
+    if (!good) { /* out of memory: all Merkle trees count as not built until the next attempt */
         free_placements(t, placements);
         kvi_mem_free(t->mem, spaces);
         t->unknown = kvi_max_u64(t->unknown, 1);
@@ -389,7 +392,8 @@ bool kvi_trees_compares(const kvi_trees *t, uint64_t with, uint32_t space_id, ui
     return space && is_shared(t, with, space->placement, partition);
 }
 
-/* Adds up the shared partitions from `first` up to, but not including, `end`. */
+/* Adds up the hash sums of the partitions that this node shares with `with`, from `first` up to,
+ * but not including, `end`. */
 static enum kvi_trees_say sum_partitions(const kvi_trees *t, uint64_t with,
                                          const kvi_trees_space *space, uint64_t first, uint64_t end,
                                          kvi_sum *sum)

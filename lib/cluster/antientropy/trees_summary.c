@@ -1,5 +1,6 @@
-/* The summary of a keyspace, which stands in for a tree per partition: one sum for each other
- * replica, and a bitmap of the token ranges in use. See trees.h for the contract. */
+/* The summary of a keyspace, which replaces its per-partition hash trees. A summary has one hash
+ * sum for each other replica, and a bitmap of the token ranges in use. See trees.h for the
+ * contract. */
 #include "cluster/antientropy/trees.h"
 
 #define WORD_BITS 64u
@@ -61,8 +62,9 @@ static kvi_trees_share *add_share(kvi_trees *t, kvi_trees_summary *s, uint64_t n
     return &grown[s->count++];
 }
 
-/* If this node is a primary of the token, adds `change` to the sum that it keeps for each primary.
- * Returns false if memory is short, or the trees do not match the ring. */
+/* If this node is a primary of the token, adds `change` to the Merkle hash sums that this node
+ * keeps, one for each primary of the token. Returns false if memory is short, or the trees do not
+ * match the ring. */
 static bool change_shares(kvi_trees *t, kvi_trees_summary *s, unsigned placement, uint64_t token,
                           kvi_sum change)
 {

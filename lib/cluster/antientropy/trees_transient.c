@@ -1,5 +1,5 @@
-/* Uses the trees as an index of transient objects, which are those that may become garbage. See
- * tombstones/transient.h for the contract. */
+/* Uses the Merkle trees as an index of transient objects, which are those that may become garbage.
+ * See tombstones/transient.h for the contract. */
 #include "cluster/antientropy/trees.h"
 
 static bool has_counts(const kvi_trees_slot *slot)
@@ -7,8 +7,8 @@ static bool has_counts(const kvi_trees_slot *slot)
     return slot && slot->known && !slot->doubted && !slot->tree.lacks_bytes;
 }
 
-/* Returns true if objects at `token` may become garbage. Sets *last to the last token for which the
- * same answer holds. */
+/* Returns true if objects at `token` may become garbage. Sets *last to the last token for which
+ * this function returns the same result. */
 static bool may_have(const kvi_trees *t, const kvi_trees_space *space, uint64_t token,
                      uint64_t *last)
 {
@@ -45,10 +45,10 @@ static bool find_span(void *user, uint32_t space_id, uint64_t *first, uint64_t *
     return true;
 }
 
-/* Returns true if a token's tree still has to be rebuilt to count the objects that may become
- * garbage. With `needed`, schedules that rebuild early. If the tree's range could not be read, the
- * tree is marked as verified. The result is then false, so that no garbage scan waits for the tree
- * forever. */
+/* Returns true if the Merkle tree that covers the token has not yet counted its objects that may
+ * become garbage. Counting them requires a rebuild of the tree. With `needed`, schedules that
+ * rebuild early. If the tree's range could not be read, the tree is marked as verified. The result
+ * is then false, so that no garbage scan waits for the tree forever. */
 static bool is_pending(void *user, uint32_t space, uint64_t token, bool needed)
 {
     kvi_trees *t = user;

@@ -5,8 +5,10 @@
 
 #include "cluster/channel/impl.h"
 
-#define OWN_PAUSE_NS (50 * KVI_MS_NS) /* after a member has refused the channel's own call */
-/* A refused call with a longer body is resent only when the member asks. */
+/* Pause after a member has refused a call that the channel made itself. */
+#define OWN_PAUSE_NS (50 * KVI_MS_NS)
+/* If a call's body is longer than this and the member has refused the call, it is resent only when
+ * the member asks for it. */
 #define LARGE_BODY   ((size_t)16 << 10)
 
 void kvi_channel_init(kvi_channel *ch, kvi_service *service, const kvi_mem *mem)
@@ -125,7 +127,8 @@ static void receive_own(kvi_channel *ch, const kvi_wire_channel_answer *a)
     if (a->state == KVI_WIRE_CHANNEL_GONE) {
         kvi_channel_leave(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_PROBE) {
-        ch->stuck |= a->err != KV_OK; /* the member cannot serve, so a write would be uncertain */
+        /* The member cannot serve, so a write sent to it would have an unknown outcome. */
+        ch->stuck |= a->err != KV_OK;
         note_time(ch, a);
         answer_probe(ch);
     } else if (a->state == KVI_WIRE_CHANNEL_NEWS && a->id != 0) {
@@ -180,9 +183,9 @@ static void own_done(kvi_channel_call *call, int err, const kvi_wire_channel_ans
         ch->own_ns = ch->service->cluster->now_ns + OWN_PAUSE_NS;
 }
 
-/** Begins the channel's internal call, if one is needed. `holds` is true if other calls are held
- *  back until the internal call has shown that the member works, or has put a fence key, which
- *  stops uncertain writes from committing (channel.h). */
+/** Begins the channel's internal call, if one is needed. If `holds` is true, other calls wait for
+ *  the internal call. That call either shows that the member works, or puts a fence key, which
+ *  stops writes with an unknown outcome from committing (channel.h). */
 static void begin_own(kvi_channel *ch, bool holds)
 {
     uint64_t due_ns = holds ? 0 : ch->release_count > 0 ? ch->release_ns : UINT64_MAX;

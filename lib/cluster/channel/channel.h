@@ -36,20 +36,21 @@ typedef struct kvi_channel_release {
     uint64_t channel, handle;
 } kvi_channel_release;
 
-/** A call through the channel. The caller owns the struct, zeroes it and sets the first fields. The
- *  struct and the bytes of the body must stay valid until `done` is called. The struct may then be
- *  reused. */
+/** A call through the channel. The caller owns the struct, zeroes it and sets the input fields at
+ *  its start. The struct and the bytes of the body must stay valid until `done` is called. The
+ *  struct may then be reused. */
 typedef struct kvi_channel_call {
-    /* The caller sets `what`, the fields from `handle` to `limit`, and `body`. If it sets `handle`,
-     * it also sets `channel`. After the call, a nonzero `id` means that a handle may have been
-     * created in `channel`. */
+    /* In `m`, the caller sets `what`, the fields from `handle` to `limit`, and `body`. If it sets
+     * `handle`, it also sets `channel`. After the call, a nonzero `id` means that a handle may have
+     * been created in `channel`. */
     kvi_wire_channel_call m;
     /* The timeout counts from the start of the call. It restarts whenever the member serves another
      * call that uses the commit log. */
     uint64_t timeout_ns;
     bool changes; /* the call writes, so its outcome can be uncertain */
-    /* If not NULL, the memory left for results. While it is not positive, a read postpones an
-     * answer with a body. The member keeps the snapshot meanwhile, and answers again from it. */
+    /* If not NULL, the memory left for results. While that amount is 0 or less, a read does not
+     * accept an answer that carries data. The member keeps the snapshot meanwhile, and answers
+     * again from it. */
     const _Atomic ptrdiff_t *result_space;
     /* Ends the call. After an error, kvi_error_detail() has its text. `answer` is NULL if no member
      * has answered. */
@@ -57,18 +58,18 @@ typedef struct kvi_channel_call {
 
     /* private */
     kvi_list link;
-    kvi_list releases; /* the releases of handles that this call carries */
+    kvi_list releases; /* requests to release handles, sent along with this call */
     uint64_t begun_ns;
     kvi_retry resend;
     bool sent, received, postponed, canceled;
-    bool refused; /* the member had no memory for the call, and has not asked for it since */
+    bool refused; /* the member had no memory for the call, and has not asked for a resend since */
 } kvi_channel_call;
 
 typedef struct kvi_channel {
     kvi_service *service; /* borrowed */
     const kvi_mem *mem;
-    /* Called when the watch with this handle has news. Handle 0 means that the channel has
-     * ended. */
+    /* Called when the watch with this handle has changes to report. Handle 0 means that the channel
+     * has ended. */
     void (*news)(struct kvi_channel *self, uint64_t handle);
     uint64_t id; /* 0: there is no channel now */
     /* time_ms is the commit log's time minus the monotonic clock. offset_ms is the offset of the
@@ -77,10 +78,12 @@ typedef struct kvi_channel {
 
     /* private */
     uint64_t member, session_id;
-    size_t value_max; /* the member's limit for values */
+    size_t value_max; /* the largest value size that the member accepts */
     uint64_t last_id, last_write;
-    kvi_list unsent, direct; /* unsent calls: those that use the log, and reads of snapshots */
-    kvi_list sent;           /* the sent calls, in the order of their ids */
+    /* Calls not sent yet: `unsent` has those that use the commit log, `direct` the reads of
+     * snapshots. */
+    kvi_list unsent, direct;
+    kvi_list sent; /* the sent calls, in the order of their ids */
     size_t window, window_bytes, postponed;
     kvi_list releases;
     size_t release_count;
@@ -89,20 +92,23 @@ typedef struct kvi_channel {
     bool stuck, stopped;
     char why[KVI_ERROR_DETAIL_MAX]; /* the last reason why a member could not serve, or "" */
     struct {
-        /* The last uncertain write's id, and the latest deadline of all such writes. */
+        /* The id of the last write whose outcome is unknown, and the latest deadline among all such
+         * writes. */
         uint64_t id, deadline_ms;
     } doubt;
     struct {
         uint8_t channel[sizeof(uint64_t)];
-        uint64_t deadline_ms; /* when the fence that is still to be put expires; 0: none is due */
+        /* Expiry time of the fence key that has yet to be written; 0: there is none. */
+        uint64_t deadline_ms;
     } fence;
     struct {
         uint64_t id;     /* the id of the OPEN message; 0: no search for a member runs */
         uint64_t due_ns; /* when to ask the next member */
         uint32_t turn, asked;
     } search;
-    /* The channel's internal call. It puts a fence key against uncertain writes, tests a suspect
-     * member, or carries the releases of handles. */
+    /* The channel's internal call. It does one of three things: it puts a fence key, which stops
+     * writes with an unknown outcome from committing; it tests a suspect member; or it releases
+     * snapshots and watches at the member. */
     kvi_channel_call own;
     bool own_runs;
     uint64_t own_ns; /* the internal call does not begin before this time */
@@ -116,18 +122,18 @@ void kvi_channel_begin(kvi_channel *ch, kvi_channel_call *call);
 /** Ends a call with KV_ECANCELED. A write that was already sent still waits for its outcome, but
  *  only until the answer is overdue. */
 void kvi_channel_cancel(kvi_channel *ch, kvi_channel_call *call);
-/** Queues the release of a handle, which the next call carries to the member. The channel frees
- *  `release`. */
+/** Queues the release of a snapshot or watch. The next call carries that release to the member. The
+ *  channel frees `release`. */
 void kvi_channel_release_handle(kvi_channel *ch, kvi_channel_release *release);
 
 void kvi_channel_receive(kvi_channel *ch, const kvi_service_peer *from,
                          const kvi_wire_channel_answer *answer);
-/** Sends what is due, and lowers service->due_ns to the time of the next tick. */
+/** Sends the messages that are due, and lowers service->due_ns to the time of the next tick. */
 void kvi_channel_tick(kvi_channel *ch);
 /** Closes the channel, and ends all calls. Calls that begin later are ended too. */
 void kvi_channel_stop(kvi_channel *ch);
 
-/** Returns the error of a call whose snapshot has ended with its channel. */
+/** Returns the error of a call whose snapshot was lost because its channel has ended. */
 KVI_NODISCARD static inline int kvi_channel_lost_error(uint8_t what)
 {
     if (what == KVI_WIRE_CHANNEL_WRITE)

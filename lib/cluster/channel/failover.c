@@ -8,10 +8,10 @@
 /* A member is suspect after this many unanswered resends, which take about a second. Resends are
  * counted instead of time, because a timer would also count a pause of the client's own process. */
 #define SILENT_RESENDS 5u
-/* After a silence longer than this, the member may have ended the channel, and a write would be
- * uncertain. */
+/* If the channel was silent for longer than this, the member may have closed it. A write sent on
+ * that channel would then have an uncertain outcome. */
 #define IDLE_NS        (2 * KVI_CHANNEL_PROBE_NS - KVI_SECOND_NS)
-#define HEAD_START_NS  (100 * KVI_MS_NS) /* time for a suspect member to prove that it works */
+#define HEAD_START_NS  (100 * KVI_MS_NS) /* time for a suspect member to answer before a failover */
 #define ASK_PAUSE_NS   (100 * KVI_MS_NS)
 
 bool kvi_channel_is_suspect(const kvi_channel *ch)
@@ -135,8 +135,8 @@ void kvi_channel_search(kvi_channel *ch)
         ch->search.id = 0;
         return;
     }
-    /* While no call waits, pause the search but keep its state. Otherwise calls with short timeouts
-     * would never lead to a failover. */
+    /* While no call waits, pause the search for another member, but keep the search's state.
+     * Otherwise calls with short timeouts would never lead to a failover. */
     if (kvi_list_empty(&ch->unsent) && ch->window == (size_t)ch->own_runs)
         return;
     if (ch->search.id == 0) {
@@ -149,7 +149,7 @@ void kvi_channel_search(kvi_channel *ch)
     node = c->now_ns >= ch->search.due_ns ? next_candidate(ch) : 0;
     if (node != 0)
         ask_to_open(ch, node);
-    /* If there was no candidate, check again after a pause, or at the next message from a
+    /* If there was no member to ask, check again after a pause, or at the next message from a
      * member. */
     kvi_service_due(ch->service,
                     ch->search.due_ns > c->now_ns ? ch->search.due_ns : c->now_ns + ASK_PAUSE_NS);

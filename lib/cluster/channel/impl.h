@@ -1,8 +1,8 @@
 /*
- * What the files of the client's end share (channel.h):
+ * Declarations shared by the files that implement the client side of a channel (channel.h):
  *
  *     queue.c     the calls: how they begin, are sent and end
- *     failover.c  the member: whether it is suspect, the search for another, and the move
+ *     failover.c  detects a failing member, finds another one, and switches to it
  *     channel.c   messages and ticks
  */
 #ifndef KVI_CHANNEL_IMPL_H
@@ -34,8 +34,8 @@ KVI_NODISCARD static inline int kvi_channel_closed_error(const kvi_channel *ch)
 
 /* queue.c */
 
-/** Ends a call with err and this thread's error detail. Without an answer, a write that was sent
- *  becomes uncertain. */
+/** Ends a call with err and this thread's error detail. If `answer` is NULL and the call is a write
+ *  that was sent, its outcome becomes uncertain. */
 void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
                      const kvi_wire_channel_answer *answer);
 /** Moves a sent call back into the queue of unsent calls, in front of `before`. The call must have
@@ -44,28 +44,30 @@ void kvi_channel_take_back(kvi_channel *ch, kvi_channel_call *call, kvi_list *be
 /** Marks a sent call as waiting for memory for its result, or clears the mark. A postponed call
  *  does not count towards the limit of calls in flight. */
 void kvi_channel_set_postponed(kvi_channel *ch, kvi_channel_call *call, bool postponed);
-/** Sends queued calls, up to the limit of calls in flight. With `holds`, calls that use the commit
- *  log stay queued. */
+/** Sends queued calls, up to the limit of calls in flight. If `holds` is set, calls that use the
+ *  commit log stay queued. */
 void kvi_channel_send_calls(kvi_channel *ch, bool holds);
-/** Sends a call at once, as the next one of the channel. */
+/** Sends a call at once, ahead of the channel's queued calls. */
 void kvi_channel_send_first(kvi_channel *ch, kvi_channel_call *call);
 void kvi_channel_resend_due(kvi_channel *ch);
-/** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
+/** Returns KV_EUNAVAILABLE, and sets the error message to the reason why the channel's calls are
+ *  waiting. */
 int kvi_channel_unavailable(const kvi_channel *ch) KVI_NODISCARD;
-/** Fails the calls that have timed out. If `fail` is not NULL, fails all calls with its error. */
+/** Fails the calls that have timed out. If `fail` is not NULL, instead fails all calls, with the
+ *  error that `fail` returns. */
 void kvi_channel_time_out(kvi_channel *ch, int (*fail)(const kvi_channel *ch));
 void kvi_channel_free_releases(kvi_channel *ch, kvi_list *releases);
 
 /* failover.c */
 
 bool kvi_channel_is_suspect(const kvi_channel *ch);
-/** Ends the channel, if there is one. Sent writes become uncertain, and sent reads are repeated if
- *  their order allows it. */
+/** Ends the channel, if there is one. Writes already sent get an uncertain outcome. Reads already
+ *  sent are repeated, unless that would break the order of the calls. */
 void kvi_channel_leave(kvi_channel *ch);
 /** Ends the channel if its member has restarted. While calls need a new channel, asks the members
  *  for one. */
 void kvi_channel_search(kvi_channel *ch);
-/** Moves to the channel that a member has opened. */
+/** Switches the client to the new channel that the member `to` has opened for it. */
 void kvi_channel_move(kvi_channel *ch, const kvi_service_peer *to,
                       const kvi_wire_channel_answer *opened);
 

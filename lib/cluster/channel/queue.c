@@ -11,14 +11,15 @@
 #include "cluster/port/silence.h"
 #include "system/base/bytes.h"
 
-#define WINDOW_CALLS       256u /* most calls that await their answer */
+#define WINDOW_CALLS       256u /* limit on the number of unanswered calls */
 #define CALL_WINDOW_BYTES  ((size_t)1 << 20)
-#define CALL_FIELDS_MAX    1024u /* bytes of an envelope besides the body of its call */
-/* A write's deadline at the member is this long after its timeout. The timeout restarts while the
- * queue makes progress, so the write may wait longer than one timeout. */
+/* Limit on an envelope's size, not counting the body of its call. */
+#define CALL_FIELDS_MAX    1024u
+/* A write's deadline at the member is this much later than the write's timeout. The timeout
+ * restarts while the queue makes progress, so the write may wait longer than one timeout. */
 #define DEADLINE_MARGIN_MS 60000u
-/* Wait up to this long past a call's timeout. The member has the same timeout, and its answer is
- * more informative. */
+/* The client waits up to this long past a call's timeout. The member has the same timeout, and the
+ * member's error says more than a local timeout would. */
 #define GRACE_MAX_NS       (250 * KVI_MS_NS)
 #define RELEASE_DELAY_NS   (100 * KVI_MS_NS)
 
@@ -124,7 +125,8 @@ void kvi_channel_end(kvi_channel *ch, kvi_channel_call *call, int err,
         ch->doubt.id = kvi_max_u64(ch->doubt.id, call->m.id);
         ch->doubt.deadline_ms = kvi_max_u64(ch->doubt.deadline_ms, call->m.deadline_ms);
     } else if (call->changes && !err && call->m.id > ch->doubt.id) {
-        /* This write has committed, so no earlier uncertain write can commit any more. */
+        /* This write has committed, so no earlier write with an unknown outcome can commit any
+         * more. */
         ch->doubt.deadline_ms = 0;
     }
     dequeue(ch, call, answer != NULL);
@@ -300,7 +302,8 @@ static bool is_overdue(kvi_channel *ch, kvi_channel_call *call)
     }
     if (!call->refused && kvi_retry_is_due(&call->resend, c->now_ns) &&
         c->in_transit(c->user, ch->member, call->m.id))
-        ch->progress_ns = c->now_ns; /* a large value may take long on its link */
+        /* Counts as progress, because a large value may take long to transmit. */
+        ch->progress_ns = c->now_ns;
     if (kvi_retry_is_overdue(&call->resend, c, ch->member, call->m.id))
         return true;
     ch->resend_ns = kvi_min_u64(ch->resend_ns, call->resend.due_ns);

@@ -6,11 +6,12 @@
 #include "system/base/bytes.h"
 
 #define CALLS_DIVISOR    8u /* calls get 1/8 of the memory budget */
-/* One channel is allowed per this many bytes of the budget. */
+/* The number of channels is limited to the memory budget divided by this. */
 #define CHANNEL_SHARE    ((size_t)8 << 10)
 #define SMALL_BODY       ((size_t)4 << 10) /* a call with a longer body is large */
 #define CHANNEL_SWEEP_NS KVI_SECOND_NS
-#define INVITATION_NS    (300 * KVI_MS_NS) /* an invited call has this long to arrive */
+/* Time that a client has to send a call that the member has asked for. */
+#define INVITATION_NS    (300 * KVI_MS_NS)
 
 static uint64_t map_key(const kvi_server *s, uint64_t number)
 {
@@ -158,7 +159,8 @@ void kvi_served_end(kvi_served *call, bool failed)
     kvi_served_unref(call);
 }
 
-/** Begins the calls whose turn has come. If one is an OPEN that fails, this closes the channel. */
+/** Begins the calls that are next in the channel's order. If one is an OPEN that fails, this closes
+ *  the channel. */
 static void begin_next_calls(kvi_server *s, kvi_server_channel *channel)
 {
     kvi_list *l = &channel->calls;
@@ -204,7 +206,8 @@ static bool has_space(const kvi_server *s, const kvi_server_channel *channel,
     size_t limit = s->budget->limit / CALLS_DIVISOR;
     size_t bytes = s->bytes + s->ops->call_bytes + len;
 
-    if (m->after > channel->last) /* an out-of-order call must leave space for its predecessor */
+    /* An out-of-order call must leave memory for the earlier call that is still missing. */
+    if (m->after > channel->last)
         return bytes <= limit / 2;
     return bytes <= limit || (m->after == 0 && (len <= SMALL_BODY || s->large_bytes == 0));
 }
@@ -237,7 +240,8 @@ static int admit_call(kvi_server *s, kvi_server_channel *channel, const kvi_wire
     return KV_OK;
 }
 
-/** Answers the POLL for a refused call. If there is memory now, invites the client to resend it. */
+/** Answers a client's POLL about a call that was refused for lack of memory. If there is memory
+ *  now, invites the client to resend the call. */
 static void consider_inviting(kvi_server *s, const kvi_server_channel *channel,
                               const kvi_wire_channel_call *m)
 {
@@ -304,7 +308,7 @@ static bool is_of(const kvi_server_channel *channel, const kvi_service_peer *fro
            channel->client.role == from->role;
 }
 
-/** Returns the channel that an OPEN asks for, or NULL. */
+/** Returns the channel that an OPEN message asks for, and creates it if needed. May return NULL. */
 static kvi_server_channel *find_or_open(kvi_server *s, kvi_server_channel *old,
                                         const kvi_service_peer *from,
                                         const kvi_wire_channel_call *m)

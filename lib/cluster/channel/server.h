@@ -23,7 +23,8 @@
 
 typedef struct kvi_server kvi_server;
 
-/** The first struct member of the object behind a handle: a snapshot or a watch. */
+/** The common header of the objects that a client's handle can name: snapshots and watches. It is
+ *  their first field. */
 typedef struct kvi_server_handle {
     void (*release)(struct kvi_server_handle *self);
 } kvi_server_handle;
@@ -31,23 +32,25 @@ typedef struct kvi_server_handle {
 typedef struct kvi_server_channel {
     uint64_t id;
     kvi_service_peer client;
-    size_t value_max;   /* the client's limit for values */
-    uint32_t snapshots; /* the number of open snapshots; the host maintains it */
+    size_t value_max; /* the size of the largest value that the client accepts */
+    /* The number of open snapshots; maintained by the module that embeds the server. */
+    uint32_t snapshots;
     /* private */
-    uint64_t opened_by, last; /* the ids of the OPEN, and of the last call that has begun */
+    /* The ids of the OPEN call that created the channel, and of the last call that has begun. */
+    uint64_t opened_by, last;
     uint64_t heard_ns, probed_ns;
     kvi_list calls; /* in the order of their ids */
     kvi_map handles;
 } kvi_server_channel;
 
-/** A call at the member. It is the first field of a larger struct, which the layer that runs the
- *  calls (the host) defines. That struct is zeroed initially. */
+/** A client's call, as the serving member sees it. The layer that runs the calls (the host) embeds
+ *  it as the first field of a larger struct, which starts zeroed. */
 typedef struct kvi_served {
     kvi_server *server;
     kvi_server_channel *channel; /* NULL once no client waits for the call */
     kvi_wire_channel_call m;     /* the call's message, without its body */
     kvi_buf body;
-    bool released; /* a later call has released the handle that this one would make */
+    bool released; /* a later call has released the snapshot or watch that this call would create */
     /* private */
     kvi_list link;
     size_t charged;
@@ -56,16 +59,17 @@ typedef struct kvi_served {
 } kvi_served;
 
 typedef struct kvi_server_ops {
-    size_t call_bytes; /* the size of the host's struct for a call */
+    size_t call_bytes; /* the size of the struct that the layer above uses for a call */
     /* Checks a call that has arrived, and fills call->body. KV_ENOMEM refuses the call for now. */
     int (*take)(kvi_served *call, const kvi_service_peer *from, kvi_slice body);
-    /* Begins a call in its turn. The host later calls kvi_served_end() once. */
+    /* Begins a call when it is next in order. The implementer must later call kvi_served_end()
+     * once. */
     void (*begin)(kvi_served *call);
     /* Sends the answer of a call that has ended, at once or later. May be called repeatedly for the
      * same call. */
     void (*answer)(kvi_served *call);
-    /* Reports that no client waits for a running call any more. The host must not end the call
-     * inside this function. */
+    /* Reports that no client waits for a running call any more. The layer above must not end the
+     * call inside this function. */
     void (*abandon)(kvi_served *call);
     void (*deinit)(kvi_served *call);
 } kvi_server_ops;
@@ -75,7 +79,7 @@ struct kvi_server {
     const kvi_server_ops *ops;
     const kvi_mem *mem;
     kvi_budget *budget;
-    /* The host may read the next two fields. */
+    /* The module that embeds the server may read the next two fields. */
     kvi_map channels; /* maps a client's node id to its channel */
     size_t bytes;     /* the memory of all calls */
     /* private */
@@ -87,7 +91,8 @@ struct kvi_server {
     bool stopped;
 };
 
-/** Initializes a server whose first fields are set. seed: a secret. Does not allocate. */
+/** Initializes a server whose first fields the caller has set. seed: a secret seed for hash tables.
+ *  Does not allocate. */
 void kvi_server_init(kvi_server *s, uint64_t seed);
 /** Ends all channels, and tells their clients. The calls that still run are freed as they end. */
 void kvi_server_stop(kvi_server *s);
@@ -96,10 +101,10 @@ void kvi_server_receive(kvi_server *s, const kvi_service_peer *from,
 /** Probes and ends channels, and lowers service->due_ns to the time of the next tick. */
 void kvi_server_tick(kvi_server *s);
 
-/** Completes a message with the id of the channel and the time, and sends it. */
+/** Fills in the channel's id and the time in the answer `a`, and sends it. */
 void kvi_server_send(kvi_server *s, const kvi_server_channel *channel, kvi_wire_channel_answer *a);
 
-/** Returns what a handle of a channel names, or NULL. */
+/** Returns the snapshot or watch that has the handle `id` in this channel, or NULL. */
 kvi_server_handle *kvi_server_find_handle(const kvi_server *s, const kvi_server_channel *channel,
                                           uint64_t id);
 /** Registers `handle` under the id of a call. The call must still have its channel. Returns KV_OK
@@ -108,10 +113,11 @@ int kvi_served_add_handle(kvi_served *call, kvi_server_handle *handle) KVI_NODIS
 /** Releases a handle, if the channel has it. */
 void kvi_server_release_handle(kvi_server *s, kvi_server_channel *channel, uint64_t id);
 
-/** Marks a call as ended, and asks the host to answer it. This may free the call. If `failed` is
- *  set and the call is an OPEN, its channel is closed. */
+/** Marks a call as ended, and asks the module that embeds the server to answer it. This may free
+ *  the call. If `failed` is set and the call is an OPEN, its channel is closed. */
 void kvi_served_end(kvi_served *call, bool failed);
-/** A reference keeps a call allocated while the host uses it after its end. */
+/** A reference keeps a call allocated, so that the host can still use the call after it has
+ *  ended. */
 void kvi_served_ref(kvi_served *call);
 void kvi_served_unref(kvi_served *call);
 /** Updates the charge to the memory budget after call->body has changed its size. */

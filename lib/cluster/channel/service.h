@@ -33,7 +33,7 @@ typedef struct kvi_service_ops {
 struct kvi_service {
     const kvi_service_ops *ops;
     uint64_t due_ns; /* the latest time for the next tick; each tick computes it again */
-    /* kvi_node_open() sets the rest. */
+    /* kvi_node_open() sets the remaining fields. */
     kvi_cluster *cluster;
     kvi_effects *effects;
     kvi_storage *storage;

@@ -1,15 +1,15 @@
 /*
  * Lets a client that is no member (client_session.h) follow a cluster that was restored from
- * backups while the client kept running, or kept its directory.
+ * backups while the client kept running, or while it kept its old directory.
  *
  * The restored cluster has the same UUID, but counts its epochs, incarnations and keyspace ids
  * again from those of the backups. So a higher epoch or id need not be newer, until the cluster
  * has skipped the epochs and ids that the restore has lost (decisions/skip.h).
  *
- * 1. A restore restarts most voters. So the client asks a member for the whole ring document after
- *    it has seen as many restarts as a majority of the voters, and after it starts with a stored
- *    document. The client adopts the returned document whatever its epoch, unless a live member
- *    still has the client's epoch or a higher one.
+ * 1. A restore restarts most voters. So the client asks a member for the whole ring document once
+ *    the number of restarts that it has seen reaches a majority of the voters, and when it starts
+ *    with a stored document. The client adopts the returned document whatever its epoch, unless a
+ *    live member still has the client's epoch or a higher one.
  * 2. The program may have handles of keyspaces that the restore has lost. Their ids stay bound to
  *    their names as long as the client runs. So the client refuses a keyspace that gets such an id
  *    with another name (kvi_cluster_space_of()).

@@ -82,13 +82,13 @@ void kvi_acceptor_hear(kvi_commit_log *log, uint64_t from, const kvi_wire_copy_s
     const kvi_commit_summary *head = kvi_commits_head(log);
 
     raise_promise(log, (kvi_paxos_ballot){state->promised_counter, state->promised_node});
-    /* Raise the promise to at least the sender's era, which is the ballot counter of its last
-     * recovery, so that the next recovery gets a higher era. After a crash, the sender's copy may
-     * be the only record of that era. */
+    /* The sender's era is the ballot counter of its last recovery. Raise the promised ballot to at
+     * least that era, so that the next recovery gets a higher one. After a crash, the sender's copy
+     * may be the only record of that era. */
     raise_promise(log, (kvi_paxos_ballot){state->era, 0});
     if (state->restored || from == log->cluster->self)
         return;
-    /* Two different commits have the same number only if a disk has lost votes unnoticed. Neither
+    /* Two different commits have the same number only if a disk has silently lost votes. Neither
      * history is longer, so the one with the higher commit id survives. */
     if (state->era == head->era && state->number == head->number && state->commit_id > head->id &&
         state->whole && !log->acceptor.vote.restored && !log->follower.insists) {
@@ -167,7 +167,7 @@ static kvi_commit *take_proposal(kvi_commit_log *log, uint64_t from, const kvi_w
     continues = s->previous == kvi_commits_head(log)->id;
     kvi_copy_add_proposed(log, c);
     /* If the proposed commit is the first after a recovery, it begins a new era, and the era of the
-     * previous commit is unknown. Then use the era of this node's last commit. */
+     * previous commit is unknown. In that case, use the era of this node's last commit. */
     kvi_copy_learn(log, from, s->era < m->counter ? s->era : kvi_commits_head(log)->era,
                    s->number - 1, s->previous);
     log->follower.source = from;
@@ -252,7 +252,8 @@ static void written(kvi_store_write *w)
     log->effects->ops->sync(log->effects, &a->sync);
 }
 
-/** Writes the vote record. The accepted commit is written too, unless the log already has it. */
+/** Writes this acceptor's Paxos vote to disk. The accepted commit is written too, unless the log
+ *  already has it. */
 static void store(kvi_commit_log *log)
 {
     kvi_acceptor *a = &log->acceptor;
@@ -291,7 +292,8 @@ static bool consider(kvi_commit_log *log)
         return false;
     }
     if (c && c->summary.previous != head->id)
-        return false; /* the request waits until the copy has the previous commit */
+        /* The request waits until this node's copy of the data has the previous commit. */
+        return false;
     if (c && c != a->voted) {
         if (a->voted)
             a->voted->stored = false; /* the new commit takes its place in the log */
@@ -308,7 +310,8 @@ static bool consider(kvi_commit_log *log)
     return true;
 }
 
-/* No vote is stored while a write to the copy runs, because that write may still fail. */
+/* No vote is stored while a write to this member's copy of the data runs, because that write may
+ * still fail. */
 void kvi_acceptor_tick(kvi_commit_log *log)
 {
     kvi_acceptor *a = &log->acceptor;

@@ -8,9 +8,10 @@
 
 #define RECENT_DIVISOR 64u /* recent writes get 1/64 of the memory budget */
 #define RECENT_MAX     ((size_t)4 << 20)
-/* The log offsets that a commit occupies besides its entries: about the size of its summary. */
+/* The bytes of log that a commit takes in addition to its entries. This is about the size of the
+ * commit's summary. */
 #define SUMMARY_BYTES  256u
-#define SPARE_BYTES    1024u /* slack for a put's version and the commit's summary */
+#define SPARE_BYTES    1024u /* extra bytes allowed for a put's version and the commit's summary */
 
 /* The outcomes of a request besides KV_OK, KVI_AGAIN and the errors. */
 enum { VALIDATE = 100, DELAYED, NEXT_COMMIT };
@@ -90,9 +91,9 @@ typedef struct evaluation {
     bool memory_only;
 } evaluation;
 
-/** Reads a key, including the writes of the commit so far. The caller releases the value, which
- *  stays valid until the next read, or until the commit gets another entry. with_value is false if
- *  only the version is needed. */
+/** Reads a key, and sees the writes that the commit being built has so far. The caller releases the
+ *  value, which stays valid until the next read, or until the commit gets another entry. with_value
+ *  is false if only the version is needed. */
 static int read_key(evaluation *e, kvi_slice key, bool with_value, kvi_lsm_value *out)
 {
     kvi_admission *a = e->a;
@@ -138,8 +139,9 @@ static int check_key(evaluation *e, const kvi_commit_op *op)
                                    found);
     if ((found ? v.seq : 0) == (uint64_t)op->number)
         return KV_OK;
-    /* A put that expects a missing key usually takes a lock, and is retried much later. So the node
-     * that sent the put gets no priority on the key after this conflict. */
+    /* A put that expects a missing key is usually an application's attempt to take a lock, and is
+     * retried only much later. So the node that sent the put gets no priority on the key after this
+     * conflict. */
     if (op->number != 0)
         kvi_priority_lost(&e->a->priority, e->from->from, op->key, e->from->hold_ns);
     return kvi_condition_context_error();
@@ -158,8 +160,8 @@ static int check_value(evaluation *e, const kvi_commit_op *op)
     return is_equal ? KV_OK : kvi_error_set(KV_ECONFLICT, "a record was written since it was read");
 }
 
-/** Refuses a client's write after its deadline, or if the client has put a fence key on moving to
- *  another member (channel/channel.h). */
+/** Refuses a client's write after its deadline, or if the client has since moved to another member,
+ *  and has written a fence key that blocks its earlier writes (channel/channel.h). */
 static int check_fence(evaluation *e, const kvi_commit_op *op)
 {
     kvi_lsm_value v;
@@ -209,7 +211,7 @@ static int check(evaluation *e)
         else
             err = op.kind == KVI_OP_IF_UNCHANGED ? check_range(e, &op) : check_key(e, &op);
         unsure |= err == VALIDATE;
-        err = err == VALIDATE ? KV_OK : err; /* another range may prove the conflict */
+        err = err == VALIDATE ? KV_OK : err; /* go on: a later range may show a definite conflict */
     }
     if (err || unsure)
         return err ? err : VALIDATE;
@@ -228,7 +230,7 @@ static int append_write(kvi_admission *a, kvi_commit_op op)
     return kvi_commit_op_append(&a->bytes, &op, op.kind == KVI_OP_PUT ? position : 0);
 }
 
-/** Appends the put that an addition or a touch amounts to. */
+/** Converts an addition, or a touch (a renewal of the TTL), into a put, and appends that put. */
 static int append_update(evaluation *e, const kvi_commit_op *op)
 {
     kvi_commit_op put = {KVI_OP_PUT, op->number, op->key, {NULL, 0}};
@@ -268,7 +270,8 @@ static int append_writes(evaluation *e)
     return err;
 }
 
-/** Records the recent writes and the expiries of the operations from offset `at` of the commit. */
+/** Adds the commit's operations, from byte offset `at` on, to the set of recent writes, and records
+ *  their expiry times. */
 static void note_writes(kvi_admission *a, size_t at)
 {
     kvi_field_reader r = kvi_field_reader_of(kvi_slice_of(a->bytes.data + at, a->bytes.len - at));
@@ -298,9 +301,9 @@ static int set_slot(kvi_admission *a, uint64_t node, uint64_t value)
 }
 
 /** Completes the entry that begins at `at`. If the request is sent back to its origin for
- *  validation, the later requests of that origin must wait. A request is admitted only if its
- *  origin's slot has the id of its predecessor, so the slot then gets a value that is no request's
- *  predecessor. */
+ *  validation, the later requests of that origin must wait. Each origin has a slot, and a request
+ *  is admitted only if that slot holds the id of the request's predecessor. So to make them wait,
+ *  the slot is set to a value that no request names as its predecessor. */
 static int end_entry(evaluation *e, size_t at, int outcome)
 {
     kvi_admission *a = e->a;
@@ -323,8 +326,8 @@ static int end_entry(evaluation *e, size_t at, int outcome)
                           outcome == VALIDATE ? kvi_mix64(a->summary.id + at) : e->request.id);
 }
 
-/** Appends the entry of a request. Returns KV_OK or KV_ENOMEM. DELAYED, NEXT_COMMIT and KVI_AGAIN
- *  mean that the request must be tried again. */
+/** Appends a request's entry to the commit that is being built. Returns KV_OK or KV_ENOMEM.
+ *  DELAYED, NEXT_COMMIT and KVI_AGAIN mean that the request must be tried again. */
 static int admit(evaluation *e)
 {
     kvi_admission *a = e->a;
@@ -344,7 +347,8 @@ static int admit(evaluation *e)
     }
     if (outcome == KVI_AGAIN)
         return outcome;
-    /* A buffer that doubled for the last few bytes of a large commit would waste the budget. */
+    /* Reserve some spare bytes. Otherwise the buffer could double for the last few bytes of a large
+     * commit, which would waste memory. */
     if (kvi_buf_reserve(&a->bytes, KVI_ENTRY_HEAD_LEN + e->request.ops.len + SPARE_BYTES) != KV_OK)
         return KV_ENOMEM;
     a->bytes.len += KVI_ENTRY_HEAD_LEN;
@@ -357,8 +361,8 @@ static int admit(evaluation *e)
 }
 
 /** Admits the requests of a submission in order. A request is admitted only if its predecessor is
- *  the last admitted request of its origin, whose id is in the origin's slot. Any other request was
- *  admitted before, or its predecessor has not arrived. */
+ *  the last admitted request of its origin, whose id the origin's slot records. Any other request
+ *  either is a duplicate, or has arrived before its predecessor. */
 static int admit_submission(kvi_admission *a, kvi_submission *s, bool memory_only)
 {
     evaluation e = {.a = a, .from = s, .memory_only = memory_only};
@@ -384,7 +388,9 @@ int kvi_admission_run(kvi_admission *a, bool memory_only)
 {
     uint32_t before;
 
-    do { /* repeat, because a new entry may unblock a request that was skipped */
+    /* repeat, because an entry that is added to the commit may unblock a request that was
+     * skipped. */
+    do {
         before = a->entries;
         KVI_LIST_EACH(l, &a->submissions) {
             int err = admit_submission(a, KVI_CONTAINER_OF(l, kvi_submission, link), memory_only);

@@ -2,8 +2,8 @@
  * Begins and ends the calls in this node's queue (commit_log.h, "Requests", "Exactly once" and
  * "Reads").
  *
- * Calls end in the order of the queue, unless they are given up. A callback may begin and cancel
- * calls, so no loop here keeps a pointer into the queue across a callback.
+ * Calls end in the order of the queue, except those that are abandoned. A callback may begin and
+ * cancel calls, so no loop here keeps a pointer into the queue across a callback.
  */
 #include <stdio.h>
 
@@ -34,7 +34,7 @@ void kvi_commit_view_unref(kvi_commit_view *view)
 }
 
 /** Gives a call a reference to the view *shared. If *shared is NULL, first creates the view, as a
- *  snapshot at seq that stands for `offset` in the log. Returns KV_OK or KV_ENOMEM. */
+ *  snapshot at seq that corresponds to `offset` in the commit log. Returns KV_OK or KV_ENOMEM. */
 static int give_view(kvi_commit_log *log, kvi_commit_call *call, kvi_commit_view **shared,
                      uint64_t offset, uint64_t seq)
 {
@@ -169,8 +169,9 @@ static bool is_up_to(const kvi_origin *o, uint64_t id, uint64_t last)
     return id - o->first_id <= last - o->first_id;
 }
 
-/* Reads that are queued before a sent write fail too. They must not see that write, but the data
- * that this node fetches in place of the skipped commits may already contain it. */
+/* Besides the writes that were sent, this fails the reads that are queued before them. They must
+ * not see those writes, but the data that this node fetches in place of the skipped commits may
+ * already contain them. */
 void kvi_calls_skipped(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;
@@ -248,7 +249,7 @@ static void note_progress(kvi_commit_log *log)
     uint64_t now_ns = log->cluster->now_ns;
 
     /* Leave the wait for an earlier sequencer out of the average latency. Otherwise each takeover
-     * would delay the next one. */
+     * as sequencer would raise that average, and so delay the next takeover. */
     if (o->waits_ns && !o->unanswered)
         o->latency_ns += (now_ns - o->stalled_ns) / 8 - o->latency_ns / 8;
     o->unanswered = false;
@@ -258,9 +259,9 @@ static void note_progress(kvi_commit_log *log)
     log->sequencer.wanted = false;
 }
 
-/** Checks that the first sent request names the value of this node's slot as its predecessor. If
- *  not, the sequencer would never admit that request, so all requests are marked to be sent
- *  again. */
+/** Checks that the first sent request names as its predecessor this node's last admitted request,
+ *  whose id is in the node's slot. If not, the sequencer would never admit that request, so all
+ *  requests are marked to be sent again. */
 static void check_chain(kvi_commit_log *log)
 {
     kvi_origin *o = &log->origin;

@@ -12,7 +12,7 @@
 #include "system/base/list.h"
 
 typedef struct kvi_commit {
-    kvi_list link; /* in a list of kvi_commit_copy */
+    kvi_list link; /* link in one of the lists that kvi_commit_copy has */
     kvi_commit_summary summary;
     kvi_slice entries;
     uint32_t op_count;
@@ -24,7 +24,7 @@ typedef struct kvi_commit {
 } kvi_commit;
 
 /** Makes a commit with one reference. Takes over the memory of `bytes`, even if the call fails.
- *  KV_ECORRUPT, KV_EFORMAT, KV_ENOMEM. */
+ *  Fails with KV_ECORRUPT, KV_EFORMAT or KV_ENOMEM. */
 int kvi_commit_take(kvi_budget *budget, kvi_buf *bytes, kvi_commit **out) KVI_NODISCARD;
 /** Like kvi_commit_take(), but copies the bytes. */
 int kvi_commit_new(const kvi_mem *mem, kvi_budget *budget, kvi_slice bytes, kvi_commit **out)
@@ -50,9 +50,11 @@ static inline uint64_t kvi_commit_position(uint64_t era, uint64_t offset)
     return (era ? kvi_mix64(era) >> 1 : 0) + offset;
 }
 
-/** Returns the offset of a node's slot in `slots`, or slots.len if it has none. */
+/** Returns the offset of a node's slot (the id of its last request) in `slots`, or slots.len if the
+ *  node has none. */
 size_t kvi_commit_find_slot(kvi_slice slots, uint64_t node);
-/** Returns the value of a node's slot; 0 if it has none. */
+/** Looks up a node in `slots`, and returns the request id that the node's next request must name as
+ *  its predecessor. Returns 0 if the node has no slot. */
 uint64_t kvi_commit_slot(kvi_slice slots, uint64_t node);
 
 /** Time intervals that cover all pending expiries of values. They become
@@ -62,15 +64,17 @@ typedef struct kvi_expiries {
     uint8_t bytes[(KVI_COMMIT_SPANS_MAX + 1) * KVI_COMMIT_SPAN_LEN];
 } kvi_expiries;
 
-/** Begins with the intervals of the previous commit that end after time_ms. */
+/** Initializes x with the previous commit's intervals of expiry times, but only those that end
+ *  after time_ms. */
 void kvi_expiries_init(kvi_expiries *x, kvi_slice previous, int64_t time_ms);
-/** Makes the intervals cover a time. If they are too many, the two closest ones are merged. */
+/** Extends the set of time intervals so that it covers expires_ms. If there are then too many
+ *  intervals, the two closest are merged. */
 void kvi_expiries_add(kvi_expiries *x, int64_t expires_ms);
 
 /** Returns the time from which a read needs a newer commit, because a value may have expired;
- *  INT64_MAX if none will. The summary has only intervals that cover the expiries. If the commit's
- *  time is inside such an interval, the next expiry is unknown, and the result is the commit's time
- *  plus slack_ms. */
+ *  INT64_MAX if none will. The summary does not list each expiry, only time intervals that contain
+ *  them. If the commit's time is inside such an interval, the next expiry is unknown, and the
+ *  result is the commit's time plus slack_ms. */
 int64_t kvi_commit_outdated_ms(const kvi_commit_summary *s, int64_t slack_ms);
 
 #endif

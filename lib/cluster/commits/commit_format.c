@@ -27,7 +27,8 @@ static int begin_item(kvi_buf *out, size_t string_bytes, kvi_field_writer *w)
 
 static int end_item(kvi_buf *out, const kvi_field_writer *w)
 {
-    KVI_ASSERT(w->p); /* begin_item() has made space, so the writer does not only measure */
+    /* begin_item() has made space, so the writer has stored the bytes, not just counted them. */
+    KVI_ASSERT(w->p);
     out->len = (size_t)(w->p - out->data);
     return KV_OK;
 }

@@ -38,25 +38,28 @@
 #define KVI_COMMIT_STATE      's'
 #define KVI_COMMIT_VOTE       'v'
 #define KVI_COMMIT_RECORD_LEN 10u /* bytes of the key of a commit */
-#define KVI_COMMIT_SLOT_LEN   16u /* a node id, and the value of its slot */
-#define KVI_COMMIT_SPAN_LEN   16u /* the first and the last time of an interval */
+/* Bytes of a slot: a node id, and the value that is stored for that node. */
+#define KVI_COMMIT_SLOT_LEN   16u
+#define KVI_COMMIT_SPAN_LEN   16u /* bytes of an encoded time interval: its start and its end */
 #define KVI_COMMIT_SPANS_MAX  16u
 #define KVI_ENTRY_HEAD_LEN    13u
-/* The result of a request whose reads the sequencer could not validate. Its origin must do so. */
+/* The result of a request whose reads the sequencer could not validate. The node that sent the
+ * request must validate them itself. */
 #define KVI_ENTRY_VALIDATE    255u
 
 enum kvi_op_kind {
-    KVI_OP_PUT = 1, /* number: the expiry as kvi_lsm_expiry_after() returns it, or 0 */
+    KVI_OP_PUT = 1, /* `number` is the expiry as kvi_lsm_expiry_after() returns it, or 0 */
     KVI_OP_DELETE,
     KVI_OP_DELETE_RANGE, /* value: the end of the range, exclusive */
-    KVI_OP_ADD,          /* value: the delta u64. number: as in a put, for a new key */
-    KVI_OP_TOUCH,        /* number: as in a put */
+    KVI_OP_ADD,          /* `value` is the delta (u64). A new key gets `number` as in KVI_OP_PUT */
+    KVI_OP_TOUCH,        /* renews the expiry; `number` has the same meaning as in KVI_OP_PUT */
     KVI_OP_IF_ABSENT,
     KVI_OP_IF_PRESENT,
-    KVI_OP_IF_VERSION,   /* number: the version of the key; 0: it has no value */
-    KVI_OP_IF_KEYSPACE,  /* `key` is the record of a keyspace, and must exist */
-    KVI_OP_IF_UNCHANGED, /* no key in [key, value) has changed since the request's base */
-    KVI_OP_IF_BEFORE,  /* the commit's time is below `number`, when a value that was read expires */
+    KVI_OP_IF_VERSION,   /* the key must have the version `number`; 0: it must have no value */
+    KVI_OP_IF_KEYSPACE,  /* a condition: `key`, the key of a keyspace's record, must exist */
+    KVI_OP_IF_UNCHANGED, /* no key in [key, value) has changed since the request's `base` */
+    /* The commit's time is below `number`, the expiry time of a value that was read. */
+    KVI_OP_IF_BEFORE,
     KVI_OP_NEEDED,     /* the request is accepted on a full disk, too */
     KVI_OP_IF_VALUE,   /* the key has this value */
     KVI_OP_IF_UNFENCED /* the key has no value, and the commit's time is below the number */
@@ -70,7 +73,7 @@ typedef struct kvi_commit_op {
 
 typedef struct kvi_commit_request {
     uint64_t id;
-    uint64_t base; /* the position in the log at which its reads were made or validated */
+    uint64_t base; /* the log position at which the request's reads were made or validated */
     kvi_slice ops;
 } kvi_commit_request;
 
@@ -80,14 +83,16 @@ typedef struct kvi_commit_entry {
     kvi_slice body;
 } kvi_commit_entry;
 
-/** All that a node needs of its last commit, once it has applied the entries. */
+/** The summary of a commit. It is all that a node needs to keep of its last commit after applying
+ *  the commit's entries. */
 typedef struct kvi_commit_summary {
     uint64_t number;       /* counts commits from 1; 0: the state of a new cluster */
     uint64_t id, previous; /* the random ids of this commit and of the previous one */
-    uint64_t era;          /* the ballot counter of the last recovery; 0: there was none */
-    uint64_t start, end;   /* the commit's log offsets; `end` is the `start` of the next commit */
-    uint64_t keep;         /* every member has durably applied the log up to this offset */
-    uint64_t epoch;        /* the ring epoch in which this commit was first proposed */
+    /* Paxos ballot counter of the last recovery (commit_log.h, "Recovery"); 0: there was none. */
+    uint64_t era;
+    uint64_t start, end; /* the commit's log offsets; `end` is the `start` of the next commit */
+    uint64_t keep;       /* every member has durably applied the log up to this offset */
+    uint64_t epoch;      /* the ring epoch in which this commit was first proposed */
     /* time_ms decides which values have expired, and never goes back. It is the wall clock plus
      * offset_ms. */
     int64_t time_ms, offset_ms;
@@ -95,7 +100,7 @@ typedef struct kvi_commit_summary {
     /* For each member that has written, the request id that the member's next request must name as
      * its predecessor. */
     kvi_slice slots;
-    kvi_slice expiries; /* ascending intervals that cover each expiry after time_ms */
+    kvi_slice expiries; /* ascending time intervals that cover all expiry times after time_ms */
 } kvi_commit_summary;
 
 typedef struct kvi_state_record {
@@ -115,7 +120,7 @@ typedef struct kvi_vote_record {
 /* The functions that append return KV_OK or KV_ENOMEM. Those that read the next item return false
  * at the end of the bytes, and for a malformed item, which also sets r->why. */
 
-/** Appends an operation. If `version` is not 0, it is appended to the value. */
+/** Appends an operation. If `version` is not 0, it is encoded after the operation's value. */
 int kvi_commit_op_append(kvi_buf *out, const kvi_commit_op *op, uint64_t version) KVI_NODISCARD;
 bool kvi_commit_op_next(kvi_field_reader *r, kvi_commit_op *op) KVI_NODISCARD;
 int kvi_commit_request_append(kvi_buf *out, const kvi_commit_request *q) KVI_NODISCARD;
@@ -123,7 +128,7 @@ bool kvi_commit_request_next(kvi_field_reader *r, kvi_commit_request *q) KVI_NOD
 bool kvi_commit_entry_next(kvi_field_reader *r, kvi_commit_entry *e) KVI_NODISCARD;
 int kvi_commit_string_append(kvi_buf *out, kvi_slice string) KVI_NODISCARD;
 
-/** Completes a commit whose entries are in out. */
+/** Appends the summary s to a commit's entries in out, which completes the commit. */
 int kvi_commit_summary_append(kvi_buf *out, const kvi_commit_summary *s) KVI_NODISCARD;
 
 /* The decoding functions return KV_ECORRUPT or KV_EFORMAT for invalid bytes. Their outputs borrow

@@ -24,7 +24,8 @@ static void init(kvi_commit_log *log)
     kvi_list_init(&o->calls);
     o->unsent = &o->calls;
     o->timeout_ns = UINT64_MAX;
-    /* The ids of no two sessions overlap, so an id alone tells whose entry or answer it is. */
+    /* Each session starts at a random id, so the ids of two sessions do not overlap. An id alone
+     * then tells which session an entry or answer belongs to. */
     o->first_id = o->sent_id = kvi_rng_next(&log->cluster->rng) / 2 + 1;
     o->next_id = o->first_id + 1;
     log->last_id = kvi_rng_next(&log->cluster->rng) >> 8;
@@ -172,7 +173,7 @@ void kvi_commit_log_tick(kvi_commit_log *log)
 {
     uint64_t now_ns = log->cluster->now_ns;
 
-    /* A late tick means that this process was paused. Do not count that time against the
+    /* A late tick means that this process was paused. Do not count that time as a stall of the
      * sequencer. */
     if (log->planned_ns > 0 && now_ns > log->planned_ns)
         log->origin.stalled_ns =

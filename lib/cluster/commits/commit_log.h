@@ -1,12 +1,12 @@
 /*
- * The commit log of a KV_SERIALIZABLE cluster: state machine replication by Paxos, with one commit
- * in flight. Each member applies the log to a *copy* of all data, and reads its copy like a
+ * The commit log of a KV_SERIALIZABLE cluster: state machine replication by Paxos, with at most one
+ * commit in flight. Each member applies the log to a *copy* of all data, and reads its copy like a
  * standalone store. A *commit* has an *entry* for each of its requests: the result, and plain
  * writes.
  *
  *  1. Order. The *head* is one register, whose value is the last commit. Its voters are the
- *     primaries of the first partition, with the joint quorums of strong keyspaces. A *sequencer*
- *     holds a ballot, and proposes the successor of the last commit that it has applied
+ *     primaries of the first partition, and use the same joint quorums as strong keyspaces. A
+ *     *sequencer* holds a ballot, and proposes the successor of the last commit that it has applied
  *     (sequencer.c).
  *  2. Copies. A member applies only decided commits, in order, each as one write (copy.c).
  *  3. The gate. A member accepts a commit only if its copy is whole and has the previous commit.
@@ -22,14 +22,14 @@
  *  6. Transactions. A request names the ranges that it has read, and their position in the log. The
  *     sequencer checks them against its recent writes (recent.h). If that check is inconclusive,
  *     the entry sends the request back, and the origin validates the reads on its own copy. An
- *     origin that has lost a conflict goes first on that key (priority.h).
+ *     origin that has lost a conflict gets priority on that key (priority.h).
  *  7. Reads. The calls of an origin form one queue. If a write follows a read in that queue, the
  *     read gets a *view* (a snapshot) of the copy just before that write is applied. The view is
  *     current, because the write was sent after the read began. Without such a write the read needs
  *     a *barrier*: it waits until the copy has the last commit that a quorum has applied or
  *     accepted (origin.c, barrier.c).
  *  8. No election. Origins send to the holder of the highest ballot. If that node is unreachable or
- *     makes no progress, they take over themselves. Two sequencers are slow, but safe.
+ *     makes no progress, an origin becomes the sequencer itself. Two sequencers are slow, but safe.
  *  9. Time. Values expire by the time of the last commit, so all copies agree. A read that follows
  *     an expiry commits an empty request first, and an idle cluster also commits one after an
  *     expiry.
@@ -87,8 +87,9 @@ static inline kvi_commit_view *kvi_commit_view_ref(kvi_commit_view *view)
     return view;
 }
 
-/** Returns a view with one reference and no position. The caller must take its snapshot at once.
- *  Returns NULL, and sets the error detail, if memory is lacking. */
+/** Returns a new view with one reference, and without a position in the commit log. The caller must
+ *  take the view's snapshot at once. Returns NULL, and sets the error detail, if memory is
+ *  lacking. */
 kvi_commit_view *kvi_commit_view_new(kvi_commit_log *log);
 /** Drops a reference. view may be NULL. */
 void kvi_commit_view_unref(kvi_commit_view *view);
@@ -99,19 +100,20 @@ enum kvi_commit_call_kind {
     KVI_COMMIT_FOLLOW /* only waits for the earlier calls of this node */
 };
 
-/** A call in this node's queue. The caller owns the struct, zeroes it and sets the first fields.
- *  The struct and the bytes of `ops` must stay valid until `done` is called. */
+/** A call in this node's queue. The caller owns the struct, zeroes it and sets the input fields at
+ *  its start. The struct and the bytes of `ops` must stay valid until `done` is called. */
 typedef struct kvi_commit_call {
     enum kvi_commit_call_kind kind;
     /* The timeout counts from the start of the call, and restarts when an earlier write ends. */
     uint64_t timeout_ns;
-    kvi_slice ops; /* commit_format.h */
+    kvi_slice ops; /* the operations, encoded as in commit_format.h */
     uint32_t op_count;
     bool changes;    /* some of the operations write, so the outcome can be uncertain */
-    bool wants_view; /* if the write is refused, return the view in which it was evaluated */
-    uint64_t base;   /* kvi_commit_view.position of the reads in `ops` */
-    /* Checks the reads in `ops` against the latest state of the copy. Returns KV_OK, KV_ECONFLICT,
-     * or the error of a read. Runs in a storage job. */
+    bool wants_view; /* if the write is refused, return the snapshot in which it was evaluated */
+    /* The log position (kvi_commit_view.position) at which the reads in `ops` were made. */
+    uint64_t base;
+    /* Checks the reads in `ops` against the latest state of this member's data. Returns KV_OK,
+     * KV_ECONFLICT, or the error of a read. Runs in a storage job. */
     int (*validate)(struct kvi_commit_call *call);
     /* Any thread may set this flag. It must then arrange a call of kvi_commit_log_cancel_due() on
      * the owner thread. A call that was not sent yet ends with KV_ECANCELED. A call that was sent
@@ -122,7 +124,7 @@ typedef struct kvi_commit_call {
     /* The outcome. */
     int err;
     char detail[KVI_ERROR_DETAIL_MAX];
-    kvi_commit_view *view; /* NULL, or a reference for the caller */
+    kvi_commit_view *view; /* NULL, or a snapshot to which the caller owns a reference */
     uint64_t version;      /* the version that the first write got, if it is a put; otherwise 0 */
     int64_t sum;           /* the value of the first put, if it is a number */
     bool synced;           /* a majority has the commit on disk */
@@ -132,19 +134,20 @@ typedef struct kvi_commit_call {
     uint64_t id, after;
     uint64_t begun_ns;
     int64_t begun_ms;
-    uint64_t target; /* for a read, 1 + the number of the commit to wait for; 0: not known yet */
+    /* For a read, the number of the commit to wait for, plus 1; 0: not known yet. */
+    uint64_t target;
     uint8_t validations;
-    bool chained;  /* it was sent to the current sequencer */
-    bool sent;     /* a sequencer may still admit it */
-    bool returned; /* the sequencer has sent it back for validation */
+    bool chained;  /* the request was sent to the current sequencer */
+    bool sent;     /* the call was sent, and a sequencer may still commit it */
+    bool returned; /* the sequencer has sent the call back, for this node to validate its reads */
 } kvi_commit_call;
 
 typedef struct kvi_commit_log_config {
-    kvi_cluster *cluster; /* all pointers are borrowed */
+    kvi_cluster *cluster; /* borrowed, like all pointers in this struct */
     kvi_effects *effects;
     kvi_storage *storage;
     kvi_budget *budget;
-    bool read_only; /* reads take the copy as it is, and nothing is sent or written */
+    bool read_only; /* reads use the local data as it is, and nothing is sent or written */
     bool salvaged;  /* a salvage may have dropped data from this directory */
 } kvi_commit_log_config;
 
@@ -158,7 +161,7 @@ void kvi_commit_log_close(kvi_commit_log *log);
 
 /** Does all work that is possible now. Messages and new calls only queue work for this function. */
 void kvi_commit_log_tick(kvi_commit_log *log);
-/** Returns when the tick is due, monotonic ns. */
+/** Returns the monotonic time, in ns, at which the commit log's next tick is due. */
 uint64_t kvi_commit_log_deadline(const kvi_commit_log *log);
 void kvi_commit_log_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_message *m);
 
@@ -168,15 +171,16 @@ void kvi_commit_log_cancel_due(kvi_commit_log *log);
 
 /** Returns KV_EUNAVAILABLE, with the reason, if this member knows that it cannot serve calls. */
 int kvi_commit_log_check(const kvi_commit_log *log) KVI_NODISCARD;
-/** Returns the time that a commit would have now, and its offset from the cluster's clock. */
+/** Returns the timestamp that a commit made now would get. Sets *offset_ms to its offset from the
+ *  cluster's clock. */
 int64_t kvi_commit_log_time_ms(const kvi_commit_log *log, int64_t *offset_ms);
 
 /** Returns a counter that is odd while this member refetches all data (a transfer), and even while
  *  its copy of the data is complete. Any thread may call this. */
 uint64_t kvi_commit_log_generation(const kvi_commit_log *log);
 
-/** Returns whether this member's copy is recent enough for a ring change to begin or advance (see
- *  "Ring changes" above). Requires a ring. */
+/** Returns whether this member's copy of the data is recent enough for a ring change to begin or
+ *  advance (see "Ring changes" above). Requires a ring. */
 bool kvi_commit_log_allows_plan(const kvi_commit_log *log);
 
 /** Repairs the range from `from` to `to`, both inclusive: fetches the keys in it that this node
@@ -186,9 +190,9 @@ int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
                         void (*done)(void *user, int err), void *user) KVI_NODISCARD;
 
 typedef struct kvi_commit_log_stats {
-    uint64_t applied;   /* the number of the last commit that the copy has */
-    uint64_t behind;    /* decided commits that the copy is known to lack */
-    bool serves;        /* the copy is whole, and not that of a restored member */
+    uint64_t applied; /* the number of the last commit applied to this node's data */
+    uint64_t behind;  /* number of decided commits that this member's data is known to lack */
+    bool serves; /* this member's data is complete, and the member is not in the restored state */
     uint64_t sequencer; /* the node that holds the highest known ballot; 0: none */
     uint64_t copied_bytes, timeouts;
 } kvi_commit_log_stats;

@@ -1,6 +1,7 @@
 /*
- * Writes this node's copy of the data: applies decided commits, and stores the pages of a transfer,
- * which refetches all keys from other members (commit_log.h, "Copies" and "Catching up").
+ * Writes this node's replica (its "copy") of the data: applies decided commits, and stores the
+ * pages of a transfer, which refetches all keys from other members (commit_log.h, "Copies" and
+ * "Catching up").
  *
  * One write runs at a time. It is atomic, and includes the state record. So after a crash the copy
  * is at some earlier commit, or at some earlier page of its transfer.
@@ -9,14 +10,17 @@
 
 #define AHEAD_MAX           64u
 #define AHEAD_DIVISOR       16u /* proposed commits get 1/16 of the memory budget */
-#define LOG_COMMITS         4u  /* the log keeps this many of the largest commits */
-#define LOG_COMMITS_RUNNING 32u /* the log keeps this many while all members are reachable */
-/* The last commit's entries are freed if they are larger. */
+/* The log keeps enough bytes for this many commits of the largest size. */
+#define LOG_COMMITS         4u
+/* The log keeps this many of the largest commits while all members are reachable. */
+#define LOG_COMMITS_RUNNING 32u
+/* After the last commit is applied, its entries are freed if they take more bytes than this. */
 #define ENTRIES_KEPT        ((size_t)16 << 10)
 #define PUTS_KEPT           ((size_t)64 << 10)
 #define RETRY_NS            (100 * KVI_MS_NS)
-/* The number of log offsets that are skipped after a salvage. The gap exceeds what a salvage can
- * have lost. A put's version is its position in the log, so no later put repeats a version. */
+/* The number of log offsets that are skipped after a salvage. A put's version is its position in
+ * the log. The gap is larger than the part of the log that a salvage can lose, so no later put
+ * reuses a version. */
 #define SALVAGE_GAP         (UINT64_C(1) << 40)
 
 /* --- opening ---------------------------------------------------------------------------------- */
@@ -132,8 +136,8 @@ void kvi_copy_add_proposed(kvi_commit_log *log, kvi_commit *c)
 
     if (!kvi_list_empty(&c->link) || !kvi_commits_is_whole(log))
         return;
-    /* Keep the last two proposals regardless of their size, because a proposal often brings the
-     * news that the previous one is decided. */
+    /* Keep the last two proposals regardless of their size, because this node often learns only
+     * from a proposal that the previous proposal is decided. */
     while (y->ahead_count >= AHEAD_MAX ||
            (y->ahead_count > 1 && y->ahead_bytes > log->budget->limit / AHEAD_DIVISOR))
         drop_proposed(y, KVI_LIST_FIRST(&y->ahead, kvi_commit, link));
@@ -238,7 +242,7 @@ static void free_entries(kvi_commit_log *log)
     log->copy.head = small;
 }
 
-/** Makes the state that was written the current one. */
+/** After a write to this node's copy of the data, makes the written state the current one. */
 static void advance(kvi_commit_log *log)
 {
     kvi_commit_copy *y = &log->copy;
@@ -257,7 +261,9 @@ static void advance(kvi_commit_log *log)
         y->known = y->head->summary.number;
         kvi_calls_skipped(log);
     } else if (y->writing == KVI_COPY_COMMIT) {
-        log->follower.insists = false; /* the source's answer may be older than this commit */
+        /* Stop requiring a match with follower.source, whose answer may be older than this
+         * commit. */
+        log->follower.insists = false;
         kvi_calls_applied(log, y->head, y->write.seq - y->write.count + 1);
         free_entries(log);
     }
@@ -296,8 +302,8 @@ static void written(kvi_store_write *w)
     end_write(KVI_CONTAINER_OF(w, kvi_commit_log, copy.write), w->err);
 }
 
-/** Prepares a write of up to `count` changes besides the log's records. Returns false if that has
- *  failed, which ends the write. */
+/** Prepares a write to this member's copy of the data, with up to `count` changes in addition to
+ *  the commit log's own records. On failure, ends the write and returns false. */
 static bool begin_write(kvi_commit_log *log, enum kvi_copy_write what, kvi_commit *next,
                         kvi_slice cursor, size_t count)
 {
@@ -333,8 +339,8 @@ static void submit_write(kvi_commit_log *log, bool needed)
     log->effects->ops->write(log->effects, &y->write);
 }
 
-/** Returns how many bytes of the log to keep for members that lag. The log is kept as long as
- *  sending it is cheaper than sending all data. The limit is higher while all members are
+/** Returns how many bytes of the log to keep for members that lag. The commit log is kept only up
+ *  to the size at which sending all data becomes cheaper. The limit is higher while all members are
  *  reachable, because refetching all data would fail the calls of a running member. */
 static uint64_t log_limit(kvi_commit_log *log)
 {
@@ -347,8 +353,8 @@ static uint64_t log_limit(kvi_commit_log *log)
                        kvi_lsm_size(log->lsm) / 4);
 }
 
-/** Returns the offset below which the log is deleted when commit s is applied. The log is deleted
- *  in large steps, because each step leaves a range tombstone. */
+/** Returns the offset up to which the commit log is trimmed when commit s is applied. The log is
+ *  deleted in large steps, because each step leaves a range tombstone. */
 static uint64_t trim_offset(kvi_commit_log *log, const kvi_commit_summary *s)
 {
     uint64_t trimmed = log->copy.trimmed, step = log->budget->limit / 64;

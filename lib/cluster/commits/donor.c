@@ -9,7 +9,8 @@
 #include "cluster/commits/impl.h"
 
 #define DONATIONS_MAX 4u
-#define COMMITS_MIN   ((size_t)256 << 10) /* a rate limit applies to pages, not to commits */
+/* Least size limit of an answer with commits; only pages are rate-limited. */
+#define COMMITS_MIN   ((size_t)256 << 10)
 
 typedef struct donation {
     kvi_storage_job job;

@@ -10,10 +10,12 @@
 #include "cluster/port/background.h"
 
 #define BYTES_MIN     ((size_t)4 << 10)
-/* Wait before fetching a commit, which is usually in transit. */
+/* How long to wait before fetching a missing commit, because the commit is usually in transit
+ * already. */
 #define GRACE_NS      (5 * KVI_MS_NS)
 #define POLL_NS       KVI_SECOND_NS
-#define DONORS_TRIED  2u /* donors that must lack the commits before a transfer begins */
+/* A full transfer of the data begins once this many members lack the missing commits. */
+#define DONORS_TRIED  2u
 #define MEND_FAILURES 20u
 
 static const kvi_backoff timeout_backoff = {200 * KVI_MS_NS, 4 * KVI_SECOND_NS, false};
@@ -121,7 +123,8 @@ void kvi_follower_receive(kvi_commit_log *log, uint64_t from, const kvi_wire_fet
 
 /* --- asking ----------------------------------------------------------------------------------- */
 
-/** Returns the member to ask, or 0. After a failure, the members take turns. */
+/** Returns the member from which to fetch commits, or 0. After a failure, the members are asked in
+ *  rotation. */
 static uint64_t choose_donor(const kvi_commit_log *log)
 {
     const kvi_commit_follower *f = &log->follower;
@@ -183,8 +186,8 @@ static bool is_time_to_ask(kvi_commit_log *log)
     kvi_commit_follower *f = &log->follower;
     const kvi_cluster *c = log->cluster;
 
-    /* Stop insisting on the history of f->source while that member is unreachable. Its next
-     * proposal sets f->insists again. */
+    /* While the member f->source is unreachable, stop requiring this node's commits to match that
+     * member's. That member's next proposal sets f->insists again. */
     f->insists &= kvi_members_is_reachable(log, f->source);
     if (!kvi_commits_is_whole(log) || wants_mend_page(f))
         return kvi_commits_reached(log, c->transfer.rate ? c->transfer.paid_ns : 0);
@@ -220,7 +223,8 @@ int kvi_commit_log_mend(kvi_commit_log *log, kvi_slice from, kvi_slice to,
         to = kvi_commit_copy_bound(true);
     err = kvi_buf_set(&f->mend.to, to.data, to.len);
     if (!err && last == KVI_KEYSPACE_SERIAL)
-        err = kvi_buf_append(&f->mend.to, "", 1); /* the bound of a page is exclusive */
+        /* Append a 0 byte, because a page's upper bound is exclusive. */
+        err = kvi_buf_append(&f->mend.to, "", 1);
     if (!err)
         err = kvi_buf_set(&f->mend.from, from.data, from.len);
     if (err)
@@ -319,11 +323,13 @@ static void write_page(kvi_commit_log *log)
     uint64_t number = kvi_commits_head(log)->number;
 
     f->has_page = false;
-    /* A damaged key stays unreadable even after a range delete. So a page that is older than the
-     * last range delete could revive deleted keys, and is fetched again instead. */
+    /* A damaged key stays unreadable even after a range delete. So repairing it from a page that is
+     * older than the last range delete could revive a deleted key. Such a page is fetched again
+     * instead. */
     if (f->page_mends && wants_mend_page(f) && number >= f->page_number &&
         log->copy.ranged <= f->page_number) {
-        log->copy.writing = KVI_COPY_MEND; /* no commit may come between the check and the write */
+        /* Blocks commits between the check for damaged keys and their rewrite. */
+        log->copy.writing = KVI_COPY_MEND;
         kvi_storage_job_begin(log->storage, &f->mend.job, keep_damaged, write_damaged);
     } else if (!f->page_mends && number == f->page_number) {
         kvi_copy_write_page(log, kvi_buf_slice(&f->page), kvi_buf_slice(&f->page_next));

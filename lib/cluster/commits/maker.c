@@ -1,7 +1,7 @@
 /*
  * Queues the requests at a sequencer, and has admission.c make commits of them. This file chooses
- * the rest of each commit: the commit's time, how much of the log is kept, and whether puts have
- * space (commit_log.h, "Time" and "Full disks").
+ * the rest of each commit: the commit's time, how much of the log is kept, and whether there is
+ * disk space for puts (commit_log.h, "Time" and "Full disks").
  */
 #include <stdio.h>
 
@@ -9,7 +9,8 @@
 
 #define QUEUE_DIVISOR 8u            /* waiting requests get 1/8 of the memory budget */
 #define AGE_NS        KVI_SECOND_NS /* a request that cannot be admitted is dropped after this */
-#define JUMP_MS       1000          /* a larger step of the wall clock does not count as time */
+/* A larger step of the wall clock counts as a clock change, not as elapsed time. */
+#define JUMP_MS       1000
 #define FULL_FRESH_NS (200 * KVI_MS_NS)
 #define RETRY_NS      (20 * KVI_MS_NS)
 
@@ -33,8 +34,8 @@ void kvi_maker_clear(kvi_commit_log *log)
         drop(log, KVI_CONTAINER_OF(l, kvi_submission, link));
 }
 
-/** Drops an origin's submissions from before message `id`, so that resends do not fill the
- *  queue. */
+/** Drops the queued SUBMIT messages of node `from` that are older than message `id`, so that
+ *  resends do not fill the queue. */
 static void drop_replaced(kvi_commit_log *log, kvi_list *list, uint64_t from, uint64_t id)
 {
     bool in_use = log->sequencer.building && list != &log->sequencer.arrived;
@@ -60,7 +61,8 @@ void kvi_maker_submit(kvi_commit_log *log, uint64_t from, const kvi_wire_submit 
         drop_replaced(log, &s->arrived, from, m->id);
         drop_replaced(log, &s->admission.submissions, from, m->id);
     }
-    /* Set even if the queue is full, because building a commit drops old requests. */
+    /* Set has_work even if the queue is full, because building a commit drops old requests from the
+     * queue. */
     s->has_work = true;
     if (m->requests.len == 0 || s->queued_bytes > log->budget->limit / QUEUE_DIVISOR ||
         (from != c->self && kvi_commit_check_requests(m->requests) != KV_OK))
@@ -172,7 +174,7 @@ static void begin(kvi_commit_log *log)
     a->now_ns = now_ns;
     a->full = full ? s->full : NULL;
     /* The first commit of a recovery is empty, because a commit from before the recovery can still
-     * displace it. */
+     * be decided in its place. */
     if (s->recovers) {
         a->more = true;
         return;

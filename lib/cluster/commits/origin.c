@@ -1,24 +1,25 @@
 /*
- * Advances this node's queue of calls: serves reads, sends requests, validates those that the
- * sequencer has sent back, and times calls out (commit_log.h, from "Exactly once" to "Time").
- * calls.c ends the calls that a commit decides.
+ * Advances this node's queue of calls: serves reads, sends requests, validates the transactions
+ * that the sequencer has sent back for a local check, and times calls out (commit_log.h, from
+ * "Exactly once" to "Time"). calls.c ends the calls that a commit decides.
  */
 #include <stdio.h>
 
 #include "cluster/commits/impl.h"
 #include "engine/lsm/condition.h"
 
-#define WINDOW_BYTES     ((size_t)1 << 20) /* limit for the requests that await their outcome */
+#define WINDOW_BYTES     ((size_t)1 << 20) /* limit on the total size of unanswered requests */
 #define REQUESTS_KEPT    ((size_t)64 << 10)
-#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u) /* bytes that a put gains in an entry */
+/* Bytes that a put grows by when it is written into a commit. */
+#define OP_GROWTH        (KVI_KEYSPACE_VERSION_LEN + 1u)
 #define SUMMARY_ROOM     ((size_t)128 << 10)
 #define VALIDATIONS_MAX  16u
 #define EXPIRY_SLACK_MS  10 /* how late a read may see an expiry whose exact time is not known */
-/* Replaces EXPIRY_SLACK_MS if no read waits. Other members wait this much longer than the sequencer
- * before they request a commit for an expiry. */
+/* Used instead of EXPIRY_SLACK_MS while no read is waiting. Other members wait this much longer
+ * than the sequencer before they request a commit for an expiry. */
 #define IDLE_SLACK_MS    1000
 #define READ_PATIENCE_NS (30 * KVI_MS_NS)
-#define BYTE_NS          50u /* a generous time to store a byte of a commit */
+#define BYTE_NS          50u /* a generous estimate of the time to store one byte of a commit */
 #define POLL_NS          (20 * KVI_MS_NS)
 #define PULSE_TIMEOUT_NS (5 * KVI_SECOND_NS)
 
@@ -32,7 +33,7 @@ static bool serves(const kvi_commit_log *log)
 
 /* --- giving up -------------------------------------------------------------------------------- */
 
-/** Returns KV_EUNAVAILABLE, with the reason why calls wait. */
+/** Returns KV_EUNAVAILABLE, and sets the error detail to the reason why calls are stuck. */
 static int unavailable(const kvi_commit_log *log)
 {
     const kvi_cluster *c = log->cluster;
@@ -53,7 +54,8 @@ static int unavailable(const kvi_commit_log *log)
     return kvi_error_set(KV_EUNAVAILABLE, "%s%s", why, kvi_cluster_disk_advice(c));
 }
 
-/** Fails the calls that have timed out. If `fail` is not NULL, fails all calls with its error. */
+/** Fails the calls that have timed out. If `fail` is not NULL, fails all calls with the error that
+ *  `fail` returns. */
 static void time_out(kvi_commit_log *log, int (*fail)(const kvi_commit_log *log))
 {
     kvi_origin *o = &log->origin;
@@ -116,8 +118,8 @@ void kvi_commit_log_stop(kvi_commit_log *log)
 
 /* --- reads ------------------------------------------------------------------------------------ */
 
-/** Serves the reads at the front of the queue. Returns true if the first remaining read needs a new
- *  commit. */
+/** Serves the reads at the front of the queue. Returns true if the first remaining read can be
+ *  served only after a new commit. */
 static bool serve_reads(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -184,9 +186,9 @@ static void pulse(kvi_commit_log *log)
     kvi_commit_log_begin(log, &o->pulse);
 }
 
-/** Returns whether an idle cluster needs a commit: to record a new ring epoch, to decide an
- *  accepted commit, or so that values expire. Members other than the sequencer wait longer, so that
- *  the sequencer usually acts first. */
+/** Returns whether an idle cluster needs a commit. There are three reasons: a new ring epoch must
+ *  be recorded, an accepted commit is still undecided, or values are due to expire. Members other
+ *  than the sequencer wait longer, so that the sequencer usually acts first. */
 static bool needs_idle_commit(kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -357,8 +359,8 @@ static void watch_sequencer(kvi_commit_log *log)
         o->waits_ns = o->stalled_ns = c->now_ns;
         o->resend = (kvi_retry){.due_ns = c->now_ns + resend_backoff.first_ns + usual_ns};
     }
-    /* A delay does not count towards a takeover if its cause is this node's own backlog, disk or
-     * link. */
+    /* A delay does not count towards the timeout for replacing the sequencer if its cause is this
+     * node's own backlog, disk or link. */
     if (log->follower.lags)
         o->stalled_ns = kvi_max_u64(o->stalled_ns, log->copy.applied_ns);
     if (c->disk_wait_ns >= resend_backoff.first_ns ||
@@ -379,7 +381,8 @@ static void watch_sequencer(kvi_commit_log *log)
     if (kvi_commits_reached(log, o->resend.due_ns)) {
         kvi_retry_tried(&o->resend, resend_backoff, c->now_ns);
         o->resend.due_ns += usual_ns;
-        log->follower.poll_ns = 0; /* also fetch, in case only the notice of a decision was lost */
+        /* Also fetch commits, in case the request was committed and only the notice was lost. */
+        log->follower.poll_ns = 0;
         if (is_own || !kvi_members_has_backlog(log, o->sent_to.node, 0))
             kvi_calls_unchain(log);
         kvi_commits_due(log, o->resend.due_ns);
@@ -401,8 +404,9 @@ static void submit(kvi_commit_log *log)
            KVI_CONTAINER_OF(o->unsent, kvi_commit_call, link)->kind != KVI_COMMIT_WRITE)
         o->unsent = o->unsent->next;
     if (o->unsent == &o->calls && o->chained == 0) {
-        /* If a call has timed out unanswered, keep measuring the wait. Otherwise calls with short
-         * timeouts would never cause a takeover. */
+        /* If a call has timed out unanswered, keep counting the time spent waiting for the
+         * sequencer. Otherwise calls with short timeouts would never make this node take over as
+         * the sequencer. */
         o->waits_ns = o->unanswered ? o->waits_ns : 0;
         log->sequencer.wanted = false;
     } else if (!kvi_members_quorum_is_reachable(log)) {

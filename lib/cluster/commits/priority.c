@@ -26,7 +26,7 @@ static void end(kvi_priority *p, claim *c)
     c->ended = true;
 }
 
-/** Returns the entry of a node, or else the one with the lowest rank. */
+/** Returns the node's entry in p->claims or, if it has none, the entry with the lowest rank. */
 static claim *entry_for(kvi_priority *p, uint64_t node)
 {
     claim *oldest = p->claims;
@@ -44,7 +44,8 @@ void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t h
     claim *c = entry_for(p, node);
     bool again = c->node == node && kvi_slice_eq(kvi_buf_slice(&c->key), key);
 
-    /* Keep the node's current claim, unless it is on another key and has delayed no request yet. */
+    /* A node has priority (a claim) on one key at a time. Keep its current claim, unless that claim
+     * is on another key and has delayed no request yet. */
     if (c->node == node && !c->ended && (again || c->until_ns != 0))
         return;
     end(p, c);
@@ -70,7 +71,8 @@ static bool covers(const kvi_commit_op *op, kvi_slice key)
     return kvi_slice_cmp(op->key, key) <= 0 && kvi_slice_cmp(key, op->value) < 0;
 }
 
-/** Returns whether an operation with a kind from `first` to `last` covers the claimed key. */
+/** Returns whether `ops` has an operation whose kind is between `first` and `last`, and that covers
+ *  c->key. */
 static bool meets(kvi_slice ops, uint8_t first, uint8_t last, const claim *c)
 {
     kvi_field_reader r = kvi_field_reader_of(ops);
@@ -92,8 +94,8 @@ void kvi_priority_won(kvi_priority *p, uint64_t node, kvi_slice ops)
     }
 }
 
-/* If the node that sent a request has a claim itself, on any key, the request waits only for older
- * claims. So no two nodes wait for each other. */
+/* A claim gives a node priority on a key. If the sender of a request holds a claim on any key, the
+ * request waits only for claims older than the sender's. So no two nodes wait for each other. */
 uint64_t kvi_priority_delay(kvi_priority *p, uint64_t node, kvi_slice ops, uint64_t now_ns)
 {
     while (p->count > 0) {

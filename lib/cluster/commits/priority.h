@@ -16,16 +16,18 @@
 #include "cluster/commits/commit_format.h"
 
 #define KVI_CLAIMS_MAX   8u
-#define KVI_CLAIM_NS     (10 * KVI_MS_NS) /* how long a first claim lasts, besides round trips */
+/* How long a node's first priority claim on a key lasts, in addition to round trips. */
+#define KVI_CLAIM_NS     (10 * KVI_MS_NS)
 #define KVI_CLAIM_MAX_NS (320 * KVI_MS_NS)
 
 typedef struct kvi_priority {
     struct kvi_claim {
         uint64_t node; /* 0: the entry is free */
         kvi_buf key;
-        uint64_t rank;     /* the claims on a key are served in this order */
-        uint64_t hold_ns;  /* the claim's duration, from when it is the oldest on its key */
-        uint64_t until_ns; /* when it ends; 0: it has delayed no request yet */
+        uint64_t rank; /* the claims on a key are served in this order */
+        /* How long the claim lasts, counted from when it becomes the oldest claim on its key. */
+        uint64_t hold_ns;
+        uint64_t until_ns; /* when the claim ends; 0: the claim has delayed no request yet */
         bool ended;
     } claims[KVI_CLAIMS_MAX];
     uint64_t ranks;
@@ -35,16 +37,17 @@ typedef struct kvi_priority {
 void kvi_priority_init(kvi_priority *p, const kvi_mem *mem);
 void kvi_priority_deinit(kvi_priority *p);
 
-/** Gives a node a claim on the key on which it has lost a conflict. hold_ns is the duration of a
- *  first claim. */
+/** Gives a node temporary priority (a claim) on a key on which it has lost a conflict. hold_ns is
+ *  the duration of the node's first claim on the key. */
 void kvi_priority_lost(kvi_priority *p, uint64_t node, kvi_slice key, uint64_t hold_ns);
-/** Shortens the claims that were made while network round trips took longer than now. hold_ns is
- *  the duration that a node's first claim on a key gets now. */
+/** Shortens the claims that were made when network round trips were slower. hold_ns is the current
+ *  duration of a node's first claim on a key. */
 void kvi_priority_shorten(kvi_priority *p, uint64_t hold_ns);
-/** Ends a node's claim if its admitted request, with these operations, depends on the claimed
- *  key. */
+/** Called when a node's request with these operations is admitted to a commit. Ends the node's
+ *  claim if the request depends on the claimed key. */
 void kvi_priority_won(kvi_priority *p, uint64_t node, kvi_slice ops);
-/** Returns until when a node's request must wait for another node's claim, or 0 if it need not. */
+/** Returns the time until which a node's request must wait because another node has priority on one
+ *  of its keys. Returns 0 if it need not wait. */
 uint64_t kvi_priority_delay(kvi_priority *p, uint64_t node, kvi_slice ops, uint64_t now_ns);
 
 #endif

@@ -17,14 +17,15 @@
 
 typedef struct kvi_recent_writes {
     kvi_key_pool pool;
-    /* Per key: the log offset as the note, and a put's expiry as the value (empty for a delete). */
+    /* Each key's entry has the log offset of the write as its note. Its value is the expiry of a
+     * put, or empty for a delete. */
     kvi_key_map keys;
     struct kvi_recent_range {
         kvi_slice from, to;
         uint64_t offset;
     } ranges[KVI_RECENT_RANGES_MAX];
     unsigned range_count;
-    uint64_t since; /* all writes from this log offset on are recorded, unless `full` is set */
+    uint64_t since; /* all writes from this log offset on are recorded, unless `full` is true */
     bool full;      /* a write did not fit, so no further request can be validated */
 } kvi_recent_writes;
 
@@ -33,14 +34,16 @@ void kvi_recent_init(kvi_recent_writes *r, const kvi_mem *mem, kvi_budget *budge
 void kvi_recent_deinit(kvi_recent_writes *r);
 void kvi_recent_clear(kvi_recent_writes *r, uint64_t since);
 
-/** Adds a put, a delete or a range delete, or sets `full`. */
+/** Records a put, a delete or a range delete among the recent writes. If there is no space for it,
+ *  sets r->full instead. */
 void kvi_recent_add(kvi_recent_writes *r, const kvi_commit_op *op, uint64_t offset);
 
 enum kvi_recent_found {
     KVI_RECENT_UNCHANGED,
-    KVI_RECENT_CHANGED, /* a key has a value that is newer than the offset */
+    /* A key has a value that is newer than the given offset of the commit log. */
+    KVI_RECENT_CHANGED,
     /* Keys were deleted, or their new values have expired. That is a change only if they had values
-     * at the offset. */
+     * at the log offset that was searched from. */
     KVI_RECENT_DELETED
 };
 
@@ -51,7 +54,8 @@ enum kvi_recent_found kvi_recent_find_change(const kvi_recent_writes *r, kvi_sli
                                              kvi_slice to, uint64_t offset, int64_t now_ms,
                                              kvi_slice *key);
 
-/** Returns the offset of the last put, delete or range delete of a key; 0: there is none. */
+/** Returns the commit log offset of the last put, delete or range delete of a key; 0: there is
+ *  none. */
 uint64_t kvi_recent_last_write(const kvi_recent_writes *r, kvi_slice key);
 
 #endif

@@ -15,7 +15,8 @@
 
 static const kvi_backoff resend_backoff = {50 * KVI_MS_NS, KVI_SECOND_NS, false};
 static const kvi_backoff pause_backoff = {60 * KVI_MS_NS, 2 * KVI_SECOND_NS, false};
-/* How long a takeover or a proposal may take before it starts again with a new ballot. */
+/* How long a takeover as the sequencer, or a proposal, may take before it starts again with a new
+ * ballot. */
 static const kvi_backoff patience = {2 * KVI_SECOND_NS, 30 * KVI_SECOND_NS, false};
 
 void kvi_sequencer_step_down(kvi_commit_log *log)
@@ -73,7 +74,7 @@ static bool is_asked(const kvi_commit_log *log, const kvi_commit_member *member)
 }
 
 /** Returns whether a large commit is in transit to or from a voter. If so, tells all members, so
- *  that they neither resend their requests nor take over. */
+ *  that they neither resend their requests nor try to become the sequencer. */
 static bool announce_transit(kvi_commit_log *log)
 {
     const kvi_wire_message m = request(log, KVI_WIRE_HEAD_BUSY);
@@ -168,7 +169,8 @@ static void note_furthest(struct kvi_furthest *f, uint64_t node, const kvi_wire_
     }
 }
 
-/** Takes note of a promise. Returns false if there is no memory for its commit. */
+/** Records a member's Paxos promise. Returns false if there is no memory for the accepted commit
+ *  that comes with the promise. */
 static bool note_promise(kvi_commit_log *log, uint64_t from, const kvi_wire_head_answer *m)
 {
     kvi_commit *c = NULL;
@@ -210,7 +212,8 @@ void kvi_sequencer_answered(kvi_commit_log *log, uint64_t from, const kvi_wire_h
     member->trusted = !m->state.restored;
 }
 
-/** Returns a bit for each voter that has granted the round, and whose vote counts. */
+/** Returns a bit for each voter that has granted the current Paxos round's request, and whose vote
+ *  counts. */
 static uint32_t votes(const kvi_commit_log *log)
 {
     uint32_t voters = 0;
@@ -233,8 +236,8 @@ static bool has_own_vote(const kvi_commit_log *log)
 
 /* --- states ----------------------------------------------------------------------------------- */
 
-/* This node's own promise must be on disk. Otherwise the node could reuse the ballot after a
- * crash. */
+/* Waits for a quorum of promises. This node's own promise must be on disk. Otherwise the node could
+ * reuse the ballot after a crash. */
 static void await_promises(kvi_commit_log *log)
 {
     kvi_sequencer *s = &log->sequencer;
@@ -316,8 +319,8 @@ static void await_votes(kvi_commit_log *log)
     uint32_t voters = votes(log);
 
     if (!s->proposal->decided && kvi_commits_head(log)->number < made->number) {
-        /* If all voters are lost, no vote is needed for a quorum. Still wait for this node's own
-         * vote, so that one disk has the commit. */
+        /* If all voters were declared lost, even zero votes count as a quorum. Still wait for this
+         * node's own vote, so that one disk has the commit. */
         if (!kvi_electorate_is_quorum(&log->voters, voters) || (!voters && !has_own_vote(log))) {
             send_round(log);
             return;
@@ -344,7 +347,8 @@ static void lead(kvi_commit_log *log)
      * forgotten, so the node no longer counts as restored. */
     if (s->begins_era && kvi_commits_head(log)->era == s->ballot.counter) {
         kvi_acceptor_set_restored(log, false);
-        s->recovers = false; /* a member that is restored again may have forgotten its promise */
+        /* The recovery is over; a member restored after it may have forgotten its promise. */
+        s->recovers = false;
     }
     c = kvi_maker_tick(log);
     if (c)
@@ -358,8 +362,8 @@ static bool can_lead(const kvi_commit_log *log)
            !kvi_lsm_is_broken(log->lsm) && kvi_members_quorum_is_reachable(log);
 }
 
-/** Returns whether this node is several commits behind, and catching up. A takeover would then only
- *  stall the cluster until this node's copy is current. */
+/** Returns whether this node is several commits behind, and catching up. If it took over as the
+ *  sequencer now, it would only stall the cluster until this node's copy is current. */
 static bool is_catching_up(const kvi_commit_log *log)
 {
     const kvi_commit_summary *head = kvi_commits_head(log);
@@ -398,7 +402,8 @@ static void consider_takeover(kvi_commit_log *log)
     prepare(log);
 }
 
-/** Returns whether the sequencer has to give up its ballot. */
+/** Returns whether the sequencer (the Paxos leader that orders commits) has to give up its
+ *  ballot. */
 static bool has_failed(kvi_commit_log *log)
 {
     kvi_sequencer *s = &log->sequencer;

@@ -28,7 +28,7 @@ static void send_adopted(kvi_decisions *d, uint64_t node, bool answer)
 
 /** Finds out whether all members have adopted this node's document. A voter polls the members, and
  *  any other node asks the voter that drives plans, at most once in KVI_MEMBERSHIP_REPEAT_NS.
- *  asked: this is done on behalf of another node. */
+ *  `asked` says that another node has asked this one to find out. */
 static void find_out(kvi_decisions *d, bool asked)
 {
     const kvi_ring_member *self = kvi_ring_member_of(d->cluster->ring, d->cluster->self);

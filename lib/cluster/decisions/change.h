@@ -36,7 +36,7 @@ typedef struct kvi_change {
     /* For a join, this is the address of the joining node. For other changes it is a copy of the
      * requester's address, because the requester may be gone when the change is decided. */
     char address[KVI_RING_ADDRESS_MAX + 1];
-    uint64_t logged_epoch; /* last epoch for which the requester was logged (authors.c) */
+    uint64_t logged_epoch; /* last epoch for which a log line has named the requester (authors.c) */
     /* The fields of a KVI_CHANGE_JOIN. */
     uint64_t node_id;
     uint16_t weight;
@@ -55,13 +55,14 @@ typedef struct kvi_change {
 } kvi_change;
 
 /** Makes the next ring document for the first change in the queue. *out is NULL if the newest
- *  document has the change already. An error is the answer to the requester. */
+ *  document has the change already. A returned error is sent to the node that requested the
+ *  change. */
 int kvi_change_apply(kvi_decisions *d, const kvi_change *c, kvi_ring **out) KVI_NODISCARD;
 
-/** Sets c->address to that of the requester. */
+/** Sets c->address to the address of the node that requested the change. */
 void kvi_authors_note(const kvi_decisions *d, kvi_change *c);
-/** Logs which node has requested a change. Called before its document `next` is proposed, because
- *  afterwards another voter may complete the proposal. */
+/** Logs which node has requested a change. Called before `next`, the ring document with the change,
+ *  is proposed, because afterwards another voter may complete the proposal. */
 void kvi_authors_log(const kvi_decisions *d, kvi_change *c, const kvi_ring *next);
 
 #endif

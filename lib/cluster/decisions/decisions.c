@@ -49,7 +49,8 @@ void kvi_decisions_adopted(kvi_decisions *d)
     kvi_abandon_adopted(d);
     kvi_advance_adopted(d);
     d->missed_at = d->cluster->now_ns + KVI_MISSED_PERIOD_NS;
-    /* Check the members' addresses again, because the new document may lack recent moves. */
+    /* Check the members' addresses again, because the new document may lack recent address
+     * changes. */
     d->addresses_at = d->cluster->now_ns + KVI_ADDRESSES_PERIOD_NS;
 }
 

@@ -35,10 +35,11 @@ typedef struct kvi_decisions kvi_decisions;
  *  answer to a local request. Neither calls back into decisions/. */
 typedef struct kvi_decisions_outlet {
     void *user;
-    /** Starts to adopt a decided document; kvi_propose_adopted() gets the result. KV_ENOMEM,
+    /** Starts to adopt a decided ring document; kvi_propose_adopted() gets the result. KV_ENOMEM,
      *  KV_EBUSY: not possible now. KV_EUNAVAILABLE: the document removes this node. */
     int (*decided)(void *user, kvi_slice document);
-    /** Takes the answer to a change that this node has both requested and decided. */
+    /** Receives the answer to a ring change that this node has requested, and has then decided
+     *  itself as a voter. */
     void (*answered)(void *user, const kvi_wire_change_answer *answer);
 } kvi_decisions_outlet;
 
@@ -46,7 +47,7 @@ typedef struct kvi_decisions_outlet {
  *  before the next attempt, to allow for competing proposers and slow disks (propose.c). */
 typedef struct kvi_contest {
     uint64_t epoch;
-    unsigned defeats;      /* attempts that some voters have granted, and others refused */
+    unsigned defeats;      /* number of attempts with a split vote: some granted, some refused */
     bool granted, refused; /* whether any voter has granted, or has refused, the last attempt */
     bool late;             /* a vote has arrived after its attempt was given up */
     uint64_t highest;      /* the highest ballot counter seen in a refusal */
@@ -57,7 +58,7 @@ typedef struct kvi_contest {
 /** The ring document that this voter proposes as the next one (propose.c). */
 typedef struct kvi_proposal {
     uint64_t epoch; /* the epoch that Paxos is deciding; 0: no proposal is in progress */
-    kvi_buf wanted; /* the document, encoded */
+    kvi_buf wanted; /* the encoded ring document that this node wants to have decided */
     uint64_t voters[KVI_RING_VOTERS_MAX];
     uint32_t voter_count;
     kvi_paxos_proposer paxos;
@@ -90,11 +91,12 @@ typedef struct kvi_plan_state {
     uint64_t bytes_done, bytes;
     uint64_t partitions_done, partitions;
     uint32_t ring_partitions, splits;
-    uint64_t stored;    /* estimated bytes in the stores of all members */
-    uint64_t rate;      /* kv_options.transfer_rate of this node, filled in by the caller */
-    uint32_t blockers;  /* number of members that the next stage waits for */
-    uint64_t waits_for; /* if blockers is not 0: the member that is the root cause (obstacle.c) */
-    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: the reason, for a person */
+    uint64_t stored;   /* estimated bytes in the stores of all members */
+    uint64_t rate;     /* kv_options.transfer_rate of this node, filled in by the caller */
+    uint32_t blockers; /* number of members that the plan's next stage waits for */
+    /* If blockers is not 0: the member that is the root cause of the wait (obstacle.c). */
+    uint64_t waits_for;
+    char why[KVI_BLOCKER_TEXT_MAX]; /* if blockers is not 0: the reason, as readable text */
 } kvi_plan_state;
 
 struct kvi_decisions {
@@ -105,7 +107,7 @@ struct kvi_decisions {
     kvi_watermarks *watermarks;
     const kvi_mover *mover; /* moves partitions; NULL if the store has no network */
     kvi_decisions_outlet outlet;
-    kvi_peer_part reports; /* locates the kvi_peer_reports in each peer (impl.h) */
+    kvi_peer_part reports; /* where each kvi_peer stores its kvi_peer_reports (impl.h) */
     uint64_t adopted_at;   /* when this node adopted its current ring document */
 
     /* Deciding on changes, as a voter. */
@@ -115,28 +117,35 @@ struct kvi_decisions {
         uint64_t node;
         char address[KVI_RING_ADDRESS_MAX + 1], error[KVI_ERROR_DETAIL_MAX];
     } refused_join; /* the last join that was refused */
+    /* The last member that was removed because its libkv release is too old, and the time before
+     * which it may not rejoin. */
     struct {
         uint64_t node, until_ns;
-    } too_old; /* the last member removed for a too old release, and until when it may not rejoin */
+    } too_old;
     kvi_proposal proposal;
-    kvi_list votes; /* Paxos requests held until this node has adopted the epoch before theirs */
+    /* Paxos requests for an epoch N, held until this node has adopted epoch N - 1. */
+    kvi_list votes;
     /** The number of vote requests in progress, and how many of them are waiting for the disk. */
     uint32_t vote_count, votes_unsynced;
-    kvi_buf voted; /* the record of this node's last vote; empty: there is none */
+    /* The stored record of this node's last Paxos vote on a ring document; empty: there is none. */
+    kvi_buf voted;
 
     /* Collecting reports, and advancing plans. */
     uint64_t advance_at;       /* next check of the members' progress; UINT64_MAX: none is needed */
     uint64_t poll_until;       /* until this time the node asks all members for their progress */
     uint64_t collect_until;    /* until when to poll the members that lack this node's document */
     uint64_t check_reports_at; /* when to check the reports that have arrived; UINT64_MAX: never */
-    uint64_t moving_epoch;     /* epoch for which this node has told the members to move data */
+    /* The ring epoch in which this node last told the members to start moving data. */
+    uint64_t moving_epoch;
     /** The id of the plan in progress (0: none), and the epoch of the first document with that plan
      *  that this node has adopted. */
     uint64_t plan, plan_epoch;
     uint64_t log_blocked_at; /* the earliest time to log again which member a plan waits for */
     uint64_t ask_adopted_at; /* next time to ask if all members have this node's document */
     uint64_t adopt_tried_at; /* when this node last tried to adopt a document */
-    int adopt_err; /* the error of the last attempt to adopt a document, while it is reported */
+    /* The error of the last attempt to adopt a document, kept for as long as this node reports
+     * it. */
+    int adopt_err;
     struct {
         int err; /* the error with which the disk has failed (own_disk.c); KV_OK: it works */
         uint64_t sync, sync_seen_at; /* id of the running sync or 0, and when it was first seen */
@@ -145,12 +154,14 @@ struct kvi_decisions {
     /* Abandoning plans. */
     uint64_t hostage_ns, silent_ns; /* KVI_ABANDON_HOSTAGE_NS and _SILENT_NS; tests shorten them */
     uint64_t watched_at;            /* when the members were last checked */
-    /* Since this time, this voter has not been suspended, and has always reached a majority of the
-     * voters. Failures of members count towards abandoning a plan only from this time on. */
+    /* Since this time, this voter has run without being suspended, and could always reach a
+     * majority of the voters. Failures of members count towards abandoning a plan only from this
+     * time on. */
     uint64_t watch_since;
-    /** The member whose failure made this voter propose to abandon the plan. */
+    /** The member whose failure made this voter propose to abandon the ring change in progress. */
     uint64_t abandoned_for;
-    uint64_t turned_plan; /* id of the plan in progress if its reads have ever cut over; else 0 */
+    /* Id of the plan in progress if it has ever switched reads to the new owners; else 0. */
+    uint64_t turned_plan;
 
     /* When each regular check of the members is next due; UINT64_MAX: there is nothing to check. */
     uint64_t gone_members_at; /* next check of the members without data */
@@ -177,7 +188,7 @@ void kvi_decisions_forget_cluster(kvi_decisions *d);
 
 /* --- the voters ------------------------------------------------------------------------------- */
 
-/** Returns true if a majority of the voters is reachable, this node included if it is one. */
+/** Returns true if a majority of the voters is reachable, counting this node if it is a voter. */
 bool kvi_voters_reach_majority(const kvi_decisions *d);
 /** Checks that the voters that are not dead make up a majority. Otherwise pings the dead ones, and
  *  returns KV_EUNAVAILABLE. */
@@ -201,14 +212,15 @@ int kvi_changes_queue_plan(kvi_decisions *d, uint64_t from, const kvi_wire_plan 
 /** Makes the next ring document for a change. *out: NULL if there is nothing to change. */
 typedef int kvi_change_decide(const kvi_decisions *d, kvi_ring **out);
 
-/** Queues a change that no node has requested, unless it is queued already. decide() makes its
- *  document, and is called again whenever another document was decided first. KV_EBUSY,
- *  KV_ENOMEM. */
+/** Queues a ring change on this voter's own initiative, unless it is queued already. decide() makes
+ *  the new ring document, and is called again whenever another document was decided first.
+ *  KV_EBUSY, KV_ENOMEM. */
 int kvi_changes_queue_own(kvi_decisions *d, kvi_change_decide *decide) KVI_NODISCARD;
 /** Counts a node that was not allowed to join. The reason for the refusal is taken from the
  *  thread's error detail. */
 void kvi_changes_count_refused_join(kvi_decisions *d, uint64_t node, kvi_slice address);
-/** Answers queued changes until one needs a new document, and proposes that document. */
+/** Answers queued change requests until one needs a new ring document, and proposes that
+ *  document. */
 void kvi_changes_decide_next(kvi_decisions *d);
 /** Returns true if a request declares a member lost, and then sets *node. */
 bool kvi_plan_declares_lost(const kvi_wire_plan *plan, uint64_t *node);
@@ -216,24 +228,27 @@ bool kvi_plan_declares_lost(const kvi_wire_plan *plan, uint64_t *node);
 /* --- proposing a document, and voting on it --------------------------------------------------- */
 
 void kvi_propose_receive_vote(kvi_decisions *d, uint64_t from, const kvi_wire_vote *vote);
-/** Returns true if this voter has decided on the document that is being adopted. */
+/** Returns true if the ring document that is being adopted was decided by this voter's own
+ *  proposal. */
 bool kvi_propose_is_decided(const kvi_decisions *d);
-/** Takes note that the adoption of a document, from any source, has ended with err. */
+/** Takes note that the adoption of a ring document has ended with err, whichever node the document
+ *  came from. */
 void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document);
 extern const kvi_timer kvi_propose_timer;
 
-/** Reads the record of this node's last vote. KV_ECORRUPT, KV_EIO. */
+/** Reads the record of this node's last Paxos vote on a ring document. KV_ECORRUPT, KV_EIO. */
 int kvi_vote_open(kvi_decisions *d, kvi_lsm *lsm) KVI_NODISCARD;
 void kvi_vote_receive_propose(kvi_decisions *d, uint64_t from, const kvi_wire_propose *propose);
-/** Votes on the requests that were waiting for the previous document. Called when the write of a
- *  document has ended. */
+/** Votes on the requests that were waiting for this node to adopt the previous epoch's ring
+ *  document. Called when the write of a document has ended. */
 void kvi_vote_resume(kvi_decisions *d);
 
 /* --- the progress of the members -------------------------------------------------------------- */
 
 /** Returns the number of members that the next document of a plan has to wait for, and sets *out to
  *  one of them. Members that were declared lost or replaced while absent do not count. `steps` are
- *  the steps of a new plan; members that these steps would give up do not count either. */
+ *  the steps of a new plan; members that these steps would remove as lost or absent do not count
+ *  either. */
 uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *steps,
                                    uint32_t count, kvi_blocker *out);
 /** Writes a text for a person: which member holds up the plan, why, and what can be done. Returns
@@ -242,7 +257,7 @@ uint64_t kvi_obstacle_explain(const kvi_decisions *d, const kvi_blocker *blocker
                               size_t size);
 /** Reports how far the plan in progress has got. Requires a ring. */
 void kvi_progress_state(const kvi_decisions *d, kvi_plan_state *out);
-/** Asks all members for their progress at once, and then repeatedly for KVI_CHANGE_AGE_NS. */
+/** Asks all members for their progress immediately, and then repeatedly for KVI_CHANGE_AGE_NS. */
 void kvi_progress_poll_now(kvi_decisions *d);
 /** Returns true if all reachable members have reported their progress since since_ns. */
 bool kvi_progress_all_reported(const kvi_decisions *d, uint64_t since_ns);
@@ -260,29 +275,31 @@ void kvi_advance_receive_unreached(kvi_decisions *d, uint64_t from,
 void kvi_advance_receive_condition(kvi_decisions *d, uint64_t from,
                                    const kvi_wire_condition *condition);
 void kvi_advance_adopted(kvi_decisions *d);
-/** Asks the members for their progress, and checks whether the plan can advance. */
+/** The timer that asks the members for their progress, and checks whether the plan can advance. */
 extern const kvi_timer kvi_advance_timer;
 
 /** Returns true if the ring is so large that this node asks for the members' progress through
  *  delegates, each of which relays for a group of members. */
 bool kvi_delegates_are_used(const kvi_decisions *d);
-/** Forwards a PROGRESS_VIA, if this node is the relay (delegate) of a group of members. Returns
- *  false if the message is for this node itself. */
+/** Forwards a PROGRESS_VIA message, if this node is the relay (delegate) of a group of members.
+ *  Returns false if the message is for this node itself. */
 bool kvi_delegates_pass_on(kvi_decisions *d, uint64_t from, const kvi_wire_message *msg);
 
 void kvi_adopted_by_all_receive(kvi_decisions *d, uint64_t from, const kvi_wire_adopted *adopted);
-/** When kvi_cluster.asks_adopted_by_all is set, finds out if all members have this node's epoch. */
+/** The timer that finds out whether all members have adopted this node's ring epoch. It runs when
+ *  kvi_cluster.asks_adopted_by_all is set. */
 extern const kvi_timer kvi_adopted_by_all_timer;
 
 /* --- regular checks of the members ------------------------------------------------------------ */
 
-/** Schedules an update of the ring document if member `node` is alive at another address. */
+/** Schedules an update of the ring document if member `node` is alive at an address other than the
+ *  one in the document. */
 void kvi_addresses_changed(kvi_decisions *d, uint64_t node);
 /** Announces the new address of this restored node again. Members ignored the announcement while
  *  the node was isolated (identity/probation.h). */
 void kvi_addresses_announce(kvi_decisions *d);
-/** The timer that pings the members after this node has moved, and proposes a document with the
- *  members' new addresses. */
+/** The timer that pings the members after this node's address has changed, and proposes a document
+ *  with the members' new addresses. */
 extern const kvi_timer kvi_addresses_timer;
 
 /** Handles a FORMER message, in which a joining member reports its directory's former node id. */
@@ -296,8 +313,8 @@ extern const kvi_timer kvi_missed_timer;
 
 /** Returns true if the member has no data, and is not going to get any. */
 bool kvi_gone_members_is_client(const kvi_ring *ring, const kvi_ring_member *member);
-/** Starts the check for members to remove at once, because a member runs a release that is too
- *  old. */
+/** Called when a member runs a release that is too old. Immediately starts the check for members
+ *  that should be removed. */
 void kvi_gone_members_refused(kvi_decisions *d);
 extern const kvi_timer kvi_gone_members_timer;
 

@@ -83,7 +83,7 @@ static bool is_gone(const kvi_decisions *d, const kvi_ring_member *member)
            is_replaced(d, member);
 }
 
-/** Lists the members to remove, at most as many as one document can remove. Returns their
+/** Lists the members to remove, at most as many as one ring document can remove. Returns their
  *  number. */
 static uint32_t find_gone(const kvi_decisions *d, kvi_ring_step steps[KVI_RING_STEPS_MAX])
 {
@@ -130,8 +130,8 @@ static const kvi_ring_member *find_ended(const kvi_decisions *d)
     const kvi_ring_member *member = kvi_ring_members(d->cluster->ring, &count);
 
     for (uint32_t i = 0; i < count; i++, member++) {
-        /* A member with weight need not be declared lost while no plan is in progress, because the
-         * next plan can replace it. */
+        /* A member that owns data need not be declared lost while no plan is in progress, because
+         * the next plan can replace it. */
         bool replaceable = member->weight > 0 && !kvi_ring_target(d->cluster->ring);
 
         if (!member->lost && !replaceable &&
@@ -157,8 +157,8 @@ static int decide_ended(const kvi_decisions *d, kvi_ring **out)
 }
 
 /** Updates when each member without data was last alive. Returns true if any member may have to be
- *  removed, now or later. blind: this node was suspended or reaches no majority, so all members
- *  without data count as alive. */
+ *  removed, now or later. `blind` says that this node was suspended or reaches no majority. All
+ *  members without data then count as alive. */
 static bool note_clients(kvi_decisions *d, bool blind)
 {
     uint32_t count;

@@ -27,20 +27,20 @@
 #include "cluster/wire/message.h"
 
 enum kvi_join_level {
-    KVI_JOIN_ANY,    /* any version: the proof equals the challenge */
-    KVI_JOIN_STRONG, /* the node reads ring format 4; it sets bit 0, which the challenge lacks */
+    KVI_JOIN_ANY,    /* a node of any release: the proof equals the challenge */
+    KVI_JOIN_STRONG, /* the node reads ring format 4; its proof is the challenge with bit 0 set */
     /* The node reads ring format 5. The challenge comes with KV_ENOTSUP, and the proof is the
      * challenge with bit 1 flipped. */
     KVI_JOIN_SPLIT,
     /* The node reads ring format 6. The challenge comes with KV_EFORMAT, and the proof is the
      * challenge with bit 1 flipped. */
     KVI_JOIN_POLICY,
-    /* The node reads ring format 7, and has the mode KV_SERIALIZABLE. The challenge comes with
-     * KV_ELAYOUT, and the proof is the challenge with bit 1 flipped. */
+    /* The node reads ring format 7, and has the mode KV_SERIALIZABLE. The answer that carries the
+     * challenge has the error KV_ELAYOUT, and the proof is the challenge with bit 1 flipped. */
     KVI_JOIN_SERIALIZABLE
 };
 
-/** Returns the level, that is, the support for ring formats, that a joining node must prove. */
+/** Returns the level of support for ring formats that a node must prove in order to join. */
 enum kvi_join_level kvi_join_level_of(const kvi_ring *ring);
 
 /** Returns the value, never 0, with which a node proves that it receives messages at `address`.
@@ -48,7 +48,7 @@ enum kvi_join_level kvi_join_level_of(const kvi_ring *ring);
 uint64_t kvi_join_proof(const kvi_ring *ring, enum kvi_join_level level, uint64_t node_id,
                         const char *address);
 
-/** Returns the answer that asks a node for this proof. */
+/** Returns the JOIN_ANSWER that challenges a joining node to send `proof`. */
 kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proof);
 
 /** Returns the proof for a challenge that this node has received. If the node is KV_SERIALIZABLE
@@ -56,7 +56,7 @@ kvi_wire_join_answer kvi_join_challenge(enum kvi_join_level level, uint64_t proo
 uint64_t kvi_join_respond(const kvi_wire_join_answer *challenge, bool serializable);
 
 /** Checks the proof that a node has sent. KV_ENOTSUP: the node has echoed the challenge unchanged,
- *  so its version is too old. KV_ENOTFOUND: the proof is not for this level. Does not set the
+ *  so its version is too old. KV_ENOTFOUND: the proof is not the one for `level`. Does not set the
  *  thread's error detail. */
 int kvi_join_check(enum kvi_join_level level, uint64_t proof, uint64_t sent) KVI_NODISCARD;
 

@@ -1,5 +1,5 @@
 /*
- * Names what holds up a plan, and what the operator can do about it.
+ * Describes what holds up a plan (a ring change), and what the operator can do about it.
  *
  * The member that the next stage waits for is often not the cause. It may wait for a donor, and
  * that donor for a third member. So the text names the end of the chain, by these rules:
@@ -52,7 +52,7 @@ static uint64_t add_node(text *t, uint64_t node)
 /* --- the members that may be the cause -------------------------------------------------------- */
 
 typedef struct suspects {
-    uint64_t silent;   /* an unreachable member that plans must wait for */
+    uint64_t silent;   /* an unreachable member that ring changes must wait for */
     uint64_t bad_disk; /* a member whose disk has failed or hangs */
     uint64_t failing;  /* a member that reports an error */
     uint64_t restored; /* a member that was restored from a backup */
@@ -97,8 +97,8 @@ static suspects find_suspects(const kvi_decisions *d, const kvi_blocker *blocker
     return s;
 }
 
-/** Returns true if strong keys or commits may have no quorum without the members that were replaced
- *  while absent. */
+/** Returns true if keys of strong keyspaces, or the commit log, may have no quorum without the
+ *  members that were replaced while absent. */
 static bool needs_missed(const kvi_ring *ring, const suspects *s)
 {
     uint32_t count, gone = s->missing;

@@ -105,9 +105,9 @@ static int decide_abort(const kvi_decisions *d, const kvi_wire_plan *plan, kvi_r
     return kvi_ring_abort(ring, out);
 }
 
-/** Returns true if a ring document has moved the plan's reads back to the old owners, but a
- *  reachable member has not yet reported having that document. That member may still read from the
- *  new owners. */
+/** Returns true if a ring document has moved the reads of a ring change back to the old owners, but
+ *  a reachable member has not yet reported having that document. That member may still read from
+ *  the new owners. */
 static bool is_turning_back(const kvi_decisions *d)
 {
     const kvi_ring *ring = d->cluster->ring;
@@ -132,8 +132,8 @@ int kvi_plan_lose(const kvi_decisions *d, uint64_t node, kvi_ring **out)
     return kvi_error_set(KV_EUNAVAILABLE, "a change of the ring is being undone; try again");
 }
 
-/** Refuses to declare a member lost that is still reachable, because a lost member can never
- *  return. */
+/** Refuses to declare a member lost while the member is still reachable, because a lost member can
+ *  never return. */
 static int check_lost(const kvi_decisions *d, const steps *s)
 {
     for (uint32_t i = 0; i < s->count; i++) {

@@ -23,8 +23,8 @@ static void own_report(const kvi_decisions *d, kvi_report *out)
         out->progress.complete = false;
     } else if (!kvi_ring_target(ring) && d->cluster->disk_is_low &&
                d->cluster->disk_is_low(d->cluster->user)) {
-        /* Outside a plan, report a full disk, so that the next join gives this member no further
-         * replicas (advance.c). */
+        /* While no plan is in progress, report a full disk, so that the next join gives this member
+         * no further replicas (advance.c). */
         out->progress.complete = false;
         out->progress.err = KV_ENOSPC;
     }
@@ -66,14 +66,16 @@ static bool is_unfit_owner(const kvi_decisions *d, const kvi_ring_member *member
             (report->store_err && kvi_ring_is_newcomer(ring, member)));
 }
 
-/** Returns true if a new plan could give data to a member whose release is not known yet. */
+/** Returns true if a new plan could give data to a member whose software version is not known
+ *  yet. */
 static bool may_be_too_old(const kvi_decisions *d, const kvi_ring_member *member)
 {
     return member->weight == 0 && !kvi_ring_target(d->cluster->ring) &&
            !kvi_features_has(d->local, member->node_id, KVI_FEATURES);
 }
 
-/** Returns true if a plan with these steps would give a member its first weight. */
+/** Returns true if a plan with these steps would give weight, and so partitions, to a member that
+ *  has none yet. */
 static bool gets_weight(const kvi_ring_member *member, const kvi_ring_step *steps, uint32_t count)
 {
     bool gets = member->wanted > 0;
@@ -119,7 +121,7 @@ uint32_t kvi_progress_find_blocker(const kvi_decisions *d, const kvi_ring_step *
         else
             continue;
         blockers++;
-        /* Prefer a member that lacks the current document as the blocker to return. */
+        /* Of the blocking members, preferably report one that lacks the current ring document. */
         if (blockers == 1 || blocker.why < out->why)
             *out = blocker;
     }

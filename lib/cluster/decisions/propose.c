@@ -17,7 +17,7 @@
  *
  * Each attempt is a synced write on every voter. On slow disks, attempts that come faster than the
  * votes only lengthen the queues, and no round ever ends. So a voter proposes nothing while its own
- * votes wait for its disk. After voting for another voter's proposal, a voter leaves that proposal
+ * votes wait for its disk. After voting for another voter's proposal, a voter gives that proposal
  * time to finish. The timeout of a round grows with the duration of this voter's syncs, and with
  * each attempt whose votes arrived too late.
  */
@@ -147,7 +147,7 @@ void kvi_propose_adopted(kvi_decisions *d, int err, kvi_slice document)
     if (epoch < p->epoch) {
         p->decided = false;
         if (p->voter_count == 1)
-            end(d, err); /* the only voter could not write the document */
+            end(d, err); /* the only voter could not write the ring document to its disk */
         else
             try_later(d);
         return;
@@ -228,7 +228,8 @@ static void advance(kvi_decisions *d, enum kvi_paxos_next next)
     }
 }
 
-/** Returns true if votes of this node wait for its disk. The proposal then continues later. */
+/** Returns true if votes of this node are still being synced to disk. The proposal then continues
+ *  later. */
 static bool awaits_own_disk(kvi_decisions *d)
 {
     if (d->votes_unsynced > 0)
@@ -348,8 +349,8 @@ int kvi_propose(kvi_decisions *d, const kvi_ring *next, uint64_t deadline,
     if (err)
         return err;
     memcpy(p->voters, voters, p->voter_count * sizeof *voters);
-    /* Paxos runs in the register of the next epoch, even if the document skips to a higher epoch
-     * after a restore (skip.h). */
+    /* Use the Paxos instance of the next epoch, even if the document skips to a higher epoch after
+     * a restore (skip.h). */
     p->epoch = kvi_ring_epoch(d->cluster->ring) + 1;
     p->deadline = deadline;
     p->done = done;

@@ -34,12 +34,13 @@
 enum kvi_gossip_kind {
     KVI_GOSSIP_PING = 1,
     KVI_GOSSIP_PONG = 2,
-    KVI_GOSSIP_PING_REQUEST = 3, /* asks the receiver to ping the subject */
-    KVI_GOSSIP_NACK = 4,         /* from a relay: the subject has not answered yet. It shows that
+    /* Asks the receiver to ping the node that the message names as its subject. */
+    KVI_GOSSIP_PING_REQUEST = 3,
+    KVI_GOSSIP_NACK = 4,        /* from a relay: the subject has not answered yet. It shows that
                                     the relay itself is reachable */
-    KVI_GOSSIP_SYNC = 5,         /* carries a digest of the sender's records, for a comparison */
-    KVI_GOSSIP_SYNC_ANSWER = 6,  /* the records that differ, and the answering node's digest */
-    KVI_GOSSIP_TELL = 7          /* records; needs no answer */
+    KVI_GOSSIP_SYNC = 5,        /* carries a digest of the sender's records, for a comparison */
+    KVI_GOSSIP_SYNC_ANSWER = 6, /* the records that differ, and the answering node's digest */
+    KVI_GOSSIP_TELL = 7         /* carries records, and needs no answer */
 };
 
 enum {

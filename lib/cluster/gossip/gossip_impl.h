@@ -22,8 +22,8 @@
 
 /** Upper bound of the local health multiplier. */
 #define KVI_GOSSIP_HEALTH_MAX           4u
-/* A record of this node is ignored as false if its incarnation exceeds the real one by more than
- * this. */
+/* A gossip record about this node is ignored as false if its incarnation exceeds the real one by
+ * more than this. */
 #define KVI_GOSSIP_INCARNATION_LEAP_MAX 65536u
 
 /** The timeouts of a ping, as fractions of the period. FIRST applies until a round trip has been
@@ -34,13 +34,13 @@
 #define KVI_GOSSIP_TIMEOUT_MAX(period)   ((period) / 2)
 #define KVI_GOSSIP_TIMEOUT_RELAY(period) ((period) / 4)
 
-/** The least time from suspicion to death, in periods; log2(members) / 2 is added. The time doubles
- *  while no other node confirms the suspicion. */
+/** The least time from suspicion to death, in gossip periods. log2(members) / 2 periods are added
+ *  to it. The time is twice as long while no other node confirms the suspicion. */
 #define KVI_GOSSIP_SUSPICION_PERIODS 3u
 
 /** A suspect is pinged in the last KVI_GOSSIP_LAST_PERIODS periods before it is declared dead. The
- *  ping fetches a refutation that may still be queued behind other records. At most
- *  KVI_GOSSIP_LAST_PINGS suspects are pinged per period. */
+ *  answer brings the suspect's refutation, which may otherwise still be queued behind other gossip
+ *  records. At most KVI_GOSSIP_LAST_PINGS suspects are pinged per period. */
 #define KVI_GOSSIP_LAST_PERIODS 3u
 #define KVI_GOSSIP_LAST_PINGS   4u
 
@@ -66,39 +66,43 @@
 #define KVI_GOSSIP_SUSPENDED_PERIODS 1u
 
 /** A ping or pong carries the heartbeats of up to MESSAGE_BEATS other members. With more than
- *  BEATS_MEMBERS members it carries none, because each member's turn would come too rarely. */
+ *  BEATS_MEMBERS members it carries none, because each member's heartbeat would be sent too
+ *  rarely. */
 #define KVI_GOSSIP_MESSAGE_BEATS 8u
 #define KVI_GOSSIP_BEATS_MEMBERS 64u
 
 /** Each node that learns a record sends it KVI_GOSSIP_RECORD_SENDS_MIN + log2(members) / 2 times.
- *  Nodes that still miss the record get it by comparing digests. */
+ *  Nodes that still lack the record get it by comparing digests. */
 #define KVI_GOSSIP_RECORD_SENDS_MIN 4u
 
-/** Limit of queued records per message. */
+/** The most records that one message takes from the queue of records to spread. */
 #define KVI_GOSSIP_MESSAGE_RECORDS_MAX 128u
 
 /** The search for a random live member gives up after this many draws. */
 #define KVI_GOSSIP_PICK_DRAWS 16u
 
-/** Of the messages allowed per period, this many are reserved for exchanges that this node starts.
- *  Answers may use the rest; once half of the rest is used, answers carry no records. */
+/** Of the messages that this node may send per gossip period, this many are reserved for exchanges
+ *  that this node starts. Answers may use the rest; once half of the rest is used, answers carry no
+ *  records. */
 #define KVI_GOSSIP_PERIOD_OWN 12u
 
-/** The most neighbours that are pinged in every period (wards). Further wards wait their turn. */
+/** Wards are the neighbours that a node should ping in every period. At most this many are treated
+ *  as wards. Further ones wait their turn in the regular probing order. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
 /** In a large cluster, a node sends a member's change of state at once, ahead of its regular
  *  messages, at most this many times per period. */
 #define KVI_GOSSIP_PERIOD_PUSHES 3u
 
-/** In a large cluster, a node sends digests with fewer parts once its records have neither changed
- *  nor differed from those of other nodes for this number of periods. */
+/** In a large cluster, a node sends coarser digests after this many calm periods. A period is calm
+ *  if the node's member records neither change nor differ from those of other nodes. */
 #define KVI_GOSSIP_CALM_PERIODS 8u
 
 /** An entry of the list of neighbours, which is kept in the order of probing. */
 typedef struct kvi_gossip_near {
     uint64_t node;
-    uint64_t pinged_ns; /* when the node got its extra ping in the last period; 0: it got none */
+    /* When this neighbour was sent an extra ping in the last period; 0: it was sent none. */
+    uint64_t pinged_ns;
     bool ward;
 } kvi_gossip_near;
 
@@ -113,9 +117,11 @@ typedef struct kvi_gossip_relay {
 typedef struct kvi_gossip_probe {
     uint64_t node; /* 0: no probe is running */
     uint64_t start_ns, indirect_ns;
-    uint64_t reported_beat; /* the target's heartbeat, as known at the start */
+    uint64_t reported_beat; /* the probed node's heartbeat, as known when the probe began */
     uint32_t seq;
-    uint32_t asked, nacks; /* the relays that were asked, and their nacks */
+    /* `asked`: number of nodes asked to ping the target indirectly; `nacks`: their negative
+     * answers. */
+    uint32_t asked, nacks;
     bool answered, indirect;
 } kvi_gossip_probe;
 
@@ -124,15 +130,15 @@ struct kvi_gossip {
     kvi_gossip_table table;
     kvi_rng rng;
     uint64_t node_id, session_id;
-    /** Another session of this node, with an id below this value, stops the current session only if
-     *  that other session proves to be still running (kvi_gossip_insist()). */
+    /** If another session of this node has an id below this value, the current session stops only
+     *  if that other session proves that it still runs (kvi_gossip_insist()). */
     uint64_t insists_below;
-    uint64_t rival;         /* the other session of this node that this one last refuted */
+    uint64_t rival; /* the last other session with this node's id that this session has refuted */
     uint32_t rival_returns; /* how often `rival` has come back with a greater incarnation */
     uint32_t incarnation;
     uint32_t wanted; /* the greatest incarnation that may be on the disk; never decreases */
-    /** The deadline for the incarnation `wanted` to become durable. It applies only while `wanted`
-     *  has not been announced. */
+    /** The deadline for the incarnation `wanted` to become durable. The deadline applies only until
+     *  gossip has announced `wanted`. */
     uint64_t wanted_until_ns;
     char *address;
     size_t address_len;
@@ -155,7 +161,9 @@ struct kvi_gossip {
     /** Counts for this period: messages to nodes that are no neighbours, immediate reports of a
      *  member's change of state, and requests for missing records. */
     uint32_t sent_distant, pushes, fetches;
-    uint32_t differed; /* the last period in which a record changed or a digest differed */
+    /* The last gossip period in which a record changed, or another node's digest differed from this
+     * one's. */
+    uint32_t differed;
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
     uint32_t relays_end; /* the relays from this index on are free */
@@ -170,8 +178,8 @@ static inline bool kvi_gossip_is_distant(const kvi_gossip *g, const kvi_gossip_s
     return g->neighbour_count > 0 && !s->neighbour;
 }
 
-/** Returns true if the cluster is large, and this node's records have lately neither changed nor
- *  differed from those of other nodes. Its digests then have fewer parts. */
+/** Returns true if the cluster is large, and this node's gossip records have lately neither changed
+ *  nor differed from those of other nodes. This node's gossip digests then have fewer parts. */
 static inline bool kvi_gossip_is_calm(const kvi_gossip *g)
 {
     return g->neighbour_count > 0 && g->period - g->differed > KVI_GOSSIP_CALM_PERIODS;
@@ -209,8 +217,8 @@ enum kvi_gossip_merge_result {
 };
 
 /** Merges a record into the table. second_hand: the record comes from a comparison of digests, and
- *  may be old. A reported death then only starts a suspicion, even of a member that this node does
- *  not ping itself. */
+ *  may be old. If such a record reports a member as dead, the member only becomes suspected, even
+ *  if this node does not ping it. */
 enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
                                               bool second_hand, const kvi_gossip_port *port);
 
@@ -221,7 +229,7 @@ void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip
  *  that have been dead for KVI_GOSSIP_FORGET_NS. */
 void kvi_gossip_expire_suspicions(kvi_gossip *g, const kvi_gossip_port *port);
 
-/** Restarts each suspicion, because this node was suspended. */
+/** Restarts the timeout of each suspected member. Called after this node was suspended. */
 void kvi_gossip_restart_suspicions(kvi_gossip *g);
 
 void kvi_gossip_report_state(const kvi_gossip_slot *s, const kvi_gossip_port *port);
@@ -232,8 +240,11 @@ typedef struct kvi_gossip_outgoing {
     enum kvi_gossip_kind kind;
     uint32_t seq;
     uint64_t subject;
-    bool answer; /* an answer, which is dropped first near the period's limit of messages */
-    bool fetch;  /* a request for missing records; its only limit is KVI_GOSSIP_PERIOD_FETCHES */
+    /* The message is an answer; answers are dropped first as the period's message limit nears. */
+    bool answer;
+    /* A request for missing records; such requests are limited only by
+     * KVI_GOSSIP_PERIOD_FETCHES. */
+    bool fetch;
     /** A message with another node's digest, or NULL. A digest has one hash sum for each group of
      *  members. The outgoing message carries this node's records of the groups whose sums
      *  differ. */
@@ -245,12 +256,12 @@ void kvi_gossip_send(kvi_gossip *g, kvi_gossip_slot *s, uint64_t node, const cha
                      const kvi_gossip_outgoing *letter, const kvi_gossip_port *port);
 
 /** Pings a member outside the probing order, at most once per period. If the member is suspected or
- *  dead, the ping carries that record, so that the member can refute it. */
+ *  dead, the ping carries that state, so that the member can refute it. */
 void kvi_gossip_ping_now(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
 
 bool kvi_gossip_differs(const kvi_gossip *g, const kvi_gossip_message *m);
 
-/** Returns a random live member with an address, other than `except`, and prefers neighbours.
+/** Returns a random live member with an address, other than `except`. Prefers gossip neighbours.
  *  Returns NULL if none was found. */
 kvi_gossip_slot *kvi_gossip_pick(kvi_gossip *g, uint64_t except);
 

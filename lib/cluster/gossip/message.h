@@ -49,19 +49,21 @@ static inline uint32_t kvi_gossip_sum(const kvi_gossip_message *m, uint32_t i)
     return kvi_get_u32(m->sums + (size_t)i * KVI_GOSSIP_SUM_LEN);
 }
 
-/** Writes one message, in this order: begin, sums, beats, records, finish. */
+/** Writes one gossip message. The calls come in this order: begin, sums, heartbeats, records,
+ *  finish. */
 typedef struct kvi_gossip_writer {
     uint8_t *start, *at;
     uint8_t *end;   /* end of the space for sections; the space for the checksum follows */
     uint8_t *count; /* position of the current section's count */
 } kvi_gossip_writer;
 
-/** Starts a message in buf, which has cap bytes, at least KVI_GOSSIP_MESSAGE_MIN: header and sender
- *  always fit. */
+/** Starts a message in buf, which has cap bytes, at least KVI_GOSSIP_MESSAGE_MIN, so that the
+ *  header and the sender's record always fit. */
 void kvi_gossip_write_begin(kvi_gossip_writer *w, uint8_t *buf, size_t cap,
                             const kvi_gossip_message *header);
 
-/** Writes all sums, or none if they do not fit. count is 0 or a power of two. */
+/** Writes all `count` hash sums of the digest, or none if they do not fit. count is 0 or a power of
+ *  two. */
 void kvi_gossip_write_sums(kvi_gossip_writer *w, const uint32_t *sums, uint32_t count);
 
 void kvi_gossip_write_beats(kvi_gossip_writer *w);

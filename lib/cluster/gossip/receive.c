@@ -1,16 +1,17 @@
 /*
- * Incoming messages, and the signs of life that other traffic gives. See gossip_impl.h.
+ * Handles incoming gossip messages, and treats other traffic from a member as a sign of life. See
+ * gossip_impl.h.
  */
 #include "cluster/gossip/gossip_impl.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
 
 /* Where the answers to a message go: normally to the sender's known address. If the sender has no
- * slot, or the slot has another session or address, they go to the address that the message names.
- * So a node that runs on an old copy of a directory gets the answer, and learns of the newer
- * session. */
+ * slot in the gossip table, or its slot has another session or address, the answers go to the
+ * address that the message names. So a node that runs on an old copy of a directory gets the
+ * answer, and learns of the newer session. */
 typedef struct reply_to {
-    kvi_gossip_slot *slot; /* NULL: the sender could not be added */
+    kvi_gossip_slot *slot; /* NULL: the sender could not be added to the table of members */
     uint64_t node;
     const char *address;
     char named[KVI_GOSSIP_ADDRESS_MAX + 1];
@@ -81,7 +82,8 @@ static void take_pong(kvi_gossip *g, const kvi_gossip_message *m, kvi_gossip_slo
         from->misses = 0;
     if (m->seq == 0)
         return;
-    if (direct && from && from->probe_seq == m->seq) { /* a late pong is measured, too */
+    /* Measure the round trip even if the pong is late. */
+    if (direct && from && from->probe_seq == m->seq) {
         measure(from, g->now_ns - from->probe_ns);
         from->probe_seq = 0;
     }
@@ -114,13 +116,15 @@ static void ping_for(kvi_gossip *g, const kvi_gossip_message *m, const reply_to 
         reply(g, to, &nack, port);
         return;
     }
-    if (relay == &g->relays[g->relays_end]) /* the first free relay is never after relays_end */
+    /* Extend the used part of `relays` if this slot was just past it. */
+    if (relay == &g->relays[g->relays_end])
         g->relays_end++;
     relay->for_node = to->node;
     relay->for_seq = m->seq;
     relay->target = s->node;
     relay->seq = ping.seq = kvi_gossip_next_seq(g);
-    /* The nack must arrive before the period of the requesting node ends. */
+    /* If the target stays silent, this node's negative answer must reach the requesting node before
+     * that node's gossip period ends. */
     relay->due_ns = g->now_ns + kvi_min_u64(kvi_gossip_timeout_ns(g, s),
                                             KVI_GOSSIP_TIMEOUT_RELAY(g->period_ns));
     kvi_gossip_send(g, s, s->node, s->address, &ping, port);
@@ -140,7 +144,8 @@ static void fetch(kvi_gossip *g, kvi_gossip_slot *sender, const kvi_gossip_port 
         kvi_gossip_send(g, s, s->node, s->address, &sync, port);
 }
 
-/* Answers a message. fresh: the message brought the first record of some member. */
+/* Answers a message. fresh: the message had a gossip record of a member for which this node had
+ * none. */
 static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, bool fresh,
                 const kvi_gossip_port *port)
 {
@@ -167,9 +172,9 @@ static void act(kvi_gossip *g, const kvi_gossip_message *m, const reply_to *to, 
     case KVI_GOSSIP_SYNC_ANSWER:
         if (!kvi_gossip_differs(g, m))
             break;
-        /* While its records agree with those of other nodes, this node sends coarse digests. One
-         * hash sum of a coarse digest covers more records than an answer can hold, so ask again
-         * with a full digest. */
+        /* While its records agree with those of other nodes, this node sends coarse digests, which
+         * have few hash sums. Each such sum covers more records than an answer can hold, so ask
+         * again with a full digest. */
         fresh |= kvi_gossip_is_calm(g);
         g->differed = g->period;
         more.kind = m->kind == KVI_GOSSIP_SYNC ? KVI_GOSSIP_SYNC_ANSWER : KVI_GOSSIP_TELL;

@@ -21,8 +21,8 @@ static kvi_gossip_record record_of(const kvi_gossip_slot *s)
     return r;
 }
 
-/* Returns the number of parts of an outgoing digest: one for about eight members, or the minimum if
- * no records have differed lately. */
+/* Returns the number of parts of an outgoing digest: about one for every eight members, or the
+ * minimum if no records have differed lately. */
 static uint32_t parts_reported(const kvi_gossip *g)
 {
     uint32_t n = 4;
@@ -34,7 +34,8 @@ static uint32_t parts_reported(const kvi_gossip *g)
     return n;
 }
 
-/* Returns the hash sum of one part of the digest, including this node's own record. */
+/* Returns the hash sum of one part of the gossip digest, including this node's own gossip
+ * record. */
 static uint32_t own_sum(const kvi_gossip *g, uint32_t part)
 {
     uint32_t sum = g->table.sums[part];
@@ -85,7 +86,8 @@ static void write_beats(kvi_gossip *g, kvi_gossip_writer *w)
     }
 }
 
-/* Writes the records of the parts whose sums differ, starting at a random part. */
+/* Writes the member records of those parts of the digest whose sums differ from the sums in m.
+ * Starts at a random part. */
 static void write_differing(kvi_gossip *g, kvi_gossip_writer *w, const kvi_gossip_message *m)
 {
     uint32_t sums[KVI_GOSSIP_SUMS_MAX];
@@ -125,7 +127,7 @@ static void write_queued(kvi_gossip *g, kvi_gossip_writer *w)
         s->sends++;
         sent[n++] = s;
     }
-    /* Requeue the sent records only now, so that none is in the message twice. */
+    /* Requeue the sent records only now, so that no record appears in the message twice. */
     for (uint32_t i = 0; i < n; i++)
         kvi_gossip_table_requeue(t, sent[i], limit);
 }
@@ -145,9 +147,9 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
     write_queued(g, w);
 }
 
-/* Returns the counter of this period that a message is charged to. Distant nodes have their own
- * counter, because hundreds of them may contact a node that has just restarted. With a shared
- * limit, that node could not answer the probes of its neighbours. */
+/* Returns the counter to which a message is charged, to limit the messages per gossip period.
+ * Distant nodes have their own counter, because hundreds of them may contact a node that has just
+ * restarted. With a shared limit, that node could not answer the probes of its neighbours. */
 static uint32_t *counter_of(kvi_gossip *g, const kvi_gossip_slot *to,
                             const kvi_gossip_outgoing *letter)
 {

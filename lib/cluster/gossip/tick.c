@@ -1,6 +1,6 @@
 /*
- * The period: evaluates the last probe, starts the next one, and does the other work that is due.
- * See gossip_impl.h.
+ * The work of each gossip period: evaluates the last probe, starts the next one, and does the other
+ * work that is due. See gossip_impl.h.
  */
 #include "cluster/gossip/gossip_impl.h"
 #include "system/base/check.h"
@@ -24,7 +24,7 @@ void kvi_gossip_set_time(kvi_gossip *g, uint64_t now_ns)
     g->now_ns = now_ns;
     if (now_ns <= g->tick_ns + KVI_GOSSIP_SUSPENDED_PERIODS * g->period_ns)
         return;
-    /* Answers may have arrived and been lost while this node was suspended. */
+    /* While this node was suspended, it may have missed the answers to its probes. */
     kvi_gossip_restart_suspicions(g);
     g->probe.node = 0;
     memset(g->relays, 0, sizeof g->relays);
@@ -90,13 +90,14 @@ static void conclude_probe(kvi_gossip *g, const kvi_gossip_port *port)
         s->spared = false;
         return;
     }
-    /* If there was no relay, or a relay is silent too, the fault probably lies with this node. */
+    /* If no other node could be asked to ping the target, or an asked node is silent too, the fault
+     * probably lies with this node. */
     if (p->asked == 0)
         be_worse(g, s->state == KVI_GOSSIP_ALIVE);
     else if (p->nacks < p->asked)
         be_worse(g, 1);
     /* If other nodes have heard from the target since the probe began, do not suspect it. This
-     * excuses only one failed probe in a row. */
+     * exception does not apply to a second failed probe in a row. */
     if (s->reported_beat > p->reported_beat && !s->spared) {
         s->spared = true;
         return;
@@ -189,7 +190,8 @@ static void compare_with_one(kvi_gossip *g, const kvi_gossip_port *port)
         kvi_gossip_send(g, s, s->node, s->address, &sync, port);
 }
 
-/* Returns true if a member is not alive. Of a large cluster, only the neighbours count. */
+/* Returns true if some member is not alive. In a large cluster, only this node's gossip neighbours
+ * are checked. */
 static bool misses_member(const kvi_gossip *g)
 {
     const kvi_gossip_table *t = &g->table;
@@ -202,9 +204,9 @@ static bool misses_member(const kvi_gossip *g)
     return false;
 }
 
-/* Returns true if a seed is to be pinged in this period. A missing member may have moved, and then
- * only a seed may know its address. All nodes have the same few seeds. So the nodes that can reach
- * each other take turns, and together send about one ping per period. */
+/* Returns true if a seed is to be pinged in this period. A missing member may have changed its
+ * address, and then only a seed may know its address. All nodes have the same few seeds. So the
+ * nodes that can reach each other take turns, and together send about one ping per period. */
 static bool seed_is_due(const kvi_gossip *g)
 {
     if (g->table.alive == 0 || misses_member(g))

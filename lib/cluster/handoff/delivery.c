@@ -23,9 +23,9 @@ typedef struct replay {
     uint64_t token;
     uint64_t weight; /* bytes that this delivery adds to owner->active_bytes */
     bool drop;       /* the hint is discarded instead of delivered */
-    int64_t made_ms; /* with `drop`: a hint that was renewed after this time is kept */
+    int64_t made_ms; /* with `drop`: the hint is still kept if it was renewed after this time */
     kvi_buf key, physical;
-    kvi_buf sent;        /* the object that was read */
+    kvi_buf sent;        /* the object that was read from the store, to be sent */
     uint64_t generation; /* the tombstone generation of `sent` (replica/stored/generations.h) */
     kvi_store_read read;
     uint64_t id; /* key in all->replays; 0: no answer is expected */
@@ -145,9 +145,9 @@ static int send_object(replay *p)
     kvi_replica *r = p->all->replica;
     kvi_wire_object object = {p->space, kvi_buf_slice(&p->key), kvi_buf_slice(&p->sent)};
     const kvi_hint_owner *o = p->owner;
-    /* Tell the owner whether more hints follow, so that it can postpone anti-entropy until they
-     * have arrived. Hints that keep failing do not count, because anti-entropy has to repair their
-     * keys. */
+    /* Tell the hint's target node whether more hints follow, so that it can postpone anti-entropy
+     * until they have arrived. Hints that keep failing do not count, because anti-entropy has to
+     * repair their keys. */
     bool more = o->count > o->active && o->retry.tries <= 1;
     int err = kvi_apply_send(r, o->node, p->id, p->token, p->generation, &object,
                              more ? KVI_WIRE_APPLY_BACKLOG : KVI_WIRE_APPLY_HANDOFF);
@@ -183,7 +183,8 @@ static void object_read(kvi_store_read *read)
         give_up(p, read->err);
     } else if (read->err == KV_ENOTFOUND) {
         kvi_buf_clear(&p->sent);
-        settle(p); /* no object to deliver: delete the hint, unless one was written since */
+        /* No object to deliver: delete the hint, unless an object was written meanwhile. */
+        settle(p);
     } else if (p->sent.len == 0) {
         give_up(p, KV_ECORRUPT);
     } else {

@@ -21,7 +21,7 @@ enum kvi_delivery_outcome {
     KVI_DELIVERY_DISCARDED, /* the hint is deleted without a delivery */
     KVI_DELIVERY_POSTPONED, /* the hint stays: the object has changed, or the owner is away */
     KVI_DELIVERY_BUSY,      /* the owner has refused the object with KV_EBUSY */
-    KVI_DELIVERY_FAILED     /* another refusal, no answer, or a local error */
+    KVI_DELIVERY_FAILED     /* a refusal other than KV_EBUSY, no answer, or a local error */
 };
 
 /** Reports the outcome of a delivery, after the delivery was freed. If a delivery fails at once,
@@ -46,7 +46,8 @@ void kvi_deliveries_tick(kvi_deliveries *all);
 /** Returns true if hints can be delivered to o now. Requires a ring. */
 bool kvi_delivery_is_possible(const kvi_cluster *c, const kvi_hint_owner *o);
 
-/** Delivers the hint with this physical key, whose object has `bytes` bytes. KV_ENOMEM. */
+/** Delivers the hint with this physical key, whose object has `bytes` bytes. Fails with
+ *  KV_ENOMEM. */
 int kvi_delivery_begin(kvi_deliveries *all, kvi_hint_owner *o, kvi_slice physical, uint64_t bytes)
     KVI_NODISCARD;
 /** Deletes the hint without delivering it, unless it was renewed after made_ms. KV_ENOMEM. */

@@ -9,7 +9,7 @@
 #include "system/base/hash.h"
 
 /* The record holds two hashes, each 0 if unset. OLD_ADDRESS is the hash of the node's address in
- * the backup's ring document. SEPARATED_AT is that of the directory and address at which
+ * the backup's ring document. SEPARATED_AT is the hash of the directory and address at which
  * KV_NEW_CLUSTER was applied. */
 enum { OLD_ADDRESS, SEPARATED_AT, NUMBERS };
 

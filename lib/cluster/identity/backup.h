@@ -29,13 +29,13 @@ typedef struct kvi_backup_options {
 } kvi_backup_options;
 
 /** Encodes the record that marks the store as opened from a backup. If the ring document changes,
- *  also encodes it to `ring`, which otherwise stays empty. The caller writes both in one batch.
- *  KV_ENOTFOUND: the directory is in no cluster. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+ *  also encodes the new document to `ring`, which otherwise stays empty. The caller writes both in
+ *  one batch. KV_ENOTFOUND: the directory is in no cluster. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_backup_encode(kvi_lsm *lsm, const kvi_mem *mem, const kvi_backup_options *ask,
                       uint8_t record[KVI_RECORD_BACKUP_LEN], kvi_buf *ring) KVI_NODISCARD;
 
-/** Sets *out to true if the directory is a backup of a node that had this address, and was opened
- *  at another address. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+/** Sets *out to true if the directory is a backup that was taken from a node at `address`, but
+ *  opened at another address. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_backup_is_from(kvi_lsm *lsm, const kvi_mem *mem, const char *address, bool *out)
     KVI_NODISCARD;
 

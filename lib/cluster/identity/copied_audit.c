@@ -25,7 +25,8 @@ struct kvi_copied_audit {
     uint32_t partition_count;
     uint32_t open; /* partitions for which no node of their preference list has answered */
     bool needs_senior, has_answers;
-    uint32_t senior_rounds; /* rounds left to ask the silent members older than the copy */
+    /* Rounds left to ask silent members that already had data when the copy was made. */
+    uint32_t senior_rounds;
     uint32_t round, next_partition, pending; /* pending: members that this round waits for */
 };
 
@@ -185,7 +186,8 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
     if (!awaits_seniors(s, true) && (s->needs_senior || s->open == 0))
         return false;
     (void)kvi_ring_members(s->ring, &members);
-    for (uint32_t i = 0; i < s->partition_count + members; i++) /* clears s->members too */
+    /* Also clears the flag in s->members, which follows s->partitions in memory. */
+    for (uint32_t i = 0; i < s->partition_count + members; i++)
         s->partitions[i] &= (uint8_t)~PENDING;
     s->round++;
     s->next_partition = s->pending = 0;
@@ -194,17 +196,18 @@ bool kvi_copied_audit_ask(kvi_copied_audit *s)
 }
 
 /* Marks the partitions of `range` as stale if a member's tombstone generation is higher than this
- * store's. `epoch` is the epoch in which the member raised its generation. A range that s->ring
- * lacks comes from a later split of the partitions. Such a range is skipped, because no tombstone
- * collection can have completed since this node was added to the ring. */
+ * store's. `epoch` is the epoch in which the member raised its generation. If s->ring has no such
+ * range, the range comes from a later split of the partitions. Such a range is skipped, because no
+ * tombstone collection can have completed since this node was added to the ring. */
 static void compare_generation(kvi_copied_audit *s, uint32_t range, uint64_t generation,
                                uint64_t epoch)
 {
     const kvi_ring *ring = s->ring;
     const kvi_ring_member *original = kvi_ring_member_of(ring, s->port.original);
-    /* If the copy's original was removed, it may have raised its generation without telling any
-     * member, so equal numbers prove nothing. Assume that tombstones were collected if the
-     * generation rose after the directory was copied. */
+    /* The original is the node whose directory was copied. If it was removed, it may have raised
+     * its tombstone generation without telling any member, so equal generations prove nothing.
+     * Assume that tombstones were collected if the generation rose after the directory was
+     * copied. */
     bool unseen = (!original || original->lost) && epoch > kvi_ring_epoch(s->copied);
     uint64_t first, last;
 

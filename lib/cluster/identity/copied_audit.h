@@ -31,12 +31,14 @@
 #include "cluster/ring/ring.h"
 
 #define KVI_COPIED_AUDIT_WINDOW 8u /* most replicas that are asked at a time */
-/* The audit asks all members that had data when the directory was copied. After the first of these
- * members has answered, the silent ones are asked this many more times. */
+/* The audit, which finds the stale partitions of a copied directory, asks all members that had data
+ * when the directory was copied. After the first of these members has answered, the silent ones are
+ * asked this many more times. */
 #define KVI_COPIED_AUDIT_ROUNDS 4u
 
-/* An answer is a list of (range, generation) items. An item with this bit in its range holds an
- * epoch instead: the one in which the next item's generation was raised. */
+/* An answer is a list of (range, generation) items. If this bit is set in an item's range, the item
+ * holds an epoch in place of a generation. It is the epoch in which the next item's generation was
+ * raised. */
 #define KVI_COPIED_AUDIT_EPOCH (UINT32_C(1) << 31)
 
 typedef struct kvi_copied_audit_port {
@@ -58,7 +60,7 @@ int kvi_copied_audit_new(const kvi_mem *mem, const kvi_ring *ring, const kvi_rin
 /** Frees s, which may be NULL. */
 void kvi_copied_audit_free(kvi_copied_audit *s);
 
-/** Returns the document whose partitions the audit is about. It lives as long as the audit. */
+/** Returns the ring document whose partitions are audited. It lives as long as the audit. */
 const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
 
 /** Asks for the tombstone generations that are still missing, choosing other members than last
@@ -66,13 +68,15 @@ const kvi_ring *kvi_copied_audit_ring(const kvi_copied_audit *s);
  *  that had data when the directory was copied, but no such member is left. */
 bool kvi_copied_audit_ask(kvi_copied_audit *s);
 
-/** Takes the list of a GENERATIONS answer, and asks further members. Ignores a node that was not
- *  asked. Returns true if this was the last answer that was missing. */
+/** Processes the list of tombstone generations in a member's GENERATIONS answer, and asks further
+ *  members. Ignores a node that was not asked. Returns true if this was the last answer that was
+ *  missing. */
 bool kvi_copied_audit_take(kvi_copied_audit *s, uint64_t from, kvi_slice list);
 
 bool kvi_copied_audit_has_answers(const kvi_copied_audit *s);
 
-/** Returns true if the answers so far require that the data of a partition be deleted. */
+/** Returns true if the other nodes' answers so far require that the data of a partition be
+ *  deleted. */
 bool kvi_copied_audit_is_stale(const kvi_copied_audit *s, uint32_t partition);
 
 #endif

@@ -63,8 +63,8 @@ static bool ask(kvi_identity *me, const kvi_ring *ring)
 }
 
 /** Appends to `list` the tombstone generations of a partition and of the ranges that it was split
- *  from. To avoid repeats, a range is listed only with its first partition, and only if its
- *  generation is above that of its parent. */
+ *  from. To avoid repeats, a range is listed only in the call for its first partition, and only if
+ *  its generation is above that of its parent. */
 static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list)
 {
     uint64_t token = kvi_ring_first_token(me->cluster->ring, partition), last;
@@ -80,8 +80,8 @@ static int list_ranges(const kvi_identity *me, uint32_t partition, kvi_buf *list
             me->local->port->generation_epoch(me->local->user, me->cluster->ring, range);
         uint8_t item[2 * KVI_WIRE_GENERATION_LEN];
 
-        /* The epoch in which the generation was raised is unknown (0) if that happened before this
-         * node's last restart. Report an upper bound instead. */
+        /* If the tombstone generation was raised before this node's last restart, the epoch of that
+         * raise is unknown (0). Report an upper bound instead. */
         if (epoch == 0)
             epoch = me->opened_epoch ? me->opened_epoch : kvi_ring_epoch(me->cluster->ring);
         kvi_put_u32(item, range | KVI_COPIED_AUDIT_EPOCH);
@@ -138,7 +138,8 @@ typedef struct deletion_space {
 
 typedef struct deletion {
     kvi_identity *me;
-    uint8_t *stale; /* by partition: the kinds of keyspaces in which it must be deleted */
+    /* For each partition, the kinds of keyspaces whose data in that partition must be deleted. */
+    uint8_t *stale;
     unsigned bits;
     deletion_space *spaces;
     uint32_t space_count, at;
@@ -207,8 +208,8 @@ static void put_range(deletion *s, uint32_t i)
 
 /** Lists the key ranges to delete besides user data: the hints, Merkle trees and reports, which
  *  belong to the original node. The tombstone generations are kept. The commit log and data of a
- *  KV_SERIALIZABLE member are kept too, because they are valid at any member, and may be the only
- *  ones left. */
+ *  KV_SERIALIZABLE member are kept too, because they are valid at any member, and may be the last
+ *  surviving copy. */
 static int own_ranges(deletion *s)
 {
     static const uint32_t bounds[] = {KVI_KEYSPACE_HINTS, KVI_KEYSPACE_GENERATIONS,
@@ -304,8 +305,8 @@ static bool is_removed(const kvi_identity *me)
 
 /** Returns true if the original node has handed a partition's data over to another owner. If the
  *  original was replaced, declared lost or removed, only the ring document in the copied directory
- *  can show a handover. That document shows one if it has a plan that removes the original, and
- *  reads have already cut over to the new owners. */
+ *  can show a handover. That document shows a handover if it has a plan that removes the original,
+ *  and reads have already cut over to the new owners. */
 static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit);
@@ -319,9 +320,9 @@ static bool was_passed_on(const kvi_identity *me, uint32_t partition)
 }
 
 /** Returns true if the partition has the same owner now as when the directory was copied. That
- *  owner must not be the node whose directory was copied, and must not be declared lost. The copied
- *  node then held at most a surplus replica, from before the replication factor was lowered to
- *  1. */
+ *  owner must not be the node whose directory was copied, and must not be declared lost. If all
+ *  this holds, the copied node had at most a surplus replica, left from a time when the replication
+ *  factor was above 1. */
 static bool has_same_other_owner(const kvi_identity *me, uint32_t partition)
 {
     const kvi_ring *ring = kvi_copied_audit_ring(me->copy.audit), *then = me->copy.ring;
@@ -346,9 +347,9 @@ static uint32_t mark_stale(deletion *s, bool original_runs)
     return count;
 }
 
-/** If this directory may have the only copy of a stale partition, searches the keyspaces with one
- *  replica for data. Returns KV_OK if there is data or it cannot be read, KV_ENOTFOUND if there is
- *  none, and KVI_AGAIN while the search runs. */
+/** If this directory may have the only copy of an outdated partition, checks whether any keyspace
+ *  with only one replica has data here. Returns KV_OK if there is data or it cannot be read,
+ *  KV_ENOTFOUND if there is none, and KVI_AGAIN while the search runs. */
 static int find_only_copy(const kvi_identity *me, const kvi_ring *ring)
 {
     uint32_t partitions = UINT32_C(1) << kvi_ring_bits(kvi_copied_audit_ring(me->copy.audit));

@@ -38,8 +38,8 @@ int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, ui
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/* Reads the records that identify the directory. If one is missing, its numbers are 0, which is
- * also the kvi_lsm_copy() of a directory that is not a checkpoint. */
+/* Reads the records that identify the directory. The numbers of a missing record are 0.
+ * kvi_lsm_copy() also returns 0 for a directory that is not a checkpoint. */
 static int read_directory(kvi_lsm *lsm, const kvi_mem *mem, kvi_directory *out)
 {
     uint64_t numbers[2] = {0, 0}, birth_mark = 0;
@@ -68,7 +68,7 @@ int kvi_directory_read_ring(kvi_lsm *lsm, const kvi_mem *mem, kvi_ring **out)
 
 typedef struct directory {
     uint64_t copy, birth_mark; /* its current kvi_lsm_copy() and kvi_lsm_birth_mark() */
-    bool gone;                 /* its node was removed from the cluster */
+    bool gone;                 /* the directory's node was removed from the cluster */
 } directory;
 
 static bool marks_differ(const kvi_directory *o, const directory *here)
@@ -87,7 +87,8 @@ static bool is_copy(const kvi_ring *ring, const kvi_directory *o, const kvi_dire
 }
 
 /* Returns true if an earlier session stopped as a duplicate of another node. Such a session leaves
- * the bitwise complement of kvi_lsm_copy() in the record, as a marker (duplicate.c). */
+ * the bitwise complement of kvi_lsm_copy() in the directory's identity record, as a marker
+ * (duplicate.c). */
 static bool was_called_a_copy(const kvi_directory *o, const directory *here)
 {
     return here->copy == ~o->copy;
@@ -120,7 +121,8 @@ static int decide(const kvi_ring *ring, const kvi_os_env *env, const kvi_directo
     if (ring)
         (void)kvi_ring_members(ring, &members);
     if (!ring || (self && self->weight > 0))
-        o->former = 0; /* the former id is needed only until the new one has weight in the ring */
+        /* The former id is needed only until the new node id has weight in the ring. */
+        o->former = 0;
     if (ask->restored && o->former && !self)
         id->node_id = o->former;
     if (ask->restored ||

@@ -7,7 +7,7 @@
  *    (copied_data.c).
  * 2. A directory counts as a copy in these cases. (a) kvi_lsm_copy() is not the recorded number: a
  *    checkpoint has made the directory, or a salvage has dropped some of its files. (b) The node
- *    has recorded that another one runs with the same identity (duplicate.c). (c) Both the
+ *    has recorded that another node runs with the same identity (duplicate.c). (c) Both the
  *    directory's creation time, kvi_lsm_birth_mark(), and the node's address differ from the
  *    recorded ones. This finds copies that were made in other ways. A new address alone proves
  *    nothing, because a node may return at any address. If the old or the new creation time is
@@ -35,40 +35,49 @@
 #include "cluster/ring/ring.h"
 
 /* The value that is recorded as birth_mark if the file system keeps no creation times, or the store
- * does not listen. It differs from 0, which means that the store was never opened with a
- * network. */
+ * does not listen on the network. It differs from 0, which means that the store was never opened
+ * with a network. */
 #define KVI_DIRECTORY_NO_MARK 1u
 
 /** The directory that the node's identity belongs to. The fields from `salvaged` on describe the
  *  current session, and are not stored. */
 typedef struct kvi_directory {
-    uint64_t copy; /* kvi_lsm_copy() as recorded; if it differs now, the directory is a copy */
-    /* The node id that this directory had before it was recognized as a copy; 0: none. It is kept
-     * until the new node has weight in the ring (decisions/missed.c). */
+    /* The saved value of kvi_lsm_copy(); if the present value differs, the directory is a copy. */
+    uint64_t copy;
+    /* The node id that this directory had before the directory was found to be a copy of another;
+     * 0: none. It is kept until the new node has weight in the ring (decisions/missed.c). */
     uint64_t former;
-    uint64_t birth_mark; /* the creation time from kvi_lsm_birth_mark(), in a record of its own */
-    bool salvaged; /* node `former` cannot return: this is its own directory, after a salvage */
+    /* The creation time from kvi_lsm_birth_mark(), stored in a separate record. */
+    uint64_t birth_mark;
+    /* This is the salvaged directory of node `former` itself, not a copy, so that node cannot
+     * return. */
+    bool salvaged;
     /* True if this directory is a copy of a ring's only member, and its seeds have not yet had time
-     * to report that the cluster has grown. Meanwhile `copy` and `birth_mark` are still those of
-     * the original. */
+     * to report that the cluster has grown. Meanwhile `copy` and `birth_mark` still have the values
+     * of the original directory. */
     bool unchecked;
-    bool needs_new_uuid; /* an `unchecked` copy at a new address still has the old cluster UUID */
-    uint64_t own_birth_mark; /* this directory's creation time; birth_mark after the check */
+    /* This `unchecked` copy runs at a new address, but still has the old cluster's UUID. */
+    bool needs_new_uuid;
+    /* This directory's creation time; becomes birth_mark once the copy is checked. */
+    uint64_t own_birth_mark;
 } kvi_directory;
 
 typedef struct kvi_directory_options {
     const char *address; /* where other nodes reach this one; NULL: it does not listen */
     bool restored;       /* KV_RESTORED: the node keeps its identity, even in a copied directory */
-    bool rejoins;        /* KV_REJOIN: even a copy of the only member gets a new identity */
-    bool client;         /* KV_CLIENT: the store has a network, even without an address */
+    /* KV_REJOIN: even a copied directory of the cluster's only member gets a new identity. */
+    bool rejoins;
+    bool client; /* KV_CLIENT: the store has a network, even without an address */
 } kvi_directory_options;
 
 /** Decides whether the new session keeps the node id in *id, which is from kvi_identity_next(), and
- *  replaces it if not. The caller writes *out together with *id. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
+ *  replaces the id if not. The caller writes *out together with *id. KV_ECORRUPT, KV_EIO,
+ *  KV_ENOMEM. */
 int kvi_directory_check(kvi_lsm *lsm, const kvi_os_env *env, const kvi_directory_options *ask,
                         kvi_node_identity *id, kvi_directory *out) KVI_NODISCARD;
 
-/** Reads a record of `count` numbers. Leaves them unchanged if there is no record. */
+/** Reads `count` numbers from the node's metadata record named `letter`. Leaves `numbers` unchanged
+ *  if that record does not exist. */
 int kvi_directory_read_numbers(kvi_lsm *lsm, const kvi_mem *mem, char letter, uint64_t *numbers,
                                size_t count) KVI_NODISCARD;
 /** Reads the ring document. Sets *out to NULL if the directory belongs to no cluster yet. */

@@ -13,7 +13,8 @@
 #include "cluster/identity/identity.h"
 #include "system/base/error.h"
 
-#define LOG_PERIOD_NS KVI_MINUTE_NS /* least time between two log lines about the other node */
+/* Least time between two log lines about the other node that has this node's id. */
+#define LOG_PERIOD_NS KVI_MINUTE_NS
 
 static void written(kvi_record_write *w, int err)
 {
@@ -24,8 +25,8 @@ static void written(kvi_record_write *w, int err)
                       kvi_log_text("record", "origin"), kvi_log_text("error", kvi_error_name(err)));
 }
 
-/* Stops this node, and marks its directory as a copy: it records the bitwise complement of
- * kvi_lsm_copy(), so that the next session finds a mismatch. */
+/* Stops this node, and marks its directory as a copy: it records the bitwise complement of the
+ * directory's copy number, kvi_lsm_copy(), so that the next session finds a mismatch. */
 static void stop_as_duplicate(kvi_identity *me)
 {
     kvi_record_write *w = &me->directory_write;
@@ -36,8 +37,8 @@ static void stop_as_duplicate(kvi_identity *me)
                       ": open the store again, without KV_RESTORED, to join as a new node",
                       me->cluster->self);
     me->local->port->cancel(me->local->user);
-    /* A copy that is still joining keeps the record of its former node id, because its ring
-     * document lacks the new id. */
+    /* If this node runs on a copied directory and is still joining, keep its former node id on
+     * record, because its ring document lacks the new id. */
     me->directory = (kvi_directory){.copy = ~me->copy_number,
                                     .former = me->cluster->ring ? 0 : me->directory.former,
                                     .birth_mark = me->directory.birth_mark};

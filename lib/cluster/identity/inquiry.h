@@ -18,8 +18,8 @@
 #include "cluster/peers/local.h"
 #include "cluster/wire/envelope.h"
 
-/** The tag of an inquiry to an address that is no seed. An inquiry to a seed has the seed's index
- *  as its tag. */
+/** The tag of an inquiry to an address that is not a seed. An inquiry to a seed has the seed's
+ *  index as its tag. */
 #define KVI_INQUIRY_NO_SEED   KVI_SEEDS_MAX
 #define KVI_INQUIRY_PERIOD_NS (250 * KVI_MS_NS) /* pause between inquiries to one address */
 /* The original of a copied directory counts as gone if it has not answered an inquiry, and no
@@ -31,11 +31,12 @@
 void kvi_inquiry_send(kvi_peers *p, const uint8_t *uuid, const char *own, const char *address,
                       unsigned tag);
 
-/** Returns true if an envelope answers an inquiry of this node, and then sets *tag to its tag. */
+/** Returns true if an envelope answers an inquiry of this node, and then sets *tag to the inquiry's
+ *  tag. */
 bool kvi_inquiry_is_answer(const kvi_peers *p, const kvi_wire_header *h, unsigned *tag);
 
-/** Finds the list of members (kvi_wire_contact) in the answer to an inquiry. Returns false if it
- *  has none. A list that is too long for one message of the transport counts as empty. */
+/** Finds the list of members (kvi_wire_contact) in the answer to an inquiry. Returns false if the
+ *  answer has no list. A list that is too long for one message of the transport counts as empty. */
 bool kvi_inquiry_list(kvi_wire_reader messages, kvi_wire_items *out);
 
 #endif

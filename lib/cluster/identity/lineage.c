@@ -62,8 +62,8 @@ size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_M
 void kvi_lineage_begin(kvi_lineage *l, const kvi_node_identity *id, uint64_t last_seq,
                        bool restored)
 {
-    /* A restore begins a new era, which is at least the session id. Session ids grow with time, so
-     * a second restore of the same backup also gets a higher era. */
+    /* A restore from a backup raises the era number, to at least the session id. Session ids grow
+     * with time, so a second restore of the same backup also gets a higher era. */
     uint64_t era = restored ? kvi_max_u64(l->era + 1, id->session_id) : l->era;
 
     if (restored || l->node_id != id->node_id)

@@ -30,12 +30,14 @@
 #include "cluster/wire/message.h"
 
 #define KVI_LINEAGE_SESSIONS   8u
-#define KVI_RECORD_LINEAGE_MAX (26u + 16u * KVI_LINEAGE_SESSIONS) /* bytes */
+/* Most bytes of the encoded record. */
+#define KVI_RECORD_LINEAGE_MAX (26u + 16u * KVI_LINEAGE_SESSIONS)
 
 typedef struct kvi_lineage {
     uint64_t node_id, era;
     uint64_t dropped; /* last sequence number of the newest session evicted from the list, or 0 */
-    bool unlogged;    /* a session without a write-ahead log may have voted, and has not closed */
+    /* A session without a write-ahead log may have cast Paxos votes, and has not closed cleanly. */
+    bool unlogged;
     uint32_t count;
     struct kvi_lineage_session {
         uint64_t id;
@@ -43,11 +45,11 @@ typedef struct kvi_lineage {
     } sessions[KVI_LINEAGE_SESSIONS];
 } kvi_lineage;
 
-/** Reads the lineage. It is empty if there is no record. May wait for the disk. KV_ECORRUPT,
- *  KV_EIO, KV_ENOMEM. */
+/** Reads the lineage, the list of the directory's sessions. It is empty if there is no record. May
+ *  wait for the disk. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_lineage_read(kvi_lsm *lsm, const kvi_mem *mem, kvi_lineage *out) KVI_NODISCARD;
 
-/** Returns the length of the encoded record. */
+/** Encodes the lineage record into `out`, and returns its length. */
 size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_MAX]);
 
 /** Begins the session of `id`, and records last_seq as the last sequence number of the previous
@@ -56,11 +58,12 @@ size_t kvi_lineage_encode(const kvi_lineage *l, uint8_t out[KVI_RECORD_LINEAGE_M
 void kvi_lineage_begin(kvi_lineage *l, const kvi_node_identity *id, uint64_t last_seq,
                        bool restored);
 
-/** Adds the current session, unless it is the last one in the list already. */
+/** Appends the current session to the directory's list of sessions, unless it is the last one in
+ *  the list already. */
 void kvi_lineage_enter(kvi_lineage *l, uint64_t session_id);
 
-/** Returns true if the directory lacks synced writes. w is the sync position of this node that
- *  another member remembers. */
+/** Returns true if the directory lacks writes that this node once synced. w is this node's sync
+ *  position as another member remembers it. */
 bool kvi_lineage_lacks(const kvi_lineage *l, const kvi_wire_watermark *w);
 
 #endif

@@ -6,7 +6,8 @@
 #include "cluster/identity/backup.h"
 #include "cluster/identity/lineage.h"
 
-#define UPGRADED 4u /* number of records whose copies are added when a 0.1.0a store is upgraded */
+/* Number of metadata records that get a second copy when a store of release 0.1.0a is upgraded. */
+#define UPGRADED 4u
 
 static const uint8_t version_only[1] = {KVI_RECORD_VERSION};
 
@@ -64,9 +65,10 @@ static int note_backup(kvi_new_session *s, uint64_t node_id, const kvi_directory
     return err == KV_ENOTFOUND ? KV_OK : err;
 }
 
-/** Writes the batch with the identity record. A store of 0.1.0a has no second copies of its
- *  records, so this adds them: once the identity has a copy, every record must have one. removed:
- *  the batch deletes KVI_RECORD_REMOVED, which therefore gets no copy. */
+/** Writes the batch with the identity record. A store of release 0.1.0a has no second copies of its
+ *  metadata records. This function adds them, because once the identity record has a copy, every
+ *  record must have one. If `removed` is set, the batch deletes KVI_RECORD_REMOVED, which therefore
+ *  gets no copy. */
 static int write_with_missing_copies(kvi_new_session *s, kvi_record_batch *b, bool removed)
 {
     static const char letters[UPGRADED] = {KVI_RECORD_RING, KVI_RECORD_HLC, KVI_RECORD_VOTE,
@@ -112,7 +114,9 @@ int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directo
     kvi_record_batch_add(&b, KVI_RECORD_IDENTITY, kvi_slice_of(identity, sizeof identity));
     kvi_record_batch_add(&b, KVI_RECORD_DIRECTORY, kvi_slice_of(origin, sizeof origin));
     kvi_record_batch_add(&b, KVI_RECORD_BIRTH_MARK, kvi_slice_of(birth_mark, sizeof birth_mark));
-    if (id->node_id != old_id) /* a new id is not removed; the empty value deletes the record */
+    /* A new node id was never removed from the cluster, so delete the record of a removal. An empty
+     * value does that. */
+    if (id->node_id != old_id)
         kvi_record_batch_add(&b, KVI_RECORD_REMOVED, kvi_slice_of(NULL, 0));
     if (s->options.restored)
         kvi_record_batch_add(&b, KVI_RECORD_RESTORED, kvi_slice_of(version_only, 1));

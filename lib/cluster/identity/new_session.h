@@ -19,8 +19,8 @@ typedef struct kvi_new_session {
     uint64_t last_seq; /* out: the caller syncs up to this sequence number */
 } kvi_new_session;
 
-/** Writes the records of the session. *id is from kvi_identity_next(). If the directory is a copy,
- *  the node id in *id is replaced. */
+/** Writes the node's metadata records for the new session. *id is from kvi_identity_next(). If the
+ *  directory is a copy, the node id in *id is replaced. */
 int kvi_new_session_write(kvi_new_session *s, kvi_node_identity *id, kvi_directory *directory)
     KVI_NODISCARD;
 

@@ -10,7 +10,7 @@
 #include "cluster/identity/inquiry.h"
 
 /* The voters record the new addresses of restored backups only after this many rounds of asking
- * whether the originals run. That is enough to ask each seed twice. */
+ * whether the original nodes are still running. That is enough to ask each seed twice. */
 #define LEAST_ROUNDS 4u
 
 static_assert(KVI_SEEDS_MAX <= 64, "copy_seeds has a bit for each seed");
@@ -47,8 +47,8 @@ int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm)
                              kvi_ring_member_of(me->cluster->ring, me->cluster->self)->address,
                              &me->probation.on);
     /* Members may remember a later session of this node. Gossip about that session must not stop a
-     * restored backup on probation, even if the backup was restarted without KV_RESTORED. A backup
-     * that was stopped as a duplicate would join as a new node at its next start. */
+     * restored backup that is on probation, even if it was restarted without KV_RESTORED. If it
+     * were stopped as a duplicate, it would join as a new node at its next start. */
     if (!err && me->probation.on)
         kvi_gossip_insist(me->local->gossip, UINT64_MAX);
     return err;
@@ -62,7 +62,8 @@ static void end(kvi_identity *me, const char *why)
                   kvi_log_id("node", me->cluster->self), kvi_log_text("why", why));
 }
 
-/** Returns the address of a member's restored backup, which may be this node; NULL: unknown. */
+/** Returns the address at which a member's restored backup runs, or NULL if it is unknown. The
+ *  member may be this node. */
 static const char *address_of_copy(const kvi_identity *me, uint64_t node)
 {
     const kvi_ring_member *member = kvi_ring_member_of(me->cluster->ring, node);
@@ -74,7 +75,8 @@ static const char *address_of_copy(const kvi_identity *me, uint64_t node)
     return address;
 }
 
-/** Returns true if an envelope is from the session that gossip knows as alive or suspected. */
+/** Returns true if an envelope is from the session of its sender that gossip knows as alive or
+ *  suspected. */
 static bool is_of_known_session(const kvi_identity *me, const kvi_wire_header *h)
 {
     enum kvi_gossip_state state = kvi_gossip_state(me->local->gossip, h->from_node);
@@ -89,8 +91,8 @@ static bool is_copy_seed(const kvi_identity *me, uint32_t i)
            strcmp(me->local->join.seeds[i], me->local->advertise) == 0;
 }
 
-/** Returns true if each member that was not declared lost has a restored backup running, and no
- *  seed address might still belong to an original node. */
+/** Returns true if each member that was not declared lost is running from a restored backup, and no
+ *  seed address might still belong to a node of the original cluster. */
 static bool are_complete(const kvi_identity *me)
 {
     uint32_t count;
@@ -132,7 +134,8 @@ static bool expects_copies(const kvi_identity *me)
     return false;
 }
 
-/** Returns true if a member's restored backup was seen earlier, but is not alive now. */
+/** Returns true if a node that runs a member's restored backup was seen earlier, but is not alive
+ *  now. */
 static bool misses_copy(const kvi_identity *me)
 {
     uint32_t count;
@@ -191,7 +194,7 @@ static void take_list(kvi_identity *me, kvi_wire_items list)
 }
 
 /** Returns true if a member's contact list has this node at its new address, which shows that the
- *  member works with the restored copies. */
+ *  member belongs to the cluster of restored backups. */
 static bool lists_this_copy(const kvi_identity *me, kvi_wire_items list)
 {
     kvi_wire_items_iter it;
@@ -298,8 +301,9 @@ bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h)
     return true;
 }
 
-/** Asks which members are alive at three kinds of address: this node's former one, that of the next
- *  member in the ring document, and every second seed. So each seed is asked within two rounds. */
+/** Sends the inquiry about which members are alive to three kinds of address: this node's former
+ *  one, that of the next member in the ring document, and every second seed. So each seed is asked
+ *  within two rounds. */
 static void inquire(kvi_identity *me)
 {
     const uint8_t *uuid = kvi_ring_uuid(me->cluster->ring);

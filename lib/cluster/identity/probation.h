@@ -1,6 +1,7 @@
 /*
  * Probation isolates a backup that is opened with KV_RESTORED at a new address, until it is known
- * that its original no longer runs. The operator may only be testing the backups.
+ * that the node from which it was taken (its original) no longer runs. The operator may only be
+ * testing the backups.
  *
  * 1. A node is on probation if it continues from a backup (backup.h), and its ring document has
  *    another address for it. Its envelopes then have the probation UUID, which is derived from the
@@ -51,38 +52,45 @@ typedef struct kvi_identity kvi_identity;
 
 typedef struct kvi_probation {
     bool on;
-    bool original_runs;   /* the original node of some restored backup has answered */
-    bool logged;          /* the warning that this node is waiting has been logged */
-    uint32_t turn;        /* counts the rounds of inquiries */
-    uint64_t copy_seeds;  /* a bit for each seed at which a restored backup has answered */
-    uint64_t other_seeds; /* a bit for each seed at which any other node has answered */
-    uint64_t ask_at;      /* when the next round of inquiries is due */
+    /* A node from which a restored backup was taken has answered, so it still runs. */
+    bool original_runs;
+    bool logged;         /* the warning that this node is waiting has been logged */
+    uint32_t turn;       /* counts the rounds of inquiries */
+    uint64_t copy_seeds; /* a bit for each seed at which a restored backup has answered */
+    /* A bit for each seed at which a node that is not a restored backup has answered. */
+    uint64_t other_seeds;
+    uint64_t ask_at; /* when the other nodes are next asked which members are alive */
     /** When the wait for silent members began. The wait restarts when a member that is not a
      *  restored backup answers, or when another backup is found while more are expected. */
     uint64_t answered_at;
     uint64_t together_at; /* the last time at which all known restored backups were alive */
-    /** Since when no member has reported a backup's original as running; 0: the last report did. */
+    /** The time since which no member has reported that the node from which a backup was taken
+     *  still runs; 0: the last report said that it runs. */
     uint64_t gone_since;
-    uint64_t known_since; /* when a member first reported this node at its new address; 0: never */
-    /** The highest epoch of a member that knows this node's new address; 0: none. Until this node
-     *  has adopted that epoch, it refuses clients and joining nodes. */
+    /* When a member first reported that it knows this node's new address; 0: never. */
+    uint64_t known_since;
+    /** The highest ring epoch among the members that know this node's new address; 0: none. Until
+     *  this node has adopted that epoch, it refuses clients and joining nodes. */
     uint64_t known_epoch;
 } kvi_probation;
 
-/** Begins the probation if this node needs one. The node must have read its ring document, and sent
- *  nothing yet. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
+/** If this node is a backup that was restored at a new address, begins its probation: it stays
+ *  isolated until its original is known to be gone. The node must have read its ring document, and
+ *  sent nothing yet. KV_EIO, KV_ECORRUPT, KV_ENOMEM. */
 int kvi_probation_open(kvi_identity *me, kvi_lsm *lsm) KVI_NODISCARD;
 
 void kvi_probation_set_uuid(kvi_identity *me);
 
-/** Takes a node's answer to the question which members are alive. `tag` identifies the question.
- *  address: the sender's; "": unknown. Returns true if the answer has ended the probation. */
+/** Handles a node's answer to this node's request for the list of living members. `tag` identifies
+ *  the request. `address` is the sender's address, or "" if unknown. Returns true if the answer has
+ *  ended the probation. */
 bool kvi_probation_answered(kvi_identity *me, const kvi_wire_header *h, const char *address,
                             unsigned tag, kvi_wire_reader messages);
 
-/** Returns false if an envelope must be refused, because restored backups on probation and other
- *  nodes are kept apart. The envelopes of nodes on probation carry a substitute for the cluster's
- *  UUID. If an envelope with the substitute is accepted, *h gets the real UUID. */
+/** Returns false if an envelope must be refused, because restored backups that are still isolated
+ *  (on probation) must not talk to other nodes. The envelopes of nodes on probation carry a
+ *  substitute for the cluster's UUID. If an envelope with the substitute is accepted, *h gets the
+ *  real UUID. */
 bool kvi_probation_admits(const kvi_identity *me, kvi_wire_header *h);
 
 /** Returns true if the voters must not record the members' new addresses yet: some member has no
@@ -92,10 +100,10 @@ bool kvi_probation_keeps_addresses(const kvi_identity *me);
 /** Returns a static text for the operator: what this node waits for, and how to end the wait. */
 const char *kvi_probation_step(const kvi_identity *me);
 
-/** Asks the next nodes whether the originals still run, or ends the probation. Returns true if it
- *  has ended. */
+/** Asks further nodes whether the originals of the restored backups still run, or ends this node's
+ *  probation. Returns true if the probation has ended. */
 bool kvi_probation_tick(kvi_identity *me);
-/** Returns when tick is next due; UINT64_MAX: never. */
+/** Returns when the probation's next tick is due; UINT64_MAX: never. */
 uint64_t kvi_probation_deadline(const kvi_identity *me);
 
 #endif

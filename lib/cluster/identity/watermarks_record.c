@@ -1,6 +1,7 @@
 /*
- * Keeps the watermarks of the other members across restarts of this node, and holds the watermarks
- * that a new member inherits until it has a kvi_peer for each member.
+ * Keeps the other members' watermarks (last durable sequence numbers) across restarts of this node.
+ * A new member also inherits watermarks, which are held here until it has a kvi_peer for each
+ * member.
  *
  * The record: u8 version, then u64 node id, u64 session id, u64 era and u64 sequence number of each
  * member.
@@ -15,8 +16,8 @@
 
 #define ITEM_LEN 32u
 
-/** One write of the record. Several may be in flight, because a tombstone collection saves the
- *  record without waiting for the previous write. */
+/** One write of the record that stores the members' watermarks. Several may be in flight, because a
+ *  tombstone collection saves the record without waiting for the previous write. */
 typedef struct saving {
     kvi_watermarks *of;
     kvi_buf bytes;
@@ -93,7 +94,8 @@ void kvi_watermarks_note_inherited(kvi_watermarks *w, const kvi_wire_header *h,
         if (kvi_buf_set(&w->inherited, &version, 1))
             return;
     }
-    /* If memory is short, this node learns the watermark later from the member that it is about. */
+    /* If memory is short, this node learns the watermark later from the member whose watermark it
+     * is. */
     if (w->inherited.len > 0 && w->inherited.len / ITEM_LEN < KVI_RING_MEMBERS_MAX &&
         memcmp(w->inherited_uuid, h->uuid, sizeof h->uuid) == 0)
         (void)!append(&w->inherited, m->to, &m->yours);
@@ -132,7 +134,8 @@ static void free_saving(saving *s)
     kvi_mem_free(s->of->local->mem, s);
 }
 
-/* Syncs the record, unless the store has no log: there each sync would flush the memtable. */
+/* Syncs the record of the members' watermarks, unless the store has no log: there each sync would
+ * flush the memtable. */
 static void written(kvi_store_write *write)
 {
     saving *s = KVI_CONTAINER_OF(write, saving, write);

@@ -40,14 +40,15 @@ static inline uint32_t kvi_answers_current(const kvi_answers *a)
     return a->answered & a->primaries & ~a->behind;
 }
 
-/** Returns true if `nodes` includes r primaries, of which at least one is not behind. */
+/** Returns true if `nodes` includes r primaries, of which at least one is not marked as possibly
+ *  lacking writes (`behind`). */
 static inline bool kvi_answers_are_quorum(const kvi_answers *a, uint32_t nodes, unsigned r)
 {
     return kvi_count_bits(nodes & a->primaries) >= r && (nodes & a->primaries & ~a->behind) != 0;
 }
 
-/** Returns true if the answers must show every acknowledged write: they are a quorum with a primary
- *  that is not behind, or fewer than w nodes are missing. */
+/** Returns true if the answers are certain to include every acknowledged write. That holds if they
+ *  form a quorum that has an up-to-date primary, or if fewer than w nodes have not answered. */
 static inline bool kvi_answers_are_certain(const kvi_answers *a, unsigned r, unsigned w)
 {
     return kvi_answers_are_quorum(a, a->answered, r) || kvi_count_bits(a->all & ~a->answered) < w;
@@ -67,9 +68,9 @@ static inline enum kvi_certainty kvi_answers_judge(const kvi_answers *a, unsigne
                : KVI_ANSWERS_DOUBTFUL;
 }
 
-/** Returns the primaries to ask again if all that have answered may lack writes. After such a
- *  primary answered, a fallback replica may have delivered its copy to that primary, and dropped
- *  the copy before answering itself. */
+/** If all primaries that have answered may lack writes, returns those that must be asked again.
+ *  After such a primary answered, a fallback replica may have delivered its copy to that primary,
+ *  and dropped the copy before answering itself. */
 static inline uint32_t kvi_answers_to_repeat(const kvi_answers *a)
 {
     return kvi_answers_current(a) || !(a->answered & ~a->primaries) ? 0

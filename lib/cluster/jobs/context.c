@@ -1,5 +1,6 @@
 /*
- * Seals and opens the contexts that clients hold for a key; see the header.
+ * Seals (encodes, with keyed hashes) and decodes the causal contexts that clients hold for a key;
+ * see the header.
  */
 #include "cluster/jobs/context.h"
 

@@ -197,7 +197,8 @@ KVI_NOINLINE static void note_failure(kvi_jobs *jobs, kvi_request *request, int 
 
 void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
 {
-    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone) /* the node has stopped by itself */
+    /* If the node has stopped without being closed, report why. */
+    if (KVI_UNLIKELY(err == KV_ECANCELED) && jobs->gone)
         err = kvi_error_set(KV_EUNAVAILABLE, "%s", jobs->gone);
     if (request->place.lane)
         leave_lane(jobs, request, err);
@@ -209,9 +210,9 @@ void kvi_request_finish(kvi_jobs *jobs, kvi_request *request, int err)
                        &request->link);
 }
 
-/* Returns when to answer the finished requests that wait for the clock check (jobs->untimed). That
- * is when this newly started node has compared its wall clock with those of the others, or when the
- * first request times out. */
+/* Returns when to answer the finished requests that wait for the clock check (jobs->untimed). They
+ * are answered once this newly started node has compared its wall clock with those of the other
+ * nodes, or earlier if one of the requests times out. */
 static uint64_t untimed_deadline(const kvi_jobs *jobs)
 {
     uint64_t next = jobs->closing ? 0 : jobs->cluster->time_ns;
@@ -224,8 +225,8 @@ static uint64_t untimed_deadline(const kvi_jobs *jobs)
     return next;
 }
 
-/* Calls done for the requests that have finished so far. Those that finish meanwhile are left for
- * the next call. */
+/* Runs the `done` callback of the requests that have finished so far. Those that finish meanwhile
+ * are left for the next call. */
 static void call_done(kvi_jobs *jobs)
 {
     kvi_list now;

@@ -41,7 +41,7 @@ typedef struct kvi_job_ops {
     /** Runs the job when its time has come. The job is due again only if it calls
      *  kvi_job_wake(). */
     void (*due)(kvi_job *job);
-    /** Handles a message with the job's id. NULL: none is expected. */
+    /** Handles a message with the job's id. NULL if the job expects no messages. */
     void (*receive)(kvi_job *job, uint64_t from, const kvi_wire_message *m);
 } kvi_job_ops;
 
@@ -49,20 +49,24 @@ struct kvi_job {
     kvi_jobs *jobs;
     kvi_cluster *cluster; /* jobs->cluster */
     const kvi_job_ops *ops;
-    kvi_list link;       /* in kvi_jobs.all */
-    kvi_heap_node timer; /* when the job is due; the key is KVI_NEVER outside kvi_jobs.timers */
+    kvi_list link; /* in kvi_jobs.all */
+    /* When the job is due; the heap key is KVI_NEVER while the job is not in kvi_jobs.timers. */
+    kvi_heap_node timer;
     uint64_t id;
-    bool counted;    /* counts towards KVI_REQUESTS_MAX */
+    bool counted;    /* the job counts towards the limit KVI_REQUESTS_MAX */
     bool canceled;   /* the job is to end when it is next due */
     bool background; /* if true, kvi_job_renew_id() sets KVI_BACKGROUND_ID in the id */
-    bool hurried;    /* the job has answered and must free its memory: it stops waiting for nodes */
-    bool paused;     /* the job waits until its caller has consumed earlier results */
+    /* The job has answered its request, and must stop waiting for other nodes so that its memory is
+     * freed. */
+    bool hurried;
+    bool paused; /* the job is paused until its caller has consumed earlier results */
     kvi_list backlog_link;
-    size_t backlog_bytes; /* memory held in the backlog; 0: the job has not entered it */
+    /* Memory that the job holds in the backlog; 0: it has not entered the backlog. */
+    size_t backlog_bytes;
 };
 
-/** The jobs that continue after they have answered, oldest first. A job is removed when it is told
- *  to stop waiting for other nodes (kvi_job.hurried, backlog.c). */
+/** The jobs that keep running after they have answered their request, oldest first. A job is
+ *  removed when it is told to stop waiting for other nodes (kvi_job.hurried, backlog.c). */
 typedef struct kvi_backlog {
     kvi_list jobs;
     size_t count, bytes;
@@ -84,11 +88,12 @@ struct kvi_jobs {
     kvi_effects *effects;
     kvi_cluster *cluster;
     kvi_replica *replica; /* this node's replica */
-    kvi_budget *budget;   /* limits the memory of the backlog */
+    kvi_budget *budget;   /* limits the memory of jobs that continue after their answer */
     /** Starts a request that has waited, or that a job has created or handed back unfinished. */
     void (*restart)(kvi_jobs *jobs, kvi_request *request);
 
-    /* During `restart`: the id of the job that has handed the request back, for the log; else 0. */
+    /* During `restart`: the id of the job that ran the request before, for log messages. Otherwise
+     * 0. */
     uint64_t former_id;
     kvi_list all;
     size_t count;    /* number of jobs in `all` */
@@ -97,33 +102,34 @@ struct kvi_jobs {
     uint64_t last_id;
     uint32_t counted;
     kvi_backlog backlog;
-    kvi_list finished; /* requests whose done is to be called */
+    kvi_list finished; /* finished requests whose `done` callback is still to be called */
     kvi_list untimed;  /* finished requests, held until the wall clock is checked at startup */
     kvi_map peers;     /* kvi_jobs_peer by node id (peer.h) */
     uint32_t marked;   /* number of peers that have a KVI_PEER_… mark, such as late or silent */
     kvi_lane lane;
     /* The queues of kvi_waiter, the oldest first. Each kind of request has two: one for requests
-     * with result_space, and one for the others. */
+     * whose result_space is set, and one for the others. */
     kvi_list queues[KVI_JOBS_QUEUES];
     uint32_t waiting; /* number of waiters in all queues */
     uint64_t last_turn;
     size_t answer_bytes;    /* the usual size of the object that a request returns */
     size_t touched_bytes;   /* the usual size of the value that kv_touch() rewrites */
     uint64_t stuck_poll_ns; /* the earliest time to search again for stuck requests */
-    /* The requests that began before this time have waited while the cluster served none. */
+    /* Requests that began before this time have had to wait because the cluster was not serving. */
     uint64_t unserved_until_ns;
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
     kvi_request_stats stats;
 };
 
-/** Initializes the table. The fields that the owner does not set must be 0. */
+/** Initializes the table of jobs. The fields that the caller has not set must be 0. */
 void kvi_jobs_init(kvi_jobs *jobs);
-/** Frees the memory of the table, which must be idle. */
+/** Frees the memory of the job table, which must be idle. */
 void kvi_jobs_deinit(kvi_jobs *jobs);
 /** Returns true if there is no job, and done was called for all requests. */
 bool kvi_jobs_idle(const kvi_jobs *jobs);
-/** Runs the jobs that are due, then calls done for the requests that have finished. */
+/** Runs the jobs that are due, then calls the `done` callbacks of the requests that have
+ *  finished. */
 void kvi_jobs_tick(kvi_jobs *jobs);
 uint64_t kvi_jobs_deadline(const kvi_jobs *jobs);
 
@@ -135,7 +141,7 @@ int kvi_jobs_full_error(void) KVI_NODISCARD;
 void kvi_job_end(kvi_job *job);
 /** Sets the time at which the job is due. Use kvi_job_wake() instead. */
 void kvi_job_set_timer(kvi_job *job, uint64_t at_ns);
-/** Makes the job due at at_ns, or earlier if that was requested before. */
+/** Makes the job due at at_ns, unless it is already due earlier. */
 static inline void kvi_job_wake(kvi_job *job, uint64_t at_ns)
 {
     if (at_ns < job->timer.key)
@@ -146,8 +152,8 @@ static inline bool kvi_cluster_has_queue(const kvi_cluster *c)
 {
     return c->now_ns < c->load.queued_until_ns;
 }
-/** Estimates the memory that requests take at their origin: the structs of their jobs, and the
- *  copies of their values. bytes: the size of all these requests. */
+/** Estimates the memory that requests take at the node where they were called: the structs of their
+ *  jobs, and the copies of their values. bytes: the size of all these requests. */
 static inline uint64_t kvi_jobs_cost(uint64_t requests, uint64_t bytes)
 {
     return requests * KVI_JOBS_REQUEST_BYTES + KVI_JOBS_COPIES * bytes;
@@ -169,7 +175,8 @@ static inline void kvi_jobs_wake_waiters(kvi_jobs *jobs)
         if (!kvi_list_empty(q))
             kvi_job_wake(&KVI_LIST_FIRST(q, kvi_waiter, link)->job, jobs->cluster->now_ns);
 }
-/** Runs the job now, because an effect that it requested has completed. That may free it. */
+/** Runs the job now, because an effect that it requested has completed. Running the job may free
+ *  the job. */
 static inline void kvi_job_run(kvi_job *job)
 {
     job->ops->due(job);
@@ -186,9 +193,10 @@ static inline const char *kvi_job_name(const kvi_job *job, uint64_t node)
 /** Counts the job towards KVI_REQUESTS_MAX from now on, even if that exceeds the limit. Called for
  *  a job that continues after its answer. */
 void kvi_job_count(kvi_job *job);
-/** Gives a job that receives messages a new id. KV_ENOMEM. */
+/** Gives the job a new id. Only for jobs that receive messages. KV_ENOMEM. */
 int kvi_job_renew_id(kvi_job *job) KVI_NODISCARD;
-/** Gives a job a further id for messages, which it must drop before it ends. KV_ENOMEM. */
+/** Gives a job an additional id for its messages. The job must drop that id before it ends.
+ *  KV_ENOMEM. */
 int kvi_job_add_id(kvi_job *job, uint64_t *id) KVI_NODISCARD;
 void kvi_job_drop_id(kvi_job *job, uint64_t id);
 /** Returns the job's id without KVI_BACKGROUND_ID. A later id gives a higher result. */

@@ -10,12 +10,12 @@
 #define TARGET_PART 20
 #define FEW_PART    8
 #define FEW         4
-/* The window admits more than this many requests only while the additional ones add little latency,
- * because thousands of requests evict each other from the CPU caches. */
+/* The admission window allows more than this many requests only while the additional ones add
+ * little latency, because thousands of requests evict each other from the CPU caches. */
 #define MANY        256
 /* A round counts as free of queueing if its latency is at most BASE_SLACK times the base latency.
- * The base latency is that of an unloaded cluster. If it is below LINK_TRIPS round trips, it is due
- * mainly to the network, not to the CPUs. */
+ * The base latency is that of an unloaded cluster. A base latency below LINK_TRIPS round trips is
+ * caused mainly by the network, not by the CPUs. */
 #define BASE_SLACK  1.25
 #define LINK_TRIPS  4
 
@@ -67,8 +67,8 @@ static uint64_t target_ns(const struct kvi_lane_round *r, uint64_t base_ns)
     return kvi_min_u64((uint64_t)queue_ns + 2 * base_ns, timeout_ns / 3);
 }
 
-/* Returns the factor by which the weight in flight should change to meet the target latency. Growth
- * beyond MANY requests is limited to what adds little latency. */
+/* Returns the factor by which the total size (weight) of the requests in flight should change to
+ * meet the target latency. Growth beyond MANY requests is limited to what adds little latency. */
 static double factor_of(kvi_lane *l, uint64_t base_ns, uint64_t now_ns)
 {
     const struct kvi_lane_round *r = &l->round;

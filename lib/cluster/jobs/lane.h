@@ -1,7 +1,8 @@
 /*
- * The lane: the requests that this node, their origin, has in flight. Its window limits their total
- * weight. A request weighs its bytes plus KVI_LANE_REQUEST_BYTES. The lane looks only at how long
- * requests take, so it does not matter whether a link, a processor or a disk is the limit.
+ * Admission control for the requests that start at this node. The *lane* is the set of those in
+ * flight, and its window limits their total weight. A request weighs its bytes plus
+ * KVI_LANE_REQUEST_BYTES. The lane looks only at how long requests take, so it does not matter
+ * whether a link, a processor or a disk is the limit.
  *
  * 1. A round ends when all requests that were in flight at its beginning have ended. Its latency is
  *    sum(latency^2) / sum(latency), so that quick requests do not hide a queue.
@@ -45,11 +46,13 @@ typedef struct kvi_lane kvi_lane;
 typedef struct kvi_lane_place {
     enum kvi_lane_kind kind;
     uint64_t weight, timeout_ns;
-    kvi_lane *lane; /* NULL: the request is not in the lane */
+    kvi_lane *lane; /* NULL: the request is in no admission window (lane) */
     kvi_list link;
     uint64_t entered_ns;
     uint64_t ahead; /* the total weight in flight just after the request entered */
-    bool stuck;     /* true if the request no longer counts against the window */
+    /* True if the request no longer counts against the limit on the weight in flight (the
+     * window). */
+    bool stuck;
 } kvi_lane_place;
 
 /** The load of the node at the time when a request ends. */
@@ -63,12 +66,13 @@ struct kvi_lane {
     kvi_list flying;        /* kvi_lane_place of each request in flight, the oldest first */
     uint64_t count, weight; /* number and total weight of the requests in flight */
     uint64_t weights[KVI_LANE_KINDS];
-    uint64_t aside; /* total weight of the stuck requests, which the window does not count */
+    /* Total weight of the stuck requests, which do not count against the admission window. */
+    uint64_t aside;
     uint64_t window, target_ns;
-    uint64_t base_ns;      /* the latency with few requests in flight; congestion resets it to 0 */
-    kvi_recent queued;     /* true if a request has recently ended while a link had a long queue */
+    uint64_t base_ns;  /* baseline latency, with few requests in flight; reset to 0 by congestion */
+    kvi_recent queued; /* whether some network link had a long queue when a recent request ended */
     kvi_recent many_ns;    /* the lowest recent latency with a few hundred requests in flight */
-    kvi_recent used;       /* the greatest recent weight in flight */
+    kvi_recent used;       /* the recent peak of the total size of the requests in flight */
     kvi_recent longest_ns; /* the highest recent latency of a completed request */
     struct kvi_lane_round {
         uint64_t begun_ns;
@@ -85,11 +89,11 @@ void kvi_lane_init(kvi_lane *l);
 /** Returns true if another request may enter. An empty lane always has space. */
 bool kvi_lane_has_space(kvi_lane *l, uint64_t now_ns);
 void kvi_lane_enter(kvi_lane *l, kvi_lane_place *place, uint64_t now_ns);
-/** Removes a request that has ended, and adjusts the window if that ends a round. done: true if the
- *  replicas have answered the request. */
+/** Removes a request that has ended, and adjusts the admission window if that completes a round of
+ *  measurement. done: true if the replicas have answered the request. */
 void kvi_lane_leave(kvi_lane_place *place, bool done, kvi_lane_load load, uint64_t now_ns);
-/** Stops counting a request against the window, because it seems to wait for a failed member. Its
- *  latency is sampled only if the replicas answer it after all. */
+/** Stops counting a request against the admission window, because the request seems to wait for a
+ *  failed member. Its latency is sampled only if the replicas answer it after all. */
 void kvi_lane_set_aside(kvi_lane_place *place);
 
 #endif

@@ -13,7 +13,8 @@
 
 #include "system/base/recent.h"
 
-#define KVI_LATENCY_START_NS (10 * KVI_MS_NS) /* the latency of a node that has no sample */
+/* The latency that is assumed for a node until it has been measured. */
+#define KVI_LATENCY_START_NS (10 * KVI_MS_NS)
 #define KVI_LATENCY_MAX_NS   KVI_SECOND_NS
 
 typedef kvi_recent kvi_latency;

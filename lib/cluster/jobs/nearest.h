@@ -9,7 +9,7 @@
  * 3. A node is skipped if its delay exceeds twice the lowest delay plus a margin. The margin is
  *    wider for this node and its zone, because reads from other zones cost more.
  * 4. A replica is late if it takes longer than it usually does, and longer than its own round trip.
- *    A replica in this node's zone is awaited for at least the wider margin of its zone.
+ *    A replica in this node's zone is always given at least the wider margin of rule 3.
  *
  * The functions change nothing, and run on the node's owner thread.
  */

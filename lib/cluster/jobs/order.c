@@ -10,9 +10,10 @@
 #include "cluster/jobs/context.h"
 #include "system/base/error.h"
 
-/* How often a blocking call checks whether the memory for results is full. */
+/* How often a blocking call checks whether undelivered results have reached their memory limit. */
 #define POLL_NS            (25 * KVI_MS_NS)
-/* A waiting write cancels the slow gets before it after this many eighths of its timeout. */
+/* A waiting write cancels the slow gets ahead of it, once it has waited this many eighths of its
+ * timeout. */
 #define GIVE_WAY_PATIENCES 3u
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
@@ -51,8 +52,8 @@ static int exhausted_error(const kvi_key_order *o)
 }
 
 /* A blocking call may wait for requests that cannot run because the memory for results is full.
- * This lets one of those requests run anyway. Otherwise the call could deadlock, because the
- * blocked thread may be the one that consumes results. */
+ * This function lets one of those requests run anyway. Otherwise the call could deadlock, because
+ * the blocked thread may be the one that consumes results. */
 KVI_COLD static void hurry_one(kvi_key_order *o)
 {
     kvi_jobs *jobs = o->turns.jobs;
@@ -78,8 +79,9 @@ KVI_COLD static void hurry_one(kvi_key_order *o)
     }
 }
 
-/* Ends the request that ran although the memory for results was full. If that memory was at twice
- * its limit, replaces a returned value by KV_EBUSY. */
+/* Ends the one request that was allowed to run although the memory for results was full. If that
+ * memory was at twice its limit, a KV_ECONFLICT result that carries a value is replaced by
+ * KV_EBUSY. */
 KVI_COLD static void end_hurried(kvi_key_order *o, kvi_request *r)
 {
     o->hurried = NULL;
@@ -130,8 +132,8 @@ static void share_outcome(kvi_turn *t, const kvi_request *sent)
     r->done(r);
 }
 
-/* Ends the earlier puts that the put of t has replaced, with the outcome of t. If t has failed with
- * an error that may concern only t, the earlier puts are sent after all. */
+/* Ends the earlier puts that the put of t has replaced, with the outcome of t's put. If t has
+ * failed with an error that may concern only t, the earlier puts are sent after all. */
 static void end_replaced(kvi_turn *t)
 {
     int err = t->request->err;
@@ -242,9 +244,9 @@ static void start(kvi_turn *t)
 }
 
 /* Returns true if the requests before t are being answered promptly, so that t's timeout may
- * restart. A request that has begun because another one has timed out, or was slow, does not count
- * as progress yet. Each step of a range delete has a timeout of its own, so a running range delete
- * always counts as progress. */
+ * restart. If a request has begun only because an earlier one timed out or was slow, that does not
+ * count as progress yet. Each step of a range delete has a timeout of its own, so a running range
+ * delete always counts as progress. */
 static bool is_advancing(kvi_turn *t)
 {
     const kvi_cluster *c = t->job.cluster;
@@ -265,9 +267,9 @@ static uint64_t give_way_ns(const kvi_turn *t)
                : KVI_NEVER;
 }
 
-/* Returns how long a get that begins at begin_ns may keep the write of t waiting. That is normally
- * most_ns. Once a get was canceled during this wait, it is at most half of the time that the write
- * has left. */
+/* Returns how long a get that begins at begin_ns may keep t's write waiting. The limit is normally
+ * most_ns. If a get was already canceled while this write waited, the limit is at most half of the
+ * write's remaining time. */
 static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most_ns)
 {
     uint64_t limit_ns = kvi_admission_limit_ns(t->job.jobs, t->request);
@@ -277,7 +279,7 @@ static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most
     return kvi_min_u64(most_ns, kvi_max_u64((limit_ns - begin_ns) / 2, KVI_MS_NS));
 }
 
-/* Cancels the slow gets, from `get` on, that the write of t waits for. Gets that still wait for
+/* Cancels the slow gets that t's write waits for, starting with `get`. Gets that still wait for
  * admission are spared. */
 KVI_COLD static void end_slow_gets(kvi_turn *t, kvi_turn *get)
 {

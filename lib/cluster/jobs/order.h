@@ -9,8 +9,8 @@
  *    order and batches them (strong/strong.h), so a write begins as soon as its predecessor has
  *    reached the proposer. In other keyspaces, only the last of several waiting puts without a
  *    context is sent. It *replaces* the others, which take effect immediately before it.
- * 3. The wait counts towards the timeout, and fails as a wait for admission does, when too little
- *    of the timeout is left (admission.h). But if the earlier requests are still being answered
+ * 3. The wait counts towards the timeout, and fails when too little of the timeout is left, like a
+ *    wait for admission (admission.h). But if the earlier requests are still being answered
  *    promptly at that point, the timeout begins again. So the calls of a program do not fail on a
  *    healthy cluster only because they depend on each other. No timeout begins again behind
  *    requests that time out, or while the cluster serves no requests.
@@ -36,23 +36,27 @@ typedef struct kvi_key_order {
     kvi_turns turns;
     /* Starts a request once it waits for no earlier one. */
     void (*begin)(kvi_jobs *jobs, kvi_request *request);
-    /* Running requests that have no turn yet (kvi_request.ordered.link), oldest first. */
+    /* Running requests that have no entry in the per-key queues yet (kvi_request.ordered.link),
+     * oldest first. */
     kvi_list unlisted;
-    kvi_list blocked; /* the turns of the blocking calls that wait */
-    /* The bytes left for the results of submitted requests, or NULL. */
+    /* The queue entries (turns) of blocking calls that wait for earlier requests. */
+    kvi_list blocked;
+    /* NULL, or points to the number of bytes that results of submitted requests may still take. */
     const _Atomic ptrdiff_t *result_space;
     uint64_t gave_way_ns; /* when a slow get was last canceled so that a write could run */
     /* The one request that may run although the memory for results is full. */
     const kvi_turn *hurried;
-    /* Results were at twice their limit, so `hurried` must return no value. */
+    /* Undelivered results had reached twice their memory limit, so the request `hurried` must
+     * return no value. */
     bool hurried_without_space;
 } kvi_key_order;
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *));
-/** Frees the memory of o, which has no turns. */
+/** Frees the memory of o. No request may be queued in it. */
 void kvi_key_order_deinit(kvi_key_order *o);
 
-/** Returns true if a request needs kvi_key_order_begin(). Otherwise it may begin at once. */
+/** Returns true if a request may have to wait for earlier requests, and so must start through
+ *  kvi_key_order_begin(). Any other request may begin at once. */
 static inline bool kvi_key_order_applies(const kvi_key_order *o, const kvi_request *request)
 {
     return request->order > KVI_ORDER_BLOCKING ||
@@ -63,8 +67,8 @@ static inline bool kvi_key_order_applies(const kvi_key_order *o, const kvi_reque
 /** Starts a request as soon as no earlier request conflicts with it. */
 void kvi_key_order_begin(kvi_key_order *o, kvi_request *request);
 
-/** Reports that a write has reached the proposer of its strong key. The proposer keeps the order,
- *  so the next write of that key may begin. */
+/** Reports that a write has reached the Paxos proposer for its key, in a strong keyspace. The
+ *  proposer keeps the order, so the next write of that key may begin. */
 static inline void kvi_key_order_note_proposed(kvi_request *request)
 {
     request->ordered.proposed = true;
@@ -79,8 +83,8 @@ static inline bool kvi_key_order_replaces(const kvi_request *request)
     return request->ordered.turn && !kvi_list_empty(&request->ordered.turn->replaced);
 }
 
-/** Releases the place in the order that an iterator's page has kept (kvi_request.kept_turn), and
- *  sets *turn to NULL. *turn may already be NULL. */
+/** Releases the position in the request order that was kept for an iterator's page
+ *  (kvi_request.kept_turn), and sets *turn to NULL. *turn may already be NULL. */
 void kvi_key_order_leave(kvi_turn **turn);
 
 #endif

@@ -16,7 +16,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* Returns r or w as a number of replicas. n: the number of primaries. */
+/* Converts a read or write quorum (r or w) to a number of replicas. n: the number of primaries. */
 static inline uint8_t number(uint8_t asked, uint8_t policy, unsigned space_n, unsigned n)
 {
     unsigned v = asked ? asked : policy;

@@ -16,14 +16,16 @@ enum { KVI_PREFLIST_READS = 1u << 0, KVI_PREFLIST_OTHER = 1u << 1 };
  *  During a ring change, the list is computed from the ring (old or new) that reads use. */
 typedef struct kvi_preflist {
     uint64_t epoch;       /* epoch of the ring */
-    uint64_t returned_ns; /* kvi_cluster.returned_ns when the list was made */
+    uint64_t returned_ns; /* when this node last regained contact, as of the making of this list */
     uint64_t token;
     uint8_t r, w;  /* the read and write quorums, as numbers of replicas */
     uint8_t n;     /* the first n nodes are the primaries */
     uint8_t count; /* number of nodes: primaries and fallback replicas */
-    /* For a write during a ring change: n and w in the ring that only writes use; otherwise 0. */
+    /* For a write during a ring change: n and w in the second ring, which gets writes but no reads;
+     * otherwise 0. */
     uint8_t other_n, other_w;
-    /* Number of primaries, in both rings during a ring change. They come first in `nodes`. */
+    /* The number of primaries. During a ring change, it includes those of both the old and the new
+     * ring. The primaries come first in `nodes`. */
     uint8_t holders;
     uint8_t lists[KVI_RING_HOLDERS_MAX]; /* the KVI_PREFLIST_… bits of each holder */
     uint64_t nodes[KVI_RING_LIST_MAX + KVI_RING_N_MAX];
@@ -36,12 +38,13 @@ int kvi_preflist_init(const kvi_cluster *cluster, uint32_t space, uint8_t r, uin
                       kvi_preflist *out) KVI_NODISCARD;
 /** Fills in the nodes for a token. preflist->n must be set. */
 void kvi_preflist_fill(const kvi_cluster *cluster, uint64_t token, kvi_preflist *preflist);
-/** Returns true if the current ring has other primaries for reads of the token than `old`, or a
- *  larger read quorum. r: the request's read quorum. */
+/** Returns true if reads of the token now go to other primaries than those in `old`, or need a
+ *  larger quorum. r: the request's read quorum. */
 bool kvi_preflist_has_moved(const kvi_cluster *cluster, uint32_t space, uint8_t r,
                             const kvi_preflist *old);
-/** Returns true if this member was out of touch with the cluster, and has returned since the list
- *  was made. Its own replica may then have answered without knowing that it lacks writes. */
+/** Returns true if this member was out of touch with the cluster, and has returned since the
+ *  preference list was made. Its own replica may then have answered without knowing that it lacks
+ *  writes. */
 static inline bool kvi_preflist_spans_absence(const kvi_cluster *cluster, const kvi_preflist *list)
 {
     return KVI_UNLIKELY(list->returned_ns != cluster->returned_ns) && !cluster->outside;
@@ -51,7 +54,8 @@ static inline bool kvi_preflist_spans_absence(const kvi_cluster *cluster, const 
  *  long as w primaries remain. */
 void kvi_preflist_add_fallbacks(const kvi_cluster *cluster, kvi_preflist *preflist);
 
-/** Returns the index of a node; preflist->count: it is not in the list. */
+/** Returns the index of a node in the preference list, or preflist->count if it is not in the
+ *  list. */
 static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t node)
 {
     unsigned i = 0;
@@ -61,8 +65,8 @@ static inline unsigned kvi_preflist_index(const kvi_preflist *preflist, uint64_t
     return i;
 }
 
-/** Returns true if these nodes can form a write quorum: during a ring change, both the old and the
- *  new one. `nodes` has a bit for each index in the list. */
+/** Returns true if these nodes can form a write quorum. During a ring change, they must form one in
+ *  both the old and the new ring. `nodes` has a bit for each index in the list. */
 bool kvi_preflist_is_quorum(const kvi_preflist *preflist, uint32_t nodes);
 
 /** Returns KV_EUNAVAILABLE if too few nodes are alive for the write quorum. The list must have been

@@ -44,7 +44,7 @@ static bool may_grant(const kvi_turns *all, const place *p)
     return t->writes ? other->proposed : !other->writes && before->granted;
 }
 
-/* Grants the places in a key's queue, from p on, that were blocked only by `earlier`. */
+/* Unblocks the entries of a key's wait queue, from p on, that waited only for `earlier`. */
 static void grant_from(const kvi_turn *earlier, place *p)
 {
     for (; p && !p->granted && may_grant(earlier->all, p); p = next_place(earlier->all, p)) {
@@ -90,7 +90,7 @@ static bool covers_batch(const kvi_turn *range, kvi_wire_items items)
     return false;
 }
 
-/* Returns true if t may have a key within the range. */
+/* Returns true if the request t may access a key that the range request `range` covers. */
 static bool covers(const kvi_turn *range, const kvi_turn *t)
 {
     kvi_slice key = t->is_range ? t->prefix : t->request->key;
@@ -112,8 +112,8 @@ static bool must_follow(const kvi_turn *t, const kvi_turn *earlier)
     return t->is_range ? covers(t, earlier) : covers(earlier, t);
 }
 
-/* Makes t wait for the newest earlier turn that conflicts with it through a key range. If `from` is
- * not NULL, only turns older than `from` count. Returns false if no turn conflicts. */
+/* Makes t wait for the newest earlier request (turn) that conflicts with t through a key range. If
+ * `from` is not NULL, only turns older than `from` count. Returns false if no turn conflicts. */
 static bool depend(kvi_turn *t, const kvi_turn *from)
 {
     kvi_list *list = t->is_range ? &t->all->submitted : &t->all->ranges;
@@ -132,8 +132,8 @@ static bool depend(kvi_turn *t, const kvi_turn *from)
     return false;
 }
 
-/* Stops t from waiting for t->blocker. It then waits for the next older conflicting turn, if
- * any. */
+/* Stops t from waiting for t->blocker. Instead, t waits for the next older request that conflicts
+ * with it, if any. */
 static void pass_blocker(kvi_turn *t)
 {
     const kvi_turn *passed = t->blocker;
@@ -172,7 +172,7 @@ static size_t size_of(uint32_t places)
     return sizeof(kvi_turn) + places * sizeof(place);
 }
 
-/* Returns a turn that has entered no list yet, or NULL. */
+/* Returns a new queue entry (turn) for r that is in no list yet, or NULL if out of memory. */
 static kvi_turn *new_turn(kvi_turns *all, kvi_request *r)
 {
     bool is_range = r->call >= KVI_REQUEST_SCAN || r->order == KVI_ORDER_PAGE;

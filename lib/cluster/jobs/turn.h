@@ -23,61 +23,70 @@
 
 typedef struct kvi_turns {
     kvi_jobs *jobs;
-    kvi_list submitted; /* the turns of the submitted requests, the oldest first */
-    kvi_list ranges;    /* the turns of scans and range deletes, which cover a prefix */
-    kvi_map keys;       /* the queues of the keys */
+    /* The queue entries (turns) of the asynchronous requests, the oldest first. */
+    kvi_list submitted;
+    /* The turns of scans and range deletes, which cover a prefix. */
+    kvi_list ranges;
+    kvi_map keys; /* for each key, the queue of the requests on that key */
 } kvi_turns;
 
-/** The place of a turn in the queue of one key. */
+/** The place of a request (its turn) in the queue of one of its keys. */
 typedef struct kvi_turn_place {
     kvi_key_place key;
-    bool granted; /* no earlier request of this key has to end first */
+    bool granted; /* this request need not wait for any earlier request on this key */
 } kvi_turn_place;
 
 struct kvi_turn {
     kvi_job job; /* exists while `waiting` is set */
     kvi_turns *all;
-    kvi_request *request;      /* NULL: the request has ended, and a page keeps the turn */
+    /* NULL: the request has ended, but an iterator page keeps its place in the order. */
+    kvi_request *request;
     kvi_list link, range_link; /* in kvi_turns.submitted and kvi_turns.ranges */
-    kvi_list dependents; /* wait_link of the turns that wait for this one because of a range */
-    kvi_list replaced;   /* wait_link of the puts that this one replaces */
+    /* The turns that wait for this one because of a key range, linked by wait_link. */
+    kvi_list dependents;
+    kvi_list replaced; /* wait_link of the puts that this one replaces */
     kvi_list wait_link;
     kvi_list blocked_link; /* in kvi_key_order.blocked, while a blocking call waits */
     kvi_turn *blocker;  /* the earlier turn that this one waits for because of a range, or NULL */
     kvi_turn *replacer; /* the later put that is being sent in place of this one, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
-    uint32_t obstacles; /* the number of places not granted, plus 1 if `blocker` is set */
+    /* Number of keys on which the request still waits, plus 1 if `blocker` is set. */
+    uint32_t obstacles;
     uint32_t space;
     kvi_slice prefix; /* the key prefix of a scan or range delete */
     bool writes, is_range, is_barrier, waiting, started;
-    bool proposed;           /* the write is at the proposer of its strong key */
-    bool unanswered;         /* the request has ended without an answer of the cluster */
+    bool proposed;   /* the write, to a strong keyspace, has been handed to the Paxos proposer */
+    bool unanswered; /* the request has ended without an answer of the cluster */
     bool follows_unanswered; /* a request that this one waited for got no answer, or a late one */
-    bool alone;              /* the put that was to replace this one has failed */
+    bool alone;              /* a later put that was sent in place of this one has failed */
     bool gives_way;          /* this get was canceled, so that a later write can go on */
     uint32_t count;
     kvi_turn_place places[];
 };
 
 void kvi_turns_init(kvi_turns *all, kvi_jobs *jobs);
-/** Frees the memory of `all`, which has no turns. */
+/** Frees the memory of `all`, which must have no queued requests (turns) left. */
 void kvi_turns_deinit(kvi_turns *all);
 
-/** Appends a request to the order, and returns its turn. Returns NULL if there is no memory. */
+/** Queues a request behind the earlier ones, and returns its place in that order (its turn).
+ *  Returns NULL if there is no memory. */
 kvi_turn *kvi_turn_enter(kvi_turns *all, kvi_request *r);
 /** Frees a turn, and unblocks the turns that wait for it. The turn itself must not be waiting. */
 void kvi_turn_leave(kvi_turn *t);
-/** Reports that the write of a turn has reached the proposer of its strong key. */
+/** Reports that the request of t, a write to a KV_STRONG key, has reached the key's Paxos
+ *  proposer. */
 void kvi_turn_note_proposed(kvi_turn *t);
-/** Stops t from waiting for iterator pages that have been pending for an eighth of its timeout. */
+/** Lets the request of t overtake the earlier iterator page requests that have been pending for an
+ *  eighth of t's timeout. */
 void kvi_turn_pass_pages(kvi_turn *t);
 
-/** Follows the chain of turns that t waits for, and returns its head: a turn that waits for no
- *  other. Returns t itself if t waits for nothing. */
+/** Follows the chain of requests (turns) that t waits for, and returns the one at its end, which
+ *  waits for no other. Returns t itself if t waits for nothing. */
 kvi_turn *kvi_turn_head(kvi_turn *t);
-/** Returns the first turn in the queue of t's place number i. */
+/** Returns the first turn in the wait queue of t's i-th key. */
 kvi_turn *kvi_turn_first(const kvi_turn *t, uint32_t i);
-/** Returns the turn after t in the queue of its only key, or NULL. */
+/** t must be the turn of a request with a single key. Returns the next turn in that key's queue, or
+ *  NULL. */
 kvi_turn *kvi_turn_next(const kvi_turn *t);
 
 static inline bool kvi_turn_is_blocking(const kvi_turn *t)
@@ -85,7 +94,8 @@ static inline bool kvi_turn_is_blocking(const kvi_turn *t)
     return kvi_list_empty(&t->link);
 }
 
-/** Returns the time after which the request of t regards an earlier request as slow. */
+/** Returns how long t's request waits for an earlier request before it regards that request as
+ *  slow. */
 static inline uint64_t kvi_turn_patience_ns(const kvi_turn *t)
 {
     return t->request->timeout_ns / KVI_TURN_PATIENCE_PART;

@@ -1,7 +1,8 @@
 /*
- * Refuses a write that one of its replicas cannot take, before any replica has it. Each node limits
- * values by its own memory budget, and the budgets may differ. A larger value would reach only some
- * replicas: its write would be uncertain, and no repair could ever complete it.
+ * Refuses a write that one of its replicas would refuse as too large, before any replica has it.
+ * Each node limits values by its own memory budget, and the budgets may differ. A larger value
+ * would reach only some replicas: its write would be uncertain, and no repair could ever complete
+ * it.
  *
  * 1. Every node takes KVI_VALUE_TAKEN_BY_ALL bytes, so a smaller write needs no check.
  * 2. A larger write waits briefly while the node learns the limits of its replicas
@@ -17,16 +18,18 @@
 #include "cluster/port/cluster.h"
 #include "system/base/error.h"
 
-#define KVI_VALUE_TAKEN_BY_ALL ((size_t)512 << 10) /* the limit of the smallest budget */
-#define KVI_VALUE_POLL_NS      KVI_MS_NS           /* pause between checks for a limit */
+/* The value size limit under the smallest memory budget, which every node accepts. */
+#define KVI_VALUE_TAKEN_BY_ALL ((size_t)512 << 10)
+/* Pause between checks whether a replica has reported its limit for values. */
+#define KVI_VALUE_POLL_NS      KVI_MS_NS
 
 static inline bool kvi_value_may_exceed(const kvi_request *r)
 {
     return r->value.len + r->items.bytes.len > KVI_VALUE_TAKEN_BY_ALL;
 }
 
-/** Returns a text for the error with which a replica has answered a read, because such answers
- *  carry no error detail. */
+/** Returns an explanation of err, the error in a replica's answer to a read. Such answers carry no
+ *  error text of their own. */
 static inline const char *kvi_value_read_error_text(int err)
 {
     return err == KV_ETOOBIG ? "the values of a key are too large to be sent to this store; raise "
@@ -34,9 +37,10 @@ static inline const char *kvi_value_read_error_text(int err)
                              : kvi_error_name(err);
 }
 
-/** Checks a write against the limits of the `count` replicas in `nodes`. KV_ETOOBIG. KVI_PENDING: a
- *  limit is not known yet, so call again after KVI_VALUE_POLL_NS. KVI_PENDING is returned only in
- *  the first quarter of the timeout. deadline_ns is the end of the whole timeout. */
+/** Checks a write against the value size limits of the `count` replicas in `nodes`. KV_ETOOBIG.
+ *  KVI_PENDING: a limit is not known yet, so call again after KVI_VALUE_POLL_NS. KVI_PENDING is
+ *  returned only in the first quarter of the timeout. deadline_ns is the end of the whole
+ *  timeout. */
 int kvi_value_check(const kvi_cluster *cluster, const kvi_request *r, const uint64_t *nodes,
                     unsigned count, uint64_t deadline_ns) KVI_NODISCARD;
 

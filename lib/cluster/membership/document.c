@@ -1,6 +1,7 @@
 /*
  * The ring document on the disk of this node. A member keeps it in one record, a client in another
- * (identity/record.h). adopt.c decides which documents are written, and what follows.
+ * (identity/record.h). adopt.c decides which documents are written, and what happens after the
+ * write.
  */
 #include "cluster/membership/impl.h"
 

@@ -18,7 +18,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define HEAD_LEN 9u /* bytes of the version and the epoch, before the node ids */
+#define HEAD_LEN 9u /* bytes of the record's format version and the epoch, before the node ids */
 
 static void begin_write(kvi_membership *m);
 
@@ -81,7 +81,8 @@ bool kvi_force_new_record_lost(kvi_membership *m, uint64_t node,
         kvi_local_log(m->local, KV_LOG_INFO, "loss-declared-alone", kvi_log_id("node", node),
                       kvi_log_id("by", m->cluster->self), kvi_log_text("at", m->local->advertise));
     }
-    /* Write the record if it has unwritten nodes, which includes those of a failed write. */
+    /* Write the record of lost nodes if some of them are not on disk yet. That also retries a
+     * failed write. */
     if (!m->lost.writing && m->lost.written != m->lost.count)
         begin_write(m);
     return true;

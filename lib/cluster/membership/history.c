@@ -21,7 +21,7 @@
 #include "cluster/membership/impl.h"
 #include "cluster/ring/ring_format.h"
 
-#define HEAD_LEN 1u /* bytes of the record's version, before the trail */
+#define HEAD_LEN 1u /* bytes of the format version that precedes the stored history */
 
 static kvi_slice trail_of(const kvi_buf *record)
 {
@@ -152,14 +152,16 @@ bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char
     if (verdict == KVI_TRAIL_FORKED)
         report_fork(m, h, address);
     else if (!m->ring && address[0] == '\0')
-        /* A copied directory that is joining cannot ask this sender for its history. It accepts the
-         * envelope, and checks the history of its first ring document instead. */
+        /* This node is joining with a copied directory, and the sender's address is unknown, so it
+         * cannot ask the sender for its ring history. It accepts the envelope, and checks the
+         * history of its first ring document instead. */
         return false;
     if (m->cluster->now_ns >= *answer_at && !kvi_local_is_out(m->local)) {
         *answer_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
         if (m->ring)
             kvi_peers_send_urgent(m->local->peers, address, 0, NULL);
-        else if (verdict == KVI_TRAIL_UNKNOWN) /* the sender may restart in another cluster */
+        else if (verdict == KVI_TRAIL_UNKNOWN)
+            /* Address only this session: the sender may restart in another cluster. */
             kvi_local_send_join_to(m->local, address, h->from_session_id);
     }
     return true;

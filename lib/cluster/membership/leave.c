@@ -127,7 +127,9 @@ void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const 
         return;
     member = kvi_ring_member_of(m->ring, h->from_node);
     if (member && !member->lost)
-        return; /* the sender is still a member; this node is switching to another cluster */
+        /* The sender was not removed, so do not notify it; it is this node that is switching to
+         * another cluster. */
+        return;
     m->notify_sender_at = m->cluster->now_ns + KVI_MEMBERSHIP_REPEAT_NS;
     kvi_leave_notify(m, h->from_node, address, h->from_session_id);
 }

@@ -5,8 +5,8 @@
  * 1. Each member compares each document that it adopts with the previous one. For each replication
  *    factor n, the member stores the last loss in a record, and reports that loss in its status. A
  *    node that joins later knows of no earlier loss.
- * 2. The record only informs operators. So no step waits for it, and a corrupt one is ignored. If
- *    its write fails, the node tries again with the next document.
+ * 2. The record only informs operators. So nothing waits for its write, and a corrupt record is
+ *    ignored. If its write fails, the node tries again with the next document.
  * 3. A keyspace's n may change later, so n does not identify the affected keyspaces. A loss
  *    therefore names the affected keyspaces by a 64-bit mask, in which several keyspaces may share
  *    a bit. Unaffected keyspaces whose bit is set are listed as *exceptions*.
@@ -17,7 +17,8 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS) /* the record without its exceptions */
+/* Length of the record of data losses, without its list of unaffected keyspaces. */
+#define LOSSES_LEN (1u + 8u * KVI_WIRE_LOSSES_NUMBERS)
 
 static_assert(KVI_WIRE_LOSSES_SPARED / KVI_WIRE_LOSS_NUMBERS == KVI_RING_N_MAX, "one for each n");
 static_assert(KVI_WIRE_LOSS_WHOLE >> KVI_RING_BITS_MAX > 0, "one partition has a share");
@@ -74,7 +75,8 @@ int kvi_losses_open(kvi_membership *m, kvi_lsm *lsm)
                        (bytes->len - LOSSES_LEN) / KVI_LOSS_EXCEPTION_LEN * KVI_LOSS_EXCEPTION_LEN);
 }
 
-/** Returns true if one of the token's primaries in `document` is in `now`, and is not lost. */
+/** Returns true if one of the token's primaries in `document` is still a member in the ring `now`,
+ *  and has not been declared lost. */
 static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t token,
                         const kvi_ring_space *space)
 {
@@ -90,8 +92,9 @@ static bool has_replica(const kvi_ring *document, const kvi_ring *now, uint64_t 
 }
 
 /** If some partition has lost its last replica since the document `old`, returns the number of
- *  partitions without a replica. Otherwise returns 0. Old owners count as replicas after a plan has
- *  cut over, because they keep their copies while they are members (rebalance/orphans.h). */
+ *  partitions without a replica. Otherwise returns 0. Old owners count as replicas even after reads
+ *  have switched to the new owners, because they keep their copies while they are members
+ *  (rebalance/orphans.h). */
 static uint32_t count_new_loss(const kvi_ring *old, const kvi_ring *ring,
                                const kvi_ring_space *space)
 {
@@ -124,8 +127,8 @@ static uint64_t bits_of_spaces(const kvi_ring *ring, unsigned n)
 }
 
 /** Rebuilds the list of keyspaces that the mask `bits` wrongly includes. The mask marks the
- *  keyspaces with n replicas that have lost keys, but keyspaces with another n may share these
- *  bits. If memory runs out, such a keyspace is wrongly reported as affected. */
+ *  keyspaces that have n replicas and have lost keys. A keyspace with another n may map to the same
+ *  bit. If memory runs out, such a keyspace is wrongly reported as affected. */
 static void list_exceptions(kvi_buf *list, const kvi_ring *ring, unsigned n, uint64_t bits)
 {
     uint32_t count;

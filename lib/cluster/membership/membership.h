@@ -63,14 +63,15 @@ typedef struct kvi_bootstrap {
     /* When to create the cluster, unless a seed knows one by then. 0: this node will not create
      * one, or has created it. */
     uint64_t at;
-    /* When this member of an unused cluster looks for other clusters again; UINT64_MAX: never. */
+    /* While this node's cluster is still unused: the time of the next search for other clusters;
+     * UINT64_MAX: never. */
     uint64_t ask_again_at;
     kvi_ring_policy policy; /* the default keyspace's policy */
     bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;
     uint8_t rounds; /* rounds of requests to the seeds, capped at KVI_BOOTSTRAP_WARN_ROUNDS */
     bool warned;    /* the reason why no cluster is created has been logged */
-    bool found;     /* a store that is in a cluster has answered this node */
+    bool found;     /* this node has had an answer from a store that already belongs to a cluster */
 } kvi_bootstrap;
 
 /** What the transport has reported about the seeds and the members (seeds.c). */
@@ -78,9 +79,10 @@ typedef struct kvi_seeds {
     uint8_t faults[KVI_SEEDS_MAX];       /* why each seed does not answer (enum fault in seeds.c) */
     uint64_t reported_ns[KVI_SEEDS_MAX]; /* when each fault was reported last */
     uint32_t named; /* index of the seed that the error detail in local->why mentions */
-    bool awaited;   /* no cluster is created until seed `named` answers that it is in none */
-    /* The address of the last member that refused the handshake, and the text about that refusal
-     * which is appended to error details. */
+    /* No cluster is created until seed `named` answers that it belongs to no cluster. */
+    bool awaited;
+    /* The address of the last member that refused the handshake, and a description of that refusal,
+     * to be appended to error messages. */
     char refuser[KVI_PEERS_ADDRESS_MAX + 1], refusal[KVI_ERROR_DETAIL_MAX];
 } kvi_seeds;
 
@@ -108,7 +110,8 @@ typedef struct kvi_rejoin {
     kvi_retry ask;
 } kvi_rejoin;
 
-/** The members that were declared lost while no majority could decide that (force_new.c). */
+/** The members that were declared lost without a vote, because no majority of the voters was left
+ *  (force_new.c). */
 typedef struct kvi_lost {
     uint64_t epoch, nodes[KVI_RING_STEPS_MAX];
     uint32_t count;
@@ -118,7 +121,7 @@ typedef struct kvi_lost {
     void (*done)(kvi_membership *m, int err);
 } kvi_lost;
 
-/** The request that the cluster begin to serve (requests.c). */
+/** The state of this node's request to the voters to let the cluster start serving (requests.c). */
 typedef struct kvi_serve_request {
     bool wanted; /* a read or write waits for the cluster to start serving */
     uint64_t id, at;
@@ -148,7 +151,7 @@ struct kvi_membership {
 
     struct {
         kvi_buf record, next; /* the encoded document histories of `ring` and of local->next */
-        kvi_slice received;   /* the document history in the envelope now being handled */
+        kvi_slice received;   /* the history of ring documents in the envelope now being handled */
         bool deciding;        /* this voter is adopting the document that it has decided on */
         /** Rate limits: log_at is the earliest time to log a fork again. answer_at is the earliest
          *  time to answer another unknown node whose history of ring documents differs. */
@@ -163,8 +166,9 @@ struct kvi_membership {
         /** When this starting node stops waiting for its seeds; 0: it is still waiting for the
          *  members. */
         uint64_t seeds_until_ns;
-        bool settling; /* this copy of a ring's only member is recording the directory as its own */
-    } startup;         /* the state of startup.c */
+        /* This node, a copy of a ring's only member, is recording that it owns the directory. */
+        bool settling;
+    } startup; /* the state of startup.c */
     struct {
         uint64_t began_ns; /* when the wait to learn which members run began; 0: not yet */
         uint64_t quiet_ns; /* when the wait for members without a gossip record ends; 0: not set */
@@ -185,7 +189,8 @@ struct kvi_membership {
      *  JOIN. */
     uint64_t forwarding_epoch, forwarding_since;
     kvi_record_write removed_write;
-    uint64_t notify_sender_at; /* when the next former member may be told that it was removed */
+    /* When this node may next tell a former member that it was removed. */
+    uint64_t notify_sender_at;
     /* The last members that have left in an orderly way, and the time until which their messages
      * are still expected. */
     uint64_t departed[KVI_RING_STEPS_MAX], departed_until;
@@ -194,10 +199,10 @@ struct kvi_membership {
     kvi_lost lost;
     struct {
         kvi_record_write write;
-        bool writing, unwritten; /* unwritten: kvi_local.losses is newer than the record */
+        bool writing, unwritten; /* unwritten: kvi_local.losses is newer than its stored record */
     } losses;                    /* the state of losses.c */
 
-    /* Requesting changes. */
+    /* The state of this node's requests for ring changes. */
     uint64_t next_change_id;
     kvi_list space_requests; /* the pending kvi_space_request structs */
     kvi_list plan_requests;  /* the pending kvi_plan_request structs */
@@ -211,9 +216,11 @@ typedef struct kvi_membership_config {
     size_t seed_count;
     const char *zone;
     uint16_t weight;
-    bool restored;          /* KV_RESTORED: may go on after losing most voters (force_new.c) */
-    bool create;            /* KV_CREATE; not needed by a store that has never had a network */
-    bool any_layout;        /* the options do not require a cluster node (KV_PLACED) */
+    /* KV_RESTORED: the node may continue the cluster although most voters are lost
+     * (force_new.c). */
+    bool restored;
+    bool create;     /* KV_CREATE; not needed by a store that has never had a network */
+    bool any_layout; /* the options do not require the store to be a cluster node (KV_PLACED) */
     kvi_ring_policy policy; /* the policy of a new cluster's default keyspace */
     bool has_policy;        /* the application has passed `policy` */
     uint8_t ring_bits;      /* log2 of the number of partitions of a new cluster; 0: 10 */
@@ -229,17 +236,17 @@ int kvi_membership_open(kvi_membership *m, const kvi_membership_config *config) 
  *  progress. */
 void kvi_membership_close(kvi_membership *m);
 
-/** Handles a JOIN: queues it if this node is a voter, or else forwards it to one. */
+/** Handles a JOIN message: queues it if this node is a voter, or else forwards it to one. */
 void kvi_join_receive(kvi_membership *m, uint64_t from, const kvi_wire_join *join,
                       const kvi_wire_message *msg);
 void kvi_join_receive_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                              const kvi_wire_join_answer *answer);
-/** Sends this node's ring document to a member or client, as deltas if possible. epoch: that of the
- *  receiver's document; 0: it has none. */
+/** Sends this node's ring document to a member or client, as deltas if possible. `epoch` is the
+ *  epoch of the receiver's document; 0: the receiver has none. */
 void kvi_spread_send(kvi_membership *m, uint64_t node, uint64_t epoch);
 /** Decodes a ring document from another node, and decides whether to adopt it. */
 void kvi_adopt_encoded(kvi_membership *m, kvi_slice document);
-/** Handles a RING_DELTA message: passes it on, and keeps it for kvi_adopt_delta(). */
+/** Handles a RING_DELTA message: relays it to other members, and keeps it for kvi_adopt_delta(). */
 void kvi_spread_receive(kvi_membership *m, uint64_t from, const kvi_wire_ring_delta *delta);
 /** Adopts the next ring document, if a received delta has the current one as its base. */
 void kvi_adopt_delta(kvi_membership *m);
@@ -249,19 +256,19 @@ void kvi_plans_end_fulfilled(kvi_membership *m);
  *  asks for that document. If the member has an older one, sends this node's document. */
 void kvi_spread_compare_epoch(kvi_membership *m, uint64_t from, uint64_t epoch);
 
-/** Takes note that an envelope of a client has arrived. Sends the client the ring document if it
- *  has an older one. */
+/** Takes note that an envelope of a client has arrived. Sends the client the ring document if the
+ *  client has an older one. */
 void kvi_spread_to_client(kvi_membership *m, const kvi_wire_header *h);
 
-/** Returns true, and handles the envelope, if it answers this node's question which members are
- *  alive (identity/inquiry.h). address: the sender's; "": unknown. */
+/** Returns true, and handles the envelope, if it answers this node's inquiry about which members
+ *  are alive (identity/inquiry.h). address: the sender's; "": unknown. */
 bool kvi_membership_take_answer(kvi_membership *m, const kvi_wire_header *h, const char *address,
                                 kvi_wire_reader messages);
 
-/** Handles the question which cluster this store is in, or another store's answer to that question
- *  (question.c). Returns true if the envelope is either of the two. Also tells a new client what
- *  this node is waiting for (waiting.c). address: the sender's; "": unknown. trusted: the sender
- *  has the same history of ring documents. */
+/** Handles a request that asks which cluster this store is in, or another store's answer to such a
+ *  request (question.c). Returns true if the envelope is either of the two. Also tells a new client
+ *  what this node is waiting for (waiting.c). `address` is the sender's address, or "" if unknown.
+ *  `trusted` is true if the sender has the same history of ring documents. */
 bool kvi_question_take(kvi_membership *m, const kvi_wire_header *h, const char *address,
                        kvi_wire_reader messages, bool trusted);
 
@@ -272,11 +279,12 @@ void kvi_membership_connect_failed(kvi_membership *m, const char *address, int e
  *  is that the error details of failed requests mention the refusal, until a message is
  *  accepted. */
 void kvi_membership_refused_unauthenticated(kvi_membership *m);
-/** Takes note that a message has arrived from this address, so the node there does not refuse the
- *  handshake. */
+/** Takes note that a message has arrived from this address, which proves that the node there does
+ *  not refuse the handshake. */
 void kvi_membership_heard(kvi_membership *m, const char *address);
 
-/** Asks the voters to let the cluster serve, because a request needs it. */
+/** Asks the voters to end the forming of a new cluster, so that it begins to serve. Called when a
+ *  request is waiting for that. */
 void kvi_membership_want_serving(kvi_membership *m);
 /** Starts a request for a keyspace. ask->done() may run before this returns. */
 void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
@@ -287,12 +295,13 @@ void kvi_spaces_request(kvi_membership *m, kvi_space_request *ask);
  *  documents. Returns true if the envelope must be dropped. address: the sender's; "": unknown. */
 bool kvi_history_refuses(kvi_membership *m, const kvi_wire_header *h, const char *address,
                          enum kvi_trail_verdict verdict);
-/** Returns true while a starting member waits for a seed to report its ring epoch. For a copy of a
- *  ring's only member, the result stays true until the node has also recorded the directory as its
- *  own. send: also asks the awaited seeds again. late: the wait for the members has timed out, so
- *  only seeds that are not members are still awaited. */
+/** Returns true while a starting member waits for a seed to report its ring epoch. If the directory
+ *  is a copy of that of the ring's only member, the result stays true until the node has also
+ *  recorded the directory as its own. send: also asks the awaited seeds again. late: the wait for
+ *  the members has timed out, so only seeds that are not members are still awaited. */
 bool kvi_startup_ask(kvi_membership *m, bool send, bool late);
-/** Takes note of the epoch of a member or seed, if this node is starting. */
+/** If this node is starting, records the ring epoch that a member or seed has reported in the
+ *  header h. */
 void kvi_startup_heard(kvi_membership *m, const kvi_wire_header *h, const char *address);
 /** Reports that the transport cannot reach an address, which may be a seed. */
 void kvi_startup_seed_failed(kvi_membership *m, const char *address);
@@ -302,20 +311,20 @@ void kvi_meeting_begin(kvi_membership *m);
  *  live members, waits for a newer ring document, or stops as an outdated copy. */
 void kvi_startup_asked(kvi_membership *m);
 bool kvi_bootstrap_is_unused(const kvi_membership *m);
-/** Returns true while this node, which was removed as a member without data, asks to be admitted
- *  again. */
+/** Returns true if this node was removed from the cluster while it held no data, and is now asking
+ *  to be admitted again. */
 bool kvi_rejoin_is_asking(const kvi_membership *m);
 /** Returns true if `answer` is a notice of this node's removal, and proves that its sender has a
  *  ring document of this cluster. */
 bool kvi_leave_is_proved(const kvi_membership *m, const kvi_wire_join_answer *answer);
 /** Ends the membership of this node, because the ring document of this epoch has removed it. */
 void kvi_leave_removed(kvi_membership *m, uint64_t epoch);
-/** Tells the sender of an envelope that it was removed, if it was a member once. address: the
- *  sender's; "": unknown. */
+/** If the sender of an envelope is a former member, tells it that it was removed from the ring.
+ *  address: the sender's address; "": unknown. */
 void kvi_leave_notify_sender(kvi_membership *m, const kvi_wire_header *h, const char *address);
-/** Starts a request about a plan. ask->done() may run before this returns. */
+/** Starts a request concerning a ring change (a plan). ask->done() may run before this returns. */
 void kvi_plans_request(kvi_membership *m, kvi_plan_request *ask);
-/** Counts and logs the state of a member, if it has changed since the last call. */
+/** If a member's gossip state has changed since the last call, counts and logs that change. */
 void kvi_members_report_change(kvi_membership *m, kvi_peer *peer);
 /** Updates a peer from the record that gossip has of it, and reports a change of its state. */
 void kvi_members_follow_gossip(kvi_membership *m, kvi_peer *peer);

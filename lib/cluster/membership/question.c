@@ -68,7 +68,8 @@ static void reply_to_asker(kvi_membership *m, const kvi_wire_header *asker, cons
     kvi_peers_send_as(m->local->peers, &h, address, 0, msg);
 }
 
-/** If this node waits for an operator, tells a client without a cluster what must be done. */
+/** If this node waits for an operator, sends the operator's next step to a client that has not
+ *  found its cluster yet. */
 static void tell_step(kvi_membership *m, const kvi_wire_header *client, const char *address)
 {
     const char *step = kvi_waiting_step(m);

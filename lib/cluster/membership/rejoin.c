@@ -119,7 +119,7 @@ static void tick(void *module)
 
     if (m->rejoin.state != KVI_REJOIN_ASKING)
         return;
-    if (kvi_plans_is_leaving(m)) /* the next notice of removal then ends the membership */
+    if (kvi_plans_is_leaving(m)) /* stop rejoining, so that the next removal notice is final */
         m->rejoin.state = KVI_REJOIN_NONE;
     else if (kvi_retry_is_due(&m->rejoin.ask, m->cluster->now_ns))
         ask(m);

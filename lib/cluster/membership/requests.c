@@ -1,7 +1,7 @@
 /*
  * Passes the voters' answers on to this node's requests to change the ring (requests.h). spaces.c
  * handles the requests for keyspaces, and plans.c the requests about plans. This file handles the
- * request that the cluster begin to serve.
+ * request to make a new cluster start serving.
  */
 #include <stdio.h>
 

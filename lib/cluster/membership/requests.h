@@ -22,8 +22,9 @@ typedef struct kvi_space_request {
     kvi_list link;
     bool drop;
     const char *name; /* borrowed */
-    /** The required policy, borrowed. An n of 0 accepts the keyspace's n, or inherits that of the
-     *  default keyspace. NULL accepts any policy, and gives a new keyspace all defaults. */
+    /** The required policy, borrowed. If its replica count n is 0, any n of an existing keyspace is
+     *  accepted, and a new keyspace gets the n of the default keyspace. NULL accepts any policy,
+     *  and gives a new keyspace all defaults. */
     const kvi_ring_policy *policy;
     uint64_t timeout_ns;                   /* from the start of the request; not 0 */
     int err;                               /* out: the result of the request */

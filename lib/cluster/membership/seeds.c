@@ -9,7 +9,7 @@
  * 2. A seed that refuses the handshake may belong to a cluster. So a node that would create a
  *    cluster remembers the refusal even if that seed stops. It forgets the refusal when another
  *    node asks it for admission.
- * 3. If no seed has a usable address, no seed was asked, so here too a cluster may exist.
+ * 3. If no seed has a usable address, no seed was asked, so a cluster may exist in this case too.
  * 4. A seed that can be reached may belong to a cluster until it answers otherwise (question.c).
  *    With KV_TRANSPORT_REPORTS, a seed counts as reachable unless a failure was reported. Without
  *    that flag, a silent seed counts as unreachable.
@@ -25,10 +25,10 @@
 #include "system/base/check.h"
 
 #define UNANSWERED "no seed has answered yet"
-#define QUOTED_MAX 128u /* bytes of an address in a detail, with the NUL */
-#define CAUSE_MAX  256u /* bytes of a cause in a detail, with the NUL */
+#define QUOTED_MAX 128u /* most bytes of an address in an error message, including the NUL */
+#define CAUSE_MAX  256u /* most bytes of a failure's cause in an error text, with the NUL */
 
-/* The faults of a seed, from the least to the most grave. DENIES is no fault: the seed has said
+/* The faults of a seed, from the least to the most severe. DENIES is no fault: the seed has said
  * that it is in no cluster. */
 enum fault { DENIES, SILENT, DOWN, INVALID, REFUSES };
 
@@ -136,8 +136,8 @@ static void seed_failed(kvi_membership *m, uint32_t seed, enum fault fault, cons
     s->reported_ns[seed] = m->cluster->now_ns;
     if (fault < s->faults[s->named] || (s->awaited && seed != s->named && fault != REFUSES))
         return;
-    /* In a copied directory, report a refused handshake instead of the usual advice to open it with
-     * KV_RESTORED. That flag does not help against a wrong key. */
+    /* If the store's directory is a copy, report a refused handshake instead of the usual advice to
+     * open it with KV_RESTORED. That flag does not help against a wrong key. */
     if (m->local->why_is_silence ||
         (m->identity->copy.ring && fault == REFUSES && !kvi_local_is_out(m->local)))
         name_seed(m, seed, why);
@@ -233,7 +233,8 @@ void kvi_membership_refused_unauthenticated(kvi_membership *m)
 {
     if (m->cluster->refusal)
         return;
-    m->seeds.refuser[0] = '\0'; /* so a message from any peer clears the refusal */
+    /* Name no peer, so that a message from any peer clears the refusal. */
+    m->seeds.refuser[0] = '\0';
     m->cluster->refusal = "; this store refuses peers that are not authenticated: set "
                           "kv_peer.identity in the transport, or KV_TRUSTED_NETWORK";
 }

@@ -2,9 +2,9 @@
  * A starting member first checks that its ring document is the newest, because its directory may be
  * an old copy. With an old document it could wrongly act as the only voter or replica.
  *
- * 1. While the node asks the members how far it had synced (identity/watermarks.h), it also asks
- *    its seeds for their epochs (question.c). A backup on probation asks its members in that way,
- *    too.
+ * 1. While the node asks the members which of its writes they know to have been synced
+ *    (identity/watermarks.h), it also asks its seeds for their epochs (question.c). A restored
+ *    backup that is on probation (identity/probation.h) also asks its members for their epochs.
  * 2. If a seed or member reports a higher epoch, the node is *behind* until it has adopted a
  *    document of that epoch. There is no time limit. Meanwhile it serves no request, and neither
  *    proposes nor votes.
@@ -34,10 +34,10 @@
  * members. Such a seed may never answer, like a stopped process. An ordinary start must end within
  * the default timeout of its first request.
  *
- * A backup is known to be old, so it waits longer, with or without KV_RESTORED. The longer wait
- * requires KV_TRANSPORT_REPORTS. Without failure reports, every seed that has not started would
- * cost the full wait, and the backups of a cluster would not find each other in time
- * (identity/probation.h). */
+ * A node that starts from a backup knows that its data is old, so it waits longer, with or without
+ * KV_RESTORED. The longer wait requires KV_TRANSPORT_REPORTS. Without failure reports, every seed
+ * that has not started would cost the full wait, and the backups of a cluster would not find each
+ * other in time (identity/probation.h). */
 #define SEEDS_NS        (3 * KVI_SECOND_NS)
 #define BACKUP_SEEDS_NS (29 * KVI_SECOND_NS)
 
@@ -62,8 +62,8 @@ static void skip_seed(kvi_membership *m, const char *address)
 
 /* Stops waiting for a seed whose connection has failed. There is one exception. If the failure
  * comes after the wait for the members has ended, it is a timeout, and the seed may only be slow.
- * The only member of a ring keeps waiting for such a seed, because only a seed can reveal that the
- * member is outdated. */
+ * If this node is the only member of its ring, it keeps waiting for such a seed, because only a
+ * seed can reveal that this node is outdated. */
 void kvi_startup_seed_failed(kvi_membership *m, const char *address)
 {
     uint32_t members = 0;
@@ -74,8 +74,8 @@ void kvi_startup_seed_failed(kvi_membership *m, const char *address)
         skip_seed(m, address);
 }
 
-/** Sets the deadline for the seeds' answers, and stops waiting for seeds that are members, which
- *  have timed out already. */
+/** Sets the deadline for the seeds' answers, and stops waiting for the seeds that are members,
+ *  because the wait for members has timed out already. */
 static void keep_only_pending_seeds(kvi_membership *m)
 {
     const kvi_peers *peers = m->local->peers;
@@ -108,9 +108,10 @@ static bool awaits_seeds(kvi_membership *m, bool send, bool late)
     return m->startup.seeds != 0;
 }
 
-/** Makes a copy of a ring's only member independent of its original, one write per call. At a new
- *  address it first writes its ring document under a new UUID. Then it records that the directory
- *  is its own. After a failure, the next call repeats the write. */
+/** This node runs on a copied directory of a ring's only member. Makes the node independent of that
+ *  original, with one write per call. If the node has a new address, it first writes its ring
+ *  document under a new UUID. Then it records that the directory is its own. After a failure, the
+ *  next call repeats the write. */
 static void settle(kvi_membership *m)
 {
     uint8_t uuid[KVI_WIRE_UUID_LEN];

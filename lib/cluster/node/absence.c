@@ -8,8 +8,8 @@
 #include "cluster/node/impl.h"
 #include "cluster/replica/answers/behind.h"
 
-/* Through gossip, a member hears from another one in each period. A node that has heard no member
- * for this time was suspended, or is cut off. */
+/* Through gossip, a member hears from some other member in each period. A node that has heard from
+ * no member for this long was suspended, or is cut off. */
 #define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
 
 static void note_return(kvi_node *n)

@@ -35,9 +35,9 @@ int kvi_ballot_bound_open(kvi_ballot_bound *b, kvi_lsm *lsm)
     return KV_OK;
 }
 
-/* If the write has failed, the old bound stays, and Paxos promises above it need a sync. That is
- * safe, but the write must be retried: a node that takes over this replica's keys waits for the new
- * bound (donor_floors.h). */
+/* Called when the write of a higher ballot bound has ended. If it has failed, the old bound stays,
+ * and Paxos promises above it need a sync. That is safe, but the write must be retried: a node that
+ * takes over this replica's keys waits for the new bound (donor_floors.h). */
 static void raised(kvi_record_write *w, int err)
 {
     kvi_ballot_bound *b = w->user;
@@ -59,7 +59,8 @@ void kvi_ballot_bound_raise(kvi_ballot_bound *b, uint32_t bound)
 
     if (b->busy || bound <= c->ballots.bound || c->now_ns < b->retry_ns)
         return;
-    if (bound < b->written) /* the disk may have the bound of a failed write, so never go lower */
+    /* A failed write may have reached the disk, so never write a lower bound. */
+    if (bound < b->written)
         bound = b->written;
     kvi_put_u32(bytes + 1, bound);
     if (kvi_buf_set(&b->write.bytes, bytes, sizeof bytes))

@@ -58,19 +58,20 @@
 #define KVI_CLUSTER_TIME_LOG_NS            (3 * KVI_SECOND_NS)
 /* Answers with a longer round trip are ignored. */
 #define KVI_CLUSTER_TIME_ROUND_TRIP_MAX_NS (5 * KVI_SECOND_NS)
-/* If this node's clock jumps by more than this, it counts as having been set. */
+/* If this node's clock jumps by more than this, the node assumes that someone has set the clock. */
 #define KVI_CLUSTER_TIME_JUMP_MS           INT64_C(500)
 /* Clocks are assumed to drift by 1 ms in this many ms. The drift widens the error of an old
  * measurement. */
 #define KVI_CLUSTER_TIME_DRIFT             2000
 
-/** What this node knows of a member's clock, stored in its peer. */
+/** What this node knows of a member's clock, stored in that member's kvi_peer. */
 typedef struct kvi_peer_clock {
     bool known;          /* the member has answered with its time */
     kvi_clock_vote vote; /* the time of the member's own clock, with its error bound */
     bool sure;           /* the member has also reported the agreed cluster time */
-    int64_t sure_ms;     /* the member's cluster time minus this node's time since boot */
-    uint64_t at_ns;      /* when the member answered */
+    /* The cluster time that the member has reported, minus this node's time since boot. */
+    int64_t sure_ms;
+    uint64_t at_ns; /* when the member answered */
     kvi_retry ask;
     bool waited;         /* requests have already been delayed once for this member's clock */
     uint64_t awaited_ns; /* when the wait for this member's answer began; 0: not awaited */
@@ -82,11 +83,13 @@ typedef struct kvi_cluster_time {
     int64_t own_ms; /* this node's wall clock minus its time since boot */
     /* How long the machine has been suspended: kvi_os_boot_ns() minus kvi_os_mono_ns(). */
     int64_t suspended_ms;
-    uint64_t lost_ms;   /* how far the machine's clock is behind, if it has lost the date */
-    bool answered;      /* at least one member has reported its time */
-    bool checked;       /* other clocks have confirmed the time since the node started */
-    uint64_t steady_ns; /* when the time last jumped, or a member with an unknown clock was heard */
-    int64_t judged_ms;  /* cluster time minus time since boot, at the last comparison of clocks */
+    uint64_t lost_ms; /* how far the machine's clock is behind, if it has lost the date */
+    bool answered;    /* at least one member has reported its time */
+    bool checked;     /* other clocks have confirmed the time since the node started */
+    /* When the time last jumped, or when this node last heard from a member whose clock it does not
+     * know. */
+    uint64_t steady_ns;
+    int64_t judged_ms; /* cluster time minus time since boot, at the last comparison of clocks */
     uint64_t due_ns;
     enum kvi_clock_select_state logged; /* the state that was last logged */
     uint64_t changed_ns;                /* when wall.state last changed */
@@ -103,7 +106,8 @@ void kvi_cluster_time_update(kvi_node *n);
 /** Returns whether other clocks have confirmed this node's time (kvi_cluster.time_trust). */
 enum kvi_time_trust kvi_cluster_time_judge_trust(void *user);
 
-/** Returns the longest time to live whose expiry is certain (kvi_cluster.sure_lifetime_ms). */
+/** Returns the longest time to live for which this node's clock can be trusted to judge expiry
+ *  (kvi_cluster.sure_lifetime_ms). */
 int64_t kvi_cluster_time_sure_lifetime_ms(void *user);
 
 /** Handles a message from a member. Until other clocks have confirmed this node's time, a member's
@@ -113,12 +117,13 @@ void kvi_cluster_time_sign_of_life(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_request(kvi_node *n, kvi_peer *peer);
 void kvi_cluster_time_receive(kvi_node *n, uint64_t from, const kvi_wire_clock *m);
 
-/** The timer that asks the members for their time, and compares the clocks. Its module is the
- *  kvi_node. */
+/** The timer that asks the members for their time, and compares the clocks. Its `module` argument
+ *  is the kvi_node. */
 extern const kvi_timer kvi_cluster_time_timer;
 
-/** Returns how far this node's clock is ahead of the others' and behind them; 0 and 0 if it is
- *  right. Both can be above 0 if the clocks do not agree on a time. */
+/** Sets *ahead_ms and *behind_ms to how far this node's clock is ahead of the other members'
+ *  clocks, and behind them. Both are 0 if the clock is right. Both can be above 0 if the clocks do
+ *  not agree on a time. */
 void kvi_cluster_time_clock_offset(const kvi_node *n, uint64_t *ahead_ms, uint64_t *behind_ms);
 
 #endif

@@ -11,14 +11,14 @@
 #include "cluster/node/impl.h"
 #include "cluster/node/senders.h"
 
-/* The part of a relayed client's address before its name. */
+/* The prefix of the address of a client behind a gateway. The client's name follows it. */
 #define VIA_FORMAT KVI_PEERS_VIA "%016" PRIx64 ")"
 #define VIA_LEN    (sizeof KVI_PEERS_VIA - 1 + 16 + 1)
 
 static_assert(VIA_LEN + KVI_WIRE_RELAY_NAME_MAX <= KVI_PEERS_ADDRESS_MAX, "a name fits an address");
 static_assert(KVI_PEERS_FRAGMENT_MAX <= KVI_WIRE_RELAY_ENVELOPE_MAX, "every fragment is relayed");
 
-/** A received RELAY. */
+/** A received RELAY message, with its sender. */
 typedef struct relay_parcel {
     kvi_sender from;
     kvi_wire_relay relay;
@@ -138,8 +138,8 @@ static bool is_seed_address(const kvi_node *n, const char *address)
 
 /** Implements kvi_peers.relay. A client bypasses its gateway only for an envelope that goes to a
  *  seed's address and is meant for no particular node. An envelope for a particular member is
- *  relayed even if it goes to a seed's address. If a gateway uses the same port for both
- *  transports, its member address equals its seed address. */
+ *  relayed even if it goes to a seed's address. That case arises when a gateway uses one port for
+ *  both transports, so that its member address equals its seed address. */
 static int send_relayed(void *user, const char *address, uint64_t node, const kvi_slice *parts,
                         size_t count, int urgency)
 {
@@ -219,7 +219,8 @@ static void take_from_gateway(kvi_node *n, const relay_parcel *p)
         (void)snprintf(g->address, sizeof g->address, "%s", p->from.address);
         g->until_ns = p->relay.serves ? n->cluster.now_ns + KVI_CLIENT_SUSPECT_NS : 0;
         n->peers.gateway_max = kvi_min_size(p->relay.message_max, kvi_peers_relayed_max(&n->peers));
-        if (n->cluster.role == KV_ROLE_NODE) /* a gateway relays at most as an admin */
+        /* Messages relayed by a gateway have at most the admin role. */
+        if (n->cluster.role == KV_ROLE_NODE)
             n->cluster.role = KV_ROLE_ADMIN;
     }
     take_inner(n, p->address, KV_ROLE_NODE, p->relay.envelope);
@@ -268,7 +269,7 @@ bool kvi_gateway_receive(kvi_node *n, const kvi_mail *mail)
 
 /* --- the gateway's listener ------------------------------------------------------------------- */
 
-/** Returns false for a member of 0.5.0, which does not know a RELAY. */
+/** Returns false for a member that runs release 0.5.0, which does not support RELAY messages. */
 static bool takes_relays(const kvi_peer *peer)
 {
     return peer->member && (!peer->features_known || (peer->features & KVI_FEATURE_AFTER_0_5));
@@ -287,8 +288,8 @@ static bool is_relayed_to(const kvi_node *n, const char *address)
 
 static void pass_to_member(kvi_node *n, const char *name, const relay_parcel *p)
 {
-    /* Urgent messages share their queue with heartbeats. So only a short envelope of a client may
-     * be urgent, and large values cannot delay the heartbeats. */
+    /* Urgent messages share their queue with heartbeats. A client's envelope may be urgent only if
+     * it is short, so that large values cannot delay the heartbeats. */
     bool urgent = p->relay.urgent && p->relay.envelope.len <= KVI_PEERS_SHORT_BYTES;
     const kvi_wire_relay relay = {.address = kvi_slice_of_text(name),
                                   .role = p->from.role,
@@ -301,7 +302,8 @@ static void pass_to_member(kvi_node *n, const char *name, const relay_parcel *p)
         (void)relay_to_client(n, name, p->address, (kvi_slice){NULL, 0}, KV_SEND_URGENT);
 }
 
-/** Tells a node that uses the gateway's client port as a seed why it cannot join there. */
+/** Answers a node that has the gateway's client port as a seed: tells the node why it cannot join
+ *  through that port. */
 static void turn_away(kvi_node *n, const char *name)
 {
     static const char why[] = "a seed is a gateway, which serves only clients of a release after "

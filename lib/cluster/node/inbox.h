@@ -11,7 +11,7 @@
 
 #define KVI_INBOX_ADDRESS_MAX 255u
 
-/** The first member of each implementation. */
+/** The base struct. Each implementation of an inbox has it as its first field. */
 struct kv_inbox {
     /** Implements kv_deliver(). from and message are not NULL, and len is at least 1. Called on the
      *  thread from which the transport delivers. */

@@ -125,7 +125,7 @@ static void listener_free(kvi_listener *l)
 }
 
 /** Starts the listener's transport, and checks that it has a node's credential. Clients trust no
- *  other credential, so the listener could not serve them without it. */
+ *  other credential, so the listener could not serve clients otherwise. */
 static int listener_start(kvi_listener *l, const char *address)
 {
     int err = l->transport.start(l->transport.self, &l->mailbox.base, &l->host, address);
@@ -152,7 +152,8 @@ int kvi_listener_open(const kvi_listener_config *config, kvi_listener **out)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for kv_options.client_listen");
     l->transport = *config->transport;
     l->host = config->host;
-    l->host.advertise = NULL; /* the node's address is on the cluster's transport */
+    /* The advertised address belongs to the cluster's transport, not to this one. */
+    l->host.advertise = NULL;
     l->mem = config->mem;
     kvi_list_init(&l->queue);
     kvi_os_mutex_init(&l->lock, KVI_RANK_NODE, NULL);

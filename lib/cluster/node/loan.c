@@ -116,8 +116,9 @@ void kvi_loan_recall(kvi_loan *l)
     }
 }
 
-/* Waits for `returned`, which is set exactly once at the end of each loan. `state` cannot show the
- * end of the loan, because the next call may already have asked for the node again. */
+/* Waits for `returned`, which is set exactly once whenever a borrowing thread gives the node back
+ * (ends its loan). `state` cannot show the end of the loan, because the next call may already have
+ * asked for the node again. */
 void kvi_loan_grant(kvi_loan *l, uint64_t idle_ns)
 {
     unsigned ended = atomic_load_explicit(&l->ended_calls, memory_order_relaxed);

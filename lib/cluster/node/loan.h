@@ -25,9 +25,10 @@
 #include "system/os/notifier.h"
 
 #define KVI_LOAN_STREAK 8u
-/* The longest pause between two blocking calls for which the node stays lent. No thread answers
- * messages during such a pause. So this limit must be far below KVI_LINK_QUEUE_NS, or a peer would
- * mistake the delay for a queue on the link. */
+/* A thread in a blocking call may borrow the node and run it. The node stays lent during a pause
+ * between two such calls for at most this long. No thread answers messages during such a pause. So
+ * this limit must be far below KVI_LINK_QUEUE_NS, or a peer would mistake the delay for a queue on
+ * the link. */
 #define KVI_LOAN_NS     (5 * KVI_MS_NS)
 
 enum kvi_loan_state {
@@ -45,7 +46,8 @@ typedef struct kvi_loan {
     atomic_uint callers;        /* blocking calls in progress */
     atomic_uint ended_calls;    /* number of calls that have borrowed and returned the node */
     atomic_uint streak;
-    _Atomic uint64_t begun_ns; /* start of the last call that kvi_loan_pays() has counted */
+    /* Start time of the last blocking call that kvi_loan_pays() has seen. */
+    _Atomic uint64_t begun_ns;
     kvi_os_notifier granted, returned;
 } kvi_loan;
 
@@ -55,20 +57,22 @@ void kvi_loan_deinit(kvi_loan *l);
 /** These two functions enclose each blocking call, whether it borrows the node or not. */
 void kvi_loan_begin_call(kvi_loan *l);
 void kvi_loan_end_call(kvi_loan *l);
-/** Returns true if no other blocking call is in progress than that of the caller. */
+/** Returns true if the caller's blocking call is the only one in progress. */
 bool kvi_loan_is_alone(const kvi_loan *l);
 
-/** Borrows the node if it is lent but not in use (FREE). Returns true if it has. */
+/** Lets this thread run the node, if the owner thread has lent it out and no thread is using it
+ *  (FREE). Returns true on success. */
 bool kvi_loan_take(kvi_loan *l) KVI_NODISCARD;
 /** Counts a call that could not borrow the node. Returns true if KVI_LOAN_STREAK calls have
  *  followed each other closely, so that it is worth asking for the node. */
 bool kvi_loan_pays(kvi_loan *l, uint64_t now_ns) KVI_NODISCARD;
-/** If the state is OWN, asks the node's thread to lend the node, and returns true. The caller then
- *  wakes that thread, and calls kvi_loan_await(), which returns once the caller has the node. */
+/** If the node's own thread is running the node (state OWN), asks the node's thread to lend the
+ *  node, and returns true. The caller then wakes that thread, and calls kvi_loan_await(), which
+ *  returns once the caller has the node. */
 bool kvi_loan_ask(kvi_loan *l) KVI_NODISCARD;
 void kvi_loan_await(kvi_loan *l);
-/** Ends the borrower's use of the node, which stays FREE for the next call. If the node was
- *  recalled or has_work is set, it goes back to its own thread instead. */
+/** Ends the borrower's use of the node, which stays FREE for the next call. If the node's own
+ *  thread has asked for it back, or has_work is set, the node returns to that thread instead. */
 void kvi_loan_give_back(kvi_loan *l, bool has_work);
 bool kvi_loan_is_borrower(const kvi_loan *l);
 
@@ -76,12 +80,12 @@ bool kvi_loan_is_borrower(const kvi_loan *l);
  *  owner, which may still be the borrower. */
 void kvi_loan_recall(kvi_loan *l);
 
-/** Called by the node's thread in state ASKED. Lends the node, and sleeps until the node is
- *  returned. Recalls the node if no blocking call ends for idle_ns, which is KVI_LOAN_NS except in
- *  tests. */
+/** Called by the node's thread when a blocking call has asked to run the node (state ASKED). Lends
+ *  the node to that call's thread, and sleeps until the node is returned. Recalls the node if no
+ *  blocking call ends for idle_ns, which is KVI_LOAN_NS except in tests. */
 void kvi_loan_grant(kvi_loan *l, uint64_t idle_ns);
 
-/** Returns whether another thread waits for the owner to give the node up. */
+/** Returns whether another thread waits for the thread that runs the node to hand it over. */
 static inline bool kvi_loan_is_wanted(const kvi_loan *l)
 {
     enum kvi_loan_state state = l->state;

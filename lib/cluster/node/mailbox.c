@@ -8,7 +8,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Memory of a waiting message besides its bytes. */
+/** The memory that a waiting message takes in addition to its contents. */
 #define MAIL_OVERHEAD (sizeof(kvi_mail) + KVI_MAILBOX_ADDRESS_MAX + 1)
 
 #define HAS_MAIL    1u

@@ -23,7 +23,8 @@
 #include "system/base/slice.h"
 #include "system/os/lock.h"
 
-#define KVI_MAILBOX_REFUSED_MAX     64u /* peers that got KV_EBUSY, to be resumed later */
+/* Most peers that are remembered after a KV_EBUSY, to be resumed later. */
+#define KVI_MAILBOX_REFUSED_MAX     64u
 #define KVI_MAILBOX_UNREACHABLE_MAX 64u /* addresses that were reported as unreachable */
 #define KVI_MAILBOX_ADDRESS_MAX     KVI_INBOX_ADDRESS_MAX
 
@@ -47,8 +48,9 @@ typedef struct kvi_mailbox {
     void (*wake)(void *user);
     void *user;
     kvi_os_mutex lock;
-    /* A bit for each of `mails`, `refused` and `lost` that is not empty. It is written under the
-     * lock, before the owner is woken. The owner reads it without the lock. */
+    /* Has one bit each for `mails`, `refused` and `lost`, which is set if that container is not
+     * empty. The field is written under the lock, before the owner is woken. The owner reads it
+     * without the lock. */
     atomic_uint contents;
     kvi_list mails;
     size_t bytes;
@@ -76,13 +78,14 @@ void kvi_mailbox_take(kvi_mailbox *m, kvi_list *out);
 bool kvi_mailbox_empty(kvi_mailbox *m);
 /** Returns true if a peer whose message was refused with KV_EBUSY waits to be resumed. */
 bool kvi_mailbox_has_refused(kvi_mailbox *m);
-/** Removes and returns the address of a refused peer that the transport may now resume. The caller
- *  frees the address. NULL: there is none. */
+/** Removes and returns the address of a peer whose message the mailbox has refused, and from which
+ *  the transport may now deliver again. The caller frees the address. NULL: there is none. */
 char *kvi_mailbox_take_resumable(kvi_mailbox *m);
 /** Returns an address that was reported as unreachable, and forgets it. The caller frees the
  *  address. NULL: there is none. */
 char *kvi_mailbox_take_unreachable(kvi_mailbox *m);
-/** Copies the address of the last refused message's sender; "": unknown. */
+/** Copies to out the address of the peer whose message was refused last, or "" if that is
+ *  unknown. */
 void kvi_mailbox_copy_last_refused(kvi_mailbox *m, char out[KVI_MAILBOX_ADDRESS_MAX + 1]);
 /** Reads one of the mailbox's counters. Any thread may call it. */
 static inline uint64_t kvi_mailbox_read_counter(const _Atomic uint64_t *counter)

@@ -6,9 +6,9 @@
  *
  * 1. Each member has a queue of its own, which keeps the order. So a slow member delays no other
  *    member.
- * 2. The queues share bytes_max, and no queue may hold more bytes than are still free. Further
- *    messages are dropped. A queue is also dropped if the transport takes none of its messages for
- *    KVI_RELAY_QUEUE_STALLED_NS.
+ * 2. The queues share bytes_max, and no queue may hold more bytes than remain unused of bytes_max.
+ *    Further messages are dropped. A queue is also dropped if the transport takes none of its
+ *    messages for KVI_RELAY_QUEUE_STALLED_NS.
  *
  * Runs on the node's owner thread.
  */
@@ -21,7 +21,8 @@
 #define KVI_RELAY_QUEUE_STALLED_NS KVI_SECOND_NS
 
 typedef struct kvi_relay_queues {
-    kvi_peers *peers; /* borrowed, for its transport, memory, time and counters */
+    /* borrowed; provides the transport, the allocator, the time and the counters. */
+    kvi_peers *peers;
     kvi_list queues;
     size_t bytes, bytes_max;
     uint64_t retry_ns; /* when kvi_relay_queues_retry() is due; UINT64_MAX: nothing waits */

@@ -53,11 +53,12 @@ typedef struct kvi_replication_config {
     bool collects;
 } kvi_replication_config;
 
-/** Creates the modules, and starts to count the stored hints. Handoff begins after that count. */
+/** Creates the replication modules, and starts to count the stored hints. Handoff begins after that
+ *  count. */
 int kvi_replication_new(const kvi_replication_config *config, kvi_replication **out) KVI_NODISCARD;
 /** Ends all repairs with KV_ECANCELED, and starts no more work, because the node closes. */
 void kvi_replication_cancel(kvi_replication *r);
-/** Frees r. All its effects must have completed, or been canceled. */
+/** Frees r. All its storage requests must have completed, or been canceled. */
 void kvi_replication_free(kvi_replication *r);
 
 /** Runs the timers that are due. Also called when a member returns or the ring changes. */

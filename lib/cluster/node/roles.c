@@ -34,7 +34,8 @@ static unsigned role_for_content(const kvi_wire_message *m)
         return KV_ROLE_ADMIN;
     if (m->kind == KVI_WIRE_REGISTER && m->u.reg.what != KVI_WIRE_REGISTER_READ)
         return KV_ROLE_WRITER;
-    if (m->kind == KVI_WIRE_CLOCK && m->u.clock.answer) /* the clock of a client has no vote */
+    /* Only nodes may report their time: a client's clock must not affect the cluster's time. */
+    if (m->kind == KVI_WIRE_CLOCK && m->u.clock.answer)
         return KV_ROLE_NODE;
     return KV_ROLE_READER;
 }

@@ -32,7 +32,8 @@ bool kvi_roles_admit_envelope(kvi_node *n, const kvi_sender *from);
 
 bool kvi_roles_allow(unsigned role, const kvi_wire_message *m);
 
-/** Handles a reader's request for a keyspace that the reader does not know. Never creates one. */
+/** Handles a read-only client's request for a keyspace that the client does not know. Never creates
+ *  the keyspace. */
 void kvi_roles_look_up_space(kvi_node *n, uint64_t from, const kvi_wire_change *change);
 
 #endif

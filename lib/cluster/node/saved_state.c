@@ -21,8 +21,8 @@ typedef struct keeping {
 
 static void keep_next(keeping *k);
 
-/* After an error, such as a full disk, the remaining trees are not saved. The next session builds
- * them again. */
+/* After an error, such as a full disk, the remaining Merkle trees are not saved. The next session
+ * builds them again. */
 static void written(kvi_store_write *w)
 {
     keeping *k = KVI_CONTAINER_OF(w, keeping, write);
@@ -110,7 +110,7 @@ int kvi_node_restore_trees(kvi_node *n, kvi_lsm *lsm)
     if (!n->cluster.ring || !n->has_transport)
         return KV_OK;
     err = kvi_lsm_iter_open(lsm, &bounds, KVI_LSM_SEQ_LATEST, &it);
-    if (err) /* trees that cannot be read are built again */
+    if (err) /* Merkle trees that cannot be read are built again */
         return kvi_sst_is_damage(err) ? KV_OK : err;
     while (kvi_lsm_iter_next(it, &e) == KV_OK)
         kvi_trees_restore(&n->replication->trees, e.key, e.value, n->identity.stored.incarnation,

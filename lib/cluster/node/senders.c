@@ -20,7 +20,8 @@ static bool is_foreign(const kvi_node *n, const kvi_wire_header *h)
            memcmp(h->uuid, kvi_ring_uuid(n->cluster.ring), KVI_WIRE_UUID_LEN) != 0;
 }
 
-/** Returns true if the address that the transport names is the member's, or unknown. */
+/** Returns true if the sender's address, as reported by the transport, is the member's address or
+ *  is unknown. */
 static bool address_fits(const kvi_node *n, const kvi_ring_member *member, const kvi_sender *from)
 {
     return from->address[0] == '\0' ||
@@ -40,7 +41,7 @@ enum kvi_wire_sender kvi_sender_standing(const kvi_node *n, const kvi_sender *fr
     const kvi_ring *ring = n->cluster.ring;
     const kvi_ring_member *member;
 
-    if (from->role != KV_ROLE_NODE) /* without a node's credential it cannot be a member */
+    if (from->role != KV_ROLE_NODE) /* without a node's credential the sender cannot be a member */
         return ring && uuid_is_zero(h->uuid) ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;
     if (!ring && uuid_is_zero(h->uuid)) /* neither node is in a cluster; both may be creating one */
         return n->membership.bootstrap.at != 0 ? KVI_WIRE_FROM_APPLICANT : KVI_WIRE_FROM_STRANGER;

@@ -22,7 +22,8 @@ typedef struct kvi_sender {
     enum kvi_wire_sender standing;
     uint8_t role;     /* KV_ROLE_… of the credential, as the transport names it (roles.h) */
     bool reassembled; /* the envelope has come in fragments */
-    enum kvi_trail_verdict history; /* whether its ring has forked; valid in this cluster only */
+    /* Whether the sender's ring has forked; only for a sender of this cluster. */
+    enum kvi_trail_verdict history;
 } kvi_sender;
 
 /** Classifies the sender of an envelope by its header and address. Never returns CLIENT or NEWER:
@@ -34,7 +35,7 @@ static inline bool kvi_sender_is_member(const kvi_sender *from)
     return from->standing >= KVI_WIRE_FROM_RETURNING;
 }
 
-/** Returns true if this node takes the message from this sender. */
+/** Returns true if this node accepts the message from this sender. */
 bool kvi_sender_may_send(const kvi_node *n, const kvi_sender *from, const kvi_wire_message *m);
 
 /** Counts a refused message in *counter, and remembers its sender for the log. */

@@ -43,9 +43,9 @@ static void written(kvi_record_write *w, int err)
         b->identity->cluster->stamp_bound = kvi_get_u64(w->bytes.data + 1);
 }
 
-/* Returns true if the stored bound on the stamps of removed tombstones must be rewritten. The bound
- * may lag behind the clock by KVI_HLC_DRIFT_MAX_MS, because every removed tombstone is older than
- * that. A bound that a wrong clock has put into the future is lowered once other clocks have
+/* Returns true if the stored bound on the timestamps of removed tombstones must be rewritten. The
+ * bound may lag behind the clock by KVI_HLC_DRIFT_MAX_MS, because every removed tombstone is older
+ * than that. A bound that a wrong clock has put into the future is lowered once other clocks have
  * confirmed the time. */
 static bool is_due(const kvi_cluster *c)
 {

@@ -25,13 +25,13 @@ void kvi_stamp_bound_init(kvi_stamp_bound *b, kvi_identity *identity);
 /** Frees the memory of b. No write may be in progress. */
 void kvi_stamp_bound_deinit(kvi_stamp_bound *b);
 
-/** Reads the record into kvi_cluster.stamp_bound. May wait for the disk. KV_ECORRUPT, KV_EIO,
- *  KV_ENOMEM. */
+/** Reads the stored bound on the timestamps of removed tombstones into kvi_cluster.stamp_bound. May
+ *  wait for the disk. KV_ECORRUPT, KV_EIO, KV_ENOMEM. */
 int kvi_stamp_bound_open(kvi_stamp_bound *b, kvi_lsm *lsm) KVI_NODISCARD;
 
-/** Begins to write the present time as the bound on the stamps of removed tombstones. Does nothing
- *  if the stored bound is within KVI_HLC_DRIFT_MAX_MS of the present time. The sync of any later
- *  write makes the new bound durable. */
+/** Begins to write the present time to disk, as an upper bound for the last-write-wins timestamps
+ *  of removed tombstones. Does nothing if the stored bound is within KVI_HLC_DRIFT_MAX_MS of the
+ *  present time. The sync of any later write makes the new bound durable. */
 void kvi_stamp_bound_renew(kvi_stamp_bound *b);
 
 #endif

@@ -46,8 +46,9 @@ enum kvi_node_stat {
 typedef struct kvi_node_stats {
     _Atomic uint64_t value[KVI_NODE_STATS];
     kvi_histogram forward_latency; /* written by replica/answers/apply.c */
-    kvi_outcome_sums clients;      /* written when a client reports */
-    _Atomic int64_t time_ms;       /* cluster time minus kvi_os_mono_ns() */
+    /* The request statistics of clients; updated when a client reports them. */
+    kvi_outcome_sums clients;
+    _Atomic int64_t time_ms; /* cluster time minus kvi_os_mono_ns() */
 } kvi_node_stats;
 
 /** Returns the cluster time (cluster_time.h), by which the values of a cluster expire. */

@@ -64,8 +64,8 @@ bool kvi_node_is_self(const kvi_node *n)
 /* --- blocking calls ----------------------------------------------------------------------- */
 
 /** Tries to borrow the node from its thread, and returns true if the caller is now its owner. After
- *  a success, no other call or request is in progress, or else that call's post will make the
- *  borrower return the node. */
+ *  a success, normally no other call or request is in progress. If one is, the work that it posts
+ *  to the node makes the borrower give the node back. */
 static bool borrow(kvi_node *n)
 {
     kvi_loan *l = &n->loan;
@@ -77,14 +77,16 @@ static bool borrow(kvi_node *n)
         return false;
     kvi_node_interrupt(n);
     kvi_loan_await(l);
-    if (kvi_loan_is_alone(l) && n->lendable(n->user)) /* other threads may have posted meanwhile */
+    /* Other threads may have posted work to the node meanwhile. */
+    if (kvi_loan_is_alone(l) && n->lendable(n->user))
         return true;
     kvi_loan_give_back(l, true);
     return false;
 }
 
-/** Steps a borrowed node until `done` is set or the node is recalled. The modules set error details
- *  for their own purposes, so the caller's error detail is restored afterwards. */
+/** Runs a node that this thread has borrowed, until `done` is set or the node must be given back.
+ *  The modules set error details for their own purposes, so the caller's error detail is restored
+ *  afterwards. */
 static void step_borrowed(kvi_node *n, const kvi_os_event *done)
 {
     char detail[KVI_ERROR_DETAIL_MAX];
@@ -93,7 +95,7 @@ static void step_borrowed(kvi_node *n, const kvi_os_event *done)
     kvi_mem_enter(n->env->mem);
     kvi_node_step_posts(n);
     /* Step the transport at least once, even if the call is done already. Otherwise a series of
-     * calls that need no answer would never receive messages. */
+     * calls that need no answer from other nodes would keep the node from receiving messages. */
     do
         kvi_node_step(n, kvi_os_event_is_set(done) ? 0 : KVI_OS_NOTIFIER_FOREVER, 0);
     while (!kvi_os_event_is_set(done) && !kvi_loan_is_wanted(&n->loan));

@@ -7,7 +7,7 @@
 
 /** Precedes each block, and keeps it aligned for any type. */
 typedef union head {
-    size_t bytes; /* including the head */
+    size_t bytes; /* size of the block, including this header */
     max_align_t align;
 } head;
 

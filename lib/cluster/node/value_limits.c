@@ -1,5 +1,5 @@
 /*
- * Learns the largest value that each member takes, for jobs/value_limits.h.
+ * Learns the largest value that each member accepts, for jobs/value_limits.h.
  *
  * 1. The limit follows from the member's memory budget, which is one of its statistics
  *    (remote/remote.h). So it needs no message of its own.
@@ -65,7 +65,8 @@ size_t kvi_node_value_max_of(void *user, uint64_t node)
     uint64_t now = n->cluster.now_ns;
     kvi_peer_limit *limit;
 
-    if (node == n->cluster.self || !peer) /* the API has checked the limit of this store */
+    /* This node's own size limit was already checked by the API. */
+    if (node == n->cluster.self || !peer)
         return SIZE_MAX;
     limit = kvi_peer_part_of(peer, n->limits);
     if (limit->session_id != peer->session_id)

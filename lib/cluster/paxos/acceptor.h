@@ -23,8 +23,9 @@
 
 #include "system/base/buf.h"
 
-/** Orders proposals. Counter 0: none. Ballots are unique, because each proposer counts up, and
- *  concurrent proposers of a register have different `node` ids. */
+/** A Paxos ballot, which orders proposals. A counter of 0 means no ballot. Ballots are unique,
+ *  because each proposer counts up, and concurrent proposers of a register have different `node`
+ *  ids. */
 typedef struct kvi_paxos_ballot {
     uint64_t counter, node;
 } kvi_paxos_ballot;
@@ -77,7 +78,7 @@ bool kvi_paxos_vote(kvi_paxos_state *state, const kvi_paxos_request *request,
  *  KV_ENOMEM. */
 int kvi_paxos_encode(const kvi_paxos_state *state, kvi_buf *out) KVI_NODISCARD;
 
-/** Decodes a state, whose value borrows from bytes. KV_EFORMAT: a newer version has written it.
+/** Decodes a state, whose value borrows from bytes. KV_EFORMAT: a newer release has written it.
  *  KV_ECORRUPT. */
 int kvi_paxos_decode(kvi_slice bytes, kvi_paxos_state *state) KVI_NODISCARD;
 

@@ -112,8 +112,8 @@ static enum kvi_paxos_next end(kvi_paxos_proposer *p, enum kvi_paxos_next how)
     return how;
 }
 
-/** Sends p->value in an ACCEPT, and records the ballot as one of this change. Returns UNCERTAIN
- *  after KVI_PAXOS_SENT_MAX attempts. */
+/** Sends p->value in an ACCEPT, and records the ballot among those that this change has used.
+ *  Returns UNCERTAIN after KVI_PAXOS_SENT_MAX attempts. */
 static enum kvi_paxos_next accept(kvi_paxos_proposer *p)
 {
     if (p->sent_count == KVI_PAXOS_SENT_MAX)
@@ -150,7 +150,8 @@ static bool is_current(const kvi_paxos_proposer *p, const kvi_paxos_answer *answ
 }
 
 /** Adopts the ballot counter that a voter has chosen, if it is the highest so far. Promises of
- *  lower ballots then count as refusals. Returns false if another voter has chosen a higher one. */
+ *  lower ballots then count as refusals. Returns false if another voter has chosen a higher
+ *  counter. */
 static bool take_choice(kvi_paxos_proposer *p, uint64_t counter)
 {
     if (counter > p->ballot.counter) {
@@ -161,7 +162,8 @@ static bool take_choice(kvi_paxos_proposer *p, uint64_t counter)
     return counter == p->ballot.counter;
 }
 
-/** Keeps the highest accepted ballot and its value. Returns false if there is no memory. */
+/** Keeps the answer's accepted ballot and its value, if that ballot is the highest so far. Returns
+ *  false if there is no memory. */
 static bool weigh(kvi_paxos_proposer *p, const kvi_paxos_answer *answer, uint32_t bit)
 {
     int order = kvi_paxos_compare(answer->seen, p->top);
@@ -176,7 +178,8 @@ static bool weigh(kvi_paxos_proposer *p, const kvi_paxos_answer *answer, uint32_
     return true;
 }
 
-/** Returns true if the value with the highest accepted ballot was proposed by this change. */
+/** Returns true if the value with the highest accepted ballot was proposed by this proposer, in an
+ *  attempt of the current change. */
 static bool top_is_own(const kvi_paxos_proposer *p)
 {
     for (unsigned i = 0; i < p->sent_count; i++)

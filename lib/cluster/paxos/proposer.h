@@ -38,7 +38,8 @@
 #include "cluster/paxos/acceptor.h"
 
 #define KVI_PAXOS_VOTERS_MAX 16u
-#define KVI_PAXOS_SENT_MAX   16u /* a change is UNCERTAIN after this many ACCEPT rounds */
+/* The outcome of a change counts as unknown (UNCERTAIN) after this many ACCEPT rounds. */
+#define KVI_PAXOS_SENT_MAX   16u
 #define KVI_PAXOS_GROUPS     2u
 
 typedef struct kvi_paxos_group {
@@ -84,7 +85,7 @@ typedef struct kvi_paxos_proposer {
     unsigned voter_count;
     enum kvi_paxos_kind asked; /* the request in flight; 0: answers are ignored */
     bool reading;
-    bool open; /* the voters choose the ballot; `ballot` is their highest so far */
+    bool open; /* the voters choose the ballot; `ballot` is the highest chosen so far */
     kvi_paxos_group groups[KVI_PAXOS_GROUPS];
     uint64_t highest;          /* highest counter in a refusal */
     uint32_t granted, refused; /* the voters that have granted or refused the request, as bits */
@@ -94,8 +95,8 @@ typedef struct kvi_paxos_proposer {
 } kvi_paxos_proposer;
 
 /** Initializes p. voters: up to KVI_PAXOS_VOTERS_MAX node ids, borrowed until kvi_paxos_deinit().
- *  after: the counter of this node's last ballot on this register, if answers to it may still
- *  arrive; otherwise 0. */
+ *  after: the counter of this node's last ballot on this register, if answers to that ballot may
+ *  still arrive; otherwise 0. */
 void kvi_paxos_init(kvi_paxos_proposer *p, const kvi_mem *mem, uint64_t node, uint64_t after,
                     const uint64_t *voters, unsigned voter_count);
 void kvi_paxos_deinit(kvi_paxos_proposer *p);
@@ -108,23 +109,26 @@ void kvi_paxos_set_groups(kvi_paxos_proposer *p, const kvi_paxos_group groups[KV
  *  `read`, the operation only reads the value, and never leads to CHANGE or UNCERTAIN. */
 enum kvi_paxos_next kvi_paxos_begin(kvi_paxos_proposer *p, bool read) KVI_NODISCARD;
 
-/** Like kvi_paxos_begin() of a change, but the voters choose the ballot. If the voters choose
- *  different ballots, the next attempt uses a ballot above all of those. */
+/** Starts a change of the value, like kvi_paxos_begin(), but the voters choose the ballot. If the
+ *  voters choose different ballots, the next attempt uses a ballot above all of those. */
 enum kvi_paxos_next kvi_paxos_begin_open(kvi_paxos_proposer *p) KVI_NODISCARD;
 
-/** Starts a change without a PREPARE, and returns CHANGE. A majority must already have promised
- *  this ballot, and the caller must know the decided value that this majority had accepted then. */
+/** Starts a change without a PREPARE, and returns KVI_PAXOS_CHANGE. A majority must already have
+ *  promised this ballot, and the caller must know the decided value that this majority had accepted
+ *  then. */
 enum kvi_paxos_next kvi_paxos_begin_promised(kvi_paxos_proposer *p, kvi_paxos_ballot promised)
     KVI_NODISCARD;
 
 /** Returns the request to send, valid until the next call. Its value belongs to p. */
 kvi_paxos_request kvi_paxos_request_of(const kvi_paxos_proposer *p);
 
-/** Handles a voter's answer. The answer counts as lost if there is no memory for its value. */
+/** Handles a voter's answer. If there is no memory for the answer's value, the answer is ignored
+ *  like a lost message. */
 enum kvi_paxos_next kvi_paxos_receive(kvi_paxos_proposer *p, uint64_t voter,
                                       const kvi_paxos_answer *answer) KVI_NODISCARD;
 
-/** Proposes p->value, after CHANGE. Returns SEND or UNCERTAIN. */
+/** Proposes p->value. Called after a step has returned KVI_PAXOS_CHANGE. Returns KVI_PAXOS_SEND or
+ *  KVI_PAXOS_UNCERTAIN. */
 enum kvi_paxos_next kvi_paxos_propose(kvi_paxos_proposer *p) KVI_NODISCARD;
 
 /** Tries again with a ballot above all those in the answers. Allowed at any time before DONE and
@@ -137,7 +141,8 @@ static inline bool kvi_paxos_is_refused(const kvi_paxos_proposer *p)
     return p->refused != 0;
 }
 
-/** Returns the voters whose answer to the current accept is missing; 0: there is no such accept. */
+/** Returns the voters that have not answered the current ACCEPT, as a bit mask; 0 if no ACCEPT is
+ *  running. */
 static inline uint32_t kvi_paxos_missing_accepts(const kvi_paxos_proposer *p)
 {
     uint32_t all = (UINT32_C(1) << p->voter_count) - 1;

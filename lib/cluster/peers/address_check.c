@@ -22,8 +22,8 @@ static uint64_t draw_token(kvi_local *local)
     return token;
 }
 
-/** Returns true if the member is away and another living member has its address. The connection to
- *  that address then serves the living member, and must not be reset. */
+/** Returns true if the member is not alive, and a living member now has the same address. The
+ *  connection to that address then serves the living member, and must not be reset. */
 static bool is_taken(const kvi_local *local, const kvi_peer *peer)
 {
     if (kvi_gossip_state(local->gossip, peer->node) == KVI_GOSSIP_ALIVE)
@@ -47,7 +47,8 @@ void kvi_address_check_send(kvi_local *local, kvi_peer *peer)
         !peer->member)
         return;
     if (is_taken(local, peer)) {
-        kvi_peer_recheck_address(peer); /* clears the token, so a late answer is ignored */
+        /* Forgets the token of the pending check, so a late answer is ignored. */
+        kvi_peer_recheck_address(peer);
         peer->address_check.due_ns = now + KVI_ADDRESS_CHECK_PERIOD_NS;
         return;
     }

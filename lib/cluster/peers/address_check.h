@@ -45,8 +45,8 @@ static inline bool kvi_address_check_is_possible(const kvi_local *local)
     return local->peers->transport && local->peers->transport->reroute;
 }
 
-/** If a check is due, sends IDENTIFY to the address of a peer, to see whether it still leads to
- *  that peer. Called whenever something is sent to the peer. */
+/** If a check is due, sends IDENTIFY to the address of a peer, to see whether the address still
+ *  leads to that peer. Called whenever something is sent to the peer. */
 void kvi_address_check_send(kvi_local *local, kvi_peer *peer);
 
 /** Handles an IDENTIFY from any node, including this one. address: where the sender can be reached,

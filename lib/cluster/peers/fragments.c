@@ -5,7 +5,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The approximate minimum overhead of an envelope with one object, besides the object and its
+/* Roughly the fewest bytes that an envelope with one object needs in addition to the object and its
  * key. */
 #define OBJECT_OVERHEAD  (KVI_WIRE_HEADER_LEN + 32u)
 /* If a full transport refuses a new fragment, the fragment is tried again after this pause, and
@@ -13,8 +13,8 @@
  * transfer of the envelope can fail. */
 #define REFUSED_PAUSE_NS (20 * KVI_MS_NS)
 #define REFUSALS_MAX     100u
-/* However small its window is, a link may have this many fragments of client requests in flight;
- * twice as many if it has no queue. */
+/* A link may always have this many fragments of client requests in flight, however small its send
+ * window is. A link that has had no long queue lately may have twice as many. */
 #define FLIGHTS_MIN      2u
 /* The most fragments of a background envelope, unless the transport's message limit forces more. */
 #define PIECES_MAX       512u
@@ -136,7 +136,8 @@ void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, k
     size_t most = kvi_peers_whole_max(p, peer), len = envelope->len + tail.bytes.len;
     kvi_peer_fragmenter *s = NULL;
 
-    if (len > p->fragmenter_bytes_max) { /* the envelope would not fit later, either */
+    /* If the envelope exceeds the limit by itself, waiting cannot help. */
+    if (len > p->fragmenter_bytes_max) {
         kvi_peer_note_oversized(p, peer, peer->first, len);
         return;
     }
@@ -244,7 +245,8 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     } else {
         err = KV_ENOTFOUND;
     }
-    s->fragmenter.window = s->fragmenter.fresh; /* new fragments wait until this is called again */
+    /* Close the window, so that no new fragment is sent before the next call. */
+    s->fragmenter.window = s->fragmenter.fresh;
     if (kvi_wire_fragmenter_state(&s->fragmenter) != KVI_WIRE_FRAGMENTER_SENDING) {
         p->dropped += kvi_wire_fragmenter_state(&s->fragmenter) == KVI_WIRE_FRAGMENTER_FAILED;
         fragmenter_free(p, peer, s);
@@ -252,7 +254,7 @@ static int send_one(kvi_peers *p, kvi_peer *peer, kvi_peer_fragmenter *s, uint64
     return err;
 }
 
-/** Postpones the repetition of fragments that are still in a queue, behind other traffic. */
+/** Postpones the resending of fragments that still wait in a send queue, behind other traffic. */
 static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
                          kvi_peers_queued_fn *is_queued, uint64_t now_ns)
 {
@@ -264,7 +266,8 @@ static void await_queued(kvi_peers *p, kvi_peer *peer, kvi_wire_fragmenter *s,
         if (!f->used || f->resends > 0 || f->due_ns > now_ns)
             continue;
         if (l->sampled_ns - l->took_ns < f->sent_ns && now_ns < l->sampled_ns + s->first_ns)
-            f->due_ns = l->sampled_ns + s->first_ns; /* earlier fragments are still arriving */
+            /* Postpone the resend, because earlier fragments are still arriving. */
+            f->due_ns = l->sampled_ns + s->first_ns;
         else if (is_queued(p, peer, f->sent_ns, now_ns))
             f->due_ns = now_ns + kvi_max_u64((now_ns - f->sent_ns) / 8, REFUSED_PAUSE_NS);
     }

@@ -34,7 +34,7 @@ static inline uint64_t kvi_peers_background_window(const kvi_peers *p, const kvi
 }
 
 /** Passes a finished envelope to the transport, counts the result in the statistics, and returns
- *  it. */
+ *  that result. */
 int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kvi_slice bytes,
                             int urgency);
 /** Works like kvi_peers_send_envelope(), for a non-urgent envelope of len bytes in several
@@ -42,8 +42,8 @@ int kvi_peers_send_envelope(kvi_peers *p, const char *address, uint64_t node, kv
 int kvi_peers_send_parts(kvi_peers *p, const kvi_peer *peer, const kvi_slice *parts, size_t count,
                          size_t len);
 
-/** Queues a finished envelope that is too long for one message, to be sent in fragments. Takes its
- *  content, and a reference to its tail. */
+/** Queues a finished envelope that is too long for one message, to be sent in fragments. Takes over
+ *  the contents of `envelope`, and takes a reference to `tail`. */
 void kvi_peer_send_fragmented(kvi_peers *p, kvi_peer *peer, kvi_buf *envelope, kvi_wire_tail tail);
 /** Returns true if this message is being sent to the peer in fragments. */
 bool kvi_peer_is_sending(const kvi_peer *peer, const kvi_wire_message *m);
@@ -53,7 +53,7 @@ void kvi_peer_drop_fragmented(kvi_peers *p, kvi_peer *peer);
 /** Drops incomplete incoming envelopes that have made no progress for too long. */
 void kvi_peers_expire(kvi_peers *p);
 typedef bool kvi_peers_queued_fn(kvi_peers *p, kvi_peer *peer, uint64_t sent_ns, uint64_t now_ns);
-/** Sends the fragments that are due, except repetitions of those that are still queued. */
+/** Sends the fragments that are due, but does not resend a fragment that still waits in a queue. */
 void kvi_peers_send_fragments(kvi_peers *p, kvi_peers_queued_fn *is_queued, uint64_t now_ns);
 
 #endif

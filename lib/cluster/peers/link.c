@@ -49,7 +49,7 @@ uint64_t kvi_link_window(const kvi_link *l, uint64_t now_ns)
 }
 
 /* A link that was never saturated may be much faster than measured. So assume that it carries at
- * least PING_BYTES per round trip, and return no more time than that rate needs. */
+ * least PING_BYTES per round trip, and return at most the transmission time at that rate. */
 uint64_t kvi_link_time_ns(const kvi_link *l, uint64_t bytes, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t span = span_ns(l, now_ns), ns = bytes * span / carried(l, now_ns);
@@ -74,7 +74,8 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
     elapsed_ns = kvi_max_u64(now_ns - l->counted_ns, span);
     l->counted = kvi_min_u64(l->counted + bytes, UINT32_MAX);
     if (elapsed_ns >= l->took_ns && l->took_ns > span + KVI_LINK_QUEUE_NS)
-        l->carried = (kvi_recent){0}; /* the link was saturated, so this sample is its capacity */
+        /* Drop older samples: the link was saturated, so this one is its capacity. */
+        l->carried = (kvi_recent){0};
     kvi_recent_note_greatest(
         &l->carried, l->counted * (span / 1024) / (kvi_max_u64(elapsed_ns, l->took_ns) / 1024),
         now_ns);
@@ -120,7 +121,8 @@ static void await(kvi_link *l, uint64_t arrival_ns, uint64_t now_ns)
 
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns)
 {
-    if (!awaits_receipt(l)) /* otherwise each new receipt would extend the wait for a dead peer */
+    /* Start the timeout only once, or each probe would extend the wait for a dead peer. */
+    if (!awaits_receipt(l))
         await(l, kvi_max_u64(l->busy_ns, now_ns), now_ns);
     l->asked_ns = now_ns;
     l->asked_bytes = l->sent;
@@ -160,7 +162,8 @@ void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t kno
     left = kvi_min_u64(l->sent - l->confirmed_bytes + l->flying, 2 * KVI_LINK_MANY_BYTES);
     l->busy_ns =
         now_ns + kvi_min_u64(2 * kvi_link_time_ns(l, left, known_ns, now_ns), KVI_LINK_STALLED_NS);
-    await(l, l->busy_ns, now_ns); /* at most `left` bytes are ahead of the next receipt */
+    /* At most `left` bytes are queued before the next probe (receipt). */
+    await(l, l->busy_ns, now_ns);
 }
 
 enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64_t known_ns,
@@ -187,7 +190,8 @@ enum kvi_link_verdict kvi_link_judge(const kvi_link *l, uint64_t sent_ns, uint64
                                                                                  : KVI_LINK_QUEUED;
     if (age_ns < wait_ns)
         return KVI_LINK_QUEUED;
-    if (l->alive && l->confirmed_ns < l->probed_ns) /* the probe's normal receipt is late or lost */
+    /* The echo of the non-urgent probe is late or lost. */
+    if (l->alive && l->confirmed_ns < l->probed_ns)
         return age_ns >= kvi_max_u64(pause_ns, (now_ns - sent_ns) / 4) ? KVI_LINK_PROBE
                                                                        : KVI_LINK_QUEUED;
     if (l->confirmed_ns >= l->probed_ns) /* the last probe has returned, but predates the message */

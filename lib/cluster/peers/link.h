@@ -33,13 +33,14 @@
 #include "cluster/wire/node_format.h"
 #include "system/base/recent.h"
 
-#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS) /* the target queueing delay of the window */
-/** A queueing delay of this length counts as long. A busy link is also probed with a receipt at
- *  this interval. */
+/* The queueing delay that the link's send window aims for. */
+#define KVI_LINK_QUEUE_NS      (50 * KVI_MS_NS)
+/** A queueing delay of this length counts as long. A busy link is also probed with a request for a
+ *  receipt at this interval. */
 #define KVI_LINK_LONG_QUEUE_NS (2 * KVI_LINK_QUEUE_NS)
 #define KVI_LINK_STALLED_NS    (3 * KVI_SECOND_NS) /* the longest wait for a probe to return */
 #define KVI_LINK_MIN_BYTES     UINT64_C(4096)      /* the least window and capacity of a link */
-/** After this many bytes without a probe of the link (a receipt), one is sent at once. */
+/** After this many bytes without a probe of the link (a receipt), a probe is sent at once. */
 #define KVI_LINK_MANY_BYTES    (UINT64_C(128) << 10)
 
 /** The estimates for one link. A zeroed link has sent and received nothing. */
@@ -49,31 +50,35 @@ typedef struct kvi_link {
     /* The link's capacity: the most bytes that were lately delivered within its shortest round trip
      * plus the target queueing delay. */
     kvi_recent carried;
-    uint64_t counted, counted_ns; /* bytes delivered since counted_ns, to sample `carried` */
+    /* Bytes delivered since the time counted_ns; the next sample for `carried`. */
+    uint64_t counted, counted_ns;
     uint64_t took_ns, sampled_ns; /* the last round trip, and when it ended */
 
     uint64_t sent;    /* total bytes of the unfragmented envelopes sent */
     uint64_t flying;  /* bytes of unacknowledged fragments; fragments.c sets it */
     uint64_t unasked; /* bytes sent and received since the last probe (receipt) was sent */
-    uint64_t asked_ns, asked_bytes; /* when the last receipt left, and the value of `sent` then */
-    /** When the last receipt that has returned was sent, and the value of `sent` at that time. */
+    /* When the last probe was sent, and the value of `sent` at that time. */
+    uint64_t asked_ns, asked_bytes;
+    /** The send time of the last probe that was echoed, and the value of `sent` at that time. */
     uint64_t confirmed_ns, confirmed_bytes;
-    uint64_t returned_ns; /* when the last receipt returned */
-    uint64_t busy_ns;     /* when all bytes so far are expected to have arrived */
-    /** awaited_ns is the deadline for the next receipt to return. It may be extended up to
+    uint64_t returned_ns; /* when the echo of the last probe arrived */
+    uint64_t busy_ns;     /* when all bytes sent so far are expected to have arrived */
+    /** awaited_ns is the deadline for the next probe to return. The deadline may be extended up to
      *  stalled_ns. */
     uint64_t awaited_ns, stalled_ns;
-    uint64_t urgent_ns, probed_ns; /* when the last urgent receipt, or probe, was sent */
-    bool alive;                    /* the urgent receipt of the last probe has returned */
+    /* When the last urgent receipt was sent, and when the last probe was. */
+    uint64_t urgent_ns, probed_ns;
+    bool alive; /* the peer has echoed the urgent receipt of the last probe */
 } kvi_link;
 
 enum kvi_link_traffic { KVI_LINK_ENVELOPE, KVI_LINK_FRAGMENT, KVI_LINK_RECEIVED };
 
 enum kvi_link_verdict {
     KVI_LINK_GONE,   /* the message is not queued: it has arrived or is lost, or the link is down */
-    KVI_LINK_QUEUED, /* the message may be in a queue */
-    KVI_LINK_ASK,    /* the message may be queued; the caller sends a receipt to find out */
-    KVI_LINK_PROBE /* the message may be queued; the caller sends a normal and an urgent receipt */
+    KVI_LINK_QUEUED, /* the message may still be queued on the link */
+    KVI_LINK_ASK,    /* the message may be queued; the caller sends a probe (RECEIPT) to find out */
+    /* The message may be queued; the caller sends a normal and an urgent probe. */
+    KVI_LINK_PROBE
 };
 
 static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
@@ -81,14 +86,14 @@ static inline uint64_t kvi_link_distance_ns(const kvi_link *l, uint64_t known_ns
     return kvi_max_u64(known_ns, kvi_recent_least(&l->distance_ns, now_ns, 0));
 }
 
-/** Returns the round trip of the last probe (receipt), including the time in queues; 0: none has
- *  returned lately. */
+/** Returns the round trip of the last probe (receipt), including the time in queues; 0: no probe
+ *  was answered in the last second. */
 static inline uint64_t kvi_link_round_trip_ns(const kvi_link *l, uint64_t now_ns)
 {
     return now_ns - l->returned_ns < KVI_SECOND_NS ? l->returned_ns - l->confirmed_ns : 0;
 }
 
-/** Returns how long the last probe (receipt) has waited in queues. */
+/** Returns how long the link's last probe has waited in queues. */
 static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, uint64_t now_ns)
 {
     uint64_t took_ns = kvi_link_round_trip_ns(l, now_ns);
@@ -96,8 +101,8 @@ static inline uint64_t kvi_link_queue_ns(const kvi_link *l, uint64_t known_ns, u
     return took_ns - kvi_min_u64(took_ns, kvi_link_distance_ns(l, known_ns, now_ns));
 }
 
-/** Returns true if a probe (receipt) should follow the bytes sent so far. With `eager`, one is also
- *  due after some time, however few bytes were sent. */
+/** Returns true if a probe (receipt) should follow the bytes sent so far. With `eager`, a probe is
+ *  also due after some time, however few bytes were sent. */
 static inline bool kvi_link_needs_receipt(const kvi_link *l, uint64_t now_ns, bool eager)
 {
     uint64_t age_ns = now_ns - l->asked_ns;
@@ -121,12 +126,13 @@ void kvi_link_sample(kvi_link *l, uint64_t sent_ns, uint64_t bytes, uint64_t now
 /** Returns a probe (receipt) that the caller must queue now, behind all envelopes that
  *  kvi_link_count() has counted. */
 kvi_wire_receipt kvi_link_ask(kvi_link *l, uint64_t now_ns);
-/** Returns an urgent receipt, which is a probe that bypasses the queues. If `probe` is set, the
- *  urgent receipt directly follows a queued receipt from kvi_link_ask(). If only the urgent receipt
- *  then returns, the link has a queue. If neither returns, the link has failed. */
+/** A receipt is a message that the peer echoes. Returns an urgent one, which bypasses the queues.
+ *  If `probe` is set, the urgent receipt directly follows a queued receipt from kvi_link_ask(). If
+ *  only the urgent receipt then returns, the link has a queue. If neither returns, the link has
+ *  failed. */
 kvi_wire_receipt kvi_link_ask_urgently(kvi_link *l, bool probe, uint64_t now_ns);
-/** Handles a receipt that has returned. Ignores one that is older than the last confirmed one, or
- *  that this node cannot have sent. */
+/** Handles the echo of a probe of the link (a receipt). Ignores a receipt that is older than the
+ *  last confirmed one, or that this node cannot have sent. */
 void kvi_link_confirm(kvi_link *l, const kvi_wire_receipt *receipt, uint64_t known_ns,
                       uint64_t now_ns);
 

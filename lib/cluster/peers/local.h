@@ -41,10 +41,11 @@ typedef struct kvi_membership_counters {
     uint64_t joins_refused;
     uint64_t suspicions, deaths, returns; /* state changes of other members */
     uint64_t accusations;                 /* how often other members have suspected this node */
-    uint64_t members, members_alive;      /* current numbers */
+    uint64_t members, members_alive; /* current number of members, and of those that are alive */
 } kvi_membership_counters;
 
-/** Counts the failed writes of a record that is retried repeatedly. */
+/** Counts the failed writes of one of the node's metadata records, whose write is retried
+ *  repeatedly. */
 typedef struct kvi_unwritten {
     uint64_t total, logged; /* number of failures so far, and that number at the last log line */
     uint64_t quiet_until_ns;
@@ -84,16 +85,17 @@ typedef struct kvi_local {
     /* A text that says why this node has no ring, or is no longer a member. */
     char why[KVI_ERROR_DETAIL_MAX + 1];
     bool why_is_silence; /* `why` says only that no seed has answered (membership/seeds.c) */
-    /* The last node from the other side of a split brain that has sent something, and until when
-     * the health report mentions it. */
+    /* After a split brain: the node of the other side that last sent a message here, and the time
+     * until which the health report mentions that node. */
     uint64_t forked_node, forked_until_ns;
     uint64_t restarts_announced; /* kvi_cluster.restarts as last announced to clients */
     kvi_join_request join;
     kvi_membership_counters counters;
     kvi_unwritten unwritten_rings, unwritten_votes;
     /* `losses` records when all replicas of some partitions were last lost (wire/remote_format.h).
-     * It names the affected keyspaces by a 64-bit mask, so several keyspaces share a bit.
-     * loss_exceptions lists the unaffected keyspaces whose bit is set (membership/losses.c). */
+     * It identifies the affected keyspaces by a 64-bit mask, in which several keyspaces may share a
+     * bit. loss_exceptions lists the unaffected keyspaces whose bit is set
+     * (membership/losses.c). */
     uint64_t losses[KVI_WIRE_LOSSES_NUMBERS];
     kvi_buf loss_exceptions;
 } kvi_local;
@@ -132,11 +134,12 @@ static inline void kvi_local_send_join(kvi_local *local, const char *seed)
     kvi_local_send_join_to(local, seed, 0);
 }
 
-/** Counts a failed write of a record, and logs it, at most once in ten seconds. */
+/** Counts a failed write of one of the node's metadata records, and logs it, at most once in ten
+ *  seconds. */
 void kvi_local_note_unwritten(kvi_local *local, kvi_unwritten *u, const char *record,
                               const char *error);
 
-/** Returns the address that a member has announced, or else that of the ring document. */
+/** Returns the address that a member has announced, or else its address in the ring document. */
 const char *kvi_local_address_of(const kvi_local *local, const kvi_ring_member *member);
 /** Returns true while this node switches to another cluster, whose document is being written. */
 bool kvi_local_is_switching(const kvi_local *local);

@@ -18,7 +18,7 @@ enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document)
 
     if (count == 0 || document.epoch > kvi_trail_last(trail).epoch)
         return KVI_TRAIL_UNKNOWN;
-    /* The checksum includes the epoch, so the epochs need no comparison. */
+    /* The checksum includes the epoch, so equal checksums imply equal epochs. */
     return kvi_trail_at(trail, count - 1).checksum == document.checksum ? KVI_TRAIL_SAME
                                                                         : KVI_TRAIL_FORKED;
 }

@@ -21,9 +21,11 @@
 #include "cluster/wire/message.h"
 #include "system/base/bytes.h"
 
-/** A receiver that may have an older ring document is sent this many of the newest entries. */
+/** A receiver that may have an older ring document is sent this many of the newest entries of the
+ *  ring's history. */
 #define KVI_TRAIL_RECENT      4u
-/* The most bytes that a HISTORY adds to an envelope without a whole ring document. */
+/* The most bytes that a HISTORY message adds to an envelope, unless the envelope carries a whole
+ * ring document. */
 #define KVI_TRAIL_MESSAGE_MAX ((KVI_TRAIL_RECENT + 3) * KVI_WIRE_TRAIL_ENTRY_LEN)
 
 typedef struct kvi_trail_entry {
@@ -31,7 +33,8 @@ typedef struct kvi_trail_entry {
 } kvi_trail_entry;
 
 enum kvi_trail_verdict {
-    KVI_TRAIL_SAME, /* no fork, as far as the trails reach back */
+    /* Both nodes have the same history of ring documents, as far back as they remember. */
+    KVI_TRAIL_SAME,
     KVI_TRAIL_FORKED,
     KVI_TRAIL_UNKNOWN /* the available entries are not enough to decide */
 };
@@ -62,12 +65,12 @@ static inline kvi_slice kvi_trail_part(kvi_slice trail, size_t first, size_t end
 size_t kvi_trail_count_until(kvi_slice trail, uint64_t epoch);
 
 /** Checks whether a ring document occurs in a history of documents. KVI_TRAIL_UNKNOWN: the history
- *  does not cover its epoch. */
+ *  does not cover the document's epoch. */
 enum kvi_trail_verdict kvi_trail_find(kvi_slice trail, kvi_trail_entry document);
 
 /** Returns the HISTORY message for a receiver that was last seen at ring epoch `shown` (0:
- *  unknown). It borrows from `trail`, which must not be empty. whole: a whole ring document follows
- *  the message. */
+ *  unknown). The message borrows from `trail`, which must not be empty. `whole` says that a full
+ *  ring document follows the message. */
 kvi_wire_history kvi_trail_message(kvi_slice trail, uint64_t shown, bool whole);
 
 /** Compares this node's history of ring documents, which must not be empty, with the HISTORY

@@ -21,9 +21,11 @@
 
 #include "cluster/port/cluster.h"
 
-/** How long a request, or a report that requests wait, continues to affect background work. */
+/** How long a client request, or a report that requests are waiting, continues to affect background
+ *  work. */
 #define KVI_BACKGROUND_MEMORY_NS (500 * KVI_MS_NS)
-/** The rate limit gives credit for at most this much idle time, because timers are not exact. */
+/** The rate limit lets unused allowance accumulate for at most this long. Some is needed, because
+ *  timers are not exact. */
 #define KVI_BACKGROUND_CREDIT_NS (50 * KVI_MS_NS)
 
 static inline bool kvi_background_yields(const kvi_cluster *c)
@@ -49,7 +51,7 @@ static inline size_t kvi_background_bytes(const kvi_cluster *c, uint64_t node, s
 {
     if (c->transfer.rate > 0)
         most = (size_t)kvi_min_u64(most, c->transfer.rate / 2);
-    if (c->backpressure.rate > 0) /* throttled client writes would queue behind these bytes */
+    if (c->backpressure.rate > 0) /* send less, or throttled client writes would queue behind it */
         most = (size_t)kvi_min_u64(most, c->backpressure.rate / 4 + 1);
     if (!c->link_bytes)
         return most;
@@ -62,11 +64,12 @@ static inline void kvi_background_pay(kvi_cluster *c, uint64_t expected, uint64_
 {
     uint64_t paid_ns = c->now_ns - kvi_min_u64(c->now_ns, KVI_BACKGROUND_CREDIT_NS);
 
-    /* A transfer counts as a repair, during which verification scans slow down (scan_budget.h). */
+    /* Verification scans slow down during a repair, and a transfer counts as one
+     * (scan_budget.h). */
     c->scans.repairs_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
     if (c->transfer.rate == 0)
         return;
-    /* The byte counts are capped against overflow, because a peer may claim any object size. */
+    /* The byte counts are capped to prevent overflow, because a peer may claim any object size. */
     paid_ns = kvi_max_u64(paid_ns, c->transfer.paid_ns) +
               kvi_min_u64(bytes, UINT32_MAX) * KVI_SECOND_NS / c->transfer.rate;
     c->transfer.paid_ns = paid_ns - kvi_min_u64(paid_ns, kvi_min_u64(expected, UINT32_MAX) *
@@ -79,7 +82,8 @@ static inline void kvi_background_note_request(kvi_cluster *c)
     c->load.used_until_ns = c->now_ns + KVI_BACKGROUND_MEMORY_NS;
 }
 
-/** Makes background work yield, because this node delays client requests of another node. */
+/** Makes background work yield, because another node's client requests are waiting on account of
+ *  this node. */
 static inline void kvi_background_note_crowd(kvi_cluster *c)
 {
     c->load.crowded_until_ns =
@@ -89,8 +93,9 @@ static inline void kvi_background_note_crowd(kvi_cluster *c)
 /** Makes background work yield, because a node that sends data to this one is overloaded. */
 static inline void kvi_background_note_busy_donor(kvi_cluster *c)
 {
-    /* The sender reports its overload only with its answers, which are rare while this node yields.
-     * So yield for longer than usual, until the next report can arrive. */
+    /* The sender reports its overload only with its answers, which are rare while this node holds
+     * back its background work. So hold it back for longer than usual, until the next report can
+     * arrive. */
     c->load.crowded_until_ns = c->now_ns + 4 * KVI_SECOND_NS;
 }
 
@@ -101,8 +106,8 @@ static inline bool kvi_background_is_congested(const kvi_cluster *c)
            c->now_ns < c->load.queued_until_ns;
 }
 
-/** Records that requests wait for admission at this node, their origin. Background work then
- *  yields, and this node's probes of its links (peers/link.h) report the wait to its peers. */
+/** Records that this node's own requests wait for admission. Background work then yields, and this
+ *  node's probes of its links (peers/link.h) report the wait to its peers. */
 static inline void kvi_background_note_waiting(kvi_cluster *c)
 {
     kvi_background_note_crowd(c);

@@ -23,7 +23,7 @@ typedef struct kvi_membership_port {
     /** Ends all requests, because this node has left the cluster, or is a duplicate of another. */
     void (*cancel)(void *user);
     /** Tells the node that one of two startup waits is over: the check whether its directory is an
-     *  old copy, or the wait for a newer ring document. */
+     *  outdated copy, or the wait for a newer ring document. */
     void (*directory_checked)(void *user);
     /** Tells the node that the live members are now known, so requests can choose replicas. */
     void (*serves)(void *user);
@@ -49,7 +49,8 @@ typedef struct kvi_membership_port {
     void (*features_known)(void *user, struct kvi_peer *peer);
 } kvi_membership_port;
 
-/** The functions that move data when the ring changes. They get the same `user` as the port. */
+/** The functions that move data when the ring changes. They get the same `user` as the functions of
+ *  kvi_membership_port. */
 typedef struct kvi_mover {
     /** Lets this node fetch its incoming partitions, because all members have adopted the ring
      *  change in progress. Called repeatedly. */
@@ -61,7 +62,7 @@ typedef struct kvi_mover {
      *  NULL. */
     uint64_t (*unreached)(void *user);
     /** Returns false while this member of a KV_SERIALIZABLE cluster has not copied enough data for
-     *  a plan to begin or to advance. May be NULL. */
+     *  a ring change to begin or to advance. May be NULL. */
     bool (*allows_plan)(void *user);
 } kvi_mover;
 

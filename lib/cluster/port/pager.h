@@ -8,7 +8,8 @@
  * 1. One page is read at a time. The pager is not changed or released until `done` is called.
  * 2. The result is in `scan` (effects.h): err, count, more and holes. The caller may set scan.at
  *    and scan.around, which stay set for later pages.
- * 3. A length that does not fit the page is a bug of the port, and fails an assertion.
+ * 3. A length that does not fit the page is a bug in the code that filled the page, and fails an
+ *    assertion.
  *
  * Runs on the node's owner thread.
  */
@@ -21,7 +22,7 @@
 
 typedef struct kvi_pager {
     kvi_buf from, to; /* from <= key < to */
-    kvi_buf entries;  /* the last page */
+    kvi_buf entries;  /* the page that was read last */
     kvi_store_scan scan;
     uint64_t began_ns; /* when a background scan began to read the last page (scan_budget.h) */
 } kvi_pager;
@@ -46,7 +47,7 @@ void kvi_pager_find(kvi_pager *p, kvi_effects *e, kvi_pager_done_fn *done);
  *  own bounds are not used. */
 void kvi_pager_find_between(kvi_pager *p, kvi_effects *e, kvi_slice from, kvi_slice to,
                             kvi_pager_done_fn *done);
-/** Returns whether a key was found. *key borrows from the page. */
+/** Returns whether the last scan has found a key. *key borrows from the page. */
 bool kvi_pager_found(const kvi_pager *p, kvi_slice *key);
 
 /* --- the entries of a page ---------------------------------------------------------------- */
@@ -57,7 +58,7 @@ typedef struct kvi_page {
     kvi_slice last; /* the key that was returned last */
 } kvi_page;
 
-/** Returns a position before the first entry of the last page. */
+/** Returns a position before the first entry of the page that was read last. */
 static inline kvi_page kvi_pager_page(const kvi_pager *p)
 {
     const kvi_buf *b = &p->entries;
@@ -91,7 +92,7 @@ static inline bool kvi_page_next(kvi_page *page, kvi_slice *key, kvi_slice *valu
 }
 
 /** Sets `from` to just after the last entry that kvi_page_next() has returned, so that the next
- *  page starts there. If it has returned none, `from` is unchanged. KV_ENOMEM. */
+ *  page starts there. If no entry was returned, `from` is unchanged. KV_ENOMEM. */
 int kvi_pager_resume(kvi_pager *p, const kvi_page *page) KVI_NODISCARD;
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * The retry (base/retry.h) of a request to a member: when to send it again.
+ * Decides when to resend a request to a member. Builds on base/retry.h.
  *
  *     to one member:    kvi_retry_sent(), then kvi_retry_is_overdue()
  *     to several:       kvi_retry_tried(), then kvi_retry_is_due(), unless
@@ -29,8 +29,8 @@ static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
-/** If the last copy of an overdue request, or its answer, may still be in a queue, returns when to
- *  check again. Otherwise returns 0. */
+/** For an overdue request: if its last transmission, or the answer to it, may still wait in a
+ *  queue, returns when to check again. Otherwise returns 0. */
 static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)
 {
     if (node == c->self || !c->queued || r->sent_ns == 0 || !c->queued(c->user, node, r->sent_ns))
@@ -45,7 +45,8 @@ static inline bool kvi_cluster_is_busy(const kvi_cluster *c, uint64_t node)
     return c->now_ns < c->load.queued_until_ns && c->responds && c->responds(c->user, node);
 }
 
-/** Counts a copy of the request that is sent now. The next pause begins one round trip later. */
+/** Records that the request is being sent or resent now. The pause before the next resend begins
+ *  one round trip later. */
 static inline void kvi_retry_sent(kvi_retry *r, kvi_backoff b, const kvi_cluster *c, uint64_t node)
 {
     kvi_retry_tried(r, b, kvi_resend_answer_ns(c, node));
@@ -72,7 +73,8 @@ static inline bool kvi_retry_awaits_transit(kvi_retry *r, const kvi_cluster *c, 
 }
 
 /** Returns true if the answer to the request with this id is overdue: the pause is over, and
- *  nothing is in transit. The caller then sends the request again, or gives up. */
+ *  neither the request nor its answer is in transit. The caller then sends the request again, or
+ *  gives up. */
 static inline bool kvi_retry_is_overdue(kvi_retry *r, const kvi_cluster *c, uint64_t node,
                                         uint64_t id)
 {

@@ -5,20 +5,23 @@
 
 #include "cluster/port/background.h"
 
-/* The factors by which a step's duration is charged: while the node serves requests, for
- * verification, and while scans yield to waiting requests or a slow disk. */
+/* The duration of a scan step is multiplied by a factor when it is charged. USED_FACTOR applies
+ * while the node serves requests, VERIFY_FACTOR to verification scans, and YIELD_FACTOR while scans
+ * yield to waiting requests or a slow disk. */
 #define USED_FACTOR   2u
 #define VERIFY_FACTOR 4u
 #define YIELD_FACTOR  8u
 
-#define STEP_BYTES_MIN 4096u /* even a step that finds nothing reads a block */
-/* The most unused time that is credited to the next step, because timers are not exact. */
+/* Least cost of a scan step: even one that finds nothing reads a block. */
+#define STEP_BYTES_MIN 4096u
+/* Limit on the unused scan time that carries over to the next step. The carry-over makes up for
+ * inexact timers. */
 #define CREDIT_NS      (5 * KVI_MS_NS)
 /* Scans yield to a disk that has kept a request waiting this long. */
 #define DISK_BEHIND_NS (100 * KVI_MS_NS)
 #define PAUSE_MAX_NS   (10 * KVI_SECOND_NS)
 /* If a step takes HUNG_NS or more, the disk hung or the process was suspended. Its duration then
- * says nothing about its cost, so only HUNG_PAUSE_NS follows it. */
+ * says nothing about its cost, so the pause after it is only HUNG_PAUSE_NS. */
 #define HUNG_NS        (4 * KVI_SECOND_NS)
 #define HUNG_PAUSE_NS  (2 * KVI_SECOND_NS)
 

@@ -22,7 +22,8 @@ enum kvi_status {
     KVI_STATUS_DUPLICATE /* the directory is a copy, so the node must not use its id */
 };
 
-/** The bits for what a status allows. In every status, a node answers which cluster it is in. */
+/** Bits that say what a node may do in a status. In every status, the node answers questions about
+ *  which cluster it is in. */
 enum {
     /* If a status has neither of the next two bits, requests fail with the text kvi_local.why. */
     KVI_STARTS_REQUESTS = 1u << 0, /* requests start, then wait for kvi_cluster_serves() */
@@ -63,7 +64,7 @@ static inline bool kvi_status_is_out(enum kvi_status status)
 
 /** Returns the value of kv_statistics.waits_for. */
 unsigned kvi_status_waits_for(enum kvi_status status);
-/** Returns what a member does before it serves, as a phrase that follows "the node". Returns NULL
+/** Describes what a starting member waits for, as a phrase to print after "the node". Returns NULL
  *  if this value of kv_statistics.waits_for is not that of a starting member. */
 const char *kvi_status_describe_wait(uint64_t waits_for);
 

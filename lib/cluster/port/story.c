@@ -4,10 +4,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define STEP_MAX  400u /* bytes of a step's text; a longer one is truncated */
+#define STEP_MAX  400u /* bytes of the log text of a request's step; a longer text is truncated */
 #define NAME_SIZE (3 * KVI_STORY_KEY_MAX + 1)
 
-/* Printable characters that are escaped, because they mean something in a line. */
+/* Printable characters that are escaped, because they have a special meaning in a log line. */
 #define NOT_IN_STEP "%\"=\\"
 #define NOT_IN_WORD NOT_IN_STEP " "
 

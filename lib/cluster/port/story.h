@@ -34,8 +34,8 @@ typedef struct kvi_story_subject {
     kvi_slice key; /* for a batch, its first key */
 } kvi_story_subject;
 
-/** Builds the subject from the state of a job. It is a callback, so that no subject is built while
- *  tracing is off. */
+/** Builds the subject of a trace line, which says what the line is about, from the state of a job.
+ *  It is a callback, so that no subject is built while tracing is off. */
 typedef kvi_story_subject kvi_story_subject_fn(const void *of);
 
 static inline bool kvi_story_is_on(const kvi_cluster *cluster)
@@ -54,8 +54,8 @@ static inline bool kvi_story_is_on(const kvi_cluster *cluster)
 KVI_COLD void kvi_story_tell(kvi_story_subject_fn *subject, const void *of, uint64_t link,
                              const char *format, ...) KVI_PRINTF(4, 5);
 
-/** Logs a step, followed by the names of the nodes whose bit is set in `chosen`. Call it only if
- *  kvi_story_is_on() is true. */
+/** Logs a step of a request, followed by the names of the nodes whose bit is set in `chosen`. Call
+ *  it only if kvi_story_is_on() is true. */
 KVI_COLD void kvi_story_tell_nodes(kvi_story_subject_fn *subject, const void *of, uint64_t link,
                                    const char *step, const uint64_t *nodes, uint32_t chosen);
 

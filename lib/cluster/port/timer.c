@@ -30,9 +30,9 @@ uint64_t kvi_timers_due(const kvi_timers *t)
     return first;
 }
 
-/* The assertion fails if a client's request has changed the time of a timer without calling
- * kvi_timers_invalidate(). The assertion is enabled in the builds that also check the order of
- * locks. */
+/* Asserts that the cached deadline of the timers is still valid. That fails if a client's request
+ * has changed the time of a timer without calling kvi_timers_invalidate(). The assertion is enabled
+ * in the builds that also check the order of locks. */
 void kvi_timers_check(const kvi_timers *t)
 {
 #ifdef KVI_CHECK_LOCKS
@@ -48,7 +48,8 @@ void kvi_timers_check(const kvi_timers *t)
 uint64_t kvi_timers_next(kvi_timers *t)
 {
     if (!t->cluster->timers_known) {
-        t->cluster->timers_known = true; /* set first, because a timer may clear it when asked */
+        /* Set first, because a timer's due_ns function may clear the flag again. */
+        t->cluster->timers_known = true;
         t->next_ns = kvi_timers_due(t);
         t->short_lived = !t->cluster->timers_known;
         t->cluster->timers_known = true;

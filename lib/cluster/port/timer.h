@@ -10,9 +10,9 @@
  * 2. A timer runs only when its own time has come, so `run` need not check that. The exception is a
  *    timer with `follows` set, which runs whenever its set runs.
  * 3. A set may be a timer of another set (kvi_timers_nested).
- * 4. kvi_timers_next() remembers its result until kvi_timers_invalidate() is called, so idle
- *    modules cost a request nothing. The node invalidates after each timer, and after each message,
- *    post and storage request that is not part of a client's request. A module calls
+ * 4. kvi_timers_next() remembers its result until kvi_timers_invalidate() is called, so a request
+ *    spends no time on the timers of idle modules. The node invalidates after each timer, and after
+ *    each message, post and storage request that is not part of a client's request. A module calls
  *    kvi_timers_invalidate() itself only if a client's request changes the module's due time. The
  *    builds of the tests assert that the remembered result is right, after each phase that may
  *    change a time.
@@ -54,8 +54,8 @@ typedef struct kvi_timers {
     } entries[KVI_TIMERS_MAX];
 } kvi_timers;
 
-/** A timer whose module is a kvi_timers, so that one set can be part of another. It runs the inner
- *  set when any timer in it is due. */
+/** A timer whose `module` argument is a set of timers (kvi_timers), so that one set can be nested
+ *  in another. It runs the inner set when any timer in it is due. */
 extern const kvi_timer kvi_timers_nested;
 
 /** Makes an empty set. It needs no deinit. cluster is borrowed. */
@@ -66,8 +66,8 @@ void kvi_timers_add(kvi_timers *t, const kvi_timer *timer, void *module);
 
 uint64_t kvi_timers_due(const kvi_timers *t);
 
-/** Returns the same as kvi_timers_due(), but caches the result until kvi_timers_invalidate(). Only
- *  the outermost set of a node may use it. */
+/** Returns the same as kvi_timers_due(), but caches the result until kvi_timers_invalidate(). Call
+ *  it only for a node's top-level set of timers, not for a nested set. */
 uint64_t kvi_timers_next(kvi_timers *t);
 
 /** Asserts, in test builds only, that the time which kvi_timers_next() has cached is right. */

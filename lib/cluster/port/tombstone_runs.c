@@ -5,11 +5,13 @@
 
 #include "system/base/check.h"
 
-#define READERS_MAX     16u /* most scans that may add runs at a time; each write visits them all */
-#define FOUND_BYTES_MAX ((size_t)16 << 10) /* most memory of the runs that one reader finds */
-/* Puts may divide a run this many times. After that, a put drops the part of the run above the
- * put's key, instead of keeping both parts. So writes that refill a deleted range leave few runs
- * behind. */
+/* Most scans that may cache tombstone runs at once; each write checks every such scan. */
+#define READERS_MAX     16u
+/* Memory limit for the tombstone runs that one scan finds. */
+#define FOUND_BYTES_MAX ((size_t)16 << 10)
+/* Puts may divide a run of deleted keys this many times. After that, a put drops the part of the
+ * run above the put's key, instead of keeping both parts. So writes that refill a deleted range
+ * leave few runs behind. */
 #define SPLITS_MAX      4u
 
 static bool is_below(kvi_slice a, kvi_slice b)
@@ -24,7 +26,8 @@ static size_t size_for(kvi_slice from, kvi_slice to)
     return sizeof(kvi_run) + sizeof(kvi_run *) + from.len + to.len + 1;
 }
 
-/* Returns a run with one reference, or NULL. With `above`, it begins just above `from`. */
+/* Returns a new run of tombstones with one reference, or NULL. If `above` is set, the run begins
+ * just above `from`. */
 static kvi_run *run_new(const kvi_mem *mem, kvi_slice from, bool above, kvi_slice to,
                         kvi_run_facts facts)
 {
@@ -111,8 +114,8 @@ static void forget_range(kvi_runs *t, kvi_slice from, kvi_slice to)
         forget(t, at);
 }
 
-/* Caches a run in place of those that it overlaps, and takes a reference to it. Evicts random runs
- * if memory is short. run may be NULL. */
+/* Caches a run of tombstones, and takes a reference to it. It replaces the cached runs that it
+ * overlaps. Evicts random runs if memory is short. run may be NULL. */
 static void keep(kvi_runs *t, kvi_run *run)
 {
     size_t at, bytes_max = t->budget->limit / KVI_RUNS_BUDGET_DIVISOR;
@@ -134,7 +137,7 @@ static void keep(kvi_runs *t, kvi_run *run)
     set_bytes(t, t->bytes + size_for(run->from, run->to));
 }
 
-/* Replaces the run at this index by its parts below and above key. */
+/* Splits the cached run of tombstones at this index into its parts below and above key. */
 static void divide(kvi_runs *t, size_t at, kvi_slice key)
 {
     const kvi_run *run = runs_of(&t->sorted)[at];
@@ -175,7 +178,8 @@ static void stop_keeping(kvi_run_reader *r)
 }
 
 /* Tells the scans in progress of a write to the keys from `first` to `last`, both inclusive. The
- * snapshots of these scans may lack the write, so the scans must not cache a run in that range. */
+ * snapshots of these scans may lack the write, so the scans must not cache a run of tombstones in
+ * that range. */
 static void tell_readers(kvi_runs *t, kvi_slice first, kvi_slice last)
 {
     KVI_LIST_EACH_SAFE(l, &t->readers) {
@@ -236,7 +240,8 @@ void kvi_run_reader_init(kvi_run_reader *r, const kvi_mem *mem)
     kvi_buf_init(&r->passed_to, mem);
 }
 
-/* Gives the reader the cached runs that its scan meets first, up to KVI_RUN_READER_MAX. */
+/* Gives the reader the cached runs of tombstones in its scan range: the first KVI_RUN_READER_MAX in
+ * scan order, at most. */
 static void take_known(kvi_run_reader *r, kvi_slice from, kvi_slice to)
 {
     kvi_run **runs = runs_of(&r->runs->sorted);
@@ -313,8 +318,8 @@ static int set_bound(kvi_buf *bound, kvi_slice key, bool above)
     return err || !above ? err : kvi_buf_append(bound, "", 1);
 }
 
-/* Extends the run being found by the range from `from` to `to`. With `above`, the range includes
- * the key `to`. */
+/* Adds the range from `from` to `to` to the run of deleted keys that the scan is collecting. If
+ * `above` is set, the range includes the key `to`. */
 static void extend(kvi_run_reader *r, kvi_slice from, kvi_slice to, bool above, kvi_run_facts facts)
 {
     bool first = r->keys + r->skips == 0;

@@ -44,11 +44,12 @@ typedef struct kvi_run_facts {
 } kvi_run_facts;
 
 typedef struct kvi_run {
-    kvi_slice from, to; /* from <= key < to; tight around the keys until a put divides the run */
+    /* from <= key < to; the bounds fit the deleted keys exactly, until a put divides the run. */
+    kvi_slice from, to;
     kvi_run_facts facts;
     /* The remaining fields are private. */
     uint32_t refs;
-    uint32_t splits; /* how often puts may still divide the run */
+    uint32_t splits; /* how many more times a put into its range may split the run */
     uint8_t bytes[];
 } kvi_run;
 
@@ -68,12 +69,15 @@ typedef struct kvi_run_reader {
     kvi_runs *runs; /* NULL before kvi_run_reader_begin() */
     kvi_list link;
     bool reverse;
-    bool keeps;              /* the reader may add runs, and is in kvi_runs.readers */
-    kvi_slice from, to;      /* the scan's range, extended by the runs that reach beyond it */
-    kvi_buf lowest, highest; /* bounds of the writes that the snapshot may lack; empty: none */
-    kvi_buf known;           /* pointers to the runs that the scan may skip, in scan order */
-    size_t next;             /* index in `known` of the first run that the scan has not passed */
-    kvi_buf found;           /* pointers to the new runs that the scan has found */
+    bool keeps; /* the reader may add tombstone runs to the cache, and is in kvi_runs.readers */
+    /* The scan's range, extended by the runs of deleted keys that reach beyond it. */
+    kvi_slice from, to;
+    /* Key range of the writes that the scan's snapshot may lack; empty: none. */
+    kvi_buf lowest, highest;
+    /* Pointers to the cached runs of deleted keys that the scan may skip, in scan order. */
+    kvi_buf known;
+    size_t next; /* index in `known` of the first run of tombstones that the scan has not passed */
+    kvi_buf found; /* pointers to the new runs that the scan has found */
     size_t found_bytes;
     /* The range of the deleted keys that the scan has passed since the last
      * kvi_run_reader_interrupt(). */
@@ -84,29 +88,33 @@ typedef struct kvi_run_reader {
 
 /** Initializes an empty cache of tombstone runs. mem must be usable on any thread. */
 void kvi_runs_init(kvi_runs *t, const kvi_mem *mem, kvi_budget *budget);
-/** Frees the runs. All readers must have ended. */
+/** Frees the cached runs of tombstones. All readers must have ended. */
 void kvi_runs_deinit(kvi_runs *t);
 
-/** Returns true if there is a cached run or a reader, so that writes must be reported. */
+/** Returns true if there is a cached run of deleted keys or a scan that looks for runs. Writes must
+ *  then be reported to t. */
 static inline bool kvi_runs_are_used(const kvi_runs *t)
 {
     return t->sorted.len > 0 || t->reader_count > 0;
 }
 
-/** Reports a put or a delete of a key, before any scan can see it. A put divides the run that
- *  contains the key. If that run has a sum of its keys, any change drops the run. */
+/** Reports a put or a delete of a key, before any scan can see it. A put splits the cached run of
+ *  tombstones that contains the key. If that run has a checksum of its keys, any change drops the
+ *  run. */
 void kvi_runs_note_key(kvi_runs *t, kvi_slice key, bool removes);
-/** Reports a change of the keys in [from, to), and drops the runs that overlap them. */
+/** Reports a change of the keys in [from, to), and drops the cached runs of tombstones that overlap
+ *  this range. */
 void kvi_runs_note_range(kvi_runs *t, kvi_slice from, kvi_slice to);
 void kvi_runs_note_write(kvi_runs *t, const kvi_store_write *w);
 
 void kvi_run_reader_init(kvi_run_reader *r, const kvi_mem *mem);
-/** Begins a scan of from <= key < to. The bounds are borrowed until kvi_run_reader_end(). The
- *  caller must then report again all earlier writes that the scan's snapshot may lack. If `keeps`
- *  is false, the reader uses the cached runs, but adds none. */
+/** Begins a scan of from <= key < to. The bounds are borrowed until kvi_run_reader_end(). After
+ *  this call, the caller must report again all earlier writes that the scan's snapshot may lack. If
+ *  `keeps` is false, the reader uses the cached runs of deleted keys, but adds none. */
 void kvi_run_reader_begin(kvi_run_reader *r, kvi_runs *t, kvi_slice from, kvi_slice to,
                           bool reverse, bool keeps);
-/** Returns true if the reader may have found a new run, which kvi_run_reader_end() would cache. */
+/** Returns true if the reader may have found a new run of tombstones, which kvi_run_reader_end()
+ *  would cache. */
 static inline bool kvi_run_reader_has_found(const kvi_run_reader *r)
 {
     return r->found.len > 0 || r->keys + r->skips > 1;
@@ -120,11 +128,14 @@ void kvi_run_reader_end(kvi_run_reader *r);
 /** Returns the cached run of tombstones that includes a key, or NULL. It is valid until the reader
  *  ends. */
 const kvi_run *kvi_run_reader_find(kvi_run_reader *r, kvi_slice key);
-/** Records that the scan skips a cached run, which becomes part of the run being found. */
+/** Records that the scan skips a cached run of deleted keys. That run joins the run that the scan
+ *  is collecting. */
 void kvi_run_reader_skip(kvi_run_reader *r, const kvi_run *run, bool summed);
-/** Records that the scan has passed a deleted or expired key, which extends the run being found. */
+/** Records that the scan has passed a deleted or expired key, which extends the current run of such
+ *  keys. */
 void kvi_run_reader_pass(kvi_run_reader *r, kvi_slice key, kvi_run_facts facts);
-/** Records that the scan has met a key that it cannot skip, which ends the run being found. */
+/** Records that the scan has met a key that it cannot skip, which ends the current run of
+ *  tombstones. */
 void kvi_run_reader_interrupt(kvi_run_reader *r);
 
 #endif

@@ -25,8 +25,8 @@ void kvi_donor_floors_deinit(kvi_donor_floors *f)
     kvi_map_deinit(&f->trusted);
 }
 
-/* Returns true if strong keyspaces may be being copied to this node: it was restored, or a plan has
- * not cut over yet. */
+/* Returns true if this node may still be receiving strong keyspaces: it was restored from a backup,
+ * or a plan has not yet switched reads to the new owners. */
 static bool is_copying(const kvi_donor_floors *f)
 {
     const kvi_ring *ring = f->replica->cluster->ring;
@@ -48,7 +48,7 @@ static bool is_current(const kvi_donor_floors *f)
 }
 
 /* Asks an old owner for the least Paxos ballot that it accepts, unless the owner is in `asked`
- * already. If there is no memory, the next try asks it. */
+ * already. If there is no memory, that owner is asked at the next attempt. */
 static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space, uint64_t node)
 {
     const kvi_ring *ring = donors_ring(f);
@@ -76,8 +76,8 @@ static void ask(kvi_donor_floors *f, kvi_map *asked, const kvi_ring_space *space
 
 /* Checks whether enough old owners of a partition have answered. Answers from all owners that were
  * not declared lost are enough. Unless this node was restored, answers from owners in f->trusted
- * are also enough, if these owners overlap every majority. If answers are missing, sets f->silent,
- * and asks the silent owners unless `asked` is NULL. */
+ * are also enough, if every majority includes one of these owners. If answers are missing, sets
+ * f->silent, and asks the silent owners unless `asked` is NULL. */
 static void check_partition(kvi_donor_floors *f, const kvi_ring_space *space, uint32_t partition,
                             kvi_map *asked)
 {
@@ -200,8 +200,8 @@ static void tick(void *module)
     } else if (kvi_ballot_floor_is_durable(c, f->floor)) {
         f->state = KVI_DONOR_FLOORS_INHERITED;
     } else {
-        /* Ask again to persist the ballot floor: a request made during an earlier write is
-         * ignored. */
+        /* Ask again to persist the ballot floor, because such a request is ignored while an earlier
+         * write of the floor is in progress. */
         kvi_ballot_floor_extend(c);
         f->retry.due_ns = c->now_ns + KVI_DONOR_FLOORS_POLL_NS;
     }

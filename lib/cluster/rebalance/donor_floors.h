@@ -8,8 +8,8 @@
  *
  * 1. The node asks only after all members have adopted the plan. So each later promise is given by
  *    a majority of the new owners, too.
- * 2. The request is a read of any register that the old owner votes on, because every answer has
- *    the floor.
+ * 2. The request is a read of an arbitrary register that the old owner votes on, because every
+ *    answer includes the floor.
  * 3. For each partition, the node waits for all old owners that are not lost. The node stops
  *    waiting earlier if the owners that have answered with valid votes (strong/electorate.h)
  *    overlap every majority. So each promise of a majority is inherited. The plan thus also waits
@@ -35,7 +35,7 @@
 #define KVI_DONOR_FLOORS_PAUSE_NS     (100 * KVI_MS_NS)
 #define KVI_DONOR_FLOORS_PAUSE_MAX_NS KVI_SECOND_NS
 #define KVI_DONOR_FLOORS_SILENT       5u /* tries after which an old owner is reported as silent */
-/* Pause between checks that the raised ballot floor is durable. */
+/* Pause between checks that the raised lower limit for Paxos ballots (the floor) is durable. */
 #define KVI_DONOR_FLOORS_POLL_NS      (10 * KVI_MS_NS)
 
 enum kvi_donor_floors_state {
@@ -49,11 +49,12 @@ typedef struct kvi_donor_floors {
     bool restores;  /* this instance serves a node restored from a backup, not a new owner */
     uint64_t epoch; /* epoch of the ring that the fields below are for; 0: none */
     enum kvi_donor_floors_state state;
-    uint64_t id;     /* the id of the requests */
-    kvi_map heard;   /* the members that have answered */
-    kvi_map trusted; /* those of `heard` that answered without error, and are not restored */
+    uint64_t id;   /* the id of the requests to the old owners */
+    kvi_map heard; /* the members that have answered */
+    /* The members in `heard` that answered without error, and were not restored from a backup. */
+    kvi_map trusted;
     uint64_t silent; /* an old owner whose answer is still needed; 0: none */
-    uint32_t floor;  /* in state WRITING: the ballot floor that has to become durable */
+    uint32_t floor;  /* in state WRITING: the new minimum ballot that has to become durable */
     kvi_retry retry;
 } kvi_donor_floors;
 
@@ -67,13 +68,13 @@ void kvi_donor_floors_start(kvi_donor_floors *f);
 void kvi_donor_floors_answered(kvi_donor_floors *f, uint64_t from,
                                const kvi_wire_register_answer *m);
 
-/** Returns true until the least ballot that this node accepts is durably above all promises of the
- *  old owners. The plan, or the restored node, waits for that. Sets *silent to a member that does
- *  not answer, or to 0. */
+/** Returns true until this node has durably raised its minimum ballot above all promises of the old
+ *  owners. A ring change, or the recovery of a restored node, waits until then. Sets *silent to a
+ *  member that does not answer, or to 0. */
 bool kvi_donor_floors_are_awaited(const kvi_donor_floors *f, uint64_t *silent);
 
-/** The timer that sends the requests, and waits for the floor to be durable. Its module is the
- *  kvi_donor_floors. */
+/** The timer that asks the old owners for their ballots, and waits until this node's raised minimum
+ *  ballot is durable. Its `module` argument is the kvi_donor_floors. */
 extern const kvi_timer kvi_donor_floors_timer;
 
 #endif

@@ -19,7 +19,7 @@
  *    is not built yet, because there may be no memory to build that tree.
  * 5. The progress is not stored, because it follows from the ring.
  * 6. If the policy of a keyspace changes, a primary that stays also compares with the old owners,
- *    because it may have missed a write (ring/policy.h, 2).
+ *    because it may have missed a write (rule 2 in ring/policy.h).
  *
  * The data is copied and compared by anti-entropy exchanges (antientropy/exchange.h).
  *
@@ -65,10 +65,11 @@ typedef struct kvi_donor {
     enum kvi_donor_pass pass;
     kvi_exchange *exchange;  /* the exchange in progress, or NULL */
     kvi_incoming_set wanted; /* the partitions that the current pass still needs */
-    kvi_incoming_set left;   /* the partitions that the running exchange has not completed */
-    bool again;  /* the pass restarted after `exchange` began, so another exchange is needed */
-    bool absent; /* the donor keeps failing, so other donors copy its partitions */
-    bool without_trees;           /* compare key by key, because a Merkle tree stays missing */
+    kvi_incoming_set left;   /* the partitions that `exchange` could not complete */
+    bool again; /* the pass restarted after `exchange` began, so another exchange is needed */
+    /* This donor keeps failing, so its partitions are copied from other donors. */
+    bool absent;
+    bool without_trees; /* compare key by key, because a needed Merkle tree was not built in time */
     kvi_exchange_problem problem; /* why the last try has failed */
     uint64_t problem_ns;          /* since when the tries have failed with `problem` */
     kvi_retry retry;
@@ -81,12 +82,14 @@ typedef struct kvi_incoming {
     uint64_t start_epoch; /* ring epoch for which fetching is allowed to start; 0: none */
     uint64_t epoch;       /* epoch of the ring that the fields below are for; 0: none */
     bool listed;          /* the old owners have been listed; false: there was no memory for that */
-    uint64_t resume_ns;   /* when to try again to list the donors */
+    uint64_t resume_ns;   /* when to try again to list the old owners that send the data */
     kvi_donor *donors;
     uint32_t donor_count, running;
-    uint32_t in_pass[KVI_DONOR_DONE + 1]; /* number of donors in each pass */
-    uint32_t gained[KVI_RING_PLACEMENTS]; /* number of gained partitions, by placement */
-    uint64_t passed, bytes; /* partitions and bytes that the ended exchanges have completed */
+    /* Number of old owners (donors) in each phase of the transfer. */
+    uint32_t in_pass[KVI_DONOR_DONE + 1];
+    /* Partitions that this node gains, for each placement (replica count). */
+    uint32_t gained[KVI_RING_PLACEMENTS];
+    uint64_t passed, bytes; /* partitions and bytes completed by the exchanges that have ended */
 } kvi_incoming;
 
 void kvi_incoming_init(kvi_incoming *m, kvi_replica *r, kvi_exchanges *sync, kvi_relay *relay);
@@ -99,8 +102,8 @@ extern const kvi_timer kvi_incoming_timer;
  *  document with the plan. Called again after each restart; repeated calls do no harm. */
 void kvi_incoming_start(kvi_incoming *m);
 void kvi_incoming_progress(const kvi_incoming *m, kvi_rebalance_progress *out);
-/** Resumes the fetch after another old owner has fetched the data of one that this node cannot
- *  reach (relay.h). */
+/** Resumes the fetch after a reachable old owner has fetched, on this node's behalf, the data of an
+ *  unreachable one (relay.h). */
 void kvi_incoming_relayed(kvi_incoming *m);
 
 #endif

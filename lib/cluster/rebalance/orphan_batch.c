@@ -48,7 +48,7 @@ bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partitio
     return true;
 }
 
-/* Returns the index of the first entry that is not before this partition. */
+/* Returns the index of the first entry that sorts at or after (space, partition). */
 static uint32_t entry_from(const kvi_orphan_batch *b, uint32_t space, uint32_t partition)
 {
     uint32_t low = 0, high = b->count;
@@ -94,8 +94,8 @@ void kvi_orphan_batch_narrow(kvi_orphan_batch *b)
     b->count = kept;
 }
 
-/* Keeps partitions with updates in progress from being deleted. Such an update was decided on the
- * basis of the stored objects, and the deletion would remove its result. */
+/* Keeps partitions with updates in progress from being deleted. Such an update has computed its
+ * result from the stored objects, and the deletion would remove its result. */
 static void spare_updates(kvi_orphan_batch *b, uint32_t space)
 {
     const kvi_map *holders = &b->replica->updates->holders;

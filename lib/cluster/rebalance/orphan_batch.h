@@ -3,7 +3,7 @@
  *
  * 1. A partition is kept if an owner may lack some of its data, if it was written to since
  *    kvi_orphan_batch_watch(), or if a write to it is in progress.
- * 2. The dots that this node has issued for deleted objects are not issued again
+ * 2. This node never reuses the version ids (dots) that it has issued for the deleted objects
  *    (kvi_cluster_min_birth()).
  *
  * Only orphans.c uses this module. It runs on the node's owner thread.
@@ -44,27 +44,28 @@ static inline uint32_t kvi_orphan_batch_partition(const kvi_orphan_batch *b, uin
     return b->bits > 0 ? (uint32_t)(token >> (64 - b->bits)) : 0;
 }
 
-/** Computes the tokens of the partitions from first to last. */
+/** Sets *from and *to to the token range that the partitions `first` to `last` cover. */
 void kvi_orphan_batch_tokens(const kvi_orphan_batch *b, uint32_t first, uint32_t last,
                              uint64_t *from, uint64_t *to);
 
-/** Adds a partition after all others. Returns false if there is no memory. */
+/** Appends a partition to the batch. Returns false if there is no memory. */
 bool kvi_orphan_batch_add(kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 bool kvi_orphan_batch_has(const kvi_orphan_batch *b, uint32_t space, uint32_t partition);
 
 /** Clears all `stays` flags. From now on, a write to a partition sets its flag again, which
- *  prevents its deletion. Called when the comparisons with the owners begin. */
+ *  prevents the deletion of the partition. Called when the comparisons with the owners begin. */
 void kvi_orphan_batch_watch(kvi_orphan_batch *b);
-/** Sets `stays` of the partitions with tokens from first to last, so that they are not deleted. */
+/** Protects the partitions with tokens from first to last from deletion, by setting their `stays`
+ *  flag. */
 void kvi_orphan_batch_keep(kvi_orphan_batch *b, uint32_t space, uint64_t first, uint64_t last);
 
-/** Removes all entries from the batch except those with `stays`, whose partitions must not be
- *  deleted yet. Deletes no data. */
+/** Keeps only those entries in the batch that have `stays` set, which means that their partitions
+ *  must not be deleted yet. Deletes no data. */
 void kvi_orphan_batch_narrow(kvi_orphan_batch *b);
 
-/** Starts to delete the partitions of the next entries, except those with `stays`. Returns true if
- *  it has begun a write; `done` must then call kvi_orphan_batch_deleted(). Sets *left if it skips a
- *  partition. */
+/** Starts to delete the partitions of the next entries, except entries with `stays` set, which must
+ *  be kept for now. Returns true if it has begun a write; `done` must then call
+ *  kvi_orphan_batch_deleted(). Sets *left if it skips a partition. */
 bool kvi_orphan_batch_delete(kvi_orphan_batch *b, void (*done)(kvi_store_write *w), bool *left);
 void kvi_orphan_batch_deleted(kvi_orphan_batch *b);
 

@@ -48,8 +48,8 @@ static bool may_walk(const kvi_orphans *s)
            (!kvi_ring_target(c->ring) || is_leaving(c));
 }
 
-/* Returns true if hints can be delivered, or are not counted yet. The scan then waits, because
- * delivering a hint deletes its object anyway. */
+/* Returns true if hints can be delivered, or are not counted yet. The scan for orphaned data then
+ * waits, because delivering a hint deletes the hinted object anyway. */
 static bool hints_are_deliverable(const kvi_orphans *s)
 {
     const kvi_replica *r = s->replica;
@@ -83,8 +83,9 @@ static void rest(kvi_orphans *s, uint64_t ns)
 
 static void end_walk(kvi_orphans *s)
 {
-    /* The pause grows with the read time of the quicker of the last two scans. A single slow scan
-     * may only have waited for other reads, such as those of an exchange. */
+    /* The pause before the next scan grows with the read time of the last two scans, whichever was
+     * quicker. The slower one is ignored, because it may only have waited for other reads, such as
+     * those of an exchange. */
     uint64_t cost_ns = kvi_min_u64(s->spent_ns, s->spent_before_ns);
 
     s->spent_before_ns = s->spent_ns;
@@ -94,9 +95,10 @@ static void end_walk(kvi_orphans *s)
         rest(s, s->arrived
                     ? kvi_orphans_arrival_ns(cluster_of(s))
                     : kvi_max_u64(KVI_ORPHANS_PERIOD_NS, KVI_ORPHANS_PAUSE_FACTOR * cost_ns));
-    } else if (is_leaving(cluster_of(s))) { /* retry soon: the plan waits for this node */
+    } else if (is_leaving(cluster_of(s))) {
+        /* Retry soon: this node is leaving, and the ring change waits for it. */
         rest(s, KVI_ORPHANS_RETRY_NS);
-    } else { /* back off from a short pause: most obstacles, such as a write, are brief */
+    } else { /* retry after a short pause that grows: most obstacles, such as a write, are brief */
         s->retry_ns = kvi_backoff_next_ns(RESCAN, s->retry_ns);
         rest(s, s->retry_ns);
     }
@@ -176,8 +178,8 @@ static void scan_done(kvi_store_scan *scan)
         s->left = true;
 }
 
-/* Searches these partitions for their first object. The scan then continues after that object's
- * partition, or after `last` if there is no object. */
+/* Searches the partitions from `first` to `last` for the first stored object. The scan then
+ * continues after that object's partition, or after `last` if there is no object. */
 static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint64_t from, to;
@@ -193,8 +195,9 @@ static void start_scan(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t 
     kvi_pager_find(&s->pager, s->replica->effects, scan_done);
 }
 
-/* Adds partitions from `first` on to the batch while their trees show that they have objects. That
- * saves reads, above all on a leaving node. Returns false if it has added none. */
+/* Adds partitions from `first` on to the batch as long as their Merkle trees show that they have
+ * objects. Using the trees saves reads of the store, above all on a leaving node. Returns false if
+ * it has added none. */
 static bool add_by_trees(kvi_orphans *s, uint32_t space, uint32_t first, uint32_t last)
 {
     uint32_t p = first;
@@ -260,8 +263,8 @@ static bool all_know(const kvi_orphans *s)
     return s->heard == s->epoch || is_leaving(cluster_of(s));
 }
 
-/* Returns true if `owner` gains the partition while this node still owns it. Then `owner` fetches
- * the data itself (incoming.h). */
+/* Returns true if the ring change in progress gives the partition to `owner` while this node still
+ * owns that partition. If so, `owner` fetches the data itself (incoming.h). */
 static bool takes_over(const kvi_orphans *s, uint32_t partition, unsigned placement, uint64_t owner)
 {
     const kvi_ring *ring = cluster_of(s)->ring;
@@ -280,9 +283,9 @@ static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uin
            !takes_over(s, partition, placement, owner);
 }
 
-/* Returns true if this node need not wait for `node`, which must have been declared lost, or
- * replaced while absent. If `node` owns partitions of the batch (`owns`), this node skips it only
- * when leaving the ring, and otherwise keeps the data until `node` returns or is replaced. If
+/* Returns true if this node need not wait for `node`. That requires that `node` was declared lost,
+ * or was replaced while absent. If `node` owns partitions of the batch (`owns`), this node skips it
+ * only when leaving the ring, and otherwise keeps the data until `node` returns or is replaced. If
  * `node` owns no partition of the batch, it is always skipped, because it must adopt the newest
  * ring before its messages are accepted again (decisions/missed.c). */
 static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
@@ -290,7 +293,8 @@ static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool 
     return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
 }
 
-/* Returns the lowest node id above s->owner that must get partitions of the batch; 0: none. */
+/* Returns the lowest node id above s->owner among the owners that must be sent orphaned partitions
+ * of the batch; 0: none. */
 static uint64_t next_owner(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -311,7 +315,8 @@ static uint64_t next_owner(const kvi_orphans *s)
     return lowest;
 }
 
-/* Returns the lowest member id above s->owner to ask whether it has adopted the ring; 0: none. */
+/* Returns the next member that must be asked whether it has adopted the ring: the one with the
+ * lowest id above s->owner. Returns 0 if there is none. */
 static uint64_t next_member(const kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -328,14 +333,14 @@ static uint64_t next_member(const kvi_orphans *s)
 }
 
 /* Notes that this scan leaves orphaned data behind, because an owner may lack it. A leaving node
- * does not note that yet, because it first retries (end_or_repeat()). */
+ * does not record that yet, because it first retries (end_or_repeat()). */
 static void note_left(kvi_orphans *s)
 {
     s->left = s->left || !is_leaving(cluster_of(s));
 }
 
-/* Postpones the deletion of an owner's partitions to the next scan, because no exchange with that
- * owner succeeds now. */
+/* Postpones to the next scan the deletion of the orphaned partitions that belong to `owner`,
+ * because no exchange with that owner succeeds now. */
 static void pass_over(kvi_orphans *s, uint64_t owner)
 {
     note_left(s);
@@ -348,7 +353,8 @@ static void pass_over(kvi_orphans *s, uint64_t owner)
 
 /* --- exchanges -------------------------------------------------------------------------------- */
 
-/* Returns true if this node has so few keys of a keyspace that one page of digests compares all. */
+/* Returns true if this node has so few keys of a keyspace that one page of digests is enough to
+ * compare them all. */
 static bool is_small(const kvi_orphans *s, uint32_t space_id)
 {
     const kvi_trees_space *space = kvi_trees_find_space(s->sync->trees, space_id);
@@ -357,12 +363,14 @@ static bool is_small(const kvi_orphans *s, uint32_t space_id)
            space->whole.tree.keys <= KVI_TREES_SUMMARY_KEYS;
 }
 
-/* Gives an exchange the ranges that its peer must get. Until all members have confirmed that they
- * have this ring, no ranges are given, and the exchange only checks the peer's epoch. */
+/* Adds to an anti-entropy exchange the token ranges that must be sent to its peer. Until all
+ * members have confirmed that they have this ring, no ranges are added, and the exchange only
+ * checks the peer's epoch. */
 static int push(kvi_exchange *x)
 {
     const kvi_orphans *s = x->user;
-    uint32_t whole = 0; /* the keyspace that was last pushed as one range */
+    /* Id of the last keyspace that was given to the exchange as a single range. */
+    uint32_t whole = 0;
     int err = KV_OK;
 
     for (uint32_t i = s->batch.count; i-- > 0 && !err && all_know(s);) {
@@ -425,7 +433,7 @@ static void await_member(kvi_orphans *s)
     s->resume_ns = cluster_of(s)->now_ns + KVI_ORPHANS_RETRY_NS;
 }
 
-/* Starts the next exchanges. Returns false if it has to wait for a node. */
+/* Starts the next anti-entropy exchanges. Returns false if they have to wait for a node. */
 static bool ask_nodes(kvi_orphans *s)
 {
     const kvi_cluster *c = cluster_of(s);
@@ -446,8 +454,8 @@ static bool ask_nodes(kvi_orphans *s)
     return true;
 }
 
-/* Ends the batch, with one exception. If this node is leaving, and the last attempt has completed
- * only some of the partitions, compares the incomplete ones again. */
+/* Normally ends the current batch of partitions. But if this node is leaving, and the last attempt
+ * has completed only some of them, compares the others with their owners again. */
 static void end_or_repeat(kvi_orphans *s)
 {
     uint32_t before = s->batch.count;
@@ -467,7 +475,8 @@ static void run_sending(kvi_orphans *s)
     bool told = !all_know(s) && c->adopted_by_all == s->epoch;
 
     if (!all_know(s) && !told && kvi_ring_splits(c->ring) > 0) {
-        c->asks_adopted_by_all = true; /* a split ring may have too many members to ask each */
+        /* A ring with split partitions may have too many members to ask each one. */
+        c->asks_adopted_by_all = true;
         await_member(s);
     } else if (!told && !ask_nodes(s)) {
         await_member(s);
@@ -487,8 +496,9 @@ static void run_sending(kvi_orphans *s)
     }
 }
 
-/* Shortens the pause before the next scan if the update has stored orphaned data. An object with a
- * hint does not count, because it is deleted with the hint. */
+/* Shortens the pause before the next scan if the update has stored orphaned data, which belongs to
+ * a partition that this node does not own. An object with a hint does not count, because it is
+ * deleted with the hint. */
 static void note_arrival(kvi_orphans *s, const kvi_update *u)
 {
     kvi_cluster *c = s->replica->cluster;
@@ -579,7 +589,8 @@ static void tick(void *module)
     kvi_orphans *s = module;
     const kvi_cluster *c = cluster_of(s);
 
-    if (s->epoch != kvi_ring_epoch(c->ring)) { /* the partitions were found for another ring */
+    /* The ring has changed since the scan found the partitions. */
+    if (s->epoch != kvi_ring_epoch(c->ring)) {
         kvi_exchanges_cancel(s->sync, &OUTGOING);
         s->running = 0;
         begin_walk(s);

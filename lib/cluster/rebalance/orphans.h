@@ -39,15 +39,15 @@
 
 /* The pause between two scans is at least PERIOD_NS, and at least PAUSE_FACTOR times the read time
  * of the quicker of the last two scans. If a scan could not delete all data, the pause instead
- * backs off from 2 * RETRY_NS to PERIOD_NS. New orphaned data ends the pause within PERIOD_NS. */
+ * grows from 2 * RETRY_NS to PERIOD_NS. New orphaned data ends the pause within PERIOD_NS. */
 #define KVI_ORPHANS_PERIOD_NS     KVI_MINUTE_NS
 #define KVI_ORPHANS_PAUSE_FACTOR  50u
 #define KVI_ORPHANS_READ_PAUSE_NS UINT64_C(500000) /* pause between a scan's reads */
 #define KVI_ORPHANS_RETRY_NS      KVI_SECOND_NS    /* pause after a failure or while blocked */
 
-/** Returns how soon a scan starts after orphaned data was written. The scan starts early after a
- *  plan. New orphaned data then comes from a write that was sent under the previous ring, and the
- *  ring change is not over until that data is deleted. */
+/** Returns how soon a scan starts after orphaned data was written. The scan starts sooner just
+ *  after a ring change (plan). New orphaned data then comes from a write that was sent under the
+ *  previous ring, and the ring change is not over until that data is deleted. */
 static inline uint64_t kvi_orphans_arrival_ns(const kvi_cluster *c)
 {
     return c->plan_ns != 0 && c->now_ns - c->plan_ns < KVI_ORPHANS_PERIOD_NS
@@ -67,23 +67,28 @@ typedef struct kvi_orphans {
     kvi_exchanges *sync;
     enum kvi_orphans_state state;
     uint64_t epoch; /* epoch of the ring that the scan is for */
-    /* The last epoch in which a scan has found that the owners have all orphaned data; 0: none. */
+    /* The last epoch in which a scan found that all data that this node no longer owns is also
+     * stored by its owners; 0: none. */
     uint64_t given;
-    uint64_t heard;           /* epoch that all members have adopted; 0: unknown */
+    uint64_t heard; /* a ring epoch that all members are known to have adopted; 0: unknown */
     uint64_t read_began_ns;   /* when the last read began */
     uint64_t spent_ns;        /* total duration of the reads of this scan */
     uint64_t spent_before_ns; /* total duration of the reads of the previous scan */
     uint64_t resume_ns;
-    bool left;         /* this scan has found orphaned data that it cannot delete yet */
-    bool arrived;      /* orphaned data was written since the last scan began */
+    /* This scan has found data of partitions that this node does not own, but cannot delete yet. */
+    bool left;
+    /* Data of a partition that this node does not own was written since the last scan began. */
+    bool arrived;
     uint64_t retry_ns; /* the pause after a scan that could not delete all data; 0: none */
 
     uint32_t space_at, partition; /* position of the scan */
 
     kvi_orphan_batch batch;
-    uint64_t owner;   /* highest id of a node with which a comparison of the batch has begun */
+    /* The highest node id among the owners that the batch is being, or was, compared with. */
+    uint64_t owner;
     uint32_t running; /* number of exchanges in progress */
-    /* The lowest id of a member that has not yet confirmed that it has this ring; 0: none. */
+    /* The lowest id of a member that has not yet confirmed that it has the current ring document;
+     * 0: none. */
     uint64_t unheard;
 
     bool busy; /* a scan or a write is in progress */
@@ -91,13 +96,13 @@ typedef struct kvi_orphans {
 } kvi_orphans;
 
 void kvi_orphans_init(kvi_orphans *s, kvi_replica *r, kvi_exchanges *sync);
-/** Frees the memory of s. No effect may be pending. */
+/** Frees the memory of s. No storage operation may be pending. */
 void kvi_orphans_deinit(kvi_orphans *s);
 
 extern const kvi_timer kvi_orphans_timer;
 
-/** The listener (kvi_updates_listen()) that notices new orphaned data, and keeps written partitions
- *  from being deleted. `user` is the kvi_orphans. */
+/** The listener (kvi_updates_listen()) that notices new orphaned data, and prevents the deletion of
+ *  partitions that were just written to. `user` is the kvi_orphans. */
 void kvi_orphans_updated(void *user, const kvi_update *u);
 
 /** Returns true if this node may leave without loss of data: it is not leaving, or the other nodes

@@ -65,7 +65,7 @@ static void scan_done(kvi_store_scan *scan)
     e->ops->write(e, &p->write);
 }
 
-/* Sets out to the first key of a keyspace's objects, or of its trees. */
+/* Sets out to the first key of a keyspace's objects, or of its saved Merkle trees. */
 static int bound_of(const kvi_purge *p, uint32_t space, kvi_buf *out)
 {
     uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];

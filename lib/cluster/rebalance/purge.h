@@ -23,11 +23,12 @@
 typedef struct kvi_purge {
     kvi_replica *replica;
     uint32_t dropped; /* number of dropped keyspaces when the last pass began */
-    uint32_t next;    /* keyspace id at which the pass continues; 0: there is no pass */
-    uint32_t end;     /* end of the range of dropped keyspace ids being purged, exclusive */
-    bool again;       /* an object of a dropped keyspace was written since the last pass began */
-    bool busy;        /* a scan or a write is in progress */
-    bool trees;       /* the pass is deleting saved Merkle trees, not objects */
+    /* Keyspace id at which the purge of dropped keyspaces continues; 0: no purge is running. */
+    uint32_t next;
+    uint32_t end; /* end of the range of dropped keyspace ids being purged, exclusive */
+    bool again;   /* an object of a dropped keyspace was written since the last pass began */
+    bool busy;    /* a scan or a write is in progress */
+    bool trees;   /* the pass is deleting saved Merkle trees, not objects */
     uint64_t resume_ns;
     kvi_pager pager;
     kvi_store_put range;
@@ -35,13 +36,13 @@ typedef struct kvi_purge {
 } kvi_purge;
 
 void kvi_purge_init(kvi_purge *p, kvi_replica *r);
-/** Frees the memory of p. No effect may be pending. */
+/** Frees the memory of p. No storage request of p may be pending. */
 void kvi_purge_deinit(kvi_purge *p);
 
 extern const kvi_timer kvi_purge_timer;
 
-/** The listener (kvi_updates_listen()) that requests another pass if an update has written to a
- *  dropped keyspace. `user` is the kvi_purge. */
+/** The listener (kvi_updates_listen()) that requests another purge pass if an update has written to
+ *  a dropped keyspace. `user` is the kvi_purge. */
 void kvi_purge_updated(void *user, const kvi_update *u);
 
 #endif

@@ -71,10 +71,10 @@ void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint6
         send(relay);
 }
 
-/* Records that the member pair.by has the data of pair.owner, and forgets which members have the
- * data of pair.by. Otherwise two owners could each count as covering the other, and neither would
- * be read. If the table is full, drops the oldest pair, which is requested again if it is still
- * needed. */
+/* Records that the member pair.by has the data of pair.owner. Also forgets all pairs that say that
+ * some member has the data of pair.by. Otherwise two owners could each count as covering the other,
+ * and neither would be read. If the table is full, drops the oldest pair, which is requested again
+ * if it is still needed. */
 static void add(kvi_relay *relay, kvi_relay_pair pair)
 {
     uint32_t kept = 0;

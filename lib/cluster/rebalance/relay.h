@@ -20,9 +20,11 @@
 
 #include "cluster/antientropy/exchange.h"
 
-/* How long an old owner may be silent before another one is asked to compare with it. */
+/* How long a partition's old owner may be silent before this node asks another old owner to fetch
+ * the silent owner's data. */
 #define KVI_RELAY_PATIENCE_NS (5 * KVI_SECOND_NS)
-/* Longest wait for the answer (COMPARED) before the next owner is asked. */
+/* Longest wait for an old owner's answer (COMPARED) to a request to relay a comparison. Then the
+ * next owner is asked. */
 #define KVI_RELAY_WAIT_NS     (30 * KVI_SECOND_NS)
 #define KVI_RELAY_RESEND_NS   (2 * KVI_SECOND_NS)
 #define KVI_RELAY_PAIRS       64u
@@ -46,24 +48,27 @@ typedef struct kvi_relay {
     uint64_t resend_ns, until_ns;
     uint32_t tries; /* number of requests so far; selects the next member to ask */
 
-    kvi_list jobs; /* requests of other nodes */
+    kvi_list jobs; /* the comparisons that other nodes have requested from this node */
     uint32_t job_count;
 } kvi_relay;
 
 void kvi_relay_init(kvi_relay *relay, kvi_replica *r, kvi_exchanges *sync);
-/** Frees the memory of the relay. The comparisons that it runs for other nodes must have ended. */
+/** Frees the memory of the relay. The data comparisons that it runs for other nodes must have
+ *  ended. */
 void kvi_relay_deinit(kvi_relay *relay);
 
-/** Returns true if `by` has compared with `owner` for the ring of this epoch. */
+/** Returns true if the member `by` has compared its data with that of `owner`, for the ring of this
+ *  epoch. */
 bool kvi_relay_has(const kvi_relay *relay, uint64_t epoch, uint64_t owner, uint64_t by);
-/** Asks one of these members to compare with `owner`. If a request about `owner` is pending, only
- *  resends it when that is due. */
+/** Asks one of these members to compare its data with that of `owner`, an old owner that this node
+ *  cannot reach. If a request about `owner` is pending, only resends it when that is due. */
 void kvi_relay_ask(kvi_relay *relay, uint64_t epoch, uint64_t owner, const uint64_t *members,
                    uint32_t count);
 
 /** Handles a COMPARE: fetches what this node lacks from the named owner, then sends COMPARED. */
 void kvi_relay_asked(kvi_relay *relay, uint64_t from, const kvi_wire_compare *m);
-/** Handles a COMPARED. Returns true if it reports that the pending comparison has succeeded. */
+/** Handles a COMPARED message. Returns true if it reports that the pending comparison has
+ *  succeeded. */
 bool kvi_relay_answered(kvi_relay *relay, uint64_t from, const kvi_wire_compared *m);
 
 #endif

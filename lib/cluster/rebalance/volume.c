@@ -3,13 +3,14 @@
  */
 #include "cluster/rebalance/volume.h"
 
-#define SHARE_ONE  840u /* fixed-point 1; divisible by every number of replicas */
+#define SHARE_ONE  840u /* fixed-point 1; divisible by every possible replica count */
 /* A keyspace of unknown size is ignored if it has less than 1 / MINOR_PART of all keys. */
 #define MINOR_PART 64u
 
 typedef struct role {
     bool owns, gains;
-    unsigned share; /* the part of the partition's bytes that this node sends, of SHARE_ONE */
+    /* Fraction of the partition's bytes that this node sends; SHARE_ONE means all. */
+    unsigned share;
 } role;
 
 static role role_of(const kvi_cluster *c, uint32_t partition, unsigned placement)
@@ -30,7 +31,8 @@ static role role_of(const kvi_cluster *c, uint32_t partition, unsigned placement
     return r;
 }
 
-/* Returns the mean of role.share over the partitions that this node owns. */
+/* Returns this node's share of a partition's data (role.share), averaged over the partitions that
+ * it owns. */
 static unsigned mean_share(const kvi_cluster *c, unsigned placement)
 {
     uint64_t owned = 0, shares = 0;
@@ -91,7 +93,8 @@ static bool is_minor(const kvi_trees *t, const kvi_trees_space *space)
     return count_keys(space) < all / MINOR_PART;
 }
 
-/* Requests that enough trees from slot `first` on are built to estimate the size of a key. */
+/* Schedules the building of enough Merkle trees, from slot `first` on, to estimate the average size
+ * per key. */
 static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t first)
 {
     uint64_t end = kvi_min_u64(space->count, first + KVI_TREES_RUN_MAX), keys = 0;
@@ -102,8 +105,8 @@ static void build_sample(kvi_trees *t, const kvi_trees_space *space, uint32_t fi
     }
 }
 
-/* Returns the mean size of a key with its object. If no tree knows its bytes yet, requests that
- * some are built, and returns 0. */
+/* Returns the mean size of a key with its object. If no Merkle tree of the keyspace has a byte
+ * count yet, asks for some of the trees to be built, and returns 0. */
 static uint64_t size_of_key(kvi_volume *v, kvi_trees *t, uint32_t index)
 {
     const kvi_trees_space *space = &t->spaces[index];

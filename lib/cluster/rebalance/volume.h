@@ -22,23 +22,24 @@
 
 #define KVI_VOLUME_AGE_NS (200 * KVI_MS_NS) /* how long a result is reused */
 
-/** The cached estimate. The caller zeroes it before the first use. */
+/** The cached estimate of how much data a plan moves. The caller zeroes it before the first use. */
 typedef struct kvi_volume {
-    uint64_t owned;    /* bytes in the partitions that this node owns before the plan */
+    uint64_t owned; /* bytes in the partitions that this node owns before the planned ring change */
     uint64_t outgoing; /* this node's share of the bytes that the plan moves */
-    uint64_t gained;   /* bytes already stored here of the partitions that the plan adds */
-    bool partial;      /* the size of some keyspace is unknown, and is left out */
+    /* Bytes already stored here in the partitions that the plan gives to this node. */
+    uint64_t gained;
+    bool partial; /* the size of some keyspace is unknown, and is left out */
 
     /** The ring epoch that the result is for, and when the result expires. */
     uint64_t epoch, until_ns;
     /* `summarized` is the part of `outgoing` in keyspaces without per-partition trees. The sizes of
-     * these keyspaces also include the objects that arrive during the plan. So `summarized` is
-     * recomputed only when `summarized_for` changes, which is a hash of the plan and of these
-     * keyspaces. */
+     * these keyspaces grow by the objects that arrive during the ring change. So `summarized` is
+     * cached, and recomputed only when `summarized_for`, a hash of the plan and of these keyspaces,
+     * changes. */
     uint64_t summarized, summarized_for;
 } kvi_volume;
 
-/** Brings *v up to date. Requires a ring. */
+/** Updates the cached estimate *v of this node's data volume. Requires a ring. */
 void kvi_volume_update(kvi_volume *v, kvi_trees *t);
 
 #endif

@@ -15,7 +15,7 @@ typedef struct kvi_outcomes_reporter {
 
 /* --- the client ------------------------------------------------------------------------------- */
 
-/** Returns the reachable member that has sent the latest message, or 0. */
+/** Returns the reachable member from which this client has heard most recently, or 0. */
 static uint64_t choose_recipient(const kvi_client *client)
 {
     uint32_t count;

@@ -39,11 +39,12 @@ struct kvi_client;
 struct kvi_remote;
 struct kvi_wire_outcomes;
 
-/** Allocates r->reporter if r->host.outcomes is set. kvi_remote_close() frees it. KV_ENOMEM. */
+/** Allocates r->reporter if r->host.outcomes is set. kvi_remote_close() frees it. Fails with
+ *  KV_ENOMEM. */
 int kvi_outcomes_open(struct kvi_remote *r) KVI_NODISCARD;
 
-/** Sends a client's outcomes to a member, unless there are no new ones, and sets
- *  r->report_at_ns. */
+/** Sends the statistics of a client's requests to a member, unless nothing new was counted. Sets
+ *  the time of the next report, r->report_at_ns. */
 void kvi_outcomes_report(struct kvi_remote *r, const struct kvi_client *client);
 
 /** Adds a report to the sums. If a histogram has a malformed number, that number and the rest of

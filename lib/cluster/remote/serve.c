@@ -64,8 +64,8 @@ static int unknown_call_error(const kvi_wire_call *call)
     (KVI_REMOTE_STATS_NUMBERS > KVI_WIRE_STATUS_NUMBERS ? KVI_REMOTE_STATS_NUMBERS \
                                                         : KVI_WIRE_STATUS_NUMBERS)
 
-/** The statistics and their encoding. They are allocated, because they are too large for the stacks
- *  of some applications. */
+/** The statistics and their encoding. This struct is on the heap, because it is too large for the
+ *  thread stacks of some applications. */
 typedef struct figures {
     kv_statistics stats;
     uint64_t status[KVI_WIRE_STATUS_NUMBERS];
@@ -84,7 +84,8 @@ static kvi_slice encode_status(const kvi_remote *r, figures *f)
 
 static kvi_slice encode_stats(figures *f)
 {
-    f->stats.tcp.size = 0; /* this field is no statistic, and depends on the byte order */
+    /* This field is no statistic, and its encoding would depend on the byte order. */
+    f->stats.tcp.size = 0;
     return encode((const char *)&f->stats + KVI_REMOTE_STATS_AT, KVI_REMOTE_STATS_NUMBERS,
                   f->encoded);
 }
@@ -128,10 +129,10 @@ static void probe_ended(kvi_disk_probe *probe)
     }
 }
 
-/** Returns true if the answer to the inquiry is deferred until a disk probe ends. If the probe
- *  hangs, only a repeated inquiry gets an answer. So the answer is deferred only if the caller's
- *  timeout leaves time to repeat the inquiry. The pause before that repetition is estimated from
- *  the age of the probe. */
+/** Returns true if the answer to the inquiry is deferred until a disk probe ends. While the probe
+ *  hangs, the deferred inquiry gets no answer; only its retransmission does. So the answer is
+ *  deferred only if the caller's timeout leaves time to repeat the inquiry. The pause before that
+ *  repetition is estimated from the age of the probe. */
 static bool awaits_probe(kvi_remote *r, uint64_t from, const kvi_wire_call *call)
 {
     uint64_t pause_ns;

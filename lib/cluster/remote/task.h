@@ -26,7 +26,7 @@ typedef struct kvi_task_result {
     char detail[KVI_ERROR_DETAIL_MAX + 1];
 } kvi_task_result;
 
-/** A task. The owner sets the fields before `result`, and zeroes the others. */
+/** A task. The owner sets the fields that are declared above `result`, and zeroes the others. */
 typedef struct kvi_task {
     uint8_t what;                                             /* KVI_WIRE_CALL_… */
     uint64_t timeout_ns;                                      /* only for a repair */
@@ -53,7 +53,7 @@ const char *kvi_task_name(uint8_t what);
 /** Starts a task. After KV_OK `done` is called once, but not from inside this function. */
 int kvi_task_start(kvi_task *t) KVI_NODISCARD;
 
-/** Sets the error, and its detail from this thread. */
+/** Stores err in the result, together with this thread's error message. */
 void kvi_task_result_set(kvi_task_result *result, int err);
 
 #endif

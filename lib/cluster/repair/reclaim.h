@@ -26,15 +26,18 @@
 typedef struct kvi_reclaim {
     kvi_cluster *cluster;
     kvi_lsm *lsm;
-    uint64_t freed;  /* bytes freed since the last pass */
+    /* Bytes that deletes and shrinking objects have freed since the engine last began a pass to
+     * reclaim space. */
+    uint64_t freed;
     uint64_t polled; /* `freed` at the last check */
-    uint64_t due_ns; /* time of the next check; UINT64_MAX: none until more is freed */
+    uint64_t due_ns; /* time of the next check; UINT64_MAX: no check until more bytes are freed */
 } kvi_reclaim;
 
-/** Initializes r, and makes it listen to the updates. All arguments are borrowed. */
+/** Initializes r, and registers it as a listener of `updates`. All arguments are borrowed. */
 void kvi_reclaim_init(kvi_reclaim *r, kvi_cluster *cluster, kvi_lsm *lsm, kvi_updates *updates);
 
-/** Offers the freed bytes to the engine when that is due. Its module is the kvi_reclaim. */
+/** The timer that reports the freed bytes to the engine, which may then reclaim their disk space.
+ *  Its `module` argument is the kvi_reclaim. */
 extern const kvi_timer kvi_reclaim_timer;
 
 #endif

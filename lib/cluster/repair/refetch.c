@@ -11,18 +11,21 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* The usual number of copies of a page in memory: those of two replicas, and their merge. */
+/* The usual number of copies of a page in memory: one from each of two replicas, and the merged
+ * page. */
 #define COPIES       3u
 #define FLIGHT_PAGES 8u /* pages are sized so that this many fit into a link's window */
-#define USUAL_PAGES  8u /* window of the moving average kvi_refetch.usual, in pages */
+/* Number of pages over which kvi_refetch.usual, a moving average, is taken. */
+#define USUAL_PAGES  8u
 
 enum slice_state { SLICE_WAITING, SLICE_PAGING, SLICE_ENDED };
 
 typedef struct kvi_refetch_slice {
     kvi_refetch *refetch;
     enum slice_state state;
-    uint64_t token, last; /* the token of the position, and the slice's last token */
-    kvi_buf after;        /* the position, as in kvi_request.resume: the token, then the key */
+    /* `token`: how far the fetch has got; `last`: the last token of this slice of the ring. */
+    uint64_t token, last;
+    kvi_buf after; /* the position, as in kvi_request.resume: the token, then the key */
     uint64_t resume_ns;
     unsigned outdated; /* retries of this page because its tombstone generation was too old */
     uint64_t epoch;    /* the ring's epoch when the page was requested */
@@ -36,7 +39,7 @@ typedef struct kvi_refetch_slice {
 
 typedef struct piece {
     slice *slice;
-    kvi_object theirs; /* borrows from the page */
+    kvi_object theirs; /* the other replicas' object; points into the fetched page */
     kvi_update update;
     kvi_lost_register lost; /* a strong keyspace uses this instead of `theirs` and `update` */
 } piece;
@@ -56,7 +59,7 @@ static void fail(kvi_refetch *f, int err)
     f->err = f->err ? f->err : err;
 }
 
-/* Moves the position to the start of the partition after that of `token`. */
+/* Moves the position to the start of the partition that follows the partition of `token`. */
 static void pass(slice *s, uint64_t token)
 {
     kvi_buf_clear(&s->after);
@@ -192,7 +195,8 @@ static int begin_piece(slice *s, const kvi_wire_entry *entry)
     return err;
 }
 
-/* Starts the next objects of the page, up to the limit. When none is left, ends the page. */
+/* Starts to process the next objects of the fetched page, up to the limit of concurrent ones. Ends
+ * the page when no object is left. */
 static void begin_objects(slice *s)
 {
     kvi_refetch *f = s->refetch;
@@ -275,8 +279,8 @@ static size_t page_bytes(const kvi_refetch *f, uint64_t token)
     return allowed_bytes(f, token, FLIGHT_PAGES * bytes) / FLIGHT_PAGES;
 }
 
-/* Charges a page of `bytes` from each other replica to the rate limit of background work, in place
- * of the `expected` bytes that were charged for it before. */
+/* Charges a page to the rate limit of background work, as `bytes` for each other replica. This
+ * replaces the earlier charge of `expected` bytes for the page. */
 static void pay(kvi_refetch *f, size_t expected, size_t bytes)
 {
     const kvi_ring *ring = cluster_of(f)->ring;

@@ -66,9 +66,9 @@ static void compared(kvi_repair *repair)
     forget(r);
 }
 
-/* Ends the repair that copies registers from the other replicas. Copying only saves Paxos rounds in
- * the comparison that follows, so copying is repeated only if it timed out while making
- * progress. */
+/* Called at the end of the repair that copies Paxos registers from the other replicas. Copying only
+ * saves Paxos rounds in the comparison that follows, so copying is repeated only if it timed out
+ * while making progress. */
 static void copied(kvi_repair *repair)
 {
     kvi_restored *r = KVI_CONTAINER_OF(repair, kvi_restored, repair);
@@ -90,7 +90,7 @@ static bool is_alone(const kvi_ring *ring)
 }
 
 /* Returns true if a member may have a newer ring document, with strong keyspaces that were created
- * after the backup. This node has forgotten its votes in those, too. */
+ * after the backup. This restored node has forgotten its Paxos votes in those keyspaces, too. */
 static bool may_lack_keyspaces(const kvi_restored *r)
 {
     const kvi_map *peers = &r->local->peers->map;

@@ -35,8 +35,10 @@
 #include "cluster/port/timer.h"
 #include "cluster/rebalance/donor_floors.h"
 
-#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS /* timeout of one comparison */
-/* How long a node without a write-ahead log waits before it compares: 1.1 request timeouts. */
+/* Timeout of one comparison with the other replicas. */
+#define KVI_RESTORED_TIMEOUT_NS  KVI_MINUTE_NS
+/* How long a node without a write-ahead log waits after a crash, before it compares its data with
+ * the other replicas: 1.1 times the default request timeout. */
 #define KVI_RESTORED_UNLOGGED_NS (KV_TIMEOUT_DEFAULT_MS * UINT64_C(1100000))
 #define KVI_RESTORED_RETRY_NS    (2 * KVI_SECOND_NS)
 
@@ -46,9 +48,12 @@ typedef struct kvi_restored {
     kvi_exchanges *exchange;
     kvi_donor_floors *floors;
     bool busy, tried;
-    bool has_copied;    /* registers have been copied, so the next repair compares them */
-    uint64_t copies;    /* stats.registers_copied when the current repair began */
-    uint64_t different; /* keys that were changed while registers were being copied */
+    /* Registers have been copied, so the next repair only has to compare them with the other
+     * replicas. */
+    bool has_copied;
+    uint64_t copies; /* stats.registers_copied when the current repair began */
+    /* Number of keys that the repairs which copy registers have updated on this node. */
+    uint64_t different;
     uint64_t due_ns;
     kvi_repair repair;
     uint8_t key[KVI_RECORD_KEY_LEN], copy_key[KVI_RECORD_COPY_KEY_LEN];
@@ -56,8 +61,8 @@ typedef struct kvi_restored {
     kvi_store_write write;
 } kvi_restored;
 
-/** Finds out whether the node has to compare its data. May wait for the disk. KV_ECORRUPT,
- *  KV_EIO. */
+/** Finds out whether the node is marked as restored, and so has to compare its data with the other
+ *  replicas. May wait for the disk. KV_ECORRUPT, KV_EIO. */
 int kvi_restored_open(kvi_restored *r, kvi_local *local, kvi_exchanges *exchange,
                       kvi_donor_floors *floors, kvi_lsm *lsm) KVI_NODISCARD;
 

@@ -27,17 +27,18 @@
 typedef struct kvi_scrub {
     kvi_storage_job job;
     kvi_identity *identity;
-    kvi_cluster *cluster; /* a copy of identity->cluster */
+    kvi_cluster *cluster; /* the same pointer as identity->cluster */
     kvi_storage *storage;
     kvi_trees *trees;          /* NULL until kvi_scrub_open() */
     kvi_lsm_scrubber scrubber; /* belongs to the job while `busy` */
     kvi_lsm_scrubber reached;  /* a copy of `scrubber` as the last job left it */
     uint64_t bytes;            /* result of the job: the bytes that it has read */
-    bool more;                 /* result of the job: some tables are left */
+    bool more;                 /* result of the job: some tables remain to be verified */
     bool busy, saving;
-    uint64_t pass_ns; /* the start of the current pass, or else of the next one */
+    /* When the current scrub pass began or, between passes, when the next begins. */
+    uint64_t pass_ns;
     uint64_t step_ns; /* when the job started */
-    kvi_retry save;   /* when the record is written next */
+    kvi_retry save;   /* when the scrub's progress record is next written */
     uint8_t saved[KVI_RECORD_SCANS_LEN];
     kvi_record_write write;
 } kvi_scrub;
@@ -45,10 +46,11 @@ typedef struct kvi_scrub {
 void kvi_scrub_init(kvi_scrub *s, kvi_identity *identity, kvi_storage *storage);
 /** Frees the memory of s. No job or write may be in progress. */
 void kvi_scrub_deinit(kvi_scrub *s);
-/** Loads the scan positions that the last session has saved. Must be called before any scan.
- *  Borrows `trees`, and waits for the disk. */
+/** Loads the positions of the background verification scans, as the last session saved them. Must
+ *  be called before any scan. Borrows `trees`, and waits for the disk. */
 void kvi_scrub_open(kvi_scrub *s, kvi_trees *trees, kvi_lsm *lsm);
-/** Begins to write the record of the scan positions, unless they are unchanged or being written. */
+/** Begins to write the record of the positions of the background scans, unless they are unchanged
+ *  or being written. */
 void kvi_scrub_save(kvi_scrub *s);
 extern const kvi_timer kvi_scrub_timer;
 

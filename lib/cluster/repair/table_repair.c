@@ -64,8 +64,8 @@ static void end_table(kvi_table_repair *r)
 }
 
 /* Makes this node write each key under a new version vector actor, so that no dot is issued twice.
- * For the lost objects, this node may have issued dots that no other replica stores, and a version
- * with such a dot may still arrive. */
+ * This node may have issued dots for the objects lost with the damaged table. Even if no other
+ * replica stores such a dot, a version that has it may still arrive. */
 static void raise_births(kvi_cluster *c)
 {
     for (uint32_t i = 0; i < KVI_MIN_BIRTHS; i++)
@@ -74,8 +74,9 @@ static void raise_births(kvi_cluster *c)
 
 /* --- the lost range ----------------------------------------------------------------------- */
 
-/* Returns the token in a bound of the lost range. The bounds are from the index of the table, where
- * keys may be truncated: `missing` stands for each byte that is cut off. */
+/* Extracts the token from `key`, which is a bound of the key range that a damaged table has lost.
+ * The bounds are from the index of the table, where keys may be truncated: each byte that is cut
+ * off is replaced by `missing`. */
 static uint64_t token_at(kvi_slice key, size_t prefix, uint8_t missing)
 {
     uint8_t token[sizeof(uint64_t)];
@@ -86,7 +87,8 @@ static uint64_t token_at(kvi_slice key, size_t prefix, uint8_t missing)
     return kvi_get_be64(token);
 }
 
-/* Finds the tokens of a keyspace that may be in the lost range. Returns false if there are none. */
+/* Finds the tokens of a keyspace that may be in the key range that the damaged table has lost.
+ * Returns false if there are none. */
 static bool tokens_of(const kvi_table_repair *r, uint32_t space, uint64_t *first, uint64_t *last)
 {
     uint8_t prefix[KVI_KEYSPACE_PREFIX_MAX];
@@ -164,7 +166,7 @@ static void mended(void *user, int err)
         sync_all(r);
 }
 
-/* Repairs the part of the lost range that belongs to the commit log. */
+/* Repairs those keys of the damaged table's range that belong to the commit log. */
 static void mend_commit_log(kvi_table_repair *r)
 {
     if (!reaches(r, KVI_KEYSPACE_SERIAL) && !reaches(r, KVI_KEYSPACE_COMMITS))
@@ -202,8 +204,8 @@ static int begin_fence(kvi_table_repair *r, uint64_t first, uint64_t last)
                                      skipped);
 }
 
-/* Begins the repair of the strong keyspaces. First begins a new generation in the partitions where
- * promises to proposers may be lost (table_repair_registers.h). */
+/* Begins the repair of the strong keyspaces. First starts a new tombstone generation in each
+ * partition whose Paxos promises may have been lost (table_repair_registers.h). */
 static void begin_strong(kvi_table_repair *r)
 {
     const kvi_ring *ring = r->cluster->ring;
@@ -233,7 +235,8 @@ static void next_space(kvi_table_repair *r)
     const kvi_ring_space *next = kvi_ring_space_from(ring, r->space + 1);
     uint64_t first = 0, last = 0;
 
-    if (r->commit_log) { /* a serializable cluster keeps all its keys in the commit log's copy */
+    /* A serializable cluster keeps all its keys in a copy that the commit log maintains. */
+    if (r->commit_log) {
         mend_commit_log(r);
         return;
     }
@@ -323,9 +326,9 @@ static void own_written(kvi_store_write *w)
 void kvi_table_repair_retry_now(kvi_table_repair *r)
 {
     kvi_retry_reset(&r->pass);
-    /* Make the next repair begin a new generation (table_repair_registers.h). Otherwise each
-     * register that this node has voted on since the previous generation began would need a Paxos
-     * round, and there may be many such registers by now. */
+    /* Make the next repair begin a new tombstone generation (table_repair_registers.h). Otherwise
+     * each register that this node has voted on since the previous generation began would need a
+     * Paxos round, and there may be many such registers by now. */
     r->renewed = 0;
 }
 
@@ -372,7 +375,7 @@ static void tick(void *module)
     if (next_table_due(r) > r->cluster->now_ns)
         return;
     err = kvi_lsm_lost_next(r->lsm, r->after, &r->from, &r->to, &table);
-    if (err) { /* the pass is over; the next one tries the tables that are left */
+    if (err) { /* this repair pass is over; the next pass tries the tables that are still damaged */
         r->after = 0;
         kvi_retry_tried(&r->pass, BACKOFF, r->cluster->now_ns);
         return;

@@ -6,8 +6,8 @@
  */
 #include "cluster/repair/table_repair.h"
 
-/* Collects all records. For a record that does not exist, writes a deletion. Otherwise the next
- * session could not tell a missing record from one lost in the damaged table. */
+/* Collects all metadata records of this node. For a record that does not exist, writes a deletion.
+ * Otherwise the next session could not tell a missing record from one lost in the damaged table. */
 static int collect(kvi_table_repair *r)
 {
     static const char letters[KVI_TABLE_REPAIR_RECORDS] = {

@@ -16,8 +16,9 @@ static void refreshed(kvi_refresh *refresh)
         l->done(l, err);
 }
 
-/* Returns true if all other voters had this entry in the generation that was begun for this repair
- * (`fence`), and this node has not voted on the register since that generation began. */
+/* Returns true if two conditions hold. All other voters had this entry in the tombstone generation
+ * that was begun for this repair (`fence`). And this node has not voted on the register since that
+ * generation began. */
 static bool is_fenced(const kvi_lost_register *l)
 {
     const kvi_ring *ring = l->replica->cluster->ring;
@@ -29,8 +30,8 @@ static bool is_fenced(const kvi_lost_register *l)
            kvi_generations_floor(&l->replica->generations, l->entry.token) == l->fence;
 }
 
-/* Finds out whether the stored register is lost. If so, copies the entry when that is safe without
- * a Paxos round. */
+/* Finds out whether the stored Paxos register is lost. If it is, stores the fetched entry in its
+ * place, provided that this is safe without a Paxos round. */
 static int decide(kvi_update *u)
 {
     kvi_lost_register *l = u->user;
@@ -67,7 +68,7 @@ static void checked(kvi_update *u, int err)
         (kvi_refresh){.space = l->space, .key = l->entry.key, .regains = true, .done = refreshed};
     err = l->refreshes++ < KVI_LOST_REGISTER_REFRESHES
               ? r->proposer.refresh(r->proposer.user, &l->refresh)
-              : KV_EUNAVAILABLE; /* the next pass tries again */
+              : KV_EUNAVAILABLE; /* too many attempts; the next repair pass tries again */
     if (err)
         l->done(l, err);
 }

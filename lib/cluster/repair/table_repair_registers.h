@@ -37,13 +37,15 @@
 #define KVI_LOST_REGISTER_SKIP_MAX  4096u
 #define KVI_LOST_REGISTER_REFRESHES 3u /* most Paxos attempts in one repair of a register */
 
-/** The repair of one register. The caller keeps it and the bytes of `entry` until `done`. */
+/** The repair of one register. This struct and the bytes of `entry` must stay valid until `done` is
+ *  called. */
 typedef struct kvi_lost_register {
     kvi_replica *replica;
     uint32_t space;
-    kvi_wire_entry entry; /* the register, from a page of the other replicas */
-    bool unanimous;       /* all other replicas have this entry, in pages of the same generation */
-    /** The page's generation, and the ring's epoch when it was requested. */
+    kvi_wire_entry entry; /* the register, from a page that the other replicas have sent */
+    /* All other replicas have this entry, in pages of the same tombstone generation. */
+    bool unanimous;
+    /** The page's tombstone generation, and the ring's epoch when the page was requested. */
     uint64_t generation, epoch;
     uint64_t fence;
     /** Called when the repair ends. An error means that the register could not be repaired now. */
@@ -56,7 +58,8 @@ typedef struct kvi_lost_register {
     kvi_refresh refresh;
 } kvi_lost_register;
 
-/** Repairs the register, if this node cannot read it. KV_ENOMEM: `done` is not called. */
+/** Repairs the register, if this node cannot read it. If it returns KV_ENOMEM, `done` is not
+ *  called. */
 int kvi_lost_register_repair(kvi_lost_register *l) KVI_NODISCARD;
 
 #endif

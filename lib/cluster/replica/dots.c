@@ -5,7 +5,8 @@
 
 #include "cluster/replica/stored/register.h"
 
-/* A key with this many actors also reuses those whose values were all replaced. */
+/* Once a key's version vector has this many actors, writes also reuse the actors whose values were
+ * all replaced. */
 #define ACTORS_MANY 8u
 
 typedef struct pending_dot {
@@ -17,9 +18,9 @@ void kvi_dots_init(kvi_dots *d, const kvi_mem *mem, kvi_cluster *cluster)
 {
     d->mem = mem;
     d->cluster = cluster;
-    /* Skip the first birth numbers of actors, because strong keys use them to store this session's
-     * ballots. If a write's dot had such an actor, storing a ballot would make the dot seem stored
-     * too. */
+    /* An actor in a version vector is a session id plus a birth number. Skip the lowest birth
+     * numbers, because strong keys store this session's ballots under those actors. If a write's
+     * dot used such an actor, storing a ballot would make the write seem stored too. */
     cluster->next_birth = kvi_max_u64(cluster->next_birth, KVI_REGISTER_PROMISED);
     kvi_map_init(&d->by_birth, mem);
     kvi_list_init(&d->by_age);
@@ -85,8 +86,9 @@ static bool add_pending(kvi_dots *d, uint64_t token, const kvi_dot *dot)
     return true;
 }
 
-/* Returns true if a write may reuse an actor for its dot: either the write's context covers the
- * actor's last dot, or the key has many actors and this actor has no value left. */
+/* Returns true if a write may reuse this actor (a writer id in the version vector) for its new
+ * version. That is so if either the write's context covers the actor's last dot, or the key has
+ * many actors and this actor has no value left. */
 static bool is_reusable(const kvi_dots *d, const kvi_object *stored, const kvi_vv *context,
                         const kvi_actor *actor)
 {
@@ -97,7 +99,8 @@ static bool is_reusable(const kvi_dots *d, const kvi_object *stored, const kvi_v
            (stored->seen.count >= ACTORS_MANY && !p && !kvi_object_find(stored, &last));
 }
 
-/* Returns the youngest actor of this session in `among` that the write may use, or NULL. */
+/* Among the actors (writer ids) in the version vector `among`, returns this session's newest one
+ * that the write may reuse, or NULL. */
 static const kvi_actor *find_reusable(kvi_dots *d, uint64_t token, const kvi_object *stored,
                                       const kvi_vv *context, const kvi_vv *among)
 {

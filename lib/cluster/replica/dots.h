@@ -40,19 +40,20 @@ static inline kvi_dot kvi_dots_plain(kvi_dots *d)
     return (kvi_dot){{d->cluster->session_id, 0}, ++d->cluster->next_birth + 1};
 }
 
-/** Returns the dot of a new actor. */
+/** Creates a new actor (a writer id in version vectors), and returns its first dot. */
 static inline kvi_dot kvi_dots_of_new_actor(kvi_dots *d)
 {
     return (kvi_dot){{d->cluster->session_id, ++d->cluster->next_birth}, 1};
 }
 
-/** Returns the dot for a write with a context. The caller holds the lock of the key, whose object
- *  is `stored`. pending_max: the most dots that may be pending. */
+/** Returns the dot for a write that comes with a client's causal context. The caller holds the lock
+ *  of the key, whose object is `stored`. pending_max limits the number of dots that are issued but
+ *  not yet stored. */
 kvi_dot kvi_dots_for_context(kvi_dots *d, uint64_t token, const kvi_object *stored,
                              const kvi_vv *context, size_t pending_max);
 
-/** The listener (kvi_updates_listen()) for the dots that were issued but not yet stored. It forgets
- *  those that update u has stored. `user` is the kvi_dots. */
+/** Removes the dots that update u has stored from the set of issued but not yet stored dots. This
+ *  is a listener for kvi_updates_listen(). `user` is the kvi_dots. */
 void kvi_dots_updated(void *user, const kvi_update *u);
 
 #endif

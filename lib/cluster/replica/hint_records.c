@@ -6,8 +6,8 @@
  * A hint is written if it is new or if its object has changed. An existing hint for an unchanged
  * object stays as it is. An object is deleted with its hint if the update asks for that and no hint
  * for another node refers to the key. That check reads only the records of nodes for which this
- * node keeps any hints. If an object has lost its expired values, its hints keep their age, and
- * record its new size.
+ * node keeps any hints. If expired values were removed from an object, its hints keep their age,
+ * and record the object's new size.
  */
 #include "cluster/replica/hints.h"
 #include "cluster/replica/stored/key.h"
@@ -171,10 +171,10 @@ static uint32_t take_back(kvi_update *u, kvi_store_put *puts)
         u->hint_bytes_change -= (int64_t)mark->bytes;
     }
     u->unhinted = n;
-    /* A peer may send back an old state of a dropped object. Raising the minimum birth number makes
-     * later puts use a new actor, so they cannot repeat that object's dots (vclock/object.h). The
-     * key stays locked until the write ends. Tombstone collection needs no such step, because it
-     * leaves no old state anywhere (tombstones/gc.h). */
+    /* A peer may send back an old state of a dropped object. Raising the minimum birth number of
+     * actors makes later puts use a new actor id, so they cannot repeat that object's dots
+     * (vclock/object.h). The key stays locked until the write ends. Tombstone collection needs no
+     * such step, because it leaves no old state anywhere (tombstones/gc.h). */
     if (u->delete_hints_for && others_matter(u))
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     return n;

@@ -6,8 +6,8 @@
  *    been deleted (kvi_hints_subtract()). So the counts are never below what is stored: no limit is
  *    exceeded, and a node with a count of 0 has no hints.
  * 2. After a start the counts are unknown until a scan of all hints has completed. Until then no
- *    hint is written or deleted: an update that needs to is parked (kvi_hints_park()), and
- *    continues or fails when the scan ends.
+ *    hint is written or deleted: an update that needs to write or delete one is parked
+ *    (kvi_hints_park()), and continues or fails when the scan ends.
  * 3. The entry with a node's counts (kvi_hint_owner) is never removed. Only members of the ring get
  *    hints, so there are few entries.
  *
@@ -33,18 +33,19 @@ typedef struct kvi_hint_owner {
     int64_t oldest_ms; /* no hint is older than this; wall clock */
     uint64_t moved_ns; /* when `count` last fell, or rose from 0 */
 
-    /* Private to lib/cluster/handoff: the scan that delivers the hints to `node`. */
+    /* The following fields are private to lib/cluster/handoff. They belong to the scan that
+     * delivers the hints to `node`. */
     struct kvi_handoff *handoff;
     kvi_pager pager;
-    bool scanning;      /* a page is being read */
-    bool walking;       /* a scan has read its first page, but not its last */
-    bool judged;        /* the next scan needs no backoff, because one was just applied or reset */
-    bool was_reachable; /* the owner was reachable at the last tick */
-    uint32_t active;    /* deliveries and deletions in flight */
+    bool scanning; /* a page is being read */
+    bool walking;  /* the scan of the hints has read its first page, but not its last */
+    bool judged; /* the next scan needs no backoff, because the backoff was just applied or reset */
+    bool was_reachable;    /* the hints' target node was reachable at the last tick */
+    uint32_t active;       /* deliveries and deletions in flight */
     uint64_t active_bytes; /* size of the objects of the deliveries in flight */
     uint32_t active_max;   /* limit of `active`; 0: not set yet */
-    uint64_t bytes_max;    /* limit of active_bytes; recomputed before each page */
-    uint64_t resume_ns;    /* when the next page may be read (port/background.h) */
+    uint64_t bytes_max;    /* limit of active_bytes; recomputed before each page of hints */
+    uint64_t resume_ns;    /* when the next page of hints may be read (port/background.h) */
     uint32_t scan_settled; /* hints that the current scan has delivered or deleted */
     uint64_t delivered;    /* hints delivered since the last log line about them */
     int64_t scan_began_ms, scan_oldest_ms;
@@ -57,22 +58,23 @@ typedef struct kvi_hints {
     kvi_cluster *cluster;
     uint64_t count_max, bytes_max;
     int64_t age_max_ms;
-    struct kvi_handoff *handoff; /* copied to each owner; may be NULL */
+    struct kvi_handoff *handoff; /* this pointer is copied to each kvi_hint_owner; may be NULL */
     struct kvi_replication_stats *stats;
 
     kvi_map owners; /* node -> kvi_hint_owner */
     uint64_t count, bytes;
 
-    /* The scan that counts the hints after a start. */
+    /* The state of the scan that counts the hints after a start. */
     bool counted, counting;
     bool recount;      /* the hints are to be counted again (kvi_hints_recount()) */
-    uint64_t retry_ns; /* when to repeat a scan that has failed */
-    kvi_list parked;   /* updates that wait for the count, linked by kvi_update.parked */
+    uint64_t retry_ns; /* when to repeat a failed scan that counts the hints */
+    /* Updates that wait until the hints are counted, linked by kvi_update.parked. */
+    kvi_list parked;
     kvi_pager pager;
     void (*on_counted)(struct kvi_handoff *h);
 } kvi_hints;
 
-/** Initializes the fields from `owners` on, except on_counted. The caller sets the others.
+/** Initializes `owners` and the fields after it, except on_counted. The caller sets the others.
  *  Allocates nothing. */
 void kvi_hints_init(kvi_hints *h);
 void kvi_hints_deinit(kvi_hints *h);
@@ -81,22 +83,24 @@ void kvi_hints_count(kvi_hints *h);
 /** Counts the hints again as soon as no update is in progress, because the disk may have lost some
  *  hints. The nodes that the lost hints were for get the missing objects through anti-entropy. */
 void kvi_hints_recount(kvi_hints *h);
-/** The timer that retries a failed count, or starts a recount. Its argument is the kvi_replica. */
+/** The timer that retries a failed count of the stored hints, or starts a recount. Its argument is
+ *  the kvi_replica. */
 extern const kvi_timer kvi_hints_timer;
 
 /** Makes u wait until the stored hints are counted. KVI_PENDING: kvi_update_unpark() will continue
  *  u. KV_EBUSY: u cannot wait, because no counting scan is running. */
 int kvi_hints_park(kvi_hints *h, kvi_update *u) KVI_NODISCARD;
 
-/** Returns true if `count` more hints of `bytes` more bytes would exceed no limit. */
+/** Returns true if `count` further hints, with a total size of `bytes`, fit within all limits. */
 bool kvi_hints_fit(const kvi_hints *h, int64_t count, int64_t bytes);
 
 /** Adds hints and bytes to the counts of owner; negative numbers subtract. KV_ENOSPC: a limit would
  *  be exceeded. KV_ENOMEM. */
 int kvi_hints_admit(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes) KVI_NODISCARD;
 
-/** Subtracts hints and bytes that were deleted, or were not written after all; negative numbers
- *  add. Cannot fail, because `owner` already has an entry. */
+/** Lowers the hint count and byte count of the node `owner`, for hints that were deleted or were
+ *  not written after all. Negative numbers raise the counts. Cannot fail, because `owner` already
+ *  has an entry. */
 void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes);
 
 /** Counts a hint that the scan has found in the store. KV_ENOMEM. */
@@ -118,19 +122,20 @@ struct kvi_updates {
     const kvi_generations *generations; /* NULL: generations are not checked */
     kvi_update_listener listeners[KVI_UPDATE_LISTENERS_MAX];
     unsigned listener_count;
-    /* Maps a token to one of the updates that hold or await locks of its keys. If the mapped
-     * pointer is this kvi_updates itself, the token is reserved for an ingestion. */
+    /* Maps a token to one of the updates that hold or await a lock on a key with that token. If the
+     * mapped pointer is this kvi_updates itself, the token is reserved for an ingestion. */
     kvi_map holders;
-    kvi_list waiting; /* the updates of reserved tokens, in the order of their arrival */
-    kvi_map queues;   /* the queue for the lock of each key (base/key_queue.h) */
+    /* The updates that wait because their token is reserved, in the order of their arrival. */
+    kvi_list waiting;
+    kvi_map queues; /* the queue for the lock of each key (base/key_queue.h) */
     uint64_t last_seq;
     uint64_t in_flight;
-    /* The ring epoch in which this node last received the tombstone generations of partitions that
-     * a ring change gives it (placement.h); 0: never. */
+    /* The ring epoch in which this node last received the tombstone generations of the partitions
+     * that it gains in a ring change (placement.h); 0: never. */
     uint64_t handed_epoch;
 };
 
-/** Continues a parked update, or ends it with err. */
+/** Resumes a suspended (parked) update, or ends it with err. */
 void kvi_update_unpark(kvi_update *u, int err);
 
 /** A hint that an update reads, and may then write or delete. */
@@ -146,7 +151,7 @@ typedef struct kvi_hint_record {
     uint8_t fresh[KVI_KEY_HINT_VALUE_LEN]; /* the encoded value that the update writes */
 } kvi_hint_record;
 
-/** Lists the hints that u would change, with their keys. KV_ENOMEM. */
+/** Lists the hints that the update u would change, and builds their keys. KV_ENOMEM. */
 int kvi_hint_records_list(kvi_update *u) KVI_NODISCARD;
 
 uint32_t kvi_hint_records_puts_max(const kvi_update *u);

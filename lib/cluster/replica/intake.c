@@ -1,6 +1,6 @@
 /*
- * Gathers pages into batches, and merges the objects that were not ingested; see the header for the
- * contract.
+ * Gathers pages into batches, and merges into the store, one by one, the objects that could not be
+ * ingested as tables; see the header for the contract.
  */
 #include "cluster/replica/intake.h"
 

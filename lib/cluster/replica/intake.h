@@ -10,11 +10,11 @@
  *    merged by updates, with the same result. Registers of strong keyspaces are not merged, but
  *    copied (register_copy.h).
  * 2. An ingestion holds the locks of its tokens, and its objects pass the checks of an update
- *    (update.h). The listeners of updates hear of each object before the lock is released.
+ *    (update.h). The listeners of updates are notified of each object before the lock is released.
  * 3. A mark is a write that changes nothing. The first mark is synced, so that no ingested object
  *    survives a crash without the earlier writes, such as the write of its tombstone generation.
- *    The second mark gives the ingestion a sequence number. So this node's watermark rises before
- *    it acknowledges an ingested object (identity/watermarks.h).
+ *    The second mark gives the ingestion a sequence number. So this node's watermark (its synced
+ *    sequence number) rises before it acknowledges an ingested object (identity/watermarks.h).
  * 4. Snapshots do not isolate a reader from an ingestion; see kvi_intake_is_ingesting().
  * 5. Pages may come in any order, and may overlap. They are cheapest in ascending order.
  * 6. The intake has no timer. Pages wait until `batch_bytes` have gathered, or for
@@ -28,8 +28,9 @@
 #include "cluster/replica/update.h"
 
 #define KVI_INTAKE_BATCH_BYTES   ((size_t)1 << 20) /* size of a batch if the store cannot ingest */
-#define KVI_INTAKE_BATCH_OBJECTS 16384u /* a batch is full with this many, whatever their size */
-#define KVI_INTAKE_UPDATES       256u   /* most updates in progress at once */
+/* A batch is full when it has this many objects, whatever their size. */
+#define KVI_INTAKE_BATCH_OBJECTS 16384u
+#define KVI_INTAKE_UPDATES       256u /* most updates in progress at once */
 
 struct kvi_replica;
 
@@ -44,8 +45,9 @@ typedef struct kvi_intake_page {
     /* Out: KV_OK, or the reason why more pages would be useless: the store refuses writes
      * (KV_ENOSPC, KV_EIO, KV_EUNAVAILABLE), or the node closes (KV_ECANCELED). */
     int err;
-    uint64_t received, bytes; /* out: the objects that have changed this replica, and their size */
-    uint64_t failed;          /* out: objects that were not merged */
+    /* out: the number and total size of the objects that have changed this replica. */
+    uint64_t received, bytes;
+    uint64_t failed; /* out: objects that were not merged */
     /** Called when all objects except the `failed` ones are merged and durable. Never called
      *  synchronously from kvi_intake_add() or kvi_intake_push(). */
     void (*done)(struct kvi_intake_page *page);
@@ -59,7 +61,8 @@ typedef struct kvi_intake_page {
 typedef struct kvi_intake_cursor {
     kvi_intake_page *page; /* NULL: the cursor is before the first page */
     kvi_wire_items_iter items;
-    uint32_t offered; /* number of objects before the cursor that were offered to the engine */
+    /* Number of objects before the cursor that were offered to the engine for ingestion. */
+    uint32_t offered;
 } kvi_intake_cursor;
 
 typedef struct kvi_intake {
@@ -72,7 +75,7 @@ typedef struct kvi_intake {
     void *user;
     uint64_t ingested; /* number of objects ingested since the replica was created */
 
-    kvi_list waiting; /* pages, in the order of their first keys */
+    kvi_list waiting; /* the pages that wait for a batch, in the order of their first keys */
     uint64_t waiting_bytes, waiting_objects;
     bool pushed; /* kvi_intake_push() was called: do not wait for a full batch */
 
@@ -83,10 +86,10 @@ typedef struct kvi_intake {
     uint32_t updates;       /* number of updates in progress */
     kvi_store_sync sync;
 
-    /* intake_ingest.c */
+    /* The next fields belong to intake_ingest.c. */
     void (*resume)(struct kvi_intake *in); /* continues the batch after the ingestion */
-    bool ingested_all;                     /* no object of the batch is left to merge */
-    bool ingesting;          /* an ingestion is in progress, and has reserved its tokens */
+    bool ingested_all; /* all objects of the batch were ingested, so none is left to merge */
+    bool ingesting; /* an ingestion is in progress, and has reserved the ring tokens of its keys */
     kvi_store_ingest ingest; /* the objects offered to the engine */
     kvi_buf keys;            /* the physical keys of the offered objects */
     kvi_store_put mark;

@@ -13,7 +13,7 @@
 
 /* The most bytes that a physical key adds to the user's key. */
 #define KEY_HEAD_MAX       (KVI_KEYSPACE_PREFIX_MAX + sizeof(uint64_t))
-/* The prefetch distance, in entries. */
+/* How many entries ahead to prefetch. */
 #define PREFETCHED_ENTRIES 2u
 
 static kvi_intake_page *page_of(kvi_list *link)
@@ -77,8 +77,8 @@ void kvi_intake_end_ingest(kvi_intake *in)
     kvi_buf_deinit(&in->keys);
 }
 
-/* Writes a mark: a no-op that only takes a sequence number. The mark deletes the prefix of the
- * Merkle trees' keyspace, which is never stored as a key. */
+/* Writes a mark: a no-op that only takes a sequence number. The mark is a delete of a key that
+ * never exists: the bare prefix of the Merkle trees' keyspace. */
 static void write_mark(kvi_intake *in, void (*done)(kvi_store_write *))
 {
     static const uint8_t key[] = {KVI_KEYSPACE_TREES};
@@ -162,8 +162,8 @@ static void ingest_done(kvi_store_ingest *g)
 
 /* --- choosing the objects --------------------------------------------------------------------- */
 
-/* Returns true if an update would write exactly the entry's bytes for a key that this replica
- * lacks. `scratch` is overwritten. */
+/* Returns true if a normal update would store the entry's bytes unchanged, assuming that this
+ * replica lacks the key. `scratch` is overwritten. */
 static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi_wire_entry *entry,
                           kvi_object *scratch)
 {
@@ -174,7 +174,8 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
         !kvi_placement_allows(r->updates, entry->token))
         return false;
     err = kvi_replica_decode(r, scratch, entry->object);
-    /* A refused entry goes to an update next, which counts the refusal. Do not count it twice. */
+    /* Restore the counter. An entry that is refused here is next handled by an ordinary update,
+     * which counts the refusal. */
     r->stats.drift_refused = refused;
     return !err && kvi_object_bytes(scratch) == entry->object.len &&
            (!kvi_cluster_is_strong(r->cluster, page->space) ||
@@ -185,7 +186,8 @@ static bool is_acceptable(kvi_replica *r, const kvi_intake_page *page, const kvi
 static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_intake_page *b)
 {
     if (a->space < KVI_KEYSPACE_PLACED_NAMED && b->space != a->space)
-        return true; /* the keyspaces of hints and generations sort between those of the pages */
+        /* The internal keyspaces of hints and generations sort between the keyspaces of a and b. */
+        return true;
     if (!in->expects)
         return false;
     if (a->space == b->space)
@@ -197,14 +199,15 @@ static bool has_gap(const kvi_intake *in, const kvi_intake_page *a, const kvi_in
 }
 
 /* Appends an object to the ingestion. Skips it if its key is too long or out of order (pages may
- * overlap), or if an update holds its token. */
+ * overlap), or if an update holds the lock of its token. */
 static void offer(kvi_intake *in, uint32_t space, const kvi_wire_entry *entry, bool *after_gap)
 {
     kvi_lsm_ingest_entry *e = &in->ingest.entries[in->ingest.count];
     size_t at = in->keys.len;
     int err = kvi_key_data(&in->keys, space, entry->token, entry->key);
 
-    KVI_ASSERT(!err); /* the space was reserved, so the earlier keys have not moved either */
+    /* The buffer's memory was reserved, so the earlier keys have not moved either. */
+    KVI_ASSERT(!err);
     *e = (kvi_lsm_ingest_entry){kvi_slice_of(in->keys.data + at, in->keys.len - at), entry->object,
                                 *after_gap, false};
     if (e->key.len > KVI_LSM_KEY_MAX ||

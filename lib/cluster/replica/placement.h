@@ -7,7 +7,7 @@
  *    the current ring or in the target of a ring change (a plan). It may still read and delete the
  *    objects that it has.
  * 2. A node that a plan adds to a preference list stores nothing of that partition before it has
- *    the partition's generation (tombstones/handover.h).
+ *    the partition's tombstone generation (tombstones/handover.h).
  *
  * Runs on the node's owner thread.
  */

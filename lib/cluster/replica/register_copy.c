@@ -32,9 +32,9 @@ int kvi_register_take_foreign(kvi_object *o, kvi_register *out)
     return KV_OK;
 }
 
-/* Returns true if this ballot is above the accepted one, and breaks no promise on disk or in
- * memory. Unlike a vote, this check ignores the least ballot that the replica votes on
- * (ballot_floor.h) and the tombstone generation. */
+/* Returns true if `ballot` is above the register's accepted ballot, and accepting it would break no
+ * promise on disk or in memory. Unlike a vote, this check ignores the least ballot that the replica
+ * votes on (ballot_floor.h) and the tombstone generation. */
 static bool may_accept(const kvi_replica *r, uint64_t hash, const kvi_register *own,
                        kvi_paxos_ballot ballot)
 {
@@ -76,7 +76,8 @@ int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi
         *theirs = old;
         own.accepted = other.accepted;
     }
-    /* If the version was copied, the sender's promise is higher too, so one test covers both. */
+    /* If the sender's version was copied above, its promised ballot is higher too. So comparing the
+     * promises detects both changes. */
     item->changed = is_below(own.promised, other.promised);
     if (item->changed)
         own.promised = other.promised;

@@ -32,9 +32,9 @@
  *    copy is like an ACCEPT that arrives late, and no promise that a proposer holds becomes false.
  *    That also covers a version which a donor has shown before its sync, and then lost in a crash.
  *    A newcomer stores each promise, so that it knows all of them after a restart.
- * 5. Floors. A copy ignores the floors of ballots and of generations (ballot_floor.h). The floors
- *    are above the ballots of nearly all stored registers, and represent no promise that a proposal
- *    in flight relies on (see "Proposals in flight").
+ * 5. Floors. A copy ignores the floors, the lowest ballot and generation that the replica accepts
+ *    (ballot_floor.h). The floors are above the ballots of nearly all stored registers, and
+ *    represent no promise that a proposal in flight relies on (see "Proposals in flight").
  * 6. Promises of the donors. Stored promises are copied with the registers. A promise in memory
  *    matters only if its proposal was accepted by a node that the newcomer has not compared with,
  *    such as a member that was replaced while away, and becomes a voter again. So the replica
@@ -59,14 +59,14 @@
 bool kvi_register_is_incoming(const kvi_cluster *c, uint32_t space, uint64_t token);
 
 /** Copies the version and the promise of another replica's register into the item, as far as the
- *  rules at the top of this file allow. Sets item->changed, and clobbers `theirs`. Called by the
- *  `decide` of an update whose tombstone generation is that of `theirs`. KV_ECORRUPT: the stored
- *  object or `theirs` is not a register. KV_ENOMEM. */
+ *  rules at the top of this file allow. Sets item->changed, and clobbers `theirs`. Called from an
+ *  update's `decide` callback. The update and `theirs` must have the same tombstone generation.
+ *  KV_ECORRUPT: the stored object or `theirs` is not a register. KV_ENOMEM. */
 int kvi_register_copy(kvi_replica *r, uint64_t token, kvi_update_item *item, kvi_object *theirs)
     KVI_NODISCARD;
 
-/** Returns true if kvi_register_copy() would store the entry unchanged for a key that this replica
- *  lacks. `theirs` is the entry's decoded object, and is clobbered. */
+/** Returns true if kvi_register_copy() would store the entry unchanged, provided that this replica
+ *  lacks the key. `theirs` is the entry's decoded object, and is clobbered. */
 bool kvi_register_may_ingest(const kvi_replica *r, uint32_t space, const kvi_wire_entry *entry,
                              kvi_object *theirs);
 

@@ -11,18 +11,19 @@
 
 typedef struct stream {
     kvi_streams *all;
-    uint64_t origin, session_id, id; /* `id` is the id in the origin's requests */
+    /* `id` is the id that the watching node (origin) uses in its requests. */
+    uint64_t origin, session_id, id;
     uint64_t name;
     uint64_t seed; /* hash seed, so that origins and writers cannot choose colliding hashes */
     kvi_list lease, due;
     uint64_t asked_ns;
     kvi_map ranges;
     uint64_t batch;
-    uint32_t taken; /* number of edits of the last batch that were applied */
-    kvi_list queue; /* the unacknowledged notices, in the order of their numbers */
+    uint32_t taken; /* number of subscription changes (edits) in the last batch that were applied */
+    kvi_list queue; /* the change notices that are not acknowledged yet, by serial number */
     size_t key_bytes;
-    uint64_t number, sent; /* numbers of the last notice made, and of the last one sent */
-    bool waits;            /* the last answer was empty, so the next change is sent at once */
+    uint64_t number, sent; /* numbers of the last change notice created, and of the last one sent */
+    bool waits;            /* the last answer had no changes, so the next change is sent at once */
 } stream;
 
 typedef struct notice {
@@ -35,7 +36,8 @@ typedef struct range {
     kvi_watch_range watched;
     stream *stream;
     uint64_t id;
-    notice whole;        /* the notice for the whole range; queued only after a change */
+    /* The notice that any key of the range may have changed; queued only after a change. */
+    notice whole;
     kvi_watch_keys keys; /* the notices for single keys of the range */
     uint8_t bytes[];     /* storage of watched.key */
 } range;
@@ -83,9 +85,9 @@ static bool is_unsent(const stream *s, const notice *n)
     return !kvi_list_empty(&n->key.link) && n->number > s->sent;
 }
 
-/* Returns the notice that reports a change of this key. The notice of the whole range is used in
- * three cases: the range is a single key, the range's notice is queued but unsent, or there is no
- * memory for the key. */
+/* Returns the notice that reports a change of this key. The notice that marks the whole range as
+ * changed is used instead in three cases: the range is a single key, the range's notice is queued
+ * but unsent, or there is no memory for the key. */
 static notice *notice_for(range *r, kvi_slice key)
 {
     stream *s = r->stream;
@@ -137,7 +139,8 @@ static void send_answer(kvi_streams *all, uint64_t origin, const kvi_wire_watch_
         all->effects->ops->send(all->effects, origin, &m);
 }
 
-/* Sends the queued notices to the origin. Those that do not fit follow in a later answer. */
+/* Sends the queued change notices to the watching node. Those that do not fit follow in a later
+ * answer. */
 static void answer(stream *s)
 {
     kvi_wire_watch_answer a = {
@@ -165,8 +168,8 @@ static void answer(stream *s)
 
 /* --- updates ---------------------------------------------------------------------------------- */
 
-/* Returns true if a vote has changed only the ballots of a register. Such a vote must cause no
- * notice: the get that follows a notice may vote again, in an endless loop. */
+/* Returns true if a vote has changed only the ballots of a register. Such a vote must not notify
+ * watches, because the get that follows a notification may vote again, in an endless loop. */
 static bool keeps_version(const kvi_streams *all, const kvi_update_item *item)
 {
     const kvi_sibling *version = kvi_register_version(&item->object), *old;

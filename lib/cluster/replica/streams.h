@@ -41,14 +41,15 @@ typedef struct kvi_streams {
     kvi_updates *updates;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_watch_pool pool;   /* the memory of all streams; set its limit only while none exists */
-    kvi_watch_index index; /* the ranges of all streams */
+    kvi_watch_pool pool; /* the memory of all streams; set its limit only while no stream exists */
+    kvi_watch_index index; /* the watched key ranges of all streams */
     kvi_map by_origin;
-    kvi_list leased; /* the streams of other nodes, the least recently asked first */
-    kvi_list due;    /* the streams whose last answer was empty, and that now have a notice */
-    uint64_t made;   /* number of streams created in this session */
-    /** Delivers an answer whose origin is this node, possibly inside an update. The callback must
-     *  not call the replica. Set while this node has watches. */
+    kvi_list leased; /* the streams of other nodes, the least recently polled first */
+    /* The streams whose last answer was empty, and that now have a change to report. */
+    kvi_list due;
+    uint64_t made; /* number of streams created in this session */
+    /** Delivers an answer to a watch of this same node. May be called inside an update. The
+     *  callback must not call the replica. Set while this node has watches. */
     void (*answer_self)(void *user, const kvi_wire_watch_answer *answer);
     void *user;
 } kvi_streams;
@@ -61,8 +62,8 @@ void kvi_streams_init(kvi_streams *all, const kvi_mem *mem, kvi_effects *effects
                       kvi_cluster *cluster, kvi_updates *updates);
 void kvi_streams_deinit(kvi_streams *all);
 
-/** Handles a WATCH from a session of an origin, which may be this node. Must not be called inside
- *  an update. */
+/** Handles a WATCH message from the node `origin`, which may be this node. Must not be called from
+ *  inside an update of the replica. */
 void kvi_streams_receive(kvi_streams *all, uint64_t origin, uint64_t session_id,
                          const kvi_wire_watch *m);
 

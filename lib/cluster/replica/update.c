@@ -18,7 +18,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define TOMBSTONE_BYTES 64u /* most bytes that a tombstone adds, with a new version vector entry */
+/* Upper bound on an object's growth from a tombstone and a new version vector entry. */
+#define TOMBSTONE_BYTES 64u
 
 static void start(kvi_update *u);
 
@@ -106,7 +107,7 @@ KVI_NOINLINE static int queue_behind(kvi_update *u, kvi_update *other)
     return KV_OK;
 }
 
-/* Asks for the locks. The update has them when u->behind is 0. KV_ENOMEM. */
+/* Requests the locks of the update's keys. The update holds them once u->behind is 0. KV_ENOMEM. */
 static inline int request_locks(kvi_update *u)
 {
     void *other;
@@ -186,8 +187,8 @@ KVI_NOINLINE static void written(kvi_update *u)
     kvi_effects *e = u->owner->effects;
 
     /* Sync even if this update has written nothing, because an earlier update may have stored its
-     * objects with a lower durability. last_seq covers this session's writes; older ones were
-     * synced when the store was opened. */
+     * objects with a lower durability. last_seq covers this session's writes; writes of earlier
+     * sessions were synced when the store was opened. */
     u->sync.seq = u->owner->last_seq;
     unlock(u);
     if (u->written)
@@ -223,8 +224,8 @@ static void write_done(kvi_store_write *w)
     written(u);
 }
 
-/* Moves the stored encoding between `found` and `bytes`. The decoded object borrows from it, so the
- * buffers are swapped, not copied. */
+/* Moves the stored encoding between `found` and `bytes`. The decoded object points into that
+ * encoding, so the buffers are swapped, not copied. */
 static void swap_bytes(kvi_update_item *item)
 {
     kvi_buf_swap(&item->bytes, &item->found);
@@ -293,8 +294,8 @@ static bool is_delete(const kvi_update_item *item)
            (values < item->object.count && item->bytes.len <= item->found.len + TOMBSTONE_BYTES);
 }
 
-/* Returns true if the update frees disk space: it only deletes, or it deletes more keys than it
- * puts, and at least as many bytes. */
+/* Returns true if the update frees disk space: either it only deletes, or it deletes more keys than
+ * it puts and at least as many bytes as it puts. */
 static bool frees_space(const kvi_update *u)
 {
     uint32_t deletes = 0, puts = 0;
@@ -316,7 +317,8 @@ static bool frees_space(const kvi_update *u)
     return puts == 0 || (deletes > puts && put <= freed);
 }
 
-/* Returns true if the update stores data of a moving partition, and may use the disk reserve. */
+/* Returns true if the update stores data of a moving partition, and so may use the reserved disk
+ * space. */
 static bool borrows_reserve(const kvi_update *u)
 {
     const kvi_cluster *c = u->owner->cluster;
@@ -335,11 +337,12 @@ KVI_NOINLINE static int put_with_hints(kvi_update *u, uint32_t *count)
     uint32_t max = u->count + kvi_hint_records_puts_max(u), hints = 0, objects;
     int err;
 
-    /* The preallocated array has one put for each item, so allocate one with room for the hints. */
+    /* The preallocated array has one put for each item, so allocate a larger array that also has
+     * room for the puts of the hints. */
     u->puts = kvi_mem_zalloc(u->mem, max, sizeof *u->puts);
     if (!u->puts)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for %u writes", (unsigned)max);
-    /* Hints come first: they determine which objects are dropped. */
+    /* Prepare the writes of the hints first, because they determine which objects are dropped. */
     err = kvi_hint_records_put(u, u->puts + u->count, &hints);
     if (err)
         return err;
@@ -402,8 +405,8 @@ static void hint_read(kvi_store_read *r)
         write_or_finish(u, u->err);
 }
 
-/* Starts to read the hints that u would change. Returns KVI_PENDING if hint_read() continues u, and
- * KV_OK if u changes no hint. */
+/* Starts to read the hints that u would change. Returns KVI_PENDING if the callback hint_read()
+ * will continue u, and KV_OK if u changes no hint. */
 static int read_hints(kvi_update *u)
 {
     kvi_effects *e = u->owner->effects;
@@ -448,8 +451,8 @@ void kvi_update_unpark(kvi_update *u, int err)
 /* --- reading -------------------------------------------------------------------------------- */
 
 /* Refuses objects from before the last tombstone collection. This runs under the lock of the keys,
- * so no update merges an outdated object after this node has raised the least generation that it
- * accepts. */
+ * so no update merges an outdated object after this node has raised the minimum tombstone
+ * generation that it accepts. */
 static int check_generation(kvi_update *u)
 {
     const kvi_generations *g = u->owner->generations;
@@ -494,7 +497,8 @@ KVI_FLATTEN static void item_read(kvi_store_read *r)
     int err;
 
     item->lost = r->err == KV_ECORRUPT && u->regains;
-    /* Switch to new actors, so that no dot of the corrupt object is issued again. */
+    /* Switch to new actor ids for the version vectors, so that no dot (version id) of the corrupt
+     * object is issued again. */
     if (item->lost)
         *kvi_cluster_min_birth(u->owner->cluster, u->token) = u->owner->cluster->next_birth + 1;
     if (r->err == KV_ENOTFOUND || item->lost)

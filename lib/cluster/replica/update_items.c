@@ -1,5 +1,6 @@
 /*
- * The items of an update: their memory, and how decide changes their objects; see update.h.
+ * The items of an update: their memory, and how the update's `decide` callback changes their
+ * objects; see update.h.
  */
 #include "cluster/replica/hints.h"
 #include "cluster/replica/stored/key.h"
@@ -17,7 +18,8 @@ typedef struct room {
     uint8_t key[KEY_ROOM_BYTES];
 } room;
 
-/* Returns the size of an update's allocation: one `room`, the items, and a put for each item. */
+/* Returns the size of an update's allocation: one struct `room`, the items, and a put for each
+ * item. */
 static size_t block_bytes(uint32_t count)
 {
     return sizeof(room) + count * (sizeof(kvi_update_item) + sizeof(kvi_store_put));

@@ -24,25 +24,28 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* The least distance to keep between two partitions of one owner. It is the usual n, and applies
- * even if no keyspace has that n yet. */
+/* The least distance to keep between two partitions of one owner. It is the usual replica count,
+ * and applies even if no keyspace has that many replicas yet. */
 #define SPREAD_MIN 3u
 
 /* The factor of the penalty (strain) for nearby partitions of the same owner. It outweighs all
  * penalties for nearby partitions of the same zone together. */
 #define OWN_STRAIN 128
 
-/* The most swaps of owners to try for a partition that is too near others of its owner or zone. */
+/* If a partition is too close on the ring to another one with the same owner or zone, at most this
+ * many swaps of owners are tried. */
 #define TRADES_MAX 512u
 
 typedef struct plan {
     kvi_ring *ring;
-    uint32_t mask;                /* Q - 1 */
-    unsigned spread, zone_spread; /* wanted gap between an owner's partitions, and a zone's */
-    kvi_ring_order order;         /* the order in which partitions are visited */
-    uint16_t *before;             /* for each partition: its owner before the change */
-    uint32_t *load;               /* for each member: the partitions that it owns now */
-    uint32_t *moves;              /* for each member: partitions that it has yet to give or get */
+    uint32_t mask; /* the number of partitions minus 1 */
+    /* Desired distance between two partitions of one owner, and between two of one zone. */
+    unsigned spread, zone_spread;
+    kvi_ring_order order; /* the order in which partitions are visited */
+    uint16_t *before;     /* for each partition: its owner before the change */
+    uint32_t *load;       /* for each member: the partitions that it owns now */
+    /* For each member: the number of partitions that it must still give up or receive. */
+    uint32_t *moves;
 } plan;
 
 /* --- loads ----------------------------------------------------------------------------------- */
@@ -125,7 +128,8 @@ static uint32_t settle_donors(plan *p, uint32_t taker, uint32_t count)
     return found;
 }
 
-/* Sets p->moves to how many of giver's `count` partitions each other member gets. */
+/* The member `giver` gives away `count` partitions. Sets p->moves to how many of them each other
+ * member gets. */
 static void settle_takers(plan *p, uint32_t giver, uint32_t count)
 {
     const kvi_ring_member *m = p->ring->members;
@@ -153,7 +157,8 @@ static bool same_zone(const kvi_ring *ring, uint32_t partition, uint16_t member)
     return owner != KVI_RING_NO_OWNER && ring->zone_of[owner] == ring->zone_of[member];
 }
 
-/* Returns the penalty if member owns place `at`, for nearby places of that member or its zone. */
+/* Returns the penalty for giving partition `at` to member. It grows with each nearby partition that
+ * belongs to the same member or zone. */
 static int strain(const plan *p, uint32_t at, uint16_t member)
 {
     int sum = kvi_ring_proximity(p->ring, p->spread, at, member) * OWN_STRAIN;
@@ -166,10 +171,10 @@ static int strain(const plan *p, uint32_t at, uint16_t member)
 
 /* --- choosing partitions --------------------------------------------------------------------- */
 
-/* Moves `count` partitions to taker, p->moves[i] of them from member i. The moves that lower the
- * penalty strain() most go first. Each pass makes the moves that change the penalty by at most
- * `level`. A move can only raise the penalty of later moves, so one pass for each value of `level`
- * is enough. */
+/* Moves `count` partitions to the member `taker`. Member i gives p->moves[i] of them. The moves
+ * that most lower the penalty from strain() go first. Each pass makes the moves that change the
+ * penalty by at most `level`. A move can only raise the penalty of later moves, so one pass for
+ * each value of `level` is enough. */
 static void take(plan *p, uint16_t taker, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;
@@ -214,7 +219,8 @@ int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member)
     return err;
 }
 
-/* Takes `count` partitions from giver and leaves them unowned, those with most strain() first. */
+/* Takes `count` partitions from giver and leaves them unowned. Prefers the partitions with the
+ * highest strain(). */
 static void orphan(plan *p, uint16_t giver, uint32_t count)
 {
     int level = INT_MAX;
@@ -240,8 +246,8 @@ static void orphan(plan *p, uint16_t giver, uint32_t count)
     }
 }
 
-/* Returns the best new owner for the place `at`: the one with the least penalty strain(), among the
- * members that have yet to get partitions. */
+/* Returns the best new owner for partition `at`. Among the members that still have to get
+ * partitions, that is the one with the lowest penalty from strain(). */
 static uint16_t best_taker(const plan *p, uint32_t at)
 {
     uint16_t best = KVI_RING_NO_OWNER;
@@ -261,8 +267,8 @@ static uint16_t best_taker(const plan *p, uint32_t at)
     return best;
 }
 
-/* Swaps the owners of the places a and b if that reduces their total penalty, strain(). The owners
- * differ, so the penalty between a and b stays the same. */
+/* Swaps the owners of the ring positions a and b if that reduces their total penalty, strain(). The
+ * owners differ, so the penalty between a and b stays the same. */
 static bool trade(plan *p, uint32_t a, uint32_t b)
 {
     uint16_t *owners = p->ring->owners;
@@ -277,8 +283,8 @@ static bool trade(plan *p, uint32_t a, uint32_t b)
     return after < before;
 }
 
-/* Gives every partition in the list an owner, in that order. Then swaps the owners of these
- * partitions wherever that reduces strain(). */
+/* Gives every partition in `orphans` an owner, in the order of that list. Then swaps the owners of
+ * these partitions wherever that reduces strain(). */
 static void place(plan *p, const uint32_t *orphans, uint32_t count)
 {
     uint16_t *owners = p->ring->owners;

@@ -1,8 +1,8 @@
 /*
- * Evens out the members' numbers of replicas in a ring with several zones, by local search. A trade
- * swaps the owners of a moved partition and another one, and is kept if it lowers the cost,
- * sum(replicas^2 / weight). With one zone, assign.c evens out the replicas by itself, because it
- * keeps the partitions of each owner apart.
+ * Evens out the members' numbers of replicas in a ring with several zones, by local search. Each
+ * step, a *trade*, swaps the owners of a moved partition and another partition, and is kept if it
+ * lowers the cost, sum(replicas^2 / weight). With one zone, assign.c evens out the replicas by
+ * itself, because it keeps the partitions of each owner apart.
  *
  * 1. Each member owns as many partitions as before, and no more partitions have moved than before.
  * 2. A trade does not bring partitions of the same owner nearer to each other.
@@ -12,33 +12,37 @@
 #include "system/base/error.h"
 
 /* The search for a partition's primaries (a walk) visits at most max(WALK_MIN, WALK_FACTOR * n)
- * places. That is enough unless a zone is rare. */
+ * places. That many places on the ring are enough unless some zone owns very few partitions. */
 #define WALK_MIN    12u
-#define WALK_FACTOR 4u /* places that a walk may visit for each of the n zones */
+#define WALK_FACTOR 4u /* places that a walk may visit for each of the n zones that it seeks */
 
-/* Limits on attempts to trade: in one change, and for one partition. */
+/* Limits on attempts to swap partitions between members: per ring change, and per partition. */
 #define TRIES_MAX  4096u
 #define TRIES_EACH 64u
 #define ROUNDS     3u /* passes over all partitions */
 
 #define LOAD_SCALE (INT64_C(1) << 20)
 
-/* The cost of each replica for which the search for primaries finds no further zone. It exceeds any
- * cost of uneven load. */
+/* The penalty for each replica that the search for primaries cannot place in a zone of its own. It
+ * exceeds any cost of uneven load. */
 #define MISSED_COST (INT64_C(1) << 40)
 
 typedef struct evening {
     kvi_ring *ring;
-    uint32_t mask;      /* Q - 1 */
-    unsigned spread, n; /* the wanted gap between an owner's partitions, and the zones per key */
-    uint32_t walk_max;  /* most places that a walk visits */
-    int64_t cost;   /* sum(load^2 / weight), scaled, plus each MISSED_COST; only changes matter */
+    uint32_t mask; /* the number of partitions minus 1 */
+    /* spread: the wanted gap between an owner's partitions; n: the zones per key. */
+    unsigned spread, n;
+    /* Most ring positions that the search for one partition's primaries visits. */
+    uint32_t walk_max;
+    /* sum(load^2 / weight), scaled, plus the MISSED_COST penalties; only differences of the cost
+     * matter. */
+    int64_t cost;
     int64_t *load;  /* for each member: the number of partitions of which it is a primary */
     int64_t *scale; /* for each member: cost factor of its load */
 } evening;
 
-/* Finds the primaries of partition `from` by walking clockwise, and adds one to their loads (sign
- * 1) or subtracts one (-1). Updates the cost. Returns the number of places visited. */
+/* Finds the primaries of partition `from` by walking clockwise, and adds `sign`, 1 or -1, to their
+ * loads. Updates the cost. Returns the number of partitions visited. */
 static uint32_t count_walk(evening *e, uint32_t from, int sign)
 {
     const kvi_ring *ring = e->ring;
@@ -62,9 +66,9 @@ static uint32_t count_walk(evening *e, uint32_t from, int sign)
     return i;
 }
 
-/* Calls count_walk() for each partition whose clockwise search for primaries passes `at`. Steps
- * backwards from `at`, and stops at the first search that ends before `at`, because the searches of
- * all earlier partitions then also end before `at`. */
+/* Calls count_walk() for each partition whose clockwise search for primaries passes the ring
+ * position `at`. Steps backwards from `at`, and stops at the first search that ends before `at`,
+ * because the searches of all earlier partitions then also end before `at`. */
 static void count_walks_by(evening *e, uint32_t at, int sign)
 {
     for (uint32_t i = 0; i < e->walk_max; i++)
@@ -117,7 +121,8 @@ static bool may_trade(const evening *e, const uint16_t *before, uint32_t a, uint
 }
 
 /* Tries to swap the owner of the partition that is visited at step `place` of `order` with the
- * owners of later ones. Keeps the swaps that lower the cost. Returns the number of attempts. */
+ * owners of partitions that are visited later. Keeps the swaps that lower the cost. Returns the
+ * number of attempts. */
 static uint32_t try_trades(evening *e, const uint16_t *before, kvi_ring_order order, uint32_t place)
 {
     uint32_t a = kvi_ring_visit(order, e->mask, place), tries = 0;

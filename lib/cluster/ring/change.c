@@ -10,7 +10,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/* Completes a new document with its voters and its index. Takes over ring, also on failure. */
+/* Completes a new ring document: elects its voters and builds its lookup index. Takes over ring,
+ * also on failure. */
 static int finish(kvi_ring *ring, int err, kvi_ring **out)
 {
     kvi_ring_elect(ring);
@@ -82,7 +83,8 @@ int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ri
     kvi_ring_place_spaces(made);
     memcpy(made->head.voters, ring->head.voters, sizeof made->head.voters);
     made->head.voter_count = ring->head.voter_count;
-    kvi_ring_elect(made); /* the voters depend on the plan, which is set only now */
+    /* Choose the voters last, because they depend on the plan that was just set. */
+    kvi_ring_elect(made);
     *out = made;
     return KV_OK;
 }
@@ -174,8 +176,10 @@ static int remake(const kvi_ring *ring, uint32_t at, bool drop, const kvi_ring_m
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);
     kvi_ring_head head = kvi_ring_next_head(ring);
-    uint32_t after = at + drop;            /* index in ring of the first member after the edit */
-    uint32_t ahead = at + (put ? 1u : 0u); /* index of the member `after` in the new document */
+    /* Index in the old ring of the first member after the edited position. */
+    uint32_t after = at + drop;
+    /* The index that the member at `after` gets in the new document. */
+    uint32_t ahead = at + (put ? 1u : 0u);
     kvi_ring_member *members;
     kvi_ring *made;
     int err;
@@ -242,8 +246,8 @@ int kvi_ring_join(const kvi_ring *ring, const kvi_ring_member *member, kvi_ring 
     return kvi_ring_continue_plan(ring, err, made, target, out);
 }
 
-/* Refuses to leave the ring without a member that has weight. Members that are lost, or were given
- * up while absent (`missed`), do not count. */
+/* Refuses a change after which no member of the ring would have weight. Members that are lost, or
+ * were given up while absent (`missed`), do not count. */
 static int check_last(const kvi_ring *ring, const kvi_ring_member *member)
 {
     if (member->weight == 0 || member->lost || kvi_ring_eligible_voters(ring) > 1)
@@ -346,7 +350,7 @@ int kvi_ring_rezone(const kvi_ring *ring, uint64_t node_id, const char *zone, kv
     return err ? err : finish(made, KV_OK, out);
 }
 
-/* Finds the indexes of the member to replace, which must have weight, and of the newcomer. */
+/* Finds the indexes of the member to replace, whose weight must not be 0, and of the newcomer. */
 static int find_pair(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, uint32_t *from,
                      uint32_t *to)
 {
@@ -365,8 +369,8 @@ static int find_pair(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, 
     return KV_OK;
 }
 
-/* Gives newcomer the weight and the partitions of a member. With `missed`, the replaced member
- * stays in the ring, without weight. */
+/* Gives newcomer the weight and the partitions of a member. If `missed` is set, the replaced member
+ * is absent but may return, so it stays in the ring, without weight. */
 static int replace(const kvi_ring *ring, uint64_t node_id, uint64_t newcomer, bool missed,
                    kvi_ring **out)
 {

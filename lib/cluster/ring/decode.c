@@ -257,8 +257,8 @@ static int get_space(reader *r, uint32_t i)
     return err ? err : check_space(r, i);
 }
 
-/* Checks that a member owns partitions if and only if it has weight. owns: an array with a flag for
- * each member, all false. */
+/* Checks that a member owns partitions if and only if it has weight. `owns` is scratch space with a
+ * flag for each member, all initially false. */
 static int check_owners(const kvi_ring *ring, bool *owns)
 {
     for (uint32_t p = 0; p < ring->partitions; p++)
@@ -299,7 +299,8 @@ static int check_voters(const kvi_ring *ring)
     return KV_OK;
 }
 
-/* A member marked `missed` may have weight only while the plan that replaces it is in progress. */
+/* A member marked as absent (`missed`) may have weight only while the plan that replaces it is in
+ * progress. */
 static int check_missed(const kvi_ring *ring)
 {
     for (uint32_t i = 0; i < ring->member_count; i++) {
@@ -312,8 +313,8 @@ static int check_missed(const kvi_ring *ring)
     return KV_OK;
 }
 
-/* Decodes the target, which takes up the remaining bytes. A target has no target of its own, so the
- * recursion ends there. */
+/* Decodes the plan's target ring, which takes up the remaining bytes. A target has no target of its
+ * own, so the recursion ends there. */
 static int get_target(reader *r, kvi_ring *ring)
 {
     kvi_slice rest = kvi_field_rest(&r->in);

@@ -19,14 +19,15 @@
 typedef struct writer {
     kvi_buf *out;
     int err;
-    const uint8_t *base, *next; /* both documents, encoded */
-    size_t done;                /* bytes of next that instructions have been written for */
+    const uint8_t *base, *next; /* the old and the new ring document, encoded */
+    size_t done; /* number of bytes of `next` that the delta's instructions already produce */
     /* The pending COPY, which may still grow: copy_len bytes of `next` at copy_at equal those of
      * `base` at copy_from. */
     size_t copy_at, copy_from, copy_len;
 } writer;
 
-/* A document or a target, and a position in the encoded bytes that contain it. */
+/* A ring document or the target ring of its plan, and a position in the encoded bytes that contain
+ * that ring. */
 typedef struct part {
     const kvi_ring *ring;
     uint32_t format;
@@ -65,7 +66,7 @@ static void end_copy(writer *w)
 }
 
 /* Compares the next len bytes of `next` with those of `source`, extends or begins COPY instructions
- * for the equal ones, and advances both parts. */
+ * for the equal bytes, and advances the positions of `next` and `source`. */
 static void match(writer *w, part *next, size_t len, part *source, size_t source_len)
 {
     for (size_t i = 0; i < len && i < source_len; i++) {

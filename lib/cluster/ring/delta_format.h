@@ -25,6 +25,7 @@
 
 enum { KVI_DELTA_LITERAL = 0, KVI_DELTA_COPY = 1, KVI_DELTA_OWNERS = 2 };
 
-#define KVI_DELTA_RESULT_MAX (UINT32_C(16) << 20) /* bytes */
+/* Most bytes of a document that a delta produces. */
+#define KVI_DELTA_RESULT_MAX (UINT32_C(16) << 20)
 
 #endif

@@ -37,8 +37,8 @@ enum { KVI_RING_FORMING = 1, KVI_RING_SERVING = 2 };
 
 typedef struct kvi_ring kvi_ring;
 
-/** A node of the ring. The zone "" is a zone like any other. The strings of a document live as long
- *  as the document. */
+/** A node of the ring. The zone "" is a zone like any other. The strings in a ring document live as
+ *  long as the document. */
 typedef struct kvi_ring_member {
     uint64_t node_id; /* never 0 */
     uint16_t weight;  /* the member's share of partitions is weight / sum of weights */
@@ -52,7 +52,8 @@ typedef struct kvi_ring_member {
     bool missed;
 } kvi_ring_member;
 
-/** The options of a keyspace. To look up its replicas, pass kvi_ring_space.placement, not n. */
+/** The options of a keyspace. To look up its replicas, pass kvi_ring_space.placement to the lookup,
+ *  not n. */
 typedef struct kvi_ring_policy {
     uint8_t n;              /* 1 to KVI_RING_N_MAX */
     uint8_t r, w;           /* 1 to n, KV_QUORUM or KV_ALL */
@@ -65,8 +66,8 @@ typedef struct kvi_ring_space {
     const char *name; /* "": the default keyspace */
     kvi_ring_policy policy;
     bool changed; /* the policy has been changed since the keyspace was created */
-    /* Selects the keyspace's primaries. It is n, or KVI_RING_CHANGING while a plan changes n, r or
-     * w, and is the same in the plan's target. */
+    /* Selects the keyspace's primaries. It is normally the replication factor n. While a plan
+     * changes n, r or w, it is KVI_RING_CHANGING. The plan's target ring has the same value. */
     uint8_t placement;
 } kvi_ring_space;
 
@@ -74,7 +75,7 @@ typedef struct kvi_ring_space {
 
 #define KVI_RING_GUESSES 64u
 
-/* The fields of a document, without its tables. */
+/* The fields of a ring document, without its arrays such as members and keyspaces. */
 typedef struct kvi_ring_head {
     uint8_t uuid[16];
     uint64_t epoch;
@@ -87,30 +88,32 @@ typedef struct kvi_ring_head {
     uint64_t voters[KVI_RING_VOTERS_MAX];
 } kvi_ring_head;
 
-/* A document. It is one allocation with all its tables and strings, except the index and the
- * target. */
+/* A ring document. One allocation holds the struct, its tables and its strings. The lookup index
+ * and the target ring are allocated separately. */
 struct kvi_ring {
     const kvi_mem *mem;
     kvi_ring_head head;
     uint32_t partitions; /* Q, the number of partitions */
     uint32_t member_count, space_count;
-    uint32_t weighted;                      /* members with weight */
-    uint32_t zone_count;                    /* zones of members with weight */
-    uint8_t primaries[KVI_RING_PLACEMENTS]; /* the number of primaries for each placement */
+    uint32_t weighted;   /* number of members with a nonzero weight */
+    uint32_t zone_count; /* number of zones that have a member with a weight above 0 */
+    /* The number of primaries for each placement (rule for choosing replicas). */
+    uint8_t primaries[KVI_RING_PLACEMENTS];
     kvi_ring_member *members;
     kvi_ring_space *spaces;
     uint16_t *zone_of; /* For each member with weight, the index of the first member in its zone. */
-    uint16_t *owners;  /* index in `members` of each partition's owner, by kvi_ring_place() */
+    /* Index in `members` of each partition's owner; the array is indexed by kvi_ring_place(). */
+    uint16_t *owners;
     /* A lookup hint: entry node_id % KVI_RING_GUESSES is that node's likely index in `members`. */
     uint8_t guesses[KVI_RING_GUESSES];
 
-    /* The lookup index. For each place, near_list has the first `near` distinct owners clockwise,
-     * and zoned_list the first `zoned` owners in distinct zones. `zoned` is 0 if there is only one
-     * zone, and `near` is 0 in a large ring (lookup.c). */
+    /* The lookup index. For each place on the ring, near_list has the first `near` distinct owners
+     * clockwise, and zoned_list the first `zoned` owners in distinct zones. `zoned` is 0 if there
+     * is only one zone, and `near` is 0 in a large ring (lookup.c). */
     unsigned near, zoned;
     uint16_t *near_list, *zoned_list;
 
-    kvi_ring *target; /* the future document of the plan in progress, or NULL */
+    kvi_ring *target; /* the ring document that the ring change in progress leads to, or NULL */
     bool turned;      /* reads have cut over to `target`, which is then not NULL */
 };
 

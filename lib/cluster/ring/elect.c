@@ -1,6 +1,6 @@
 /*
- * Chooses the voters, which decide on the next document. They follow from the members by rule; see
- * ring.h.
+ * Chooses the voters, which decide on the next ring document. Fixed rules derive the voters from
+ * the members; see ring.h.
  *
  * A voter remains one as long as it has weight and is neither lost nor marked as absent (`missed`),
  * so that a change replaces as few voters as possible. The voters are spread evenly over the zones,
@@ -95,15 +95,16 @@ static void drop_one(kvi_ring *ring)
     drop(&ring->head, worst);
 }
 
-/* Returns a member's rank as a new voter: the number of voters in its zone. The lowest is best. */
+/* Ranks a member as a candidate for voter. The rank is the number of voters already in its zone,
+ * and the lowest rank is best. */
 static uint32_t rank_of(const kvi_ring *ring, uint32_t member, kvi_ring_member_test *is_down,
                         const void *user)
 {
     return is_down && is_down(user, &ring->members[member]) ? RANK_DOWN : beside(ring, member);
 }
 
-/** Returns the index of the best-ranked member that may vote and is no voter yet; the first of them
- *  if there is a tie. Such a member must exist. */
+/** Returns the index of the best-ranked member that may vote and is not a voter yet. In a tie, the
+ *  first one wins. Such a member must exist. */
 static uint32_t find_best(const kvi_ring *ring, bool any, kvi_ring_member_test *is_down,
                           const void *user)
 {
@@ -150,8 +151,9 @@ void kvi_ring_elect(kvi_ring *ring)
         head->voter_count = ring->target->head.voter_count;
         return;
     }
-    /* `able` is 0 only while a document whose plan has cut over is being built. That document gets
-     * the voters of its target once the target is attached. */
+    /* No member can vote (`able` is 0) in only one case: the ring document is still being built,
+     * and its plan has already switched reads to the new owners. That document later copies the
+     * voters of the plan's target ring. */
     if (able == 0)
         return;
     wanted -= wanted % 2 == 0;
@@ -193,7 +195,7 @@ bool kvi_ring_swap_voters(kvi_ring *ring, kvi_ring_member_test *is_down, const v
 
 bool kvi_ring_has_uneven_voters(const kvi_ring *ring)
 {
-    kvi_ring trial = *ring; /* a shallow copy is enough, because only the head changes */
+    kvi_ring trial = *ring; /* a shallow copy is enough, because only `trial.head` is changed */
 
     return !ring->target && kvi_ring_swap_voters(&trial, NULL, NULL);
 }

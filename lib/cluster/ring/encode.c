@@ -136,7 +136,7 @@ static uint8_t *put_owners(uint8_t *p, const kvi_ring *ring)
     return p;
 }
 
-/* Appends a whole document. The buffer is large enough. */
+/* Appends a whole ring document. The caller has made the buffer large enough. */
 static uint8_t *put_ring(uint8_t *start, const kvi_ring *ring)
 {
     uint8_t *p = put_head(start, ring);

@@ -1,6 +1,6 @@
 /*
  * Makes the first document of a cluster that splits off from another: after most voters are lost,
- * or from copied directories (ring.h). The result follows from the arguments alone.
+ * or from copied directories (ring.h). The result depends only on the arguments.
  */
 #include <string.h>
 
@@ -22,8 +22,8 @@ static void sort(uint64_t *nodes, uint32_t count)
         }
 }
 
-/* Derives a UUID of 16 bytes from the ring's UUID, its epoch and the lost nodes. If any of them
- * differs, so does the result. */
+/* Derives a UUID of 16 bytes from the ring's UUID, its epoch and the lost nodes. If any of these
+ * inputs differs, so does the result. */
 static void derive_uuid(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint8_t *out)
 {
     uint8_t bytes[16 + 8 + 8 * KVI_RING_STEPS_MAX];
@@ -74,8 +74,9 @@ static int mark(const kvi_ring *ring, const uint64_t *lost, uint32_t count, kvi_
     return KV_OK;
 }
 
-/* Replaces a plan whose new owners are all lost by one that removes the lost members. This is safe
- * even after reads have cut over, because writes still need a quorum of the old owners. */
+/* The new owners of the current plan are all lost. Replaces that plan by one that removes the lost
+ * members. This is safe even after reads have cut over to the new owners, because writes still need
+ * a quorum of the old owners. */
 static int replace_plan(const kvi_ring *ring, const uint64_t *lost, uint32_t count, uint64_t plan,
                         kvi_ring **out)
 {

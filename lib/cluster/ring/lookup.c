@@ -98,8 +98,8 @@ static bool alike(const kvi_ring *ring, uint16_t a, uint16_t b, bool by_zone)
     return a == b || (by_zone && ring->zone_of[a] == ring->zone_of[b]);
 }
 
-/* Sets list to `first`, followed by the members of `next` that are not alike() to it. Both lists
- * have `size` entries. */
+/* Sets list to `first`, followed by the members of `next` that are not alike() to `first`. Both
+ * lists have `size` entries. */
 static void prepend(const kvi_ring *ring, bool by_zone, uint16_t first, const uint16_t *next,
                     uint16_t *list, unsigned size)
 {
@@ -177,8 +177,8 @@ typedef struct found {
     unsigned count;
 } found;
 
-/* Appends the members of `list` to buffer, which has `have` entries, and skips those that it has
- * already. Stops at `max` entries. Returns the new number. */
+/* Appends the members of `list` to buffer, skipping duplicates. The buffer has `have` entries, and
+ * takes at most `max`. Returns the new number of entries. */
 static unsigned add(uint16_t *buffer, unsigned have, const uint16_t *list, unsigned count,
                     unsigned max)
 {
@@ -204,7 +204,7 @@ KVI_NOINLINE static unsigned merge_lists(const kvi_ring *ring, size_t place, uns
         buffer[have] = ring->zoned_list[place * ring->zoned + have];
     if (ring->near > 0)
         return add(buffer, have, ring->near_list + place * ring->near, ring->near, max);
-    /* The ring has at least max owners, so one round over all places fills the buffer. */
+    /* The ring has at least max owners, so one walk around the ring fills the buffer. */
     have = add(buffer, have, ring->owners + place, ring->partitions - (unsigned)place, max);
     return add(buffer, have, ring->owners, (unsigned)place, max);
 }

@@ -1,5 +1,6 @@
 /*
- * Keeps plans from giving keys to lost members; see the header for the rules.
+ * Prevents ring changes from assigning keys to members that were declared lost; see the header for
+ * the rules.
  */
 #include "cluster/ring/loss.h"
 
@@ -38,7 +39,8 @@ static void add_risks(const kvi_ring *ring, const kvi_ring *target, uint64_t los
         r->of_abort = true;
 }
 
-/* Returns the risks of the plan. Unless `lost` is 0, that member counts as lost, too. */
+/* Returns the risks that lost members pose to the plan. If `lost` is not 0, the member with that id
+ * also counts as lost. */
 static risks risks_of(const kvi_ring *ring, const kvi_ring *target, uint64_t lost)
 {
     bool seen[KVI_RING_PLACEMENTS] = {false};
@@ -129,8 +131,8 @@ int kvi_ring_lose(const kvi_ring *ring, uint64_t node_id, kvi_ring **out)
     err = kvi_ring_abandon(ring, as_before, NULL, &aborted);
     if (err)
         return err;
-    /* Undo the abort's new epoch, so that one document both aborts the plan and marks the member as
-     * lost. With two documents, reads could cut over to the new owners in between. */
+    /* Undo the abort's increment of the epoch, so that one document both aborts the plan and marks
+     * the member as lost. With two documents, reads could cut over to the new owners in between. */
     aborted->head.epoch = ring->head.epoch;
     err = kvi_ring_mark_lost(aborted, node_id, out);
     kvi_ring_free(aborted);

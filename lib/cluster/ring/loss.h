@@ -18,15 +18,17 @@
 
 #include "cluster/ring/ring.h"
 
-/** Returns a lost member that has weight; 0: there is none, or ring is NULL. */
+/** Returns a member that was declared lost but still has weight; 0: there is none, or ring is
+ *  NULL. */
 uint64_t kvi_ring_find_lost_owner(const kvi_ring *ring);
 
-/** Refuses a plan that gives keys to a lost member: KV_EINVAL. target may be NULL. */
+/** Returns KV_EINVAL if the change from `ring` to `target` gives keys to a member that was declared
+ *  lost. target may be NULL. */
 int kvi_ring_check_receivers(const kvi_ring *ring, const kvi_ring *target) KVI_NODISCARD;
 
-/** Extends the plan of *ring so that it also removes the lost members with weight. *ring must not
- *  be adopted yet. It is replaced by a document of the same epoch, in which reads still use the old
- *  owners. After KV_ENOMEM, *ring is NULL. */
+/** Extends the plan of *ring so that it also removes the lost members whose weight is not 0. *ring
+ *  must not be adopted yet. It is replaced by a document of the same epoch, in which reads still
+ *  use the old owners. After KV_ENOMEM, *ring is NULL. */
 int kvi_ring_remove_lost(kvi_ring **ring) KVI_NODISCARD;
 
 bool kvi_ring_loss_aborts(const kvi_ring *ring, uint64_t node_id);

@@ -1,6 +1,7 @@
 /*
- * Applies a delta (delta_format.h) to its base; see ring.h for the contract. The delta may be any
- * bytes. Only the checksum of the result is checked here, and kvi_ring_decode() checks the rest.
+ * Applies a delta (delta_format.h) to its base; see ring.h for the contract. The delta is
+ * untrusted, and may be malformed. Only the checksum of the result is checked here, and
+ * kvi_ring_decode() checks the rest.
  */
 #include <string.h>
 
@@ -41,7 +42,8 @@ static int append_copy(reader *r)
 
 static void get_runs(reader *r, uint32_t members, uint16_t *index)
 {
-    uint32_t count, left = members; /* `left` limits the runs: no member is in two of them */
+    /* `left` caps the total length of the runs, because no member is in two runs. */
+    uint32_t count, left = members;
 
     while ((count = get_number(r, left)) > 0) {
         uint32_t from = get_number(r, members - count), to = get_number(r, KVI_RING_MEMBERS_MAX);

@@ -35,7 +35,7 @@ const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target)
 typedef struct nodes {
     const uint64_t *ids;
     uint32_t count;
-    const kvi_ring *target; /* target of the plan that begins; NULL: none */
+    const kvi_ring *target; /* the ring that the new plan leads to; NULL: none */
 } nodes;
 
 static void mark_lost(kvi_ring_member *member, const void *user)
@@ -52,8 +52,8 @@ static void mark_lost(kvi_ring_member *member, const void *user)
         member->missed = true;
 }
 
-/* Checks that some member could still vote once the members in `lost` are marked as lost, and those
- * that lost->target flags as `missed` are marked as absent. */
+/* Checks that some member could still vote after two changes: the members in `lost` are marked as
+ * lost, and the members with the flag `missed` in lost->target are marked as absent. */
 static int check_left(const kvi_ring *ring, const nodes *lost)
 {
     uint32_t left = kvi_ring_eligible_voters(ring);

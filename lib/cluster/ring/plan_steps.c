@@ -6,9 +6,9 @@
 #include "cluster/ring/ring_impl.h"
 #include "system/base/error.h"
 
-/* Folds one step into the running result `last`. `made` is the step's result; if it is NULL,
- * returns `last`. Otherwise frees `last`, and returns `made`. All steps share one epoch, that of
- * ring + 1. */
+/* Returns the ring document after one step of a plan. `last` is the document before the step, and
+ * `made` is the step's result. If `made` is NULL, returns `last`. Otherwise frees `last`, and
+ * returns `made`. All steps give their result the epoch of `ring` plus 1. */
 static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 {
     if (!made)
@@ -23,7 +23,8 @@ static kvi_ring *go_on(const kvi_ring *ring, kvi_ring *last, kvi_ring *made)
 static int apply_one(const kvi_ring *ring, const kvi_ring_step *s, kvi_ring **out)
 {
     uint32_t at;
-    /* kvi_ring_leave() accepts a node that is no member, but a step must not. */
+    /* kvi_ring_leave() accepts a node that is not a member, but a plan's step must refuse such a
+     * node. */
     int err = kvi_ring_require_member(ring, s->node_id, &at);
 
     if (err)
@@ -162,8 +163,8 @@ static bool same_lists(const kvi_ring *a, const kvi_ring *b)
 }
 
 /* Returns true if all voters of ring remain members in target and are not marked as absent
- * (`missed`) there. These voters decide on the document that follows ring, so they must receive
- * it. */
+ * (`missed`) there. These voters decide on the document that follows ring, so they must also
+ * receive that document. */
 static bool voters_stay(const kvi_ring *ring, const kvi_ring *target)
 {
     for (uint32_t i = 0; i < ring->head.voter_count; i++)

@@ -1,5 +1,6 @@
 /*
- * Compares the policies of a document and of its target; see the header for the rules.
+ * Compares the keyspace policies of a ring document with those of its target ring; see the header
+ * for the rules.
  */
 #include "cluster/ring/policy.h"
 
@@ -40,7 +41,8 @@ static bool is_changing(const kvi_ring *ring, const kvi_ring *target, uint32_t i
     return !kvi_ring_same_quorums(&ring->spaces[index].policy, &target->spaces[index].policy);
 }
 
-/* Returns the index of the first keyspace that gets another n, r or w; space_count: none does. */
+/* Returns the index of the first keyspace whose n, r or w differs between `ring` and `target`, or
+ * space_count if there is none. */
 static uint32_t first_changing(const kvi_ring *ring, const kvi_ring *target)
 {
     uint32_t i = 0;

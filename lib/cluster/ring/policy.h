@@ -37,7 +37,8 @@
     "this node has the mode KV_SERIALIZABLE, but the cluster does not: pass the policy of the " \
     "cluster in kv_options.policy, or use other seeds"
 
-/** Returns the policy `wanted`. If its n is 0, which means "unspecified", the result has this n. */
+/** Returns the policy `wanted`. If wanted.n is 0, which means "unspecified", the result has the
+ *  argument n instead. */
 static inline kvi_ring_policy kvi_ring_policy_with_n(kvi_ring_policy wanted, uint8_t n)
 {
     wanted.n = wanted.n ? wanted.n : n;
@@ -61,8 +62,8 @@ static inline bool kvi_ring_same_policy(const kvi_ring_policy *a, const kvi_ring
            a->ttl_ms == b->ttl_ms;
 }
 
-/** Returns true if two policies agree in the fields that determine how values are stored. No plan
- *  changes these fields. */
+/** Returns true if two policies agree in the fields that determine how values are stored. No
+ *  planned change of the ring alters these fields. */
 static inline bool kvi_ring_same_kind(const kvi_ring_policy *a, const kvi_ring_policy *b)
 {
     return a->mode == b->mode && a->conflict == b->conflict &&
@@ -87,9 +88,9 @@ static inline bool kvi_ring_policy_is_changed(const kvi_ring *ring, uint32_t spa
  *  progress. */
 bool kvi_ring_has_changed_policy(const kvi_ring *ring);
 
-/** Returns true if a program may open the keyspace with the policy `wanted`. Normally the two
- *  policies must be equal. Once the keyspace's policy was changed, only the fields that
- *  kvi_ring_same_kind() compares must be. */
+/** Returns true if a program may open the keyspace with the policy `wanted`. Normally `wanted` must
+ *  equal the keyspace's policy. Once the keyspace's policy was changed, only the fields that
+ *  kvi_ring_same_kind() compares must be equal. */
 bool kvi_ring_accepts_policy(const kvi_ring *ring, const kvi_ring_space *space,
                              const kvi_ring_policy *wanted);
 
@@ -102,7 +103,7 @@ typedef struct kvi_ring_differences {
 kvi_ring_differences kvi_ring_policy_differences(const kvi_ring_policy *stored,
                                                  const kvi_ring_policy *requested);
 
-/** Returns KV_ECONFLICT unless kvi_ring_accepts_policy(). wanted may have an n of 0. The error
+/** Returns KV_ECONFLICT if kvi_ring_accepts_policy() is false. wanted may have an n of 0. The error
  *  detail has the fields that cause the conflict, and says how to change them. */
 int kvi_ring_match_policy(const kvi_ring *ring, const kvi_ring_space *space,
                           const kvi_ring_policy *wanted) KVI_NODISCARD;
@@ -116,7 +117,7 @@ int kvi_ring_kind_error(int err, const kvi_ring_space *space, const kvi_ring_pol
  *  node cannot be a member, because it stores its data in another way. */
 int kvi_ring_match_serializable(const kvi_ring *ring, bool serializable) KVI_NODISCARD;
 
-/** Returns KV_ENOTSUP, for a request that a client began for another mode before it learnt that its
+/** Returns KV_ENOTSUP, for a request that a client began in another mode, before learning that the
  *  cluster is KV_SERIALIZABLE. */
 KVI_NODISCARD static inline int kvi_ring_serializable_error(void)
 {
@@ -129,7 +130,7 @@ KVI_NODISCARD static inline int kvi_ring_serializable_error(void)
 int kvi_ring_policy_error(int err, const kvi_ring_space *space, const kvi_ring_policy *wanted)
     KVI_NODISCARD;
 
-/** Does what kvi_ring_apply() does, for steps of which one is a KVI_RING_STEP_POLICY. KV_ENOENT: no
+/** Does what kvi_ring_apply() does, if one of the steps is a KVI_RING_STEP_POLICY. KV_ENOENT: no
  *  such keyspace. KV_EINVAL has three causes: the steps change members, mode or conflict; they name
  *  keyspaces that differ in their old or new n; or the members could not serve the new policy.
  *  KV_EBUSY: a plan is in progress. */
@@ -144,8 +145,8 @@ const char *kvi_ring_spaces_fault(const kvi_ring *ring, const kvi_ring *target);
  *  more than one member has data. */
 bool kvi_ring_policies_need_plan(const kvi_ring *ring, const kvi_ring *target);
 
-/** Marks the keyspaces whose n, r or w the plan changes with the placement KVI_RING_CHANGING, in a
- *  new document and in its target. */
+/** If the plan changes a keyspace's n, r or w, sets that keyspace's placement to KVI_RING_CHANGING.
+ *  Does so in the new ring document and in the plan's target ring. */
 void kvi_ring_place_spaces(kvi_ring *ring);
 
 #endif

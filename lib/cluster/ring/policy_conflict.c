@@ -1,6 +1,6 @@
 /*
- * Says why a requested policy is refused, such as how it differs from that of its keyspace; see
- * policy.h for the contract.
+ * Explains why a requested policy is refused, for example how it differs from the keyspace's
+ * current policy. See policy.h for the contract.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +15,8 @@
     "the keys to a new keyspace"
 #define ADVICE_OF_LOG  "pass the stored policy; with KV_SERIALIZABLE, only n can change"
 #define ADVICE_OF_PLAN "pass the stored policy or NULL; kv_ring_plan() changes it"
-#define FRAME_BYTES    48u /* bytes of an error detail besides name, differences and advice */
+/* Bytes of an error detail besides the keyspace's name, the differences and the advice. */
+#define FRAME_BYTES    48u
 
 static_assert(sizeof(kvi_ring_differences) + sizeof ADVICE_OF_KIND + FRAME_BYTES +
                       sizeof "\"\"..." <
@@ -28,7 +29,7 @@ typedef struct value_text {
     char text[24];
 } value_text;
 
-/* Returns the value of a field as a program writes it. */
+/* Formats the value of a policy field as it would appear in a program's source code. */
 static value_text text_of(enum field field, uint64_t value)
 {
     value_text out;

@@ -1,5 +1,6 @@
 /*
- * Makes the target of a plan that changes policies; see policy.h for the rules.
+ * Makes the ring document that results from a plan that changes keyspace policies; see policy.h for
+ * the rules.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -57,7 +58,8 @@ static int apply_one(const kvi_ring *ring, const kvi_ring_step *step, kvi_ring_s
                          kvi_name_text(step->space, text, sizeof text));
 }
 
-/* Makes the next document with these keyspaces. Sets *out to NULL if no policy changes. */
+/* Makes the next ring document, with `spaces` as its keyspaces. Sets *out to NULL if no policy
+ * changes. */
 static int derive(const kvi_ring *ring, const kvi_ring_space *spaces, kvi_ring **out)
 {
     kvi_ring_tables tables = kvi_ring_tables_of(ring);

@@ -32,7 +32,8 @@ static inline bool kvi_preference_is_bounded(const kvi_ring *ring)
     return kvi_ring_splits(ring) > 0;
 }
 
-/** Returns the only nodes that may store a partition's keys in a split ring, or in its target. */
+/** Returns a partition's preference list: the only nodes that may store its keys. `ring` is a ring
+ *  whose partitions were split, or the target of such a ring's plan. */
 static inline kvi_preference kvi_preference_of(const kvi_ring *ring, uint32_t partition)
 {
     kvi_preference list;

@@ -26,7 +26,8 @@ static size_t place(layout *l, size_t count, size_t size)
     return at;
 }
 
-/* Computes the offsets in a document's block. All counts are limited, so the sizes fit 32 bits. */
+/* Computes the offsets of the parts of a ring document within its single allocation. All counts are
+ * limited, so the sizes fit 32 bits. */
 static layout lay_out(const kvi_ring_head *head, const kvi_ring_tables *t)
 {
     layout l = {0, 0, 0, 0, 0, 0};

@@ -13,8 +13,9 @@
  *                       name                                 by id, ascending; 1 and "" come first
  *   2^bits times        owner: index of a member in the list above, u8 if there are at most 256
  *                       members, otherwise u16
- *   if has_target is 1, or 2 (the plan has turned; from format 2 on): the target of the plan in
- *   progress, a document of the same epoch, which has a format of its own
+ *   if has_target is 1, or 2 (reads have switched to the new owners; from format 2 on): the target
+ *                       of the plan in progress, a document of the same epoch, which has a format
+ *                       of its own
  *   checksum u64        XXH3-64 of all bytes before, seed 0
  *
  * Strings contain no 0 byte. A member has weight if and only if it owns a partition. Each document
@@ -55,8 +56,9 @@ enum {
 
 #define KVI_RING_PLAN_LEN         8u
 #define KVI_RING_VOTER_LEN        8u
-#define KVI_RING_MEMBER_LEN       12u /* a member without strings and the fields of format 2 */
-#define KVI_RING_MEMBER_STATE_LEN 3u  /* bytes of the fields that format 2 adds to a member */
+/* Bytes of a member, not counting its strings and the fields that format 2 adds. */
+#define KVI_RING_MEMBER_LEN       12u
+#define KVI_RING_MEMBER_STATE_LEN 3u /* bytes of the fields that format 2 adds to a member */
 #define KVI_RING_SPACE_LEN        18u
 #define KVI_RING_CHECKSUM_LEN     8u
 

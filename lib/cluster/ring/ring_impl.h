@@ -9,7 +9,7 @@
 #include "cluster/ring/ring.h"
 
 #define KVI_RING_NO_OWNER UINT16_MAX /* owner of a partition that has none yet */
-#define KVI_RING_MODE_MAX 15u        /* maximum of a policy's mode and conflict */
+#define KVI_RING_MODE_MAX 15u        /* maximum of a policy's fields `mode` and `conflict` */
 
 /* The tables of a new document; borrowed. */
 typedef struct kvi_ring_tables {
@@ -19,13 +19,13 @@ typedef struct kvi_ring_tables {
     uint32_t space_count;
 } kvi_ring_tables;
 
-/** Makes a document with this head and copies of the tables, without owners (all KVI_RING_NO_OWNER)
- *  and without an index. */
+/** Makes a ring document with this head and with copies of `tables`. It has no owners (all
+ *  KVI_RING_NO_OWNER) and no index. */
 int kvi_ring_make(const kvi_mem *mem, const kvi_ring_head *head, const kvi_ring_tables *tables,
                   kvi_ring **out) KVI_NODISCARD;
 
-/* Building blocks of the changes (change.c). Of these, only kvi_ring_continue_plan() attaches a
- * target to the new document. */
+/* Helpers for making a changed ring document (change.c). Only kvi_ring_continue_plan() gives the
+ * new document a target, the ring that a plan leads to. */
 
 static inline kvi_ring_tables kvi_ring_tables_of(const kvi_ring *ring)
 {
@@ -40,8 +40,8 @@ static inline kvi_ring_head kvi_ring_next_head(const kvi_ring *ring)
     return head;
 }
 
-/** These two make a document in which every partition keeps its owner. kvi_ring_derive() gives it
- *  this head and these tables, kvi_ring_copy() only another epoch. */
+/** Both functions make a new ring document in which every partition keeps its owner.
+ *  kvi_ring_derive() gives it `head` and `tables`. kvi_ring_copy() changes only the epoch. */
 int kvi_ring_derive(const kvi_ring *ring, const kvi_ring_head *head, const kvi_ring_tables *tables,
                     kvi_ring **out) KVI_NODISCARD;
 int kvi_ring_copy(const kvi_ring *ring, uint64_t epoch, kvi_ring **out) KVI_NODISCARD;
@@ -58,14 +58,14 @@ int kvi_ring_copy_with(const kvi_ring *ring, uint64_t epoch,
 int kvi_ring_continue_plan(const kvi_ring *ring, int err, kvi_ring *made, kvi_ring *target,
                            kvi_ring **out) KVI_NODISCARD;
 
-/** Refuses a change that moves data while a plan is in progress: KV_EBUSY. */
+/** Returns KV_EBUSY if a plan is in progress. Called before a ring change that moves data. */
 int kvi_ring_check_idle(const kvi_ring *ring) KVI_NODISCARD;
 
-/** Returns why target cannot be the target of ring; NULL: it can. */
+/** Returns why no plan can lead from `ring` to `target`, or NULL if one can. */
 const char *kvi_ring_target_fault(const kvi_ring *ring, const kvi_ring *target);
 
 /** Returns the number of members that may vote: they have weight, and were neither declared lost
- *  nor given up while absent (`missed`). Each document has at least one. */
+ *  nor given up while absent (`missed`). Each ring document has at least one such member. */
 uint32_t kvi_ring_eligible_voters(const kvi_ring *ring);
 
 uint32_t kvi_ring_format(const kvi_ring *ring);
@@ -77,10 +77,11 @@ size_t kvi_ring_member_len(const kvi_ring_member *member, uint32_t format);
 size_t kvi_ring_spaces_len(const kvi_ring *ring);
 size_t kvi_ring_target_offset(const kvi_ring *ring);
 
-/** Builds the index from the owners, all of which must be set. */
+/** Builds the ring's lookup index from the partitions' owners. Every partition must have an
+ *  owner. */
 int kvi_ring_index(kvi_ring *ring) KVI_NODISCARD;
 
-/** Chooses the voters of a new document, starting from those that it has (elect.c). */
+/** Chooses the voters of a new ring document, starting from its existing voters (elect.c). */
 void kvi_ring_elect(kvi_ring *ring);
 
 /** Returns the index of node_id among the members, or the one at which it would be inserted; *found
@@ -89,7 +90,8 @@ uint32_t kvi_ring_find(const kvi_ring *ring, uint64_t node_id, bool *found);
 /** Works like kvi_ring_find(), but returns KV_ENOENT if the node is no member. */
 int kvi_ring_require_member(const kvi_ring *ring, uint64_t node_id, uint32_t *at) KVI_NODISCARD;
 
-/** These return the text of what is wrong with a member or a policy, or NULL if it is valid. */
+/** These two return a description of what is wrong with a member or a policy, or NULL if nothing
+ *  is. */
 const char *kvi_ring_member_fault(const kvi_ring_member *member);
 const char *kvi_ring_policy_fault(const kvi_ring_policy *policy);
 int kvi_ring_check_policy(const kvi_ring_policy *policy) KVI_NODISCARD;
@@ -119,13 +121,15 @@ static inline uint32_t kvi_ring_capacity(unsigned bits)
 /** Moves partitions from the most loaded members to `member`, until it has its share by weight. */
 int kvi_ring_assign_gain(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 
-/** Moves partitions from `member` to the least loaded ones, until it has no more than its share. */
+/** Moves partitions from `member` to the least loaded members, until `member` has no more than its
+ *  share. */
 int kvi_ring_assign_shed(kvi_ring *ring, uint32_t member) KVI_NODISCARD;
 
-/** Gives the partitions that `leaver` has left unowned to the least loaded members. */
+/** Gives the partitions that are unowned because the member `leaver` has left to the least loaded
+ *  members. */
 int kvi_ring_assign_unowned(kvi_ring *ring, uint64_t leaver) KVI_NODISCARD;
 
-/** The order in which a change visits the partitions. */
+/** The order in which a ring change visits the partitions. */
 typedef struct kvi_ring_order {
     uint32_t start, stride; /* stride is odd, so that every partition is visited */
 } kvi_ring_order;
@@ -141,7 +145,7 @@ int kvi_ring_proximity(const kvi_ring *ring, unsigned spread, uint32_t at, uint1
 
 /** Swaps the owners of moved partitions to even out the members' numbers of replicas, assuming
  *  `spread` replicas per key. `before` has the owners before the change, with KVI_RING_NO_OWNER for
- *  one that has left. */
+ *  an owner that has left the ring. */
 int kvi_ring_balance_replicas(kvi_ring *ring, unsigned spread, const uint16_t *before,
                               kvi_ring_order order) KVI_NODISCARD;
 

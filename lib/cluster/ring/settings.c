@@ -1,6 +1,7 @@
 /*
- * The changes of a document that move no partition: its stage, its voters, addresses and keyspaces.
- * See the header for the contract. A plan in progress continues in the new document.
+ * The changes of a ring document that move no partition. They concern its stage, its voters,
+ * addresses and keyspaces. See the header for the contract. A plan in progress continues in the new
+ * document.
  */
 #include <inttypes.h>
 #include <string.h>

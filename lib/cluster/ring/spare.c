@@ -1,7 +1,7 @@
 /*
- * Makes the target of a sparing join, which adds no data to existing members; see the header for
- * the contract. The newcomers first take partitions that are far enough apart. Then they give back
- * each partition whose move would add a replica to an existing member.
+ * Makes the target ring for a join that adds no data to existing members; see the header for the
+ * contract. The newcomers first take partitions that are far enough apart. Then they give back each
+ * partition whose move would add a replica to an existing member.
  *
  * The ring and the target of a join have the same members, so their indexes are the same.
  */
@@ -14,8 +14,8 @@
 
 /* --- members that gain ------------------------------------------------------------------------ */
 
-/* Returns an existing member, one with weight in ring, that becomes a primary of the partition in
- * target; 0: there is none. If `test` is not NULL, the member must also pass it. */
+/* Returns a member that already has weight in `ring`, and becomes a primary of the partition in
+ * `target`. Returns 0 if there is none. If `test` is not NULL, the member must also pass it. */
 static uint64_t gainer_of(const kvi_ring *ring, const kvi_ring *target, uint32_t partition,
                           kvi_ring_member_test *test, const void *user)
 {
@@ -100,8 +100,9 @@ static uint64_t share_of_pool(const donor_pool *pool, const kvi_ring_member *mem
     return kvi_max_u64(pool->partitions * member->weight / kvi_max_u64(pool->weight, 1), 1);
 }
 
-/* Moves partitions to a newcomer from the members that have more than their share. The stride
- * follows the golden ratio, so the partitions are spread over the whole ring. */
+/* Moves partitions to a newcomer from the members that have more than their share. The walk over
+ * the partitions has a stride based on the golden ratio, so the chosen partitions are spread over
+ * the whole ring. */
 static void take_from_pool(const kvi_ring *ring, kvi_ring *made, uint32_t *load, uint16_t newcomer)
 {
     const donor_pool pool = pool_of(ring, made, load, newcomer);

@@ -6,7 +6,7 @@
  * 1. A sparing join gives replicas only to the newcomers.
  * 2. A newcomer takes partitions from the members of its own zone, or from all members if its zone
  *    is new. It may therefore own fewer partitions than its share of the whole ring.
- * 3. The result is an ordinary document, which members of any version follow.
+ * 3. The result is an ordinary document, which members of any release can apply.
  *
  * These functions are pure, and run on any thread.
  */
@@ -15,8 +15,8 @@
 
 #include "cluster/ring/ring.h"
 
-/** Returns a member with weight that passes the test, and to which the plan in progress gives a
- *  replica; 0: there is none. */
+/** Returns a member that has weight, passes `test`, and gains a replica by the plan in progress; 0:
+ *  there is none. */
 uint64_t kvi_ring_find_gainer(const kvi_ring *ring, kvi_ring_member_test *test, const void *user);
 
 /** Returns the same document, but with a plan in which only the joining members gain replicas. *out

@@ -9,7 +9,7 @@ static void ingest_wake(kvi_lsm_waiter *self, int result)
 {
     kvi_storage *s = KVI_CONTAINER_OF(self, kvi_storage, ingest_waiter);
 
-    (void)result; /* each entry records whether the engine has stored it */
+    (void)result; /* not needed: each entry records whether the engine has stored it */
     kvi_os_mutex_lock(&s->lock);
     s->ingest_back = true;
     s->any_back = true;

@@ -1,7 +1,7 @@
 /*
- * Disk work of a node on the executor. `run` is called there, and then `back` on the owner thread,
- * in kvi_storage_complete(). The job is part of a struct of the submitter, which may free it in
- * `back`.
+ * A job that does a node's disk work. `run` is called on the executor, and then `back` on the owner
+ * thread, in kvi_storage_complete(). The job is part of a struct of the submitter, which may free
+ * it in `back`.
  */
 #ifndef KVI_STORAGE_JOB_H
 #define KVI_STORAGE_JOB_H

@@ -43,8 +43,8 @@ static void read_run(kvi_storage_job *job)
 }
 
 /* Prefetches the block of a read on a worker, because a prefetch may block, and the host's event
- * loop must not block. The read is then queued behind the other prefetches, so that the disk works
- * on more reads than there are workers. */
+ * loop must not block. The actual read is then queued behind the other prefetches. So the disk can
+ * work on more reads at once than there are workers. */
 static void read_hint(void *user)
 {
     read_job *j = user;

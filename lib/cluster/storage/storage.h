@@ -45,7 +45,8 @@ typedef struct kvi_storage {
     bool offloads;
     void (*wake)(void *user); /* called when a job has returned; any thread */
     void *user;
-    kvi_list reads, writes, syncs, scans; /* the completed requests, whose `done` is due */
+    /* Completed requests whose `done` callback has yet to be called. */
+    kvi_list reads, writes, syncs, scans;
     /* The waiting writes, in order. While `writing` is set, the first `grouped` of them are in the
      * engine. The first `apart` of them are retried one by one, because their group has failed. */
     kvi_list write_queue;
@@ -55,13 +56,14 @@ typedef struct kvi_storage {
     kvi_lsm_op *ops;
     uint32_t ops_cap;
     bool writing;
-    bool stalled; /* true if `stalls` has already counted the current write */
-    /** Number and total time of stalls, and the start of the last one. */
+    bool stalled; /* the stall of the current write is already counted in `stalls` */
+    /** The number of write stalls, their total time, and the start time of the last stall. */
     uint64_t stalls, stall_ns, stalled_at;
     kvi_lsm_waiter write_waiter;
     kvi_os_job write_job;
     kvi_lsm_delay delay;
-    uint64_t held_until_ns; /* when the throttled group may be written; 0: no group is delayed */
+    /* When the throttled group of writes may be written; 0: no group is delayed. */
+    uint64_t held_until_ns;
     uint64_t held_ns;       /* total throttling delay */
     uint64_t measure_at_ns; /* earliest time for the next measurement of free disk space */
     kvi_list sync_queue;    /* the requests for the next sync */
@@ -79,13 +81,14 @@ typedef struct kvi_storage {
     uint64_t read_at;         /* when a disk read last returned, or the first pending one began */
     kvi_store_ingest *ingest; /* the ingestion in progress, or NULL */
     kvi_lsm_waiter ingest_waiter;
-    bool ingest_ended;           /* the ingestion's `done` is due */
+    bool ingest_ended;           /* the ingestion's `done` callback has yet to be called */
     kvi_list page_queue;         /* scan jobs that wait to be submitted to the executor */
     uint32_t pages;              /* number of scan jobs at the executor */
     uint64_t page_began_ns;      /* when the last scan job went to the executor */
-    uint64_t pages_resume_ns;    /* when the pause between pages ends; 0: there is none */
+    uint64_t pages_resume_ns;    /* when the pause between scan jobs ends; 0: there is none */
     uint64_t throttled_until_ns; /* until this time, scans yield to throttled writers */
-    kvi_runs runs; /* known runs of deleted keys; each write and ingestion is noted there */
+    /* Known runs of deleted keys; each write and ingestion is reported to this cache. */
+    kvi_runs runs;
     uint32_t jobs; /* number of jobs that were submitted, and have not returned */
     bool closing;  /* reads and scans that are requested from now on are canceled */
     /* The next fields hold the results of other threads, and are protected by `lock`. */
@@ -93,7 +96,8 @@ typedef struct kvi_storage {
     kvi_list back;
     bool write_back, sync_back, ingest_back;
     int write_result, sync_result;
-    /** True if another thread has left a result. The owner reads this without the lock. */
+    /** True if another thread has stored the result of a write, sync or other job. The owner reads
+     *  this without the lock. */
     atomic_bool any_back;
     /* Set when a job, or a request without `for_client`, has completed. The node then recomputes
      * when its timers are due, and clears the flag. */
@@ -108,9 +112,9 @@ void kvi_storage_deinit(kvi_storage *s);
 void kvi_storage_read(kvi_storage *s, kvi_store_read *r);
 void kvi_storage_write(kvi_storage *s, kvi_store_write *w);
 void kvi_storage_sync(kvi_storage *s, kvi_store_sync *y);
-/** Like kvi_storage_sync(), but does not raise synced_seq, the node's watermark. The node uses this
- *  function to sync its stored record of watermarks (identity/watermarks.h). Only one such request
- *  may be pending. */
+/** Like kvi_storage_sync(), but does not raise synced_seq, the highest synced sequence number (the
+ *  node's watermark). The node uses this function to sync the record in which it stores watermarks
+ *  (identity/watermarks.h). Only one such request may be pending. */
 void kvi_storage_sync_unnoted(kvi_storage *s, kvi_store_sync *y);
 void kvi_storage_scan(kvi_storage *s, kvi_store_scan *c);
 void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
@@ -120,14 +124,16 @@ void kvi_storage_ingest(kvi_storage *s, kvi_store_ingest *g);
 KVI_NODISCARD static inline int kvi_storage_get(kvi_lsm *lsm, kvi_slice key, bool memory_only,
                                                 kvi_buf *out)
 {
-    /* Objects carry their own expiry, so read at INT64_MIN, where the engine expires nothing. */
+    /* Objects carry their own expiry, so read with the time INT64_MIN, at which the engine expires
+     * nothing. */
     kvi_lsm_get g = {key, KVI_LSM_SEQ_LATEST, INT64_MIN, memory_only};
 
     return kvi_lsm_get_copy(lsm, &g, out, NULL);
 }
 
-/** Calls `done` of the completed requests, and of some that complete during the call. Returns true
- *  if there were any. The main loop repeats the call until it returns false. */
+/** Runs the `done` callback of each completed request. It may also run those of requests that
+ *  complete during the call. Returns true if there were any. The main loop repeats the call until
+ *  it returns false. */
 bool kvi_storage_complete(kvi_storage *s);
 /** Starts one sync for the queued requests, unless a sync is running. Called at the end of an
  *  iteration of the main loop, so that the sync covers all writes of that iteration. */
@@ -186,8 +192,8 @@ static inline uint64_t kvi_storage_wait_ns(const kvi_storage *s, uint64_t now_ns
     return kvi_max_u64(kvi_storage_access_wait_ns(s, now_ns), kvi_storage_sync_wait_ns(s, now_ns));
 }
 
-/** These two functions implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve. With
- *  `offloads`, they use the last measurement and do not ask the file system. */
+/** These two functions implement kvi_cluster.disk_is_low and kvi_cluster.lends_reserve. If
+ *  s->offloads is set, they use the last measurement and do not ask the file system. */
 bool kvi_storage_disk_is_low(kvi_storage *s);
 bool kvi_storage_lends_reserve(kvi_storage *s);
 
@@ -195,7 +201,8 @@ bool kvi_storage_lends_reserve(kvi_storage *s);
 
 /** Submits waiting scan jobs to the executor, unless scans pause for throttled writers. */
 void kvi_storage_submit_pages(kvi_storage *s);
-/** Records that the engine throttles writers now, so that the pages of the next seconds pause. */
+/** Records that the engine throttles writers now, so that scans pause between their pages for the
+ *  next seconds. */
 void kvi_storage_note_throttling(kvi_storage *s);
 
 /* write.c, for storage.c */

@@ -22,8 +22,8 @@ static int take_seat(kvi_strong_bundle *b, kvi_strong *member)
     return KV_OK;
 }
 
-/* Empties the bundle, so that its members wait in the key's queue again. The caller ensures that no
- * proposal of the bundle can still take effect. */
+/* Empties the bundle (writes that are proposed together), so that these writes wait in the key's
+ * queue again. The caller ensures that no proposal of the bundle can still take effect. */
 static void release(kvi_strong_bundle *b)
 {
     for (size_t i = 0; i < kvi_strong_bundle_count(b); i++) {
@@ -56,11 +56,11 @@ int kvi_strong_bundle_begin(kvi_strong *s)
     return take_seat(s->bundle, s);
 }
 
-/* Returns true if a write may join a bundle. Three kinds of writes may not. A delete is excluded
- * because a full disk could refuse it along with the puts. A large put is excluded because
- * admission control handles it separately. A write with a context, or with a condition and
- * KV_RETURN_CURRENT, is excluded because it needs a stored version, and a bundle does not store its
- * intermediate results. */
+/* Returns true if a write may join a bundle: several writes of one key in a single Paxos proposal.
+ * Three kinds of writes may not. A delete is excluded because a full disk could refuse it along
+ * with the puts. A large put is excluded because admission control handles it separately. A write
+ * with a context, or with a condition and KV_RETURN_CURRENT, is excluded because it needs a stored
+ * version, and a bundle does not store its intermediate results. */
 static bool may_share(const kvi_strong *s)
 {
     const kvi_request *r = s->request;
@@ -69,8 +69,8 @@ static bool may_share(const kvi_strong *s)
            !(r->condition && kvi_strong_wants_current(s));
 }
 
-/* Returns true if the checks that the leader s has passed also hold for w: enough time is left, and
- * the clocks agree well enough for the time to live of w. */
+/* Returns true if the write w meets the checks that s, the leader of the bundle, has already
+ * passed: enough time is left, and the clocks agree well enough for the time to live of w. */
 static bool is_covered(const kvi_strong *w, const kvi_strong *s)
 {
     return w->deadline_ns >= s->deadline_ns && kvi_strong_now(s) < w->reserve_ns &&
@@ -197,8 +197,8 @@ void kvi_strong_bundle_sent(kvi_strong *s)
         if (seat->member && seat->member != s) {
             seat->member->first = s->first;
             seat->member->writer = s->writer;
-            /* If the member later proposes alone, it must outbid this ballot, as after a
-             * conflict. */
+            /* If this bundled request later makes a proposal of its own, it must outbid this
+             * ballot, as after a conflict. */
             seat->member->last = s->paxos.ballot.counter;
             seat->member->tries = 1;
             KVI_STRONG_STORY(seat->member, "an earlier request proposes it with its own");

@@ -24,10 +24,11 @@
 
 #include "cluster/strong/impl.h"
 
-#define KVI_STRONG_BUNDLE_MAX    512u /* most members of a bundle */
-#define KVI_STRONG_PROPOSALS_MAX 32u  /* members' results are kept for this many proposals */
+#define KVI_STRONG_BUNDLE_MAX    512u /* most writes that share one proposal */
+/* The results of the bundled writes are kept for this many proposals. */
+#define KVI_STRONG_PROPOSALS_MAX 32u
 
-/** The result that a member of the bundle gets if one particular proposal is decided. */
+/** The result that one write of the bundle gets if one particular proposal is decided. */
 typedef struct kvi_strong_verdict {
     uint64_t counter; /* the proposal's ballot counter, once it was sent */
     int64_t sum;      /* the result of an addition */
@@ -37,15 +38,18 @@ typedef struct kvi_strong_verdict {
 } kvi_strong_verdict;
 
 typedef struct kvi_strong_seat {
-    kvi_strong *member; /* NULL: the member has ended */
+    kvi_strong *member; /* the request in this seat of the bundle; NULL: it has ended */
     kvi_strong_verdict verdict;
 } kvi_strong_seat;
 
 typedef struct kvi_strong_bundle {
     kvi_strong *leader;
-    kvi_buf seats; /* kvi_strong_seat[], in the order in which the writes are applied */
-    kvi_buf sent;  /* for each pending proposal, a kvi_strong_verdict for each seat */
-    /** The new version's value; copied because a member may end before the proposal. */
+    /* A kvi_strong_seat for each write of the bundle, in the order in which the writes are
+     * applied. */
+    kvi_buf seats;
+    kvi_buf sent; /* for each pending proposal, one kvi_strong_verdict for each entry of `seats` */
+    /** The new version's value; copied because a bundled request may end before the proposal
+     *  does. */
     kvi_buf value;
 } kvi_strong_bundle;
 
@@ -59,31 +63,38 @@ static inline size_t kvi_strong_bundle_count(const kvi_strong_bundle *b)
     return b->seats.len / sizeof(kvi_strong_seat);
 }
 
-/** Returns seat i. The pointer is valid until another member joins. */
+/** Returns the entry (seat) of the bundle's i-th write. The pointer is valid until another write
+ *  joins the bundle. */
 static inline kvi_strong_seat *kvi_strong_bundle_seat(const kvi_strong_bundle *b, size_t i)
 {
     return (kvi_strong_seat *)(void *)b->seats.data + i;
 }
 
-/** Makes s the only member of its bundle. No proposal may be pending. KV_ENOMEM. */
+/** Starts a bundle (writes that are proposed together) with s as its only member. No proposal may
+ *  be pending. KV_ENOMEM. */
 int kvi_strong_bundle_begin(kvi_strong *s) KVI_NODISCARD;
-/** Extends the bundle of the leader s with the writes that are queued after s, in order, up to the
- *  first that cannot join. No proposal may be pending. If memory runs out, it adds fewer. */
+/** Adds the writes that are queued after s to the bundle that s leads. Adds them in order, and
+ *  stops at the first write that cannot join. No proposal may be pending. If memory runs out, it
+ *  adds fewer. */
 void kvi_strong_bundle_gather(kvi_strong *s);
-/** Reserves memory in b->sent for the members' results of the next proposal. KV_ENOMEM. */
+/** Reserves memory in b->sent for the results that the next proposal gives to the requests in the
+ *  bundle. KV_ENOMEM. */
 int kvi_strong_bundle_reserve(kvi_strong_bundle *b) KVI_NODISCARD;
-/** Saves the members' results, keyed by the ballot that the leader s is now proposing. */
+/** Saves the results of the bundled writes, keyed by the ballot with which s, the bundle's leader,
+ *  is now proposing them. */
 void kvi_strong_bundle_sent(kvi_strong *s);
-/** Looks up in the history of o which proposal of the bundle took effect, and restores the members'
- *  results (verdicts) for it. Returns false if those results are no longer kept. */
+/** Looks up in the history of o which proposal of the bundle took effect, and restores the results
+ *  (verdicts) that this proposal gives the bundled writes. Returns false if those results are no
+ *  longer kept. */
 bool kvi_strong_bundle_recall(kvi_strong *s, const kvi_object *o) KVI_NODISCARD;
 /** Takes a member other than the leader out of the bundle and the queue. The caller ends its
  *  request. */
 void kvi_strong_bundle_dismiss(kvi_strong *member);
-/** Called when the leader's request must end. The leader's job swaps requests with another member,
- *  and so keeps the proposal going. Returns false if no member can continue. */
+/** Called when the request that leads a bundle of writes must end. The leader's job swaps requests
+ *  with another job of the bundle, and so keeps the proposal going. Returns false if no request of
+ *  the bundle can continue. */
 bool kvi_strong_bundle_pass_lead(kvi_strong *s);
-/** Removes s from its bundle. If s is the leader, the other members return to the queue. */
+/** Removes s from its bundle. If s leads the bundle, the other writes return to the key's queue. */
 void kvi_strong_bundle_leave(kvi_strong *s);
 
 #endif

@@ -96,14 +96,15 @@ static const char *obstacle(const kvi_strong *s, const kvi_object *o, bool live,
 
 /* --- bundles ---------------------------------------------------------------------------------- */
 
-/** The state of the key after the members of a bundle that were applied so far. */
+/** The state of the key while a bundle (writes that are proposed together) is applied. It reflects
+ *  the writes applied so far. */
 typedef struct state {
     bool live;
-    kvi_slice value; /* borrowed from the version, a request or `number` */
+    kvi_slice value; /* borrowed from the register's version, from a request, or from `number` */
     int64_t expires_ms;
     kvi_number number;
     bool written;
-    size_t writer; /* index in the bundle of the last member that has written */
+    size_t writer; /* index in the bundle of the last request that has written */
 } state;
 
 static void apply(const kvi_strong *s, size_t i, state *key)
@@ -113,7 +114,8 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     bool adds = r->call == KVI_REQUEST_ADD, touches = r->call == KVI_REQUEST_TOUCH;
     kvi_strong_verdict *v = &seat->verdict;
 
-    /* A request with a context is alone in its bundle, so s->why is the result of its check. */
+    /* A request with a causal context is never bundled with others, so s->why is the result of
+     * checking that request's context. */
     *v = (kvi_strong_verdict){.outcome = KV_ECONFLICT,
                               .why = r->context.len > 0 ? s->why : unmet(r, key->live)};
     if (!v->why && adds) {
@@ -137,9 +139,9 @@ static void apply(const kvi_strong *s, size_t i, state *key)
     key->writer = i;
 }
 
-/* Replaces the version in o by the result of the bundle of s. Returns KVI_STRONG_WRITE, an error
- * code, or KVI_STRONG_ANSWER if all members are refused. live: the version in o, or NULL if the key
- * has no live value. */
+/* Replaces the version in o by the result of applying all writes in the bundle of s, which share
+ * one proposal. Returns KVI_STRONG_WRITE, an error code, or KVI_STRONG_ANSWER if all these writes
+ * are refused. live: the version in o, or NULL if the key has no live value. */
 static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, uint64_t counter)
 {
     kvi_sibling new = {.dot = {{s->writer, KVI_REGISTER_WRITE}, counter},
@@ -179,10 +181,10 @@ static int write_bundle(kvi_strong *s, kvi_object *o, const kvi_sibling *live, u
 
 /* --- decisions -------------------------------------------------------------------------------- */
 
-/* Returns the next step of a write whose condition has failed. An expired value is first replaced
- * by a tombstone, because the answer reports it as absent. If the write was already proposed, a
- * higher ballot must supersede that proposal (propose.c); for a key without a version, that ballot
- * proposes a tombstone. */
+/* Returns the next step of a write whose condition has failed. If the value has expired, it is
+ * replaced by a tombstone before the answer, because the answer reports the key as absent. If the
+ * write was already proposed, a higher ballot must supersede that proposal (propose.c); for a key
+ * without a version, that ballot proposes a tombstone. */
 static int conclude(const kvi_strong *s, kvi_object *o, bool expired, uint64_t counter)
 {
     if (expired || (s->first && !kvi_register_version(o)))
@@ -210,8 +212,8 @@ static int decide_write(kvi_strong *s, kvi_object *o, bool live, uint64_t counte
     return conclude(s, o, !live && !deleted, counter);
 }
 
-/* Returns true if a refresh should skip a version because the version is recent. The write of that
- * version may still be on the way to the replicas. */
+/* Returns true if a refresh (a repair of the key's replicas) should skip a version because the
+ * version is recent. The write of that version may still be on the way to the replicas. */
 static bool is_young(const kvi_strong *s, const kvi_sibling *version)
 {
     int64_t now = s->job.cluster->wall_ms;
@@ -266,7 +268,9 @@ static inline int seal(kvi_strong *s, const kvi_object *o, bool shows)
     kvi_slice physical =
         kvi_key_data_before(s->bytes + KVI_KEY_HEAD_MAX, s->key.len, s->space, s->token);
 
-    if (put && s->replaced) { /* never stored, so its context must match no version */
+    /* A later write replaced the put, which was never stored. So its context must match no
+     * version. */
+    if (put && s->replaced) {
         dot.actor.birth = KVI_REGISTER_PROMISED;
         dot.counter = s->begun;
     } else if (put) {
@@ -379,7 +383,8 @@ static void finish(kvi_strong *s, int err)
     if (request)
         kvi_request_finish(s->job.jobs, request, err);
     if (refresh) {
-        kvi_timers_invalidate(s->job.cluster); /* `done` may change when a timer is due */
+        /* The callback `done` may change the deadlines of timers. */
+        kvi_timers_invalidate(s->job.cluster);
         refresh->err = err;
         refresh->done(refresh);
     }
@@ -395,7 +400,8 @@ void kvi_strong_finish(kvi_strong *s, int err)
 
         if (member && member != s) {
             kvi_strong_bundle_dismiss(member);
-            finish(member, KV_EUNCERTAIN); /* reuses the leader's error message */
+            /* Keeps the error text that was set for the bundle's leader. */
+            finish(member, KV_EUNCERTAIN);
         }
     }
 }

@@ -19,7 +19,8 @@ static unsigned index_of(kvi_electorate *e, uint64_t node)
     return i;
 }
 
-/* Adds the primaries of `document`, which is the ring or its target, as group `at`. */
+/* Adds the partition's primaries to e, as its group of voters with index `at`. `document` is the
+ * current ring, or the target ring of its plan. */
 static void add_group(const kvi_cluster *cluster, const kvi_ring *document, uint32_t partition,
                       unsigned placement, kvi_electorate *e, unsigned at)
 {

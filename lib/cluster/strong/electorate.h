@@ -22,8 +22,9 @@ typedef struct kvi_electorate {
     uint64_t epoch; /* epoch of the ring document; 0: none */
     uint64_t nodes[KVI_RING_HOLDERS_MAX];
     unsigned count;
-    kvi_paxos_group groups[KVI_PAXOS_GROUPS]; /* the groups, in which bit i stands for nodes[i] */
-    unsigned living[KVI_PAXOS_GROUPS];        /* size of each group, without voters declared lost */
+    /* The groups that each need a quorum, in which bit i stands for nodes[i]. */
+    kvi_paxos_group groups[KVI_PAXOS_GROUPS];
+    unsigned living[KVI_PAXOS_GROUPS]; /* size of each group, without voters declared lost */
 } kvi_electorate;
 
 /** Finds the voters of a token. KV_ENOENT: the ring document known here lacks the keyspace.
@@ -31,13 +32,14 @@ typedef struct kvi_electorate {
 int kvi_electorate_find(const kvi_cluster *cluster, uint32_t space, uint64_t token,
                         kvi_electorate *out) KVI_NODISCARD;
 
-/** Raises the quorum of each group from a majority to all voters, except those declared lost. */
+/** Raises the quorum of each group of voters from a majority to all voters, except those declared
+ *  lost. */
 void kvi_electorate_need_all(kvi_electorate *e);
 
 bool kvi_electorate_equal(const kvi_electorate *a, const kvi_electorate *b);
 
-/** Returns true if a and b have a group in common, so that a quorum of one overlaps each quorum of
- *  the other. */
+/** Returns true if a and b have a group of voters in common, so that a quorum of one overlaps each
+ *  quorum of the other. */
 bool kvi_electorate_overlap(const kvi_electorate *a, const kvi_electorate *b);
 
 static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t voters)
@@ -45,8 +47,8 @@ static inline bool kvi_electorate_is_quorum(const kvi_electorate *e, uint32_t vo
     return kvi_paxos_is_quorum(e->groups, voters);
 }
 
-/** Returns the voters that could complete a quorum: the remaining members of each group in which
- *  `voters` is not a quorum yet. */
+/** Returns the voters that could complete a quorum: for each group of voters in which the bit set
+ *  `voters` is not a quorum yet, the members that are not in that set. */
 uint32_t kvi_electorate_wanted(const kvi_electorate *e, uint32_t voters);
 
 static inline uint32_t kvi_electorate_all(const kvi_electorate *e)

@@ -38,8 +38,8 @@ int kvi_strong_check_alive(const kvi_strong *s)
 void kvi_strong_need_all(kvi_strong *s)
 {
     bool in_round = kvi_strong_in_round(s);
-    /* kvi_node_reachable() pings an unknown voter as a side effect. Skip the voters that the round
-     * has asked, because the round pings them itself. */
+    /* kvi_node_reachable() pings an unknown voter as a side effect. Skip the voters that the
+     * current Paxos round has asked, because that round pings them itself. */
     uint32_t others = 0, skipped = in_round && s->restored == 0 ? s->asked : s->restored;
 
     for (uint32_t i = 0, left = kvi_electorate_all(&s->voters) & ~skipped; left; i++, left >>= 1)
@@ -69,8 +69,8 @@ static bool lacks_space(const kvi_strong *s, bool suspects)
 }
 
 /* Returns true if voters with a full disk may use their disk reserve for the current proposal. That
- * is allowed for a refresh of a moving key, and for a get or delete that is not proposing its own
- * write. */
+ * is allowed for a refresh (a new Paxos decision) of a key that moves to new owners, and for a get
+ * or delete that is not proposing its own write. */
 static bool may_insist(const kvi_strong *s)
 {
     if (s->state != KVI_STRONG_ACCEPTING)
@@ -90,12 +90,14 @@ static int unconfirmed(const kvi_strong *s, unsigned i)
 }
 
 /* Handles KV_ENOSPC from voter i. If no quorum is left, asks the voters to use their disk reserve,
- * or ends the job. A delete that proposes its tombstone keeps trying, because that frees space. */
+ * or ends the job. A delete that proposes its tombstone keeps trying, because the delete frees
+ * space. */
 static void take_full_disk(kvi_strong *s, unsigned i)
 {
     if (may_insist(s) && !s->insists && lacks_space(s, true)) {
         s->insists = true;
-        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING); /* ask again, and forget the refusals */
+        /* Resend the ACCEPTs, and forget the refusals. */
+        kvi_strong_begin_round(s, KVI_STRONG_ACCEPTING);
         return;
     }
     if (!lacks_space(s, false))

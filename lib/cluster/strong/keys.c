@@ -9,7 +9,9 @@
 #include "system/base/error.h"
 #include "system/base/number.h"
 
-#define IDLE_KEYS_PART 16u /* idle keys have at most 1 / IDLE_KEYS_PART of the memory budget */
+/* The cached state of keys without requests may take at most 1 / IDLE_KEYS_PART of the memory
+ * budget. */
+#define IDLE_KEYS_PART 16u
 
 static uint64_t hash_of(const kvi_strong *s)
 {
@@ -120,8 +122,9 @@ int kvi_strong_enter(kvi_strong *s)
 }
 
 /* Returns the waiting request that proposes next, normally the first. If the queue begins with
- * several unconditional writes, returns the last of those writes. It overwrites the others, and
- * inherits the earliest of their start times, because older requests get higher ballots. */
+ * several unconditional writes, returns the last of those writes. That last write supersedes the
+ * earlier ones, and inherits the earliest of their start times, because older requests get higher
+ * ballots. */
 static kvi_strong *next_writer(const kvi_strong_key *k)
 {
     kvi_strong *next = KVI_LIST_FIRST(&k->waiting, kvi_strong, waits);
@@ -154,9 +157,9 @@ void kvi_strong_leave(kvi_strong *s)
     if (!kvi_list_empty(&k->waiting)) {
         k->writer = next_writer(k);
         kvi_list_remove(&k->writer->waits);
-        /* The completion callbacks of a bundle often submit more additions. The next bundle waits
-         * for one iteration of the main loop to include them. Otherwise the additions would split
-         * into two alternating bundles. */
+        /* A bundle is a group of writes in one proposal. Its completion callbacks often submit more
+         * additions. The next bundle waits for one iteration of the main loop to include them.
+         * Otherwise the additions would split into two alternating bundles. */
         if (s->updates && k->writer->updates)
             k->writer->resume_ns = kvi_max_u64(k->writer->resume_ns, kvi_strong_now(s) + 1);
         kvi_job_wake(&k->writer->job, s->job.cluster->now_ns);
@@ -172,7 +175,7 @@ bool kvi_strong_recall(kvi_strong *s, kvi_paxos_ballot *promised, kvi_object *o)
 {
     kvi_strong_key *k = s->turn;
 
-    /* After a conflict, the cached write is stale. */
+    /* After a conflict with another proposer, this node's cached last write of the key is stale. */
     if (!s->request || !k || s->tries > 0 || s->crowd_ns)
         return false;
     /* An addition or a touch needs the value. If that is not cached, it must send a PREPARE. */
@@ -200,7 +203,8 @@ void kvi_strong_replace_waiting(const kvi_strong *s)
         if (w->space != s->space || !kvi_slice_eq(w->key, s->key))
             continue;
         w->replaced = true;
-        /* If s has learned its outcome without an ACCEPT, count the voters that had the version. */
+        /* If s has learned its outcome without an ACCEPT, the voters that already had the version
+         * count as having accepted it. */
         w->accepted = s->accepted ? s->accepted : s->agreed;
         w->durability = s->durability;
         kvi_job_wake(&w->job, kvi_strong_now(s));

@@ -9,8 +9,8 @@
 #include "cluster/strong/impl.h"
 #include "system/base/error.h"
 
-/* The rounds that a proposal must have time for. If the ring changes, it takes three: ACCEPT,
- * PREPARE and a second ACCEPT. The fourth is a margin. */
+/* A proposal needs enough time left for this many rounds of messages. If the ring changes, it takes
+ * three rounds: ACCEPT, PREPARE and a second ACCEPT. The fourth is a margin. */
 #define OUTCOME_ROUNDS 4u
 #define GIVE_WAY_PART  4u /* a write waits for a congested link for a quarter of its timeout */
 
@@ -30,7 +30,8 @@ int kvi_strong_check_time(const kvi_strong *s)
     if (!s->request || is_get(s) || s->first ||
         (kvi_strong_now(s) < s->reserve_ns && !kvi_strong_crowd_is_late(s)))
         return KV_OK;
-    /* KV_EBUSY promises that nothing was sent, so it is wrong once there has been an ACCEPT. */
+    /* KV_EBUSY promises that the write was never sent. So return it only if no Paxos ACCEPT was
+     * sent (s->last == 0). */
     return kvi_error_set(s->last == 0 && is_busy(s) ? KV_EBUSY : KV_EUNAVAILABLE,
                          "cannot write the key in time: other writers of it were ahead, or its "
                          "replicas answered late; nothing was written");

@@ -5,7 +5,8 @@
 #include "cluster/strong/impl.h"
 
 #define BUSY_PART    3u /* a get waits for a busy voter for a third of its remaining time */
-#define RIVAL_ROUNDS 4u /* a refresh backs off for up to this many durations of its failed round */
+/* After a failed Paxos round, a refresh waits up to this many times the round's duration. */
+#define RIVAL_ROUNDS 4u
 
 static const kvi_backoff BACKOFF = {.first_ns = KVI_STRONG_PAUSE_NS,
                                     .max_ns = KVI_STRONG_PAUSE_MAX_NS};
@@ -31,9 +32,11 @@ void kvi_strong_back_off(kvi_strong *s)
         longest = kvi_max_u64(longest, 2 * kvi_strong_votes_ns(s));
     else if (pauses == 0)
         longest = 0;
-    if (s->refresh && !s->refresh->moves) /* keeps two refreshes from outbidding each other */
+    /* Keeps two repairs of one register from outbidding each other. */
+    if (s->refresh && !s->refresh->moves)
         longest = kvi_max_u64(longest, RIVAL_ROUNDS * (cluster->now_ns - s->round_ns));
-    if (s->first && cluster->now_ns < s->deadline_ns) /* leaves time to learn the outcome */
+    /* A proposal was sent: leave time to learn its outcome. */
+    if (s->first && cluster->now_ns < s->deadline_ns)
         longest = kvi_min_u64(longest, (s->deadline_ns - cluster->now_ns) / 4);
     s->reads_first = s->request && (pauses > 0 || crowd_ns) && s->reads >= KVI_STRONG_READS;
     kvi_strong_retry_at(s, 0);
@@ -102,7 +105,7 @@ void kvi_strong_fetch_version(kvi_strong *s)
 {
     if (s->state == KVI_STRONG_READING && s->request && s->top.counter > 0 && s->version.len == 0 &&
         kvi_electorate_is_quorum(&s->voters, s->agreed) && !awaits_version(s))
-        kvi_strong_begin_read(s); /* in a repeated read, all voters send their versions */
+        kvi_strong_begin_read(s); /* read again; this time all voters send their versions */
 }
 
 /* If a missing answer may be waiting in a long queue, returns when to check again; otherwise 0. A
@@ -124,9 +127,9 @@ static uint64_t queued_ns(const kvi_strong *s)
     return next;
 }
 
-/* Returns until when a refresh waits for the outstanding answers to a refused PREPARE; 0: no wait.
- * A refresh is not urgent, and those answers carry a large version, which a retry would request
- * again. */
+/* A refresh repairs a key by deciding its newest version again. After its PREPARE was refused, it
+ * waits for the outstanding answers. Returns when that wait ends; 0: no wait. A refresh is not
+ * urgent, and those answers carry a large version, which a retry would request again. */
 static uint64_t promises_ns(const kvi_strong *s)
 {
     uint64_t until_ns = 0;
@@ -141,8 +144,8 @@ static uint64_t promises_ns(const kvi_strong *s)
     return until_ns;
 }
 
-/* Returns true if a get should read again instead of interrupting a writer. Returns false while a
- * link has a long queue, which more reads would lengthen. */
+/* Returns true if a get should read again instead of starting a Paxos round, which would interrupt
+ * a writer. Returns false while a link has a long queue, which more reads would lengthen. */
 static bool is_patient(const kvi_strong *s)
 {
     return s->request && s->request->flags & KVI_STRONG_PATIENT &&

@@ -25,9 +25,10 @@
 
 /* --- the quorum ------------------------------------------------------------------------------- */
 
-/* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h). A pending
- * write continues only if the new quorums intersect the quorums of the voters that the write was
- * proposed to. Otherwise no promise could keep the earlier proposal from being decided. */
+/* Unlike in CASPaxos (section 2.3), the voters change by joint quorums (electorate.h). Suppose that
+ * a write was proposed to the old voters. It continues only if every quorum of the new voters
+ * intersects every quorum of the old ones. Otherwise no promise could keep the earlier proposal
+ * from being decided. */
 int kvi_strong_find_voters(kvi_strong *s)
 {
     int err = kvi_electorate_find(s->job.cluster, s->space, s->token, &s->voters);
@@ -60,13 +61,14 @@ void kvi_strong_follow_voters(kvi_strong *s)
         for (unsigned i = 0; i < s->voters.count; i++) /* resend now: voters refuse the old epoch */
             s->voter[i].resend.due_ns = 0;
     }
-    if (s->restarts != c->restarts) /* a voter may have lost its promise by restoring a backup */
+    /* A voter may have lost its promise because it was restored from a backup. */
+    if (s->restarts != c->restarts)
         kvi_strong_retry_at(s, 0);
 }
 
-/* Unlike in CASPaxos, a voter may have forgotten its votes, if it was restored from a backup. Its
- * vote counts only if the quorum is all voters, because that quorum includes any voter that has the
- * decided version. */
+/* Unlike in CASPaxos, a voter may have forgotten its votes, if it was restored from a backup. The
+ * vote of such a voter counts only if the attempt requires all voters as its quorum, because that
+ * quorum includes any voter that has the decided version. */
 bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     s->removed = kvi_max_u64(s->removed, kvi_removals_reported(a->epoch));
@@ -82,8 +84,8 @@ bool kvi_strong_admit_vote(kvi_strong *s, unsigned i, const kvi_wire_register_an
 /* --- step 5: the change ----------------------------------------------------------------------- */
 
 /* Returns true if the history of o has every write since the job's first proposal, even though a
- * tombstone collection may have run. This relies on the voters' reports of removed registers, which
- * are valid only while the ring stays the same. */
+ * tombstone collection may have run. This relies on what the voters report about removed registers.
+ * These reports are valid only while the ring stays the same. */
 static bool is_complete(const kvi_strong *s, const kvi_object *o)
 {
     return s->removed < s->first && s->first_epoch == s->voters.epoch && kvi_register_is_uncut(o);
@@ -93,8 +95,8 @@ static bool is_complete(const kvi_strong *s, const kvi_object *o)
  *
  * Unlike in CASPaxos, the proposer retries after a refused ACCEPT, although another proposer may
  * have built on that version. Each version carries its history (replica/stored/register.h), and the
- * request is applied again only if the history proves the write absent. So a write takes effect at
- * most once.
+ * request is applied again only if the history proves that the write has not taken effect. So a
+ * write takes effect at most once.
  *
  * Unlike in CASPaxos, a request that changes nothing sends no ACCEPT if a quorum has accepted the
  * version with one ballot, because that version is decided. The exception is a refused write whose
@@ -108,7 +110,8 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
 
     s->own = false;
     s->outcome = KV_OK;
-    /* A read that shows only ballots below s->first tells nothing about the proposal's outcome. */
+    /* A read that shows only ballots below s->first, the first ballot of this job's write, tells
+     * nothing about that write's outcome. */
     if (s->first && counter > s->first)
         found = kvi_register_find(o, s->writer, s->first, counter);
     if (found == KVI_REGISTER_FORGOTTEN && !is_complete(s, o))
@@ -128,13 +131,16 @@ static int apply_once(kvi_strong *s, bool settled, uint64_t counter)
     return next;
 }
 
-/* Proposes paxos.value. If that is the job's own write, any later error means KV_EUNCERTAIN. */
+/* Proposes paxos.value. If that is the job's own write, any later error is reported as
+ * KV_EUNCERTAIN, because the write may still take effect. */
 static void send_accept(kvi_strong *s)
 {
     (void)!kvi_paxos_propose(&s->paxos); /* cannot fail: this is the attempt's first ACCEPT */
     s->accepted = 0;
     s->durability = KV_DISK;
-    if (s->turn) /* invalidate the cached promise: a ballot may carry only one version */
+    /* Invalidate the cached Paxos promise, because only one version may be proposed with a
+     * ballot. */
+    if (s->turn)
         s->turn->epoch = 0;
     if (s->own) {
         s->first_epoch = s->first ? s->first_epoch : s->voters.epoch;
@@ -168,7 +174,8 @@ void kvi_strong_change(kvi_strong *s, kvi_slice encoded, bool settled)
     if (err) {
         kvi_strong_finish(s, err);
     } else if (next == KVI_STRONG_ANSWER) {
-        s->accepted = 0; /* so the result counts s->agreed, the voters that have this version */
+        /* The result then counts the voters in s->agreed, which have this version. */
+        s->accepted = 0;
         kvi_strong_answer(s, encoded);
     } else if (promised) {
         send_accept(s);
@@ -189,9 +196,9 @@ static bool is_timeless(const kvi_object *o)
     return version && (version->flags & KVI_SIBLING_TOMBSTONE || version->expires_ms == 0);
 }
 
-/* Skips PREPARE, as section 2.2.1 of the CASPaxos paper allows: by accepting the last version of
- * this node, a quorum has promised this node the next ballot. Returns false if the voters have to
- * be asked.
+/* Skips PREPARE, as section 2.2.1 of the CASPaxos paper allows: by accepting the last version that
+ * this node proposed, a quorum has promised this node the next ballot. Returns false if the voters
+ * have to be asked.
  *
  * Unlike in CASPaxos, a failed condition is answered from the cached version without a message,
  * provided that the version was proposed after the request began. Such a version was current at
@@ -212,7 +219,9 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
         return false;
     }
     if (kvi_strong_now(s) - s->turn->round_ns >= KVI_STRONG_PROMISE_NS)
-        return false; /* the history may drop so old a ballot before the outcome is known */
+        /* The promise is too old: its ballot could leave the register's history before the outcome
+         * is known. */
+        return false;
     (void)!kvi_paxos_begin_promised(&s->paxos, promised);
     s->recalled = kvi_object_encode(&s->object, &s->paxos.value) == KV_OK;
     if (s->recalled)
@@ -223,8 +232,8 @@ static bool use_last_write(kvi_strong *s, kvi_paxos_ballot promised)
 /* Unlike in CASPaxos, the proposer does not persist its ballot counter. If the proposer knows no
  * ballot, the voters choose one (paxos/proposer.h). No ballot gets two versions, because a voter
  * promises each ballot once. A restored voter could repeat a promise, so the proposer id s->writer
- * changes whenever a member restarts. A write that was already proposed keeps its id, which it
- * needs to find itself in the history, and only raises its counter. */
+ * changes whenever a member restarts. A write that was already proposed keeps its proposer id and
+ * only raises its counter, because that id identifies the write in the register's history. */
 void kvi_strong_begin_attempt(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -251,9 +260,10 @@ void kvi_strong_begin_attempt(kvi_strong *s)
 
 /* --- steps 4 and 7: the answers --------------------------------------------------------------- */
 
-/* Unlike in CASPaxos, deleted registers are removed when a generation begins (tombstones/gc.h). A
- * voter that is still in the earlier generation may show an old version, which would win because
- * the others show none. So the promise and the version of such a voter are ignored. */
+/* Unlike in CASPaxos, deleted registers are removed when a new tombstone generation begins
+ * (tombstones/gc.h). A voter that is still in the earlier generation may show an old version, which
+ * would win because the others show none. So the promise and the version of such a voter are
+ * ignored. */
 static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
 {
     uint64_t theirs = answer->ballot.counter >> KVI_REGISTER_GENERATION_BITS;
@@ -262,7 +272,8 @@ static void drop_older_generation(kvi_strong *s, kvi_paxos_answer *answer)
     if (s->state != KVI_STRONG_PREPARING || !s->paxos.open || !answer->granted)
         return;
     if (theirs > chosen) {
-        /* Discard the versions shown so far, and their promises, which must not count alone. */
+        /* Discard the versions that voters have reported so far. Discard these voters' promises
+         * too, because a promise must not count without its version. */
         s->paxos.refused |= s->paxos.granted;
         s->paxos.granted = 0;
         s->paxos.top = (kvi_paxos_ballot){0, 0};
@@ -293,14 +304,16 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
         kvi_strong_change(s, kvi_buf_slice(&s->paxos.value), s->paxos.settled && s->request);
     } else if (next == KVI_PAXOS_DONE) { /* a quorum has accepted */
         kvi_strong_remember(s, s->paxos.ballot, &s->object);
-    } else if (next != KVI_PAXOS_WAIT) { /* the refusals leave no quorum */
+    } else if (next != KVI_PAXOS_WAIT) {
+        /* So many voters have refused that no quorum is possible. */
         kvi_strong_back_off(s);
     }
     return next == KVI_PAXOS_DONE;
 }
 
 /* Unlike in CASPaxos, a read asks for no promise. A version that a quorum has accepted with the
- * same ballot is decided. No newer version was decided before the read, because quorums overlap. */
+ * same ballot is decided. Because quorums overlap, no newer version can have been decided before
+ * the read. */
 void kvi_strong_take_answer(kvi_strong *s, unsigned i, const kvi_wire_register_answer *a)
 {
     if (!kvi_strong_admit_vote(s, i, a))
@@ -334,8 +347,8 @@ void kvi_strong_regain(kvi_strong *s)
         s->answered |= UINT32_C(1) << own;
         (void)kvi_strong_tally(s, own, &promise);
     } else if (s->restored) {
-        /* Retry with all voters as the quorum, so that restored voters count. No voter can be left
-         * out: one that refused may have the only copy of the decided version. */
+        /* Retry with all voters as the quorum, so that voters restored from a backup count. No
+         * voter can be left out: one that refused may have the only copy of the decided version. */
         s->needs_all = true;
         kvi_strong_retry_at(s, 0);
     }

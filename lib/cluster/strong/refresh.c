@@ -1,6 +1,7 @@
 /*
- * The repair of a register; see strong.h. A refresh proposes the newest version unchanged, by the
- * steps of propose.c, and then waits for the voters beyond the quorum.
+ * The repair of a Paxos register, called a refresh; see strong.h. A refresh proposes the newest
+ * version unchanged, by the steps of propose.c, and then waits for the remaining voters too, not
+ * only for a quorum.
  */
 #include "cluster/replica/register_copy.h"
 #include "cluster/strong/impl.h"
@@ -24,8 +25,8 @@ static int give_copy(kvi_strong *s)
     return err;
 }
 
-/* Ends the refresh of a key that changes owners, if the reads show that a quorum has the newest
- * version, so that no proposal is needed. Returns whether the refresh has ended. */
+/* Ends the refresh (repair) of a key that changes owners, if the reads show that a quorum has the
+ * newest version. No proposal is needed then. Returns whether the refresh has ended. */
 static bool end_move(kvi_strong *s)
 {
     const kvi_cluster *c = s->job.cluster;
@@ -65,7 +66,9 @@ static void take_vote(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     uint32_t bit = UINT32_C(1) << i;
 
     if (!a->granted && s->state == KVI_STRONG_ACCEPTING && !s->refresh->moves &&
-        !s->refresh->regains) { /* outbid even a restored voter, although its vote does not count */
+        /* Choose a higher ballot even if a restored voter, whose vote does not count, has
+         * refused. */
+        !s->refresh->regains) {
         s->paxos.highest = kvi_max_u64(s->paxos.highest, a->seen_counter);
         s->left_behind = true;
     }

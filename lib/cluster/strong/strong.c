@@ -7,7 +7,8 @@
 #include "cluster/vclock/hlc.h"
 #include "system/base/error.h"
 
-#define CLOCK_POLL_NS (5 * KVI_MS_NS) /* pause between checks whether the time is known */
+/* Pause between checks whether this node has learnt the other members' time. */
+#define CLOCK_POLL_NS (5 * KVI_MS_NS)
 
 /* --- attempts --------------------------------------------------------------------------------- */
 
@@ -49,8 +50,8 @@ static int check_size(kvi_strong *s)
     return err;
 }
 
-/* Returns true if the voters may omit an expired value. The refresh of a moving key needs the
- * value, because it may copy the register. */
+/* Returns true if the voters may omit an expired value. A refresh (a repair by Paxos) of a key that
+ * moves to new owners needs the value, because it may copy the key's register. */
 static bool omits_expired(const kvi_strong *s)
 {
     return s->request ? (s->request->flags & KVI_STRONG_MAY_HAVE_EXPIRED) != 0 : !s->refresh->moves;
@@ -149,8 +150,8 @@ static void hand_over(kvi_strong *s)
     s->job.jobs->former_id = 0;
 }
 
-/* Returns when a waiting job continues. KVI_NEVER: it waits for a ring change, or to reach the head
- * of its key's queue. */
+/* Returns the time at which a waiting job continues. KVI_NEVER: it waits for a ring change, or to
+ * reach the head of its key's queue. */
 static uint64_t resumes_at(const kvi_strong *s)
 {
     if (s->state == KVI_STRONG_LINGERING)
@@ -160,9 +161,9 @@ static uint64_t resumes_at(const kvi_strong *s)
     return s->resume_ns;
 }
 
-/* Returns true if s should let the other due jobs run first. An addition or a touch does so once,
- * when it reaches the head of its key's queue. Other writes of the key can then join its bundle,
- * and share its proposal. */
+/* Returns true if s should let the other due jobs run first. A counter addition or a touch (a
+ * change of the expiry) does so once, when it reaches the head of its key's queue. Other writes of
+ * the key can then share its Paxos proposal. */
 static bool yields(kvi_strong *s)
 {
     if (!s->updates || s->yielded)
@@ -186,13 +187,14 @@ static void run_waiting(kvi_strong *s)
         kvi_strong_finish(s, kvi_cluster_no_space_error(cluster, s->space));
         return;
     }
-    /* A request that began before this node had a ring may be for a keyspace of another mode. */
+    /* A request that began before this node had a ring may be for a keyspace that is not strong. */
     if (s->request && !kvi_cluster_is_strong(cluster, s->space)) {
         hand_over(s);
         return;
     }
     if (s->request && s->reads >= KVI_STRONG_READS && cluster->role == KV_ROLE_READER) {
-        s->request->needs_proxy = true; /* a read-only client may not propose */
+        /* A read-only client may not run Paxos, so a replica must run the get. */
+        s->request->needs_proxy = true;
         hand_over(s);
         return;
     }
@@ -200,7 +202,7 @@ static void run_waiting(kvi_strong *s)
     /* The options are checked only now that the keyspace is known to be strong. */
     if (s->request)
         err = kvi_strong_check(s->request);
-    /* A request that must propose joins the key's queue. */
+    /* A request that needs a Paxos proposal, not just a read, joins the key's queue. */
     if (!err && s->reads >= KVI_STRONG_READS && !s->turn)
         err = kvi_strong_enter(s);
     if (err && err != KVI_PENDING)
@@ -215,8 +217,8 @@ static bool has_ended(const kvi_strong *s)
     return !s->request && !s->refresh;
 }
 
-/* Answers a write that a later write of this node has overwritten in the queue. The answer has no
- * version. */
+/* Answers a write that was superseded, while it was queued, by a later write of this node. The
+ * answer has no version. */
 static void answer_replaced(kvi_strong *s)
 {
     KVI_STRONG_STORY(s, "a later write has replaced it");

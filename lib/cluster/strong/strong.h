@@ -10,7 +10,8 @@
  *
  * 1. A get ends after one round trip if a majority has accepted the same version. Otherwise it
  *    completes the write in progress first, by proposing its version again. That interrupts the
- *    writer. So a get with KVI_STRONG_PATIENT uses all its reads first, even if a voter is late.
+ *    writer. So a get with KVI_STRONG_PATIENT first uses all its permitted read rounds, even if a
+ *    voter is late.
  * 2. This node queues all requests that propose a version of one key (keys.c), including gets that
  *    replace an expired value. So this node's entry in a version's history either belongs to the
  *    request at the head of the queue, or predates that request's first proposal. By accepting a
@@ -67,11 +68,11 @@
  * 13. If voters with full disks leave the refresh of a moving key without a quorum, the refresh
  *     asks the old owners to use their reserve of disk space. So a full cluster can grow, and the
  *     reserve is used only for the few keys whose last write was left undecided.
- * 14. A request is in a crowd if its voters are far and it is interrupted twice, or if another
- *     request for its key has just been in a crowd. Its pauses and the time reserved for learning
- *     its outcome are then measured in rounds, and its ballots are chosen so that some proposal is
- *     decided every few rounds (crowd.c). Each decided version tells all interrupted writers their
- *     outcome.
+ * 14. A request is in a *crowd* (contention over a long distance) if its voters are far and it is
+ *     interrupted twice, or if another request for its key has just been in a crowd. Its pauses and
+ *     the time reserved for learning its outcome are then measured in rounds, and its ballots are
+ *     chosen so that some proposal is decided every few rounds (crowd.c). Each decided version
+ *     tells all interrupted writers their outcome.
  * 15. Before a get or a delete can answer, it may have to propose a version again, and a replica
  *     with a full disk may lack that version. If no quorum can be reached without that replica, the
  *     request asks the replica to use its disk reserve. If the replica still refuses, and the
@@ -91,7 +92,7 @@
  *    updates and puts that wait after it into a bundle (bundle.h). It applies them in order, and
  *    proposes the result as one version. So one round serves them all, and they take effect
  *    together, once or not at all. A member whose condition fails is answered with the others, once
- *    the version is decided. An update that is refused itself takes no members.
+ *    the version is decided. If the update at the head is itself refused, it forms no bundle.
  * 20. A write is decided without its slowest voter, so the queue of that link could grow without
  *     bound. To prevent that, a new write waits briefly while the link to a voter is jammed
  *     (jobs/peer.h). The delay makes admission control accept fewer requests.
@@ -127,21 +128,26 @@
 #define KVI_STRONG_PAUSE_NS      KVI_MS_NS /* first backoff after a conflict; it doubles */
 #define KVI_STRONG_PAUSE_MAX_NS  (256 * KVI_MS_NS)
 #define KVI_STRONG_RESEND_MAX_NS (64 * KVI_REQUEST_RESEND_NS) /* longest pause before a resend */
-/* A retry skips one ballot per millisecond of its request's age, up to this many. */
+/* A retry raises its Paxos ballot by one per millisecond of its request's age, up to this limit. */
 #define KVI_STRONG_SKIP_MAX      4096u
-/** This much of a timeout, but at most a quarter, is reserved for learning a write's outcome. */
+/** The part of a write's timeout that is reserved for learning its outcome. At most a quarter of
+ *  the timeout is reserved. */
 #define KVI_STRONG_RESERVE_NS    (2 * KVI_SECOND_NS)
-#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS) /* from this round trip on, a voter is distant */
+/* A voter with at least this round-trip time counts as distant. */
+#define KVI_STRONG_FAR_NS        (10 * KVI_MS_NS)
 /* For this long after a write, the same node's next write of the key can skip PREPARE. */
 #define KVI_STRONG_PROMISE_NS    (5 * KVI_SECOND_NS)
 /* Pause before a voter that could not vote is asked again. */
 #define KVI_STRONG_REFUSED_NS    (10 * KVI_MS_NS)
 #define KVI_STRONG_LATE_NS       (10 * KVI_MS_NS) /* least wait for other voters after a quorum */
-/* How long a refresh waits for the remaining voters after a quorum has accepted. */
+/* How long a refresh (the Paxos repair of a key) waits for the remaining voters after a quorum has
+ * accepted. */
 #define KVI_STRONG_LINGER_NS     (500 * KVI_MS_NS)
-#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS) /* timeout of a refresh */
-#define KVI_STRONG_LONG_BYTES    (8u << 10)          /* a version this long is costly to resend */
-#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)   /* cache of the last writes of idle keys */
+/* Timeout of a refresh, the Paxos repair of a key. */
+#define KVI_STRONG_REFRESH_NS    (5 * KVI_SECOND_NS)
+#define KVI_STRONG_LONG_BYTES    (8u << 10) /* a version this long is costly to resend */
+/* Size of the cache of the last writes to keys without a request. */
+#define KVI_STRONG_KEYS_BYTES    ((size_t)4 << 20)
 
 static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <= KVI_REGISTER_KEEP_MS / 2,
               "a history still has every write since the promise, even if clocks differ");
@@ -149,7 +155,7 @@ static_assert(KVI_STRONG_PROMISE_NS / KVI_MS_NS + KV_TIMEOUT_DEFAULT_MS <= KVI_R
 /** This node as a proposer: the keys that it writes or has written (keys.c). */
 typedef struct kvi_strong_proposer {
     kvi_jobs *jobs;
-    kvi_map keys;      /* kvi_strong_key by the hash of the key */
+    kvi_map keys;      /* maps the hash of a key to its kvi_strong_key */
     kvi_list idle;     /* the keys that have no request in progress, least recently used first */
     size_t idle_bytes; /* memory of the idle keys */
 } kvi_strong_proposer;
@@ -158,7 +164,7 @@ void kvi_strong_proposer_init(kvi_strong_proposer *proposer, kvi_jobs *jobs);
 /** Frees the memory of the proposer. No request may be in progress. */
 void kvi_strong_proposer_deinit(kvi_strong_proposer *proposer);
 
-/** Checks the options of a request. KV_EINVAL. */
+/** Checks the options of a request to a strong keyspace. Fails with KV_EINVAL. */
 int kvi_strong_check(const kvi_request *request) KVI_NODISCARD;
 /** Starts a request. On failure nothing has begun. */
 int kvi_strong_begin(kvi_strong_proposer *proposer, kvi_request *request) KVI_NODISCARD;

@@ -22,12 +22,13 @@
 #define KVI_CONTEXT_VERSION 1u
 #define KVI_CONTEXT_MAC_LEN 16u
 
-/* Maximum length of a context with this many actors, and of any context. */
+/* Maximum length of a causal context with this many actors, and of any causal context. */
 #define KVI_CONTEXT_LEN_OF(actors) \
     (1u + KVI_VARINT32_MAX + (size_t)(actors) * (8u + 2 * KVI_VARINT64_MAX) + KVI_CONTEXT_MAC_LEN)
 #define KVI_CONTEXT_LEN_MAX KVI_CONTEXT_LEN_OF(KVI_VV_ACTORS_MAX)
 
-/** Appends a context with `seen`, bound to the physical key. KV_ENOMEM: out is unchanged. */
+/** Appends to out a causal context that holds the version vector `seen`, and is valid only for this
+ *  physical key. KV_ENOMEM: out is unchanged. */
 int kvi_context_seal(const kvi_vv *seen, const uint64_t secret[2], kvi_slice key, kvi_buf *out)
     KVI_NODISCARD;
 

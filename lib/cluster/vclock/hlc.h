@@ -55,13 +55,13 @@ uint64_t kvi_hlc_next(kvi_hlc *h, int64_t wall_ms);
  *  has to win over such a stamp uses kvi_hlc_stamp_after(). */
 bool kvi_hlc_observe(kvi_hlc *h, uint64_t stamp, int64_t wall_ms) KVI_NODISCARD;
 
-/** Sets *next to the successor of a stamp that kvi_hlc_observe() has ignored. Any node may issue
- *  the same successor again, so the writer must use a separate actor for it. KV_ECONFLICT: there is
- *  no higher stamp. */
+/** Sets *next to the successor of a timestamp that kvi_hlc_observe() has ignored. Any node may
+ *  issue the same successor again, so the writer must use a separate actor for it. KV_ECONFLICT:
+ *  there is no higher stamp. */
 int kvi_hlc_stamp_after(uint64_t stamp, uint64_t *next) KVI_NODISCARD;
 
-/** Returns true if the stamp is not 0 and a higher one exists. Callers reject data with any other
- *  stamp, because no clock has issued it. */
+/** Returns true if the stamp is not 0 and is below the highest possible time. Callers reject data
+ *  with any other stamp, because no clock has issued it. */
 static inline bool kvi_hlc_is_stamp(uint64_t stamp)
 {
     return stamp > 0 && kvi_hlc_ms(stamp) < KVI_HLC_MS_MAX;

@@ -14,7 +14,7 @@
 /* The next dot in a merge of both objects' sorted siblings. */
 typedef struct step {
     int side;                /* <0: only in `into`, 0: in both, >0: only in `from` */
-    const kvi_sibling *s;    /* the sibling; that of `into` if both have it */
+    const kvi_sibling *s;    /* the sibling; if both objects have it, the one in `into` */
     const kvi_sibling *twin; /* the sibling of `from` if both have it, otherwise equal to s */
 } step;
 
@@ -36,7 +36,8 @@ static inline bool next_step(const kvi_object *into, const kvi_object *from, uin
     return true;
 }
 
-/* Returns whether the sibling of t survives, and adds the result bits that follow from it. */
+/* Returns whether the sibling at merge step t survives the merge, and adds the resulting
+ * kvi_object_merged bits to *merged. */
 static inline bool survives(const kvi_object *into, const kvi_object *from, const step *t,
                             unsigned *merged)
 {
@@ -74,7 +75,8 @@ static unsigned compare_seen(const kvi_object *into, const kvi_object *from)
     }
 }
 
-/* Copies the survivors to out in order. out is empty and has space for them. */
+/* Copies the siblings that survive the merge to out, in order. out is empty and has space for
+ * them. */
 static void collect(const kvi_object *into, const kvi_object *from, kvi_object *out)
 {
     unsigned merged = 0;
@@ -140,7 +142,8 @@ static int merge_siblings(kvi_object *into, const kvi_object *from, unsigned *ou
             return err;
         count += survives(into, from, &t, &merged);
     }
-    if (merged & KVI_MERGE_GAINED) /* unless `into` is ahead, the result equals `from` */
+    /* The result equals `from`, unless `into` has something that `from` lacks. */
+    if (merged & KVI_MERGE_GAINED)
         err = merged & KVI_MERGE_AHEAD ? combine(into, from, count) : kvi_object_copy(into, from);
     if (!err)
         *out = merged;

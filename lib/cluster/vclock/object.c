@@ -99,8 +99,8 @@ static uint32_t count_uncovered(const kvi_object *o, const kvi_vv *context)
     return count;
 }
 
-/* Reserves memory for the result of a put. is_new: the actor of its dot is in neither o->seen nor
- * the context. */
+/* Reserves memory for the result of a put. is_new says that the actor of the put's dot is in
+ * neither o->seen nor the context. */
 static int reserve_for_put(kvi_object *o, const kvi_vv *context, bool is_new)
 {
     size_t actors = o->seen.count, kept = count_uncovered(o, context);
@@ -160,7 +160,8 @@ void kvi_object_prune_actors(kvi_object *o)
 {
     uint32_t kept = 0;
 
-    /* An object without siblings keeps its actors, because an empty object counts as no object. */
+    /* An object without siblings keeps the actors in its version vector. Otherwise it would become
+     * empty, and count as absent. */
     if (o->count == 0)
         return;
     for (uint32_t i = 0; i < o->seen.count; i++)

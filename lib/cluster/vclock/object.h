@@ -33,15 +33,16 @@
 /* Maximum number of siblings in a decoded object, and in the result of a merge. */
 #define KVI_OBJECT_SIBLINGS_MAX 4096u
 
-/* Set in the actor's `birth` of a last-write-wins dot, if the version is the tombstone that has
- * replaced an expired value (kvi_object_strip()). No real birth number reaches this bit. */
+/* A flag in the field actor.birth of a last-write-wins dot. It marks a tombstone that has replaced
+ * an expired value (kvi_object_strip()). Real values of `birth` never use this bit. */
 #define KVI_BIRTH_STRIPPED (UINT64_C(1) << 63)
 
 typedef struct kvi_sibling {
     kvi_dot dot;
     uint8_t flags;      /* enum kvi_sibling_flag */
     int64_t expires_ms; /* wall clock; 0: never; not negative */
-    /* The wall clock of the write's origin; used only for display and for tombstone collection. */
+    /* The wall clock time at the node where the write began; used only for display and for
+     * tombstone collection. */
     int64_t written_ms;
     kvi_slice value; /* borrowed; empty for a tombstone */
 } kvi_sibling;
@@ -136,9 +137,10 @@ enum kvi_object_merged {
 };
 
 /** Merges `from` into `into`, which then contains everything that both knew. Commutative,
- *  associative and idempotent. `into` afterwards also refers to values of `from`. *out: enum
- *  kvi_object_merged. KV_ECORRUPT: only one of the two objects is last-write-wins, or a dot has two
- *  different contents. KV_ENOMEM, KV_ETOOBIG (actors, siblings). */
+ *  associative and idempotent. `into` afterwards also refers to values of `from`. *out gets bits of
+ *  enum kvi_object_merged. KV_ECORRUPT: only one of the two objects is last-write-wins, or a dot
+ *  has two different contents. KV_ENOMEM, or KV_ETOOBIG if there would be too many actors or
+ *  siblings. */
 int kvi_object_merge(kvi_object *into, const kvi_object *from, unsigned *out) KVI_NODISCARD;
 
 /** Returns true if `from` supersedes `into`: its version vector covers that of `into`, and all its
@@ -153,18 +155,19 @@ int kvi_object_merge_encoded(kvi_object *into, kvi_slice from, unsigned *out) KV
 
 /* --- writing ---------------------------------------------------------------------------------- */
 
-/** Returns the greatest stamp in o and context, or 0 if there is none. o is last-write-wins or
- *  empty; context may be NULL. The node's kvi_hlc must observe the result before it stamps a
- *  put. */
+/** Returns the greatest hybrid logical clock stamp in o and context, or 0 if there is none. o is
+ *  last-write-wins or empty; context may be NULL. The node's kvi_hlc must observe the result before
+ *  it stamps a put. */
 uint64_t kvi_object_max_stamp(const kvi_object *o, const kvi_vv *context);
 
 /** Adds the sibling *s and removes those that context covers. context may be NULL (removes none) or
- *  &o->seen (removes all). Neither o nor context covers the dot of s. In a last-write-wins object,
- *  s replaces the current version regardless of context, and its dot must be greater. o borrows the
- *  value. KV_ENOMEM, KV_ETOOBIG. */
+ *  &o->seen (removes all). Neither o nor context may already cover the version id (dot) of s. In a
+ *  last-write-wins object, s replaces the current version regardless of context, and its dot must
+ *  be greater. o borrows the value. KV_ENOMEM, KV_ETOOBIG. */
 int kvi_object_put(kvi_object *o, const kvi_vv *context, const kvi_sibling *s) KVI_NODISCARD;
 
-/** Returns the number of actors in o->seen that have no sibling left. */
+/** Returns the number of actors in o->seen (writers in the version vector) that no longer have a
+ *  version among the siblings. */
 uint32_t kvi_object_count_prunable_actors(const kvi_object *o);
 
 /** Removes the actors that have no sibling left from o->seen. Safe only if no node has or can ever
@@ -181,8 +184,8 @@ void kvi_object_prune_actors(kvi_object *o);
  *  value's dot with KVI_BIRTH_STRIPPED, which sorts directly after that dot. */
 bool kvi_object_strip(kvi_object *o, int64_t until_ms, int64_t lifetime_ms);
 
-/** Returns what a client has seen after reading o: o->seen, or the only dot of a last-write-wins
- *  object. The result borrows from o, and may only be read. */
+/** Returns the causal context of a client that has read o: o->seen, or the only dot of a
+ *  last-write-wins object. The result borrows from o, and may only be read. */
 static inline kvi_vv kvi_object_borrow_context(const kvi_object *o)
 {
     return o->lww && o->count > 0 ? (kvi_vv){.entries = &o->siblings[0].dot, .count = 1} : o->seen;

@@ -29,8 +29,8 @@ enum kvi_object_flag { KVI_OBJECT_LWW = 1u << 0 };
 enum kvi_sibling_flag { KVI_SIBLING_TOMBSTONE = 1u << 0 };
 
 /* Minimum number of bytes of a version vector's entry (session id, birth, counter) and of a sibling
- * (actor, counter, flags, expires, written, value length). The decoder compares a count with the
- * remaining bytes before it allocates memory. */
+ * (actor, counter, flags, expires, written, value length). The decoder uses them to check that a
+ * count fits the remaining bytes before it allocates memory. */
 #define KVI_OBJECT_ENTRY_MIN   10u
 #define KVI_OBJECT_SIBLING_MIN 6u
 

@@ -15,7 +15,8 @@ KVI_NODISCARD static inline int kvi_object_reserve(kvi_object *o, size_t count)
     return count <= o->cap ? KV_OK : kvi_object_grow(o, count);
 }
 
-/** Compares last-write-wins dots by stamp, then by actor. >0: a wins; <0: b wins; 0: equal. */
+/** Compares last-write-wins dots by timestamp, and in a tie by actor. >0: a wins; <0: b wins; 0:
+ *  equal. */
 static inline int kvi_object_lww_cmp(const kvi_dot *a, const kvi_dot *b)
 {
     kvi_actor x = a->actor, y = b->actor;

@@ -93,7 +93,7 @@ uint64_t kvi_vv_get(const kvi_vv *c, const kvi_actor *actor)
 
 int kvi_vv_add_dot(kvi_vv *c, const kvi_dot *dot)
 {
-    kvi_dot entry = *dot; /* copied, because dot may point into c */
+    kvi_dot entry = *dot; /* copied, because dot may point into c's entries */
     uint32_t at = find(c, &entry.actor);
     int err;
 

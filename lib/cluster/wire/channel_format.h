@@ -28,7 +28,8 @@
 #define KVI_WIRE_RELEASES_MAX 64u /* most snapshots and watches that one call releases */
 
 enum kvi_wire_channel_what {
-    KVI_WIRE_CHANNEL_POLL,  /* repeats a call that the member already has, without its contents */
+    /* Asks again about a call that the member has received; omits the body. */
+    KVI_WIRE_CHANNEL_POLL,
     KVI_WIRE_CHANNEL_ACK,   /* confirms that the client still uses the channel */
     KVI_WIRE_CHANNEL_CLOSE, /* ends the channel; no answer */
     KVI_WIRE_CHANNEL_OPEN,
@@ -36,9 +37,10 @@ enum kvi_wire_channel_what {
     KVI_WIRE_CHANNEL_GET,
     KVI_WIRE_CHANNEL_PAGE,
     KVI_WIRE_CHANNEL_ESTIMATE,
-    KVI_WIRE_CHANNEL_WATCH,   /* starts a watch, which collects changed keys at the member */
-    KVI_WIRE_CHANNEL_CHANGES, /* takes a watch's changed keys, and a snapshot to read them in */
-    KVI_WIRE_CHANNEL_FENCE,   /* FENCE and the kinds after it go through the commit log */
+    KVI_WIRE_CHANNEL_WATCH, /* starts a watch, which collects changed keys at the member */
+    /* Fetches a watch's changed keys, and takes a snapshot in which to read them. */
+    KVI_WIRE_CHANNEL_CHANGES,
+    KVI_WIRE_CHANNEL_FENCE, /* FENCE and the kinds after it go through the commit log */
     KVI_WIRE_CHANNEL_WRITE,
     KVI_WIRE_CHANNEL_CREATE,
     KVI_WIRE_CHANNEL_DROP
@@ -55,7 +57,8 @@ typedef struct kvi_wire_channel_call {
     uint64_t after;   /* id of the last earlier call that the client still waits for; 0: none */
     uint64_t least;   /* the client no longer waits for any call with a lower id */
     uint32_t timeout_ms;
-    /* The commit log's time from which a write is refused, or at which a FENCE expires. */
+    /* A time on the commit log's clock. A write is refused from this time on, and a FENCE call
+     * expires at this time. */
     uint64_t deadline_ms;
     uint64_t handle; /* the snapshot to read from, or the watch; 0: none */
     uint8_t keep;    /* KVI_WIRE_KEEP_…: whether the member keeps the call's snapshot */
@@ -95,20 +98,21 @@ enum kvi_wire_channel_state {
     KVI_WIRE_CHANNEL_REFUSED, /* the member has no space for the call now */
     KVI_WIRE_CHANNEL_GONE,    /* the member does not know the channel */
     KVI_WIRE_CHANNEL_PROBE,   /* the member asks whether the client still uses the channel */
-    KVI_WIRE_CHANNEL_NEWS     /* the member reports that the watch `id` has changed keys */
+    KVI_WIRE_CHANNEL_NEWS     /* the member reports that keys of the watch `id` have changed */
 };
 
 typedef struct kvi_wire_channel_answer {
     uint64_t id;
     uint64_t channel;
     uint8_t state; /* enum kvi_wire_channel_state */
-    int32_t err;   /* the call's result; before it is done, why the member cannot serve now */
-    /* The present time of the commit log, and its offset from the wall clock in two's complement
-     * (commits/commit_format.h). */
+    /* The call's result or, if the call is not done yet, why the member cannot serve it now. */
+    int32_t err;
+    /* time_ms is the present time of the commit log. offset_ms is that time minus the wall clock,
+     * in two's complement (commits/commit_format.h). */
     uint64_t time_ms, offset_ms;
-    bool has_view;    /* the call has got its snapshot, even if its read has failed */
-    bool kept;        /* the member keeps the snapshot or watch, with the call's id as its handle */
-    bool more;        /* the body does not have all requested keys */
+    bool has_view; /* the member has taken the call's snapshot; set even if the read has failed */
+    bool kept;     /* the member keeps the snapshot or watch, with the call's id as its handle */
+    bool more;     /* the body does not have all requested keys */
     uint64_t view_ms; /* the time at which expiry is judged in the call's snapshot */
     uint8_t durability;
     uint64_t numbers[2];

@@ -8,12 +8,12 @@
 
 #include "cluster/wire/codec.h"
 
-/** The longest physical key, which may occur as a bound of a page. */
+/** The length limit of a physical key. Messages carry such keys as the bounds of a page. */
 #define KVI_WIRE_PHYSICAL_KEY_MAX (KVI_WIRE_KEY_MAX + 16u)
 
 enum {
     KVI_WIRE_HEAD_READ,    /* asks for the number of the last commit that was applied or accepted */
-    KVI_WIRE_HEAD_PREPARE, /* asks for a promise, the accepted commit and the last number */
+    KVI_WIRE_HEAD_PREPARE, /* asks for a promise, the accepted commit and the last commit number */
     KVI_WIRE_HEAD_ACCEPT,  /* proposes `commit` */
     KVI_WIRE_HEAD_DECIDED, /* says that the commit with this number and id is decided; no answer */
     KVI_WIRE_HEAD_BUSY     /* says that a large commit is still being transmitted; no answer */
@@ -51,7 +51,7 @@ KVI_WIRE_CODEC kvi_wire_code_head(kvi_wire_io io, kvi_wire_head *m)
 /** The state of a member's copy of the data, which it reports in each answer. */
 typedef struct kvi_wire_copy_state {
     bool restored; /* the member may have forgotten votes, or have commits that were abandoned */
-    bool whole;    /* the member's copy has all keys */
+    bool whole;    /* the member's copy of the data is complete */
     uint64_t era, number, commit_id;          /* the last commit that the member has applied */
     uint64_t promised_counter, promised_node; /* the highest ballot that the member knows */
 } kvi_wire_copy_state;
@@ -96,10 +96,10 @@ KVI_WIRE_CODEC kvi_wire_code_head_answer(kvi_wire_io io, kvi_wire_head_answer *m
 
 typedef struct kvi_wire_submit {
     uint64_t id;
-    /* Id of the sender's previous request. That must be the sender's last request that the log has
-     * committed, so that requests run once and in order. */
+    /* Id of the sender's previous request. The new requests are admitted only if that is the
+     * sender's last committed request, so that requests run once and in order. */
     uint64_t after;
-    bool replaces;      /* the sender's messages with lower ids no longer matter */
+    bool replaces;      /* this message supersedes the sender's messages with lower ids */
     kvi_slice requests; /* the encoded requests, in the order in which they must commit */
 } kvi_wire_submit;
 
@@ -115,7 +115,9 @@ KVI_WIRE_CODEC kvi_wire_code_submit(kvi_wire_io io, kvi_wire_submit *m)
 typedef struct kvi_wire_fetch {
     uint64_t id;
     uint64_t era, number, commit_id, end; /* the last commit that the sender has applied */
-    uint32_t bytes;     /* byte limit of the commits, and of the page; one item may exceed it */
+    /* Byte limit for the commits in the answer, and for its page of keys; one item may exceed
+     * it. */
+    uint32_t bytes;
     kvi_slice from, to; /* the key range of the wanted page; both empty: no page is wanted */
 } kvi_wire_fetch;
 

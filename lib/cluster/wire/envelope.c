@@ -88,7 +88,7 @@ static inline void measure(const kvi_wire_row *row, const kvi_wire_message *m, b
         why = row->measure(w, m, checks_lists);
     else
         *w = (kvi_field_writer){NULL, 0, KV_OK, NULL};
-    w->len++; /* adds the byte of the kind */
+    w->len++; /* counts the byte that holds the message's kind */
     if (KVI_UNLIKELY(why))
         kvi_field_writer_fail(w, KV_EINVAL, why);
     if (KVI_UNLIKELY(w->len > KVI_WIRE_ENVELOPE_MAX - KVI_WIRE_HEADER_LEN - KVI_VARINT32_MAX))

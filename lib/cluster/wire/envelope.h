@@ -38,8 +38,8 @@ typedef struct kvi_wire_label {
 } kvi_wire_label;
 
 kvi_wire_label kvi_wire_label_of(const kvi_wire_message *message);
-/** Returns the label of an envelope's first message, if that is an answer. `beginning` may be only
- *  a prefix of the envelope. The checksum is not verified. */
+/** If an envelope's first message is an answer, returns the label that identifies it. `beginning`
+ *  may be only a prefix of the envelope. The checksum is not verified. */
 kvi_wire_label kvi_wire_peek(kvi_slice beginning);
 
 /** Empties b and writes the header there: KV_OK or KV_ENOMEM. */
@@ -76,7 +76,7 @@ int kvi_wire_open(kvi_slice envelope, kvi_wire_header *header, kvi_wire_reader *
 
 /** Returns the next message of a known kind, and skips the others. KV_ENOTFOUND: there are no more;
  *  KV_ECORRUPT: the message is malformed, *out is undefined, and each further call fails as well.
- *  Of out->u, only the member of the kind is set. */
+ *  Of out->u, only the member for the message's kind is set. */
 int kvi_wire_next(kvi_wire_reader *reader, kvi_wire_message *out) KVI_NODISCARD;
 
 /** Returns the kind of the next message, without decoding it; 0: there is none. */

@@ -91,7 +91,8 @@ static kvi_slice between(kvi_slice bytes, size_t from, size_t to)
                      : kvi_slice_of(NULL, 0);
 }
 
-/* Makes the envelope of one fragment. Its first part is written into b. */
+/* Makes the envelope of one fragment. The envelope consists of `parts`, the first of which is
+ * written into b. */
 static int write_fragment(const kvi_wire_fragmenter *s, const kvi_wire_header *header,
                           uint32_t index, kvi_buf *b, kvi_slice parts[KVI_WIRE_FRAGMENT_PARTS])
 {
@@ -210,7 +211,7 @@ void kvi_wire_reassembler_init(kvi_wire_reassembler *g, const kvi_mem *mem,
     g->limits = *limits;
 }
 
-/* Empties a slot whose bytes were freed or handed over. */
+/* Empties a reassembly slot whose bytes were freed or handed over. */
 static void vacate(kvi_wire_reassembler *g, kvi_wire_reassembly *slot)
 {
     KVI_ASSERT(slot->used && g->held >= slot->bytes_len);

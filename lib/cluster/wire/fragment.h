@@ -39,7 +39,8 @@
 /* The most bytes that an envelope adds to the payload of one fragment: the header, the message's
  * length and kind, five varints. */
 #define KVI_WIRE_FRAGMENT_OVERHEAD (KVI_WIRE_HEADER_LEN + 5u + 1u + 10u + 4u * 5u)
-#define KVI_WIRE_MAX_MESSAGE_MIN   1024u /* a transport with a lower limit is refused */
+/* A transport whose maximum message size is lower is refused. */
+#define KVI_WIRE_MAX_MESSAGE_MIN   1024u
 
 #define KVI_WIRE_FRAGMENT_PARTS (1u + KVI_WIRE_TAIL_PARTS_MAX)
 
@@ -72,7 +73,7 @@ typedef struct kvi_wire_fragmenter {
     uint64_t id;
     uint64_t first_ns;  /* timeout of a fragment that was sent once */
     uint64_t resend_ns; /* timeout after the first repetition; doubles with each further one */
-    uint32_t window;    /* the most fragments in flight that were sent only once */
+    uint32_t window;    /* limit of the fragments in flight, not counting retransmitted ones */
     uint32_t count;
     uint32_t unsent;  /* index of the first fragment that was never sent */
     uint32_t flights; /* fragments in flight */
@@ -107,7 +108,7 @@ int kvi_wire_fragmenter_next(kvi_wire_fragmenter *s, const kvi_wire_header *head
  *  transport. */
 void kvi_wire_fragmenter_take_back(kvi_wire_fragmenter *s);
 
-/** Takes the acknowledgement of a fragment; ignores it if the fragment is not in flight. Returns
+/** Handles the acknowledgement of a fragment; ignores it if the fragment is not in flight. Returns
  *  when the fragment was sent; 0 if it was sent more than once, or is not in flight. */
 uint64_t kvi_wire_fragmenter_ack(kvi_wire_fragmenter *s, uint32_t index);
 
@@ -122,7 +123,7 @@ uint64_t kvi_wire_fragmenter_due(const kvi_wire_fragmenter *s);
 /** The memory that several reassemblers share. They borrow it, so it must outlive them. */
 typedef struct kvi_wire_reassembly_pool {
     size_t bytes; /* the limit of `held` */
-    size_t held;  /* bytes of the incomplete envelopes of all these reassemblers */
+    size_t held;  /* bytes of the incomplete envelopes of all reassemblers that share the pool */
     bool refused; /* an envelope did not fit; the pool's owner clears this flag */
 } kvi_wire_reassembly_pool;
 
@@ -147,7 +148,7 @@ typedef struct kvi_wire_reassembly {
 typedef struct kvi_wire_reassembler {
     const kvi_mem *mem; /* borrowed; outlives the reassembler */
     kvi_wire_reassembler_limits limits;
-    size_t held; /* bytes of all slots */
+    size_t held; /* total bytes held in all slots */
     uint32_t slots_used;
     kvi_wire_reassembly slot[KVI_WIRE_REASSEMBLIES_MAX];
     uint64_t done[KVI_WIRE_REASSEMBLED_IDS_MAX]; /* ids of delivered envelopes, a ring buffer */
@@ -158,7 +159,8 @@ void kvi_wire_reassembler_init(kvi_wire_reassembler *g, const kvi_mem *mem,
                                const kvi_wire_reassembler_limits *limits);
 void kvi_wire_reassembler_deinit(kvi_wire_reassembler *g);
 
-/** Drops all incomplete envelopes and forgets the delivered ids. Call it when the peer restarts. */
+/** Drops all incomplete envelopes and forgets the ids of the delivered envelopes. Call it when the
+ *  peer restarts. */
 void kvi_wire_reassembler_reset(kvi_wire_reassembler *g);
 
 /** Takes a decoded fragment. The caller acknowledges it if the result is not negative:

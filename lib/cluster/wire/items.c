@@ -156,8 +156,8 @@ KVI_WIRE_CODEC code_notice(kvi_wire_io io, kvi_wire_notice *notice)
     return NULL;
 }
 
-/* Extends b by the length that w has measured for an item, and points w at the new space. why: the
- * result of the item's codec. */
+/* Extends b by the length that w has measured for an item, and points w at the new space. `why` is
+ * what the item's codec has returned: NULL, or the reason why the item is invalid. */
 static inline int append_counted(kvi_buf *b, kvi_field_writer *w, const char *why)
 {
     int err;

@@ -1,10 +1,11 @@
 /*
- * Makes the rows of message.h from the table of kinds.h.
+ * Generates the descriptor (kvi_wire_row) of each message kind from the table in kinds.h.
  */
 #include "cluster/wire/message.h"
 
-/* Defines the measure, encode and decode functions of a kind. Each works on a local reader or
- * writer, which stays in registers. Encoding may cast away const, because it changes nothing. */
+/* Defines the measure, encode and decode functions of a kind of message. Each works on a local
+ * reader or writer, which stays in registers. Encoding may cast away const, because it changes
+ * nothing. */
 #define DIRECTIONS(number, name, type, member, codec, ...)                                    \
     KVI_FLATTEN static const char *kvi_wire_measure_##name(                                   \
         kvi_field_writer *out, const kvi_wire_message *m, bool checks_lists)                  \

@@ -69,16 +69,16 @@ typedef struct kvi_wire_watermark {
     uint64_t seq; /* a sequence number of the node's storage engine; 0: there is no watermark */
 } kvi_wire_watermark;
 
-/** Carries the sender's own watermark (era and seq), and the receiver's last watermark as the
- *  sender remembers it (yours). */
+/** Carries the sender's own watermark, which says how far it has synced (era and seq), and the
+ *  receiver's last watermark as the sender remembers it (yours). */
 typedef struct kvi_wire_watermarks {
     uint64_t era, seq;
-    /* The node whose watermark `yours` is. That node is normally the receiver. It is another node
-     * in two cases: the receiver is a new member that inherits the watermark, or the receiver has
-     * taken over the other node's address. */
+    /* The node that the watermark in `yours` belongs to. That node is normally the receiver. It is
+     * another node in two cases: the receiver is a new member that inherits the watermark, or the
+     * receiver has taken over the other node's address. */
     uint64_t to;
     kvi_wire_watermark yours;
-    bool ask; /* requests the same message from the receiver */
+    bool ask; /* asks the receiver to answer with a WATERMARKS message of its own */
 } kvi_wire_watermarks;
 
 KVI_WIRE_CODEC kvi_wire_code_watermarks(kvi_wire_io io, kvi_wire_watermarks *m)
@@ -94,7 +94,7 @@ KVI_WIRE_CODEC kvi_wire_code_watermarks(kvi_wire_io io, kvi_wire_watermarks *m)
 }
 
 /** A probe that passes through the queues of a link and back, to measure their delay
- *  (peers/link.h). The answer repeats the numbers, which only the asking node interprets. */
+ *  (peers/link.h). The answer echoes the numeric fields, which only the asking node interprets. */
 typedef struct kvi_wire_receipt {
     uint64_t sent_ns, bytes;
     uint32_t envelope_bytes;
@@ -119,7 +119,8 @@ typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
     uint64_t known;    /* id of the member list that the client has received last; 0: none */
-    uint64_t next;     /* never 0; only nodes of 0.5.0 use it, for the writes of their clients */
+    /* Never 0. Only nodes of release 0.5.0 use this field, for the writes of their clients. */
+    uint64_t next;
 } kvi_wire_session;
 
 KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)
@@ -133,7 +134,7 @@ KVI_WIRE_CODEC kvi_wire_code_session(kvi_wire_io io, kvi_wire_session *m)
 
 /** The members that are alive, as far as the sender knows. */
 typedef struct kvi_wire_session_answer {
-    uint64_t known;       /* the id of this member list; not 0 */
+    uint64_t known;       /* a nonzero id that identifies this member list */
     kvi_wire_items items; /* kvi_wire_contact; empty if the client has this list already */
 } kvi_wire_session_answer;
 

@@ -41,7 +41,8 @@ static uint8_t *put_body(uint8_t *p, kvi_wire_message *m, size_t tail_len)
         (void)kvi_wire_code_read_answer(KVI_WIRE_WRITING(&w), &m->u.read_answer);
     else
         (void)kvi_wire_code_fragment(KVI_WIRE_WRITING(&w), &m->u.fragment);
-    KVI_ASSERT(w.p && w.p[-1] == 0); /* the last byte is the length of the empty tail */
+    /* The message was encoded with an empty tail, so its last byte is the tail's length, 0. */
+    KVI_ASSERT(w.p && w.p[-1] == 0);
     return kvi_put_varint(w.p - 1, tail_len);
 }
 

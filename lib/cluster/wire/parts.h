@@ -36,9 +36,9 @@ static inline kvi_wire_tail kvi_wire_shared_tail(const kvi_wire_message *m)
     return (kvi_wire_tail){NULL, {NULL, 0}};
 }
 
-/** Lets the handler of a decoded APPLY or READ_ANSWER keep the envelope instead of a copy of the
- *  objects. Does nothing unless the objects fill more than half of the envelope, so that a short
- *  message does not pin a long envelope in memory. */
+/** Lets the handler of a decoded APPLY or READ_ANSWER keep a reference to the envelope, instead of
+ *  copying the objects. Does nothing unless the objects fill more than half of the envelope, so
+ *  that a short message does not pin a long envelope in memory. */
 void kvi_wire_lend_tail(kvi_wire_message *m, kvi_shared *envelope);
 
 /** Like kvi_wire_add() for a message that has a tail, but leaves out the bytes of the tail.

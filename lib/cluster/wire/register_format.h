@@ -13,7 +13,8 @@ enum { KVI_WIRE_REGISTER_READ = 1, KVI_WIRE_REGISTER_PREPARE = 2, KVI_WIRE_REGIS
 /** kvi_wire_register.flags. Unknown bits are refused. */
 enum {
     KVI_WIRE_REGISTER_BRIEF = 1u << 0, /* in a READ: the answer omits the version */
-    KVI_WIRE_REGISTER_PUTS = 1u << 1,  /* in a PREPARE for a put: a full disk refuses it */
+    /* Marks the PREPARE of a put, which a replica with a full disk refuses. */
+    KVI_WIRE_REGISTER_PUTS = 1u << 1,
     /* In an ACCEPT: the key cannot move to its new owners without this version, so a replica stores
      * it even if its disk is full. */
     KVI_WIRE_REGISTER_NEEDED = 1u << 2,
@@ -22,10 +23,10 @@ enum {
     /* In an ACCEPT: a client waits for this version, so a replica with a full disk still stores it
      * while reserved disk space is available. */
     KVI_WIRE_REGISTER_AWAITED = 1u << 4,
-    /* In a READ: the answer has the version without its value. */
+    /* In a READ: asks for the stored version without its value. */
     KVI_WIRE_REGISTER_BARE = 1u << 5,
-    /* In a PREPARE: the message includes rank and hold_ms. They ask for a guard: a short time in
-     * which the replica refuses other proposers (replica/acceptor/guards.h). */
+    /* In a PREPARE: the message includes rank and hold_ms. These two fields ask for a guard: a
+     * short time in which the replica refuses other proposers (replica/acceptor/guards.h). */
     KVI_WIRE_REGISTER_GUARD = 1u << 6
 };
 
@@ -42,9 +43,10 @@ typedef struct kvi_wire_register {
     uint64_t counter, node;
     kvi_slice key;
     kvi_slice version; /* in an ACCEPT, the proposed object; otherwise empty */
-    /* The answer omits the value of a version that has expired by this time; 0: not set. */
+    /* If a version has expired by this time, the answer omits its value; 0: not set. */
     uint64_t expired_ms;
-    uint64_t rank;    /* if proposers compete for the key's guard, the lowest rank wins */
+    /* If proposers compete for an exclusive hold (guard) on the key, the lowest rank wins. */
+    uint64_t rank;
     uint32_t hold_ms; /* how long the replica is to refuse other proposers; 0: not at all */
 } kvi_wire_register;
 
@@ -97,12 +99,14 @@ KVI_WIRE_CODEC kvi_wire_code_register(kvi_wire_io io, kvi_wire_register *m)
 
 typedef struct kvi_wire_register_answer {
     uint64_t id;
-    int32_t err; /* if not 0, there is no vote, and the fields after `floor` are 0 */
+    int32_t err; /* if not 0, the replica has not voted, and the fields after `floor` are 0 */
     /** The sender's ring epoch. If the bit KVI_REMOVALS_REPORTED is set, the field instead holds an
      *  upper bound for the ballot counters of the versions of this key that the replica has removed
      *  (replica/acceptor/removals.h). */
     uint64_t epoch;
-    uint32_t floor;   /* the highest minimum ballot of any replica that the sender knows of */
+    /* Each replica has a lowest ballot that it accepts; the highest such floor that the sender
+     * knows. */
+    uint32_t floor;
     uint64_t counter; /* the counter of the ballot that the replica has voted on */
     bool granted;
     bool restored;      /* the replica may have forgotten earlier votes (repair/restored.h) */

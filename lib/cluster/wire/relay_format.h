@@ -1,14 +1,13 @@
 /*
- * The message that carries an envelope of a client, or for one, through a gateway (node/gateway.h).
- * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
- * apply.
+ * The message that carries an envelope from or to a client through a gateway (node/gateway.h). Each
+ * struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h apply.
  */
 #ifndef KVI_WIRE_RELAY_FORMAT_H
 #define KVI_WIRE_RELAY_FORMAT_H
 
 #include "cluster/wire/codec.h"
 
-/* The longest name of a client at its gateway. The name of a TCP connection over IPv6 has 74
+/* The longest name by which a gateway knows a client. The name of a TCP connection over IPv6 has 74
  * bytes. */
 #define KVI_WIRE_RELAY_NAME_MAX     90u
 /* The most bytes that relaying adds to an envelope between members: the header, the message's
@@ -18,7 +17,7 @@
 
 typedef struct kvi_wire_relay {
     /* Between a client and its gateway, this is the address of the member at the other end. Between
-     * the gateway and a member, it is the client's name. */
+     * the gateway and a member, it is the name by which the gateway knows the client. */
     kvi_slice address;
     uint8_t role;         /* KV_ROLE_… of the envelope's sender, as the gateway has verified it */
     bool urgent;          /* the envelope is also sent as urgent on its next hop */

@@ -19,8 +19,8 @@ enum {
     /* The calls of an INQUIRY, which only read. */
     KVI_WIRE_CALL_STATUS = 1,
     KVI_WIRE_CALL_STATS = 2, /* reports the fields of kv_statistics, from `gets` on */
-    /* The calls of a TASK. Each reports the fields of its public report struct that follow
-     * `flags`. */
+    /* The calls that a TASK message can start. Each returns the fields after `flags` in the call's
+     * public report struct. */
     KVI_WIRE_CALL_REPAIR = 3,
     KVI_WIRE_CALL_VERIFY = 4,
     KVI_WIRE_CALL_COMPACT = 5,
@@ -30,22 +30,25 @@ enum {
 #define KVI_WIRE_UNREACHED_MAX 64u
 #define KVI_WIRE_TOO_OLD_MAX   8u
 
-/** A *loss* is the loss of all replicas of some partitions. For each replication factor n, a status
- *  describes the last loss by a group of numbers with these indexes. All numbers of the group are 0
- *  if there was no loss. */
+/** A *loss* is the loss of all replicas of some partitions. For each replication factor n, a
+ *  member's status has a group of numbers about the last loss. These are the indexes within such a
+ *  group. All numbers of the group are 0 if there was no loss. */
 enum {
-    KVI_WIRE_LOSS_MS,         /* the time of the loss, in ms since 1970 */
-    KVI_WIRE_LOSS_SHARE,      /* the lost share of the ring, out of KVI_WIRE_LOSS_WHOLE */
+    KVI_WIRE_LOSS_MS, /* the time of the loss, in ms since 1970 */
+    /* The fraction of the ring whose keys were lost, in units of 1 / KVI_WIRE_LOSS_WHOLE. */
+    KVI_WIRE_LOSS_SHARE,
     KVI_WIRE_LOSS_NEXT_SPACE, /* the keyspaces from this id on were created after the loss */
     KVI_WIRE_LOSS_NUMBERS,
-    /* The groups for n = 1 to 8 are followed by one mask for each n, from this index on. If a
-     * keyspace's kvi_wire_loss_bit() is set in the mask, the loss for that n has spared it. */
+    /* A status has one group of the numbers above for each replication factor n from 1 to 8. From
+     * this index on, one bit mask for each n follows. If a keyspace's kvi_wire_loss_bit() is set in
+     * the mask for n, the last data loss with that n has spared the keyspace. */
     KVI_WIRE_LOSSES_SPARED = 8 * KVI_WIRE_LOSS_NUMBERS,
     KVI_WIRE_LOSSES_NUMBERS = KVI_WIRE_LOSSES_SPARED + 8
 };
 
 #define KVI_WIRE_LOSS_WHOLE  (UINT32_C(1) << 16)
-#define KVI_WIRE_LOSS_SPACES 1024u /* keyspaces that a status can describe */
+/* Most keyspaces for which a status report can describe data loss. */
+#define KVI_WIRE_LOSS_SPACES 1024u
 
 static inline uint64_t kvi_wire_loss_bit(uint32_t space)
 {
@@ -57,7 +60,8 @@ static inline size_t kvi_wire_loss_at(size_t n)
     return (n - 1) * KVI_WIRE_LOSS_NUMBERS;
 }
 
-/** The numbers of KVI_WIRE_CALL_STATUS. Most are fields of kv_statistics or kv_member. */
+/** The indexes of the numbers in the answer to KVI_WIRE_CALL_STATUS. Most are fields of
+ *  kv_statistics or kv_member. */
 enum {
     KVI_WIRE_STATUS_REFUSES_WRITES,
     KVI_WIRE_STATUS_DISK_BYTES,
@@ -76,33 +80,36 @@ enum {
     KVI_WIRE_STATUS_EPOCH = KVI_WIRE_STATUS_UNREACHED + KVI_WIRE_UNREACHED_MAX, /* ring epoch */
     KVI_WIRE_STATUS_LOSSES,
     KVI_WIRE_STATUS_DISK_RESERVE = KVI_WIRE_STATUS_LOSSES + KVI_WIRE_LOSSES_NUMBERS,
-    /* A node on the other side of a split brain that the sender has heard lately; 0: none. */
+    /* A node on the other side of a split brain that the sender has recently heard from; 0:
+     * none. */
     KVI_WIRE_STATUS_FORKED,
     KVI_WIRE_STATUS_BEHIND, /* the node waits for a newer ring document before it serves */
     KVI_WIRE_STATUS_ENCRYPTED,
     KVI_WIRE_STATUS_MEETS, /* the node holds its requests until it knows which members run */
     /* The number of dropped keyspaces plus 1, or 0 if the bitmap LOSS_EXCEPTIONS is empty. That
      * bitmap uses the keyspaces' indexes in the ring document, and dropping a keyspace changes
-     * these indexes. So the bitmap is valid only for a reader that knows the same number of
-     * drops. */
+     * these indexes. So the bitmap is valid only for a receiver whose ring document has the same
+     * number of dropped keyspaces. */
     KVI_WIRE_STATUS_DROPPED,
-    /* A bitmap of further keyspaces that a loss of all replicas has spared. The mask LOSSES_SPARED
-     * cannot show these keyspaces, because each shares its bit in that mask with a keyspace that
-     * the loss has affected. */
+    /* A bitmap of keyspaces that were not affected when some keys lost all their replicas. It
+     * supplements the mask LOSSES_SPARED, in which each of these keyspaces shares its bit with an
+     * affected keyspace. */
     KVI_WIRE_STATUS_LOSS_EXCEPTIONS,
-    /* The first KVI_WIRE_TOO_OLD_MAX members that the node refuses as too old, then zeros. */
+    /* The ids of up to KVI_WIRE_TOO_OLD_MAX members that the node refuses because their release is
+     * too old, padded with zeros. */
     KVI_WIRE_STATUS_TOO_OLD = KVI_WIRE_STATUS_LOSS_EXCEPTIONS + KVI_WIRE_LOSS_SPACES / 8,
     /* The next three numbers describe how current a KV_SERIALIZABLE member's data is, as in its
      * statistics. */
     KVI_WIRE_STATUS_LAST_COMMIT = KVI_WIRE_STATUS_TOO_OLD + KVI_WIRE_TOO_OLD_MAX,
     KVI_WIRE_STATUS_COMMITS_BEHIND,
     KVI_WIRE_STATUS_AWAITS_COPY,
-    KVI_WIRE_STATUS_WAS_AWAY, /* the node was away lately, and may lack writes */
+    KVI_WIRE_STATUS_WAS_AWAY, /* the node was recently down or unreachable, and may lack writes */
     KVI_WIRE_STATUS_NUMBERS
 };
 
-/** Returns the bit which says that the loss for the replication factor n has spared the keyspace
- *  with this index. The bit is in the status number KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8. */
+/** Returns the bit that marks the keyspace with this index as unaffected by the data loss that is
+ *  reported for the replication factor n. The bit is in the status number
+ *  KVI_WIRE_STATUS_LOSS_EXCEPTIONS + index / 8. */
 static inline uint64_t kvi_wire_exception_bit(size_t index, unsigned n)
 {
     return UINT64_C(1) << (index % 8 * 8 + n - 1);

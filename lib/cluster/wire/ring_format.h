@@ -92,7 +92,7 @@ enum kvi_wire_change_type {
 typedef struct kvi_wire_change {
     uint64_t id;
     uint8_t what;   /* enum kvi_wire_change_type */
-    kvi_slice name; /* at most KVI_WIRE_NAME_MAX */
+    kvi_slice name; /* at most KVI_WIRE_NAME_MAX bytes */
     kvi_wire_policy policy;
     /* In a DROP_SPACE, the id of the keyspace. A name would let a late message drop a newer
      * keyspace of the same name. */
@@ -142,7 +142,7 @@ KVI_WIRE_CODEC kvi_wire_code_change_answer(kvi_wire_io io, kvi_wire_change_answe
 typedef struct kvi_wire_propose {
     uint64_t epoch;
     bool accept;
-    uint64_t counter;   /* 1 to KVI_WIRE_COUNTER_MAX */
+    uint64_t counter;   /* the Paxos ballot counter, from 1 to KVI_WIRE_COUNTER_MAX */
     kvi_slice document; /* the document to accept; empty if accept is false */
 } kvi_wire_propose;
 
@@ -196,7 +196,8 @@ KVI_WIRE_CODEC kvi_wire_code_vote(kvi_wire_io io, kvi_wire_vote *m)
 }
 
 #define KVI_WIRE_TRAIL_ENTRY_LEN 16u
-#define KVI_WIRE_TRAIL_MAX       ((size_t)1024 * KVI_WIRE_TRAIL_ENTRY_LEN) /* bytes */
+/* Most bytes of a ring history. */
+#define KVI_WIRE_TRAIL_MAX       ((size_t)1024 * KVI_WIRE_TRAIL_ENTRY_LEN)
 
 /** The epochs and checksums of some of the sender's last ring documents. The receiver compares them
  *  with its own to detect a split brain (peers/trail.h). */

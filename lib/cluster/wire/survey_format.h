@@ -12,12 +12,14 @@
 
 /** kvi_wire_survey.flags. Unknown bits are refused. */
 enum {
-    KVI_WIRE_SURVEY_REGISTERS = 1u << 0, /* the keyspace is strong: report a hash of deleted keys */
-    KVI_WIRE_SURVEY_DELETED = 1u << 1,   /* with REGISTERS: list each deleted key, not a hash */
+    /* The keyspace is strongly consistent, so also report a hash of the deleted keys. */
+    KVI_WIRE_SURVEY_REGISTERS = 1u << 0,
+    /* With the flag REGISTERS: list each deleted key instead of one hash. */
+    KVI_WIRE_SURVEY_DELETED = 1u << 1,
     /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
      *  so that the iterator advances even if that object is large. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
-    /** The message ends with the field `until`. Only nodes with KVI_FEATURE_AFTER_0_5 get this
+    /** The message ends with the field `until`. Only nodes with KVI_FEATURE_AFTER_0_5 are sent this
      *  flag. */
     KVI_WIRE_SURVEY_UNTIL = 1u << 3,
     KVI_WIRE_SURVEY_FLAGS = (1u << 4) - 1
@@ -34,11 +36,12 @@ typedef struct kvi_wire_survey {
     uint8_t flags;
     uint8_t bits; /* the sender's ring has 2^bits partitions */
     uint64_t token_from, token_to;
-    kvi_slice key_after;   /* empty: start at the first key of token_from */
-    kvi_slice prefix;      /* only keys with this prefix are wanted */
-    uint64_t now_ms;       /* a value counts as expired if its expiry time is at most this */
-    uint32_t limit, bytes; /* limits of the answer: keys, and their size with their objects */
-    kvi_wire_items cells;  /* the partitions to survey, a list of kvi_wire_cell */
+    kvi_slice key_after; /* empty: start at the first key of token_from */
+    kvi_slice prefix;    /* only keys with this prefix are wanted */
+    uint64_t now_ms;     /* a value counts as expired if its expiry time is at most this */
+    /* The most keys in the answer, and the most bytes of these keys and their objects. */
+    uint32_t limit, bytes;
+    kvi_wire_items cells; /* the partitions to survey, a list of kvi_wire_cell */
     /* The end of a survey of one token. The wanted keys are below `until`, or in a REVERSE_SURVEY
      * at or above it. Empty without KVI_WIRE_SURVEY_UNTIL. */
     kvi_slice until;
@@ -78,10 +81,11 @@ KVI_WIRE_CODEC kvi_wire_code_survey(kvi_wire_io io, kvi_wire_survey *m)
 
 typedef struct kvi_wire_survey_answer {
     uint64_t id;
-    uint32_t part; /* the request's part; 0: an error for all requests with this id */
+    uint32_t part; /* copied from the request's `part`; 0: an error for all requests with this id */
     int32_t err;
-    /* True if the answer might lack writes. In a strong keyspace, the replica was restored and may
-     * have forgotten votes (repair/restored.h). In other keyspaces, it refuses puts. */
+    /* True if the answer might lack writes. In a strong keyspace, the cause is that the replica was
+     * restored and may have forgotten votes (repair/restored.h). In other keyspaces, the cause is
+     * that the replica refuses puts. */
     bool incomplete;
     /* True if a limit has ended the survey. The answer then covers all keys up to the last one in
      * `findings`, and all tokens below token_next. */

@@ -38,7 +38,8 @@ KVI_WIRE_CODEC kvi_wire_code_collect(kvi_wire_io io, kvi_wire_collect *m)
 
 enum {
     KVI_WIRE_HAS_NOTHING = 0,
-    KVI_WIRE_HAS_IT = 1,   /* the member has the named version, and agrees to its removal */
+    /* The member has the version that the request names, and agrees to its removal. */
+    KVI_WIRE_HAS_IT = 1,
     KVI_WIRE_HAS_OTHER = 2 /* the member has another version, or one that is too recent */
 };
 
@@ -89,7 +90,8 @@ KVI_WIRE_CODEC kvi_wire_code_generation(kvi_wire_io io, kvi_wire_generation *m)
 typedef struct kvi_wire_generations {
     bool answer;
     /* Empty in a request. An answer has an item (token range u32, generation u64) for each range
-     * whose generation is higher than that of the range from which it was split. */
+     * whose tombstone generation is higher than that of its parent, the range from which it was
+     * split. */
     kvi_slice list;
 } kvi_wire_generations;
 
@@ -133,9 +135,9 @@ KVI_WIRE_CODEC kvi_wire_code_holders(kvi_wire_io io, kvi_wire_holders *m)
 }
 
 /** Requests or returns the tombstone generations of partitions. The requesting node is being added
- *  to their preference lists (tombstones/handover.h). */
+ *  to the preference lists of these partitions (tombstones/handover.h). */
 typedef struct kvi_wire_handover {
-    uint64_t epoch; /* epoch of the document with the plan */
+    uint64_t epoch; /* epoch of the ring document that contains the ring change */
     bool answer;
     /* The items (partition u32, generation u64), sorted by partition. In a request, each generation
      * is 0. */

@@ -32,10 +32,10 @@ KVI_WIRE_CODEC kvi_wire_code_watch(kvi_wire_io io, kvi_wire_watch *m)
 
 typedef struct kvi_wire_watch_answer {
     uint64_t id;
-    uint64_t stream; /* 0: the replica does not have the stream, or no memory for a new one */
+    uint64_t stream; /* 0: the replica does not have the stream, or has no memory for a new one */
     uint64_t batch;  /* the latest kvi_wire_watch.batch that the replica has received */
-    uint32_t taken;  /* how many edits of `batch` were applied, counted from its start */
-    uint64_t number; /* the number of the last change in `changes`; 0: there is none */
+    uint32_t taken;  /* number of subscription edits applied, from the start of `batch` */
+    uint64_t number; /* the serial number of the last change in `changes`; 0: `changes` is empty */
     kvi_wire_items changes; /* the oldest unacknowledged changes, as kvi_wire_notice */
 } kvi_wire_watch_answer;
 

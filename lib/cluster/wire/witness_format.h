@@ -1,17 +1,16 @@
 /*
- * The messages with which 0.5.0 lets a write survive its coordinator, the node that makes and
+ * The messages with which libkv 0.5.0 lets a write survive its coordinator, the node that makes and
  * stores its version. That node first offers the version to one or two other replicas, the
- * *witnesses*. Later releases only answer these messages (coordinator/upgrade/upgrade.h).
- * Each struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h
- * apply.
+ * *witnesses*. Later releases only answer these messages (coordinator/upgrade/upgrade.h). Each
+ * struct is followed by its codec, which defines its bytes (codec.h). The rules of message.h apply.
  */
 #ifndef KVI_WIRE_WITNESS_FORMAT_H
 #define KVI_WIRE_WITNESS_FORMAT_H
 
 #include "cluster/wire/request_format.h"
 
-/** Encodes or decodes a FORWARD_WITNESSED or FINISH: the id of the write, the replicas to which it
- *  is offered (its witnesses), and then the fields of a FORWARD. */
+/** Encodes or decodes a FORWARD_WITNESSED or FINISH message: the id of the write, the replicas to
+ *  which it is offered (its witnesses), and then the fields of a FORWARD. */
 KVI_WIRE_CODEC kvi_wire_code_with_witnesses(kvi_wire_io io, kvi_wire_forward *m)
 {
     const char *why = kvi_wire_code_write_id(io, &m->write), *why_forward;
@@ -43,12 +42,14 @@ KVI_WIRE_CODEC kvi_wire_code_finish(kvi_wire_io io, kvi_wire_forward *m)
     return m->witness_count > 0 ? "a write that was taken over has witnesses" : why;
 }
 
-/** The answer of a witness, which is a replica to which a coordinator of release 0.5.0 offers a
- *  version before storing that version. The answer is about one write, or about all writes of an
- *  offer. */
+/** The answer of a witness. A coordinator of release 0.5.0 offers a new version to a replica, the
+ *  witness, before it stores that version itself. The answer is about one write, or about all
+ *  writes of an offer. */
 enum kvi_wire_verdict {
-    KVI_WIRE_VERDICT_TAKEN = 1, /* the witness holds the version */
-    KVI_WIRE_VERDICT_NEVER = 2, /* the witness does not hold the version, and never will take it */
+    /* The witness holds the version. */
+    KVI_WIRE_VERDICT_TAKEN = 1,
+    /* The witness does not hold the version, and will never accept it. */
+    KVI_WIRE_VERDICT_NEVER = 2,
     /** Offers only: the witness refuses this version, because it stores versions that the offer's
      *  version vector does not cover. */
     KVI_WIRE_VERDICT_NOT_COVERED = 3,
@@ -62,8 +63,9 @@ enum kvi_wire_verdict {
 /** Offers a witness new versions, which the coordinator has not stored yet. If the witness accepts
  *  them, it merges them with its own objects. */
 typedef struct kvi_wire_offer {
-    kvi_wire_apply apply;        /* hint_for and flags are 0 */
-    uint64_t witness_session_id; /* only this session of the witness handles the offer */
+    kvi_wire_apply apply; /* hint_for and flags are 0 */
+    /* The witness handles the offer only if this is its session id. */
+    uint64_t witness_session_id;
     bool strict; /* accept only if the objects cover all versions that the witness stores */
     /* True if the sender is the write's origin, and the receiver the first primary. Implies
      * `strict`. */
@@ -95,15 +97,16 @@ KVI_WIRE_CODEC kvi_wire_code_offer(kvi_wire_io io, kvi_wire_offer *m)
     return why;
 }
 
-/** Answers an OFFER. A witness sends it when the objects are readable, and again when they have the
- *  requested durability. */
+/** Answers an OFFER. A witness (a replica that was offered a write) sends it when the objects are
+ *  readable, and again when they have the requested durability. */
 typedef struct kvi_wire_offer_answer {
     uint64_t id;
     uint8_t said; /* enum kvi_wire_verdict */
     uint8_t durability;
-    uint64_t refused;       /* a bit for each write that the witness will never take */
-    uint64_t generation;    /* the tombstone generation of `objects` */
-    kvi_wire_items objects; /* kvi_wire_object; NOT_COVERED only: the witness's own objects */
+    uint64_t refused;    /* a bit for each write that the witness will never accept */
+    uint64_t generation; /* the tombstone generation of `objects` */
+    /* Only with the verdict NOT_COVERED: the witness's own objects, as kvi_wire_object items. */
+    kvi_wire_items objects;
 } kvi_wire_offer_answer;
 
 KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer *m)
@@ -124,8 +127,8 @@ KVI_WIRE_CODEC kvi_wire_code_offer_answer(kvi_wire_io io, kvi_wire_offer_answer 
                                                                  : "its objects are malformed";
 }
 
-/** The origin asks whether a witness took a write. A witness that has not taken the write must
- *  refuse it from then on. */
+/** The node where a write began asks a witness whether it took the write. A witness that has not
+ *  taken the write must refuse it from then on. */
 typedef struct kvi_wire_claim {
     uint64_t id;
     kvi_wire_write_id write;
@@ -160,9 +163,10 @@ KVI_WIRE_CODEC kvi_wire_code_claim_answer(kvi_wire_io io, kvi_wire_claim_answer 
     return NULL;
 }
 
-/** The coordinator asks the origin to promise that no other node will get to finish the write. */
+/** The write's coordinator asks the node that forwarded the write (its origin) to promise that no
+ *  other node will be allowed to finish it. */
 typedef struct kvi_wire_keep {
-    uint64_t id, seq; /* seq is that of the FORWARD_WITNESSED */
+    uint64_t id, seq; /* seq is the number of the write's FORWARD_WITNESSED message */
 } kvi_wire_keep;
 
 KVI_WIRE_CODEC kvi_wire_code_keep(kvi_wire_io io, kvi_wire_keep *m)

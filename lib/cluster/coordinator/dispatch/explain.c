@@ -20,7 +20,7 @@ typedef struct explainer {
     uint64_t deadline_ns;
     bool placed; /* the nodes are chosen */
     uint64_t token;
-    unsigned asked; /* number of nodes to ask, from the start of ask->replicas */
+    unsigned asked; /* the first `asked` nodes of ask->replicas are to be asked */
     question questions[KVI_EXPLAIN_MAX];
 
     /* The next three fields are for reading this node's own replica. */
@@ -87,7 +87,8 @@ static int digest_register(const kvi_jobs *jobs, kvi_object *o, uint64_t *out)
     return err;
 }
 
-/* Fills in the description of an encoded object. KV_ENOTFOUND, KV_ECORRUPT, KV_ENOMEM. */
+/* Fills in the description of an encoded object. Fails with KV_ENOTFOUND, KV_ECORRUPT or
+ * KV_ENOMEM. */
 static int describe(const kvi_jobs *jobs, uint32_t space, kvi_slice encoded, kvi_explained *out)
 {
     bool is_register = kvi_cluster_is_strong(jobs->cluster, space);
@@ -131,7 +132,7 @@ static void take_answer(explainer *x, unsigned i, const kvi_wire_read_answer *a)
     /* Any other answer is a digest, which was not requested and is ignored. */
 }
 
-/* Returns the index of a node whose answer is expected; x->asked: there is none. */
+/* Returns the index of `node` if its answer is expected; otherwise x->asked. */
 static unsigned place_of(const explainer *x, uint64_t node)
 {
     unsigned i = 0;
@@ -225,7 +226,7 @@ static bool ask_all(explainer *x)
             continue;
         if (!kvi_node_reachable(cluster, x->ask->replicas[i].node)) {
             x->ask->replicas[i].err = KV_EUNAVAILABLE;
-            kvi_retry_reset(&q->resend); /* ask again when it returns */
+            kvi_retry_reset(&q->resend); /* ask the replica again as soon as it is reachable */
             continue;
         }
         open = true;

@@ -17,7 +17,7 @@
 
 #include "cluster/coordinator/coordinator.h"
 
-#define KVI_EXPLAIN_MAX   KVI_RING_LIST_MAX /* nodes per key */
+#define KVI_EXPLAIN_MAX   KVI_RING_LIST_MAX /* most nodes that are reported for one key */
 #define KVI_EXPLAIN_SENDS 4u                /* most requests to one node while it is reachable */
 
 typedef struct kvi_explained {
@@ -36,15 +36,16 @@ typedef struct kvi_explained {
  *  from kvi_explain_begin() until `done` is called. */
 typedef struct kvi_explain {
     uint32_t space;
-    uint32_t flags; /* KV_PRIMARIES_ONLY */
+    uint32_t flags; /* KV_PRIMARIES_ONLY, or 0 */
     kvi_slice key;
     size_t capacity; /* number of nodes to ask, in the order of the ring; the others are skipped */
     uint64_t timeout_ns; /* counted from kvi_explain_begin(); not 0 */
 
-    /** After an error the other results are not set. KV_EUNAVAILABLE: the cluster has not served
-     *  in time. KV_ENOENT: the ring lacks the keyspace. KV_ECANCELED, KV_ENOMEM. */
+    /** After an error the other results are not set. KV_EUNAVAILABLE: the cluster did not begin to
+     *  serve requests before the timeout. KV_ENOENT: the ring lacks the keyspace. KV_ECANCELED,
+     *  KV_ENOMEM. */
     int err;
-    unsigned count;                          /* number of nodes of the key */
+    unsigned count;                          /* number of nodes that are responsible for the key */
     kvi_explained replicas[KVI_EXPLAIN_MAX]; /* only the first `capacity` are filled in */
 
     /** Called once, by kvi_coordinator_tick(). After an error, kvi_error_detail() has its text. */

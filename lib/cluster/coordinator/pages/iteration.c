@@ -7,7 +7,8 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-/* The next page covers enough partitions to be this many percent full, so it seldom overflows. */
+/* The next page covers as many partitions as are expected to fill this percentage of it. So a page
+ * seldom overflows. */
 #define FILL_PERCENT 80u
 #define PADDING      8u /* 0xff bytes that are appended to make a key just below another */
 
@@ -28,8 +29,8 @@ static void finish(kvi_iteration *it, int err)
     kvi_request_finish(it->job.jobs, r, err);
 }
 
-/* Returns how many partitions are likely to fill the next page, if the keys are as dense there as
- * in this page. */
+/* Returns how many partitions the next page probably needs to be full, assuming that the keys are
+ * as dense there as in this page. */
 static uint16_t next_span(const kvi_iteration *it)
 {
     const kvi_request *r = it->request;
@@ -65,7 +66,7 @@ static void finish_page(kvi_iteration *it)
 
 /* --- the position ----------------------------------------------------------------------------- */
 
-/* Makes a key just below `key`, which is not empty. */
+/* Sets *out to a key that sorts just before `key`. `key` must not be empty. */
 static int make_key_below(kvi_slice key, kvi_buf *out)
 {
     int err = kvi_buf_set(out, key.data, key.len);
@@ -81,7 +82,8 @@ static int make_key_below(kvi_slice key, kvi_buf *out)
     return err;
 }
 
-/* Finds the position after which the request begins. Its key may be stored in `below`. */
+/* Finds the position after which the request begins. The position's key may point into the buffer
+ * `below`. */
 static int position_of(kvi_iteration *it, kvi_buf *below, kvi_position *out)
 {
     const kvi_request *r = it->request;
@@ -257,7 +259,7 @@ static void run_asking(kvi_iteration *it)
 {
     int err;
 
-    /* After a ring change, the asked nodes may have dropped keys. */
+    /* After a ring change, the nodes that were asked may have dropped keys, so ask again. */
     if (it->preflist.epoch != kvi_ring_epoch(it->job.cluster->ring) ||
         kvi_preflist_spans_absence(it->job.cluster, &it->preflist)) {
         repeat_round(it);
@@ -266,8 +268,8 @@ static void run_asking(kvi_iteration *it)
     err = kvi_iteration_gather(it);
     if (!err) {
         if (it->request->scan.skips)
-            /* Waiting for skipped partitions may have used up the time, so the gets need a new
-             * deadline. */
+            /* Waiting for skipped partitions may have used up the time, so the gets that follow
+             * need a new deadline. */
             set_deadline(it);
         end_round(it);
     } else if (err == KV_ETOOBIG && it->request->scan.skips && !it->no_objects) {

@@ -80,8 +80,8 @@ static const kvi_ask *advance(const kvi_iteration *it, const cell_answers *c, kv
 }
 
 /* Compares the answers at the key least->head. Each reported key carries `gap`, a hash of the
- * deleted keys since the answer's previous key. So the hashes cover the same range, and can be
- * compared, only if all answers report this key. */
+ * deleted keys since the answer's previous key. The hashes can be compared only if all answers
+ * report this key, because only then do they cover the same range. */
 static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_ask *least,
                     key_verdict *v)
 {
@@ -95,7 +95,7 @@ static void compare(const kvi_iteration *it, const cell_answers *c, const kvi_as
                                                                     head_position(least)) == 0);
 
         if (!here && a->fallback)
-            continue; /* a key that a fallback replica lacks proves nothing */
+            continue; /* a fallback replica has only some keys, so a missing key proves nothing */
         any_gap = any_gap || (has_head(c, a) && f->gap != 0);
         same_gaps = same_gaps && here && f->gap == least->head.gap;
         v->agreed =

@@ -43,23 +43,26 @@ typedef struct range_delete {
     kvi_job job;
     kvi_request *request;
     enum state state;
-    kvi_list link; /* in kvi_coordinator.range_readers while it reads a large page, or waits to */
+    /* In kvi_coordinator.range_readers while the job reads a large page, or waits to read one. */
+    kvi_list link;
     /* The next page may exceed PAGE_BYTES, so the job must wait until fewer than READERS jobs read
      * large pages. */
     bool large;
-    uint64_t deadline_ns; /* when the wait to become one of the READERS times out */
+    /* Deadline of the wait to become one of the READERS jobs that may read a large page. */
+    uint64_t deadline_ns;
     kvi_request page;
     kvi_request last; /* the reverse read that finds the last key of the range */
     bool asked_last;
     kvi_buf until; /* exclusive end of the range: just above its last existing key */
     kvi_buf after; /* where the next page begins */
-    kvi_buf keys;  /* kvi_wire_entry items, with the key's client context in place of each object */
+    /* kvi_wire_entry items, each with the key's causal context in place of its object. */
+    kvi_buf keys;
     kvi_wire_items_iter left;
-    size_t charged;     /* bytes that are charged to the memory budget */
-    uint32_t running;   /* number of requests in flight, including the page */
-    uint64_t completed; /* deletes that have not failed */
+    size_t charged;     /* bytes of this job that are charged to the memory budget */
+    uint32_t running;   /* number of requests in flight, including the read of the page */
+    uint64_t completed; /* number of deletes that have ended without failing */
     bool written;       /* a delete may have taken effect */
-    int err;            /* the first failure, whose detail is in request->detail */
+    int err;            /* the first failure, whose error message is in request->detail */
     deletion deletions[IN_FLIGHT];
 } range_delete;
 
@@ -103,8 +106,8 @@ static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call 
 }
 
 /* Refuses the options that the delete of a single key would refuse, even if the range is empty.
- * The check needs the ring document, so a node that has just started can make it only after the
- * first page. */
+ * The check needs the ring document, so a node that has just started can do the check only after it
+ * has read the first page. */
 static void check_options(range_delete *d)
 {
     const kvi_cluster *c = d->job.cluster;
@@ -207,8 +210,8 @@ static void stop_reading(range_delete *d)
         kvi_job_wake(&KVI_CONTAINER_OF(at, range_delete, link)->job, d->job.cluster->now_ns);
 }
 
-/* Ends a read that has failed on an entry above PAGE_BYTES, so that it is queued and repeated as a
- * large read. Returns false for any other read. */
+/* If the read q has failed because an entry is larger than PAGE_BYTES, ends q and returns true. The
+ * page is then queued to be read again, with large entries allowed. */
 static bool awaits_turn(range_delete *d, kvi_request *q)
 {
     if (q->err != KV_ETOOBIG || d->large)
@@ -241,7 +244,8 @@ static void page_read(kvi_request *page)
 }
 
 /* Returns the last key with a value that the reverse read has found. If the read has stopped after
- * seeing only tombstones, returns the key at which it stopped. Empty: the range has no value. */
+ * seeing only tombstones, returns the key at which it stopped. Returns an empty slice if no key in
+ * the range has a value. */
 static kvi_slice last_key_of(const kvi_request *last)
 {
     kvi_wire_items_iter it;

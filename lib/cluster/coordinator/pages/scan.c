@@ -1,6 +1,6 @@
 /*
- * The position of a scan, the replicas to ask, and the end of its page; see scan.h for the
- * contract.
+ * Tracks the position of a scan, chooses the replicas to ask, and ends the scan's page; see scan.h
+ * for the contract.
  */
 #include "cluster/coordinator/pages/scan.h"
 
@@ -266,8 +266,9 @@ static void begin_round(kvi_scanner *s)
     s->asking = true;
 }
 
-/* Requests a replica's page again if a tombstone collection may have run between the reads of that
- * page and of another replica's page. Returns false if no page is outdated in this way. */
+/* A replica's page is outdated if a tombstone collection may have run after it was read, but before
+ * another replica's page was read. Requests such pages again. Returns false if no page is outdated
+ * in this way. */
 static bool ask_outdated(kvi_scanner *s)
 {
     uint64_t now_ns = s->job.cluster->now_ns;
@@ -279,8 +280,8 @@ static bool ask_outdated(kvi_scanner *s)
     }
     if (!any)
         return false;
-    /* The job needs a new id, so that late answers to the first request are ignored. Retry if that
-     * fails. */
+    /* The job needs a new id, so that late answers to the first request are ignored. If the id
+     * cannot be renewed, try again later. */
     if (kvi_job_renew_id(&s->job)) {
         kvi_job_wake(&s->job, now_ns + KVI_REQUEST_POLL_NS);
         return true;
@@ -406,8 +407,8 @@ static void step(kvi_scanner *s)
             jobs->cluster->want_serving(jobs->cluster->user);
     }
     while (s->request && s->begun) {
-        /* After a ring change other nodes are asked, because former owners may have deleted their
-         * entries. */
+        /* After a ring change, start over and ask the new owners, because former owners may have
+         * deleted their entries. */
         if (s->asking && s->preflist.epoch != kvi_ring_epoch(jobs->cluster->ring))
             s->asking = false;
         if (!s->asking)

@@ -28,7 +28,7 @@
 
 enum kvi_page_state { KVI_PAGE_UNASKED, KVI_PAGE_ASKED, KVI_PAGE_ANSWERED, KVI_PAGE_FAILED };
 
-/** The page of one replica. */
+/** The page of scan results from one replica. */
 typedef struct kvi_replica_page {
     uint64_t node;
     uint8_t state;
@@ -45,10 +45,10 @@ typedef struct kvi_replica_page {
 
 typedef struct kvi_scanner {
     kvi_job job;
-    kvi_request *request; /* NULL after it was finished */
+    kvi_request *request; /* NULL once the request is finished */
     uint64_t deadline_ns;
     bool begun;  /* the ring is known, and the position is set */
-    bool asking; /* a round is in progress */
+    bool asking; /* a round of requests to the replicas is in progress */
     uint64_t token;
     kvi_buf after;
     uint64_t token_to;           /* the last token of the partition */
@@ -59,18 +59,21 @@ typedef struct kvi_scanner {
 } kvi_scanner;
 
 enum kvi_scanner_end {
-    KVI_SCANNER_FRONTIER, /* the entries are complete only up to some key; the partition has more */
-    KVI_SCANNER_THROUGH,  /* all entries of the round are merged */
-    KVI_SCANNER_FULL      /* the page is full */
+    /* The entries are complete only up to some key; the partition has more keys after it. */
+    KVI_SCANNER_FRONTIER,
+    KVI_SCANNER_THROUGH, /* all entries of the round are merged */
+    KVI_SCANNER_FULL     /* the page is full */
 };
 
-/** Merges the answers of the round, appends the entries to the request, and moves the position. */
+/** Merges the replicas' answers in this round, appends the entries to the request's result, and
+ *  advances the scan's position. */
 int kvi_scanner_merge(kvi_scanner *s, enum kvi_scanner_end *end) KVI_NODISCARD;
 
 /** Returns the highest tombstone generation of the pages received. */
 uint64_t kvi_scanner_latest(const kvi_scanner *s);
-/** Returns true if p differs from the page of the highest tombstone generation, and may predate a
- *  tombstone collection. Merging the two pages could bring deleted values back. */
+/** Returns true if the replica's page p differs from the page with the highest tombstone
+ *  generation, and may predate a tombstone collection. Merging the two pages could bring deleted
+ *  values back. */
 bool kvi_scanner_outdated(const kvi_scanner *s, const kvi_replica_page *p);
 
 bool kvi_scanner_page_full(const kvi_request *r);

@@ -16,8 +16,8 @@ static int place_cmp(const kvi_wire_entry *a, const kvi_wire_entry *b)
     return kvi_slice_cmp(a->key, b->key);
 }
 
-/* Finds the last entry up to which all pages are complete. Returns false if they are complete to
- * the end. */
+/* Finds the last entry up to which no replica's page omits anything. Returns false if all pages
+ * reach the end of the range. */
 static bool frontier(const kvi_scanner *s, kvi_wire_entry *out)
 {
     bool any = false;

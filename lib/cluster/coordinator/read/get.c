@@ -6,8 +6,8 @@
 #include "system/base/error.h"
 
 /* Returns KV_OK if the object has a live value, and otherwise KV_ENOTFOUND. If a value has a TTL
- * and this node's clock is not verified yet, it sets *timed and returns KV_OK, so that the expiry
- * is judged later. */
+ * and this node's clock is not verified yet, the function sets *timed and returns KV_OK, so that
+ * the expiry is judged later. */
 static int judge(const kvi_cluster *cluster, const kvi_object *o, bool *timed)
 {
     *timed = KVI_UNLIKELY(cluster->now_ns < cluster->time_ns) &&
@@ -37,7 +37,8 @@ KVI_COLD static void log_answer(const kvi_cluster *cluster, const kvi_request *r
         kvi_story_tell(subject, request, 0, "answer %s", kvi_error_name(err));
 }
 
-/* Makes a short context, with only those actors that have siblings (jobs/context.h). */
+/* Encodes a shortened causal context, with only those writers (actors) that still have a value
+ * among the siblings (jobs/context.h). */
 KVI_COLD static int seal_short(kvi_request *request, const kvi_read_result *result)
 {
     kvi_object o;

@@ -19,8 +19,8 @@ typedef struct asker {
     kvi_request *request;
     uint64_t deadline_ns;
     kvi_electorate voters;
-    uint32_t asked, failed; /* a bit for each voter */
-    uint64_t proxy;         /* the voter that was asked last; 0: none is awaited */
+    uint32_t asked, failed; /* bit masks of the voters that were asked, and that have failed */
+    uint64_t proxy;         /* the voter that was asked last; 0: no answer is awaited */
     kvi_retry resend;
     int err; /* error of the last voter that has failed; request->detail has its text */
 } asker;
@@ -129,8 +129,8 @@ static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
         finish(a, take_result(r, answer));
         return;
     }
-    /* A proxy that is closing returns KV_ECANCELED. The client has canceled nothing, so it gets
-     * KV_EUNAVAILABLE. */
+    /* A replica that runs the get for this client, and is closing, returns KV_ECANCELED. The client
+     * has canceled nothing, so it gets KV_EUNAVAILABLE. */
     a->err = answer->err == KV_ECANCELED ? KV_EUNAVAILABLE : answer->err;
     (void)snprintf(r->detail, sizeof r->detail, "the get failed at a replica (%s): %.*s",
                    kvi_error_name(answer->err), (int)answer->detail.len,
@@ -172,8 +172,8 @@ typedef struct proxied {
     uint8_t key[];
 } proxied;
 
-/* Returns the key of a get in kvi_coordinator.proxied. If two gets collide, the later one is
- * ignored until its client retransmits it. */
+/* Returns the key under which the map kvi_coordinator.proxied stores a get. If two gets collide,
+ * the later one is ignored until its client retransmits it. */
 static uint64_t hash_of(uint64_t from, uint64_t id)
 {
     return kvi_mix64(from) ^ id;

@@ -19,11 +19,12 @@
 
 #include "cluster/coordinator/impl.h"
 
-/** The longest time for which a proxy works on one get, whatever the reader asks for. */
+/** The longest time for which a replica works on a read-only client's get, whatever the client's
+ *  timeout. */
 #define KVI_PROXY_TIMEOUT_MAX_MS 60000u
 
-/** Starts a get of a read-only client, which asks a replica to do it. On failure nothing has
- *  begun. */
+/** Starts a get for a read-only client, by asking a replica to run the get on the client's behalf.
+ *  On failure nothing has begun. */
 int kvi_proxy_begin(kvi_coordinator *c, kvi_request *request) KVI_NODISCARD;
 void kvi_proxy_serve(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get *m);
 

@@ -7,7 +7,7 @@
 #include "system/base/error.h"
 
 /* Marks the primaries whose version differs from `merged`. A fallback replica is not repaired: its
- * copy is delivered to its primary through the hint. */
+ * copy is delivered to the primary by hinted handoff. */
 static bool mark_stale(kvi_reader *r)
 {
     uint64_t digest = kvi_object_digest(kvi_buf_slice(&r->merged));
@@ -40,7 +40,8 @@ static void add_others(kvi_reader *r)
             r->others[r->other_count++] = (kvi_reader_other){preflist.nodes[i], true, 0};
 }
 
-/* Returns the tombstone generation of the merged object: the lowest of the objects in it. */
+/* Returns the tombstone generation of the merged object: the lowest generation among the objects
+ * that were merged. */
 static uint64_t oldest(const kvi_reader *r)
 {
     uint64_t least = KVI_GENERATION_FRESH;

@@ -1,8 +1,9 @@
 /*
- * The scoreboards and the stored answers; see the header for the contract. A map finds scoreboards
- * by a hash of origin and session; scoreboards with the same hash are chained. A list orders them
- * by last use. The answers are in a list by age, which is searched linearly, because only repeated
- * requests need that search.
+ * Detects repeated requests with scoreboards of the sequence numbers seen, and stores their
+ * answers; see the header for the contract. A map finds scoreboards by a hash of origin and
+ * session; scoreboards with the same hash are chained. A list orders them by last use. The answers
+ * are in a list by age, which is searched linearly, because only repeated requests need that
+ * search.
  */
 #include "cluster/coordinator/upgrade/dedup.h"
 
@@ -13,12 +14,13 @@
 #include "system/base/map.h"
 
 typedef struct scoreboard {
-    kvi_list used;           /* in kvi_dedup.used, the longest unused first */
-    struct scoreboard *next; /* in the chain of its hash */
+    kvi_list used;           /* in kvi_dedup.used, least recently used first */
+    struct scoreboard *next; /* the next scoreboard in the same hash chain */
     uint64_t origin, session_id;
     uint64_t top; /* the highest sequence number checked; 0: none */
     uint64_t used_ns;
-    /* A bit for each seen number, modulo the scoreboard's size. */
+    /* A bit for each sequence number that was seen. Its index is the number modulo
+     * KVI_DEDUP_NUMBERS. */
     uint64_t bits[KVI_DEDUP_NUMBERS / 64];
 } scoreboard;
 

@@ -1,8 +1,8 @@
 /*
- * Deduplicates writes that nodes of 0.5.0 forward to this one. For each session of each forwarding
- * node (origin), this module keeps a *scoreboard*, a sliding bitmap of the sequence numbers seen.
- * It also keeps the answers that were given. So a repeated FORWARD gets the same answer and is not
- * executed again.
+ * Deduplicates writes that nodes of release 0.5.0 forward to this node. For each session of each
+ * forwarding node (origin), this module keeps a *scoreboard*, a sliding bitmap of the sequence
+ * numbers seen. It also keeps the answers that were given. So a repeated FORWARD gets the same
+ * answer and is not executed again.
  *
  * 1. The scoreboard ends at the highest number checked so far. A sequence number is NEW at its
  *    first check, unless it is below the scoreboard. At later checks it is SEEN.
@@ -22,7 +22,7 @@
 
 #include "cluster/wire/message.h"
 
-#define KVI_DEDUP_NUMBERS  16384u /* size of one origin's scoreboard */
+#define KVI_DEDUP_NUMBERS  16384u /* sequence numbers tracked for each node that forwards writes */
 #define KVI_DEDUP_ANSWERS  1024u  /* stored answers, of all origins together */
 #define KVI_DEDUP_BYTES    (UINT32_C(4) << 20)
 #define KVI_DEDUP_ORIGINS  8192u
@@ -37,7 +37,8 @@ int kvi_dedup_new(const kvi_mem *mem, kvi_dedup **out) KVI_NODISCARD;
 void kvi_dedup_free(kvi_dedup *r);
 
 /** Checks and records the sequence number of a FORWARD. If there is no memory to track a new
- *  origin, returns BELOW, as for a number that is too old, so that the write is not executed. */
+ *  origin, returns the verdict for a number that is too old (BELOW), so that the write is not
+ *  executed. */
 enum kvi_dedup_verdict kvi_dedup_check(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                                        uint64_t seq, uint64_t now_ns);
 
@@ -55,8 +56,8 @@ static inline kvi_slice kvi_dedup_copy(uint8_t **at, kvi_slice from)
 /** Stores a copy of an answer. Does nothing if there is no memory. */
 void kvi_dedup_keep_answer(kvi_dedup *r, uint64_t origin, uint64_t session_id,
                            const kvi_wire_forward_answer *given);
-/** Finds the stored answer. Returns false if none was given yet, or it was dropped. The slices of
- *  *given are borrowed until the next call. */
+/** Finds the stored answer to a forwarded write. Returns false if none was given yet, or it was
+ *  dropped. The slices of *given are borrowed until the next call. */
 bool kvi_dedup_find_answer(const kvi_dedup *r, uint64_t origin, uint64_t session_id, uint64_t seq,
                            kvi_wire_forward_answer *given);
 

@@ -22,8 +22,8 @@ static kvi_upgrade *upgrade_of(const forwarder *f)
     return kvi_coordinator_of(&f->job)->upgrade;
 }
 
-/* Ends the job. KVI_AGAIN: nothing was written, and the request begins again without the node that
- * it was forwarded to. */
+/* Ends the job. KVI_AGAIN: nothing was written, and the request begins again without using the node
+ * to which it was forwarded. */
 static void end(forwarder *f, int err)
 {
     kvi_jobs *jobs = f->job.jobs;

@@ -1,5 +1,5 @@
 /*
- * Forwards the writes of this node to a primary of 0.5.0 (see upgrade.h).
+ * Forwards the writes of this node to a primary that runs release 0.5.0 (see upgrade.h).
  *
  * 1. A FORWARD is repeated only to the same session of the same node, which executes each sequence
  *    number at most once. That node tracks only the last KVI_DEDUP_NUMBERS numbers, so fewer than
@@ -14,7 +14,8 @@
 
 #include "cluster/coordinator/upgrade/upgrade.h"
 
-/** Implements kvi_coordinator.divert. */
+/** Forwards a write to a primary that runs release 0.5.0, if necessary. Implements
+ *  kvi_coordinator.divert. */
 bool kvi_upgrade_forward(kvi_coordinator *c, kvi_request *request, const kvi_preflist *list,
                          uint64_t deadline_ns);
 void kvi_upgrade_take_answer(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,

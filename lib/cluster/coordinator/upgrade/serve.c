@@ -4,8 +4,8 @@
  *
  * A write is executed only the first time that its sequence number is seen. Its answer is stored,
  * so a repetition gets the same answer. If the stored answer was evicted, the origin gets no
- * answer, and its write correctly ends as uncertain. The writes may take a share of the memory
- * budget; further ones are refused with KV_EBUSY.
+ * answer, and its write correctly ends as uncertain. These writes may use a limited share of the
+ * memory budget; further writes are refused with KV_EBUSY.
  */
 #include "cluster/coordinator/upgrade/forward.h"
 #include "system/base/error.h"
@@ -16,7 +16,9 @@
 
 /* A write that another node has forwarded. The bytes of its slices follow the struct. */
 typedef struct served {
-    kvi_job job; /* exists while the origin is asked to give up its retries */
+    /* Active only while this node asks the forwarding node to give up its right to retry the write
+     * at another node. */
+    kvi_job job;
     kvi_coordinator *c;
     uint64_t origin, session_id, seq;
     uint64_t deadline_ns;
@@ -55,7 +57,7 @@ static void send(kvi_coordinator *c, uint64_t to, const kvi_wire_message *m)
 
 /* --- answers ---------------------------------------------------------------------------------- */
 
-/* Sends the answer only to the session that has sent the write. */
+/* Sends the answer only if the origin has not restarted since it sent the write. */
 static void send_answer(kvi_coordinator *c, uint64_t origin, uint64_t session_id,
                         const kvi_wire_forward_answer *a)
 {
@@ -237,7 +239,8 @@ static void take_offer(kvi_coordinator *c, uint64_t from, const kvi_wire_offer *
     kvi_wire_message m = {.kind = KVI_WIRE_OFFER_ANSWER, .u.offer_answer.id = offer->apply.id};
     kvi_wire_offer_answer *a = &m.u.offer_answer;
 
-    /* An earlier session of this node may have run 0.5.0, and have taken the write. */
+    /* If the offer names an earlier session of this node, the verdict is unknown: that session may
+     * have run release 0.5.0 and accepted the write. */
     a->said = offer->witness_session_id != c->jobs.cluster->session_id ? KVI_WIRE_VERDICT_UNKNOWN
               : offer->direct                                          ? KVI_WIRE_VERDICT_NEVER
                                                                        : KVI_WIRE_VERDICT_TAKEN;
@@ -264,7 +267,8 @@ bool kvi_upgrade_receive(kvi_coordinator *c, uint64_t from, uint64_t from_sessio
         reply.u.claim_answer = (kvi_wire_claim_answer){m->u.claim.id, m->u.claim.write.number,
                                                        KVI_WIRE_VERDICT_UNKNOWN};
     } else if (m->kind == KVI_WIRE_DISK && !m->u.disk.answer) {
-        /* Claim to have disk space; if the disk is full after all, the put is uncertain. */
+        /* Claim to have disk space; if the disk is full after all, the put ends with an uncertain
+         * outcome. */
         reply.kind = KVI_WIRE_DISK;
         reply.u.disk = (kvi_wire_disk){.id = m->u.disk.id, .answer = true};
     } else {

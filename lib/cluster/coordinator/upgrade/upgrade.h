@@ -1,8 +1,8 @@
 /*
  * The writes of a cluster that still has nodes or clients of 0.5.0. That release does not know
  * PREPARE: its origins forward a whole write to a primary, which makes the version. Only
- * dispatch/coordinator.c calls this folder, which is needed only while upgrades from 0.5.0 are
- * supported.
+ * dispatch/coordinator.c calls the code in this folder. The code is needed only while upgrades from
+ * 0.5.0 are supported.
  *
  * 1. While a reachable primary of a key runs 0.5.0, the first such primary makes all versions of
  *    the key, so that concurrent puts still replace each other. This node forwards its writes there
@@ -30,14 +30,15 @@ typedef struct kvi_upgrade {
     size_t served_bytes; /* the memory of the writes that run for other nodes */
     kvi_map forwards;    /* sequence number -> the kvi_job that waits for the answer */
     uint64_t next_seq;   /* 0: nothing was forwarded yet */
-    uint64_t least_seq;  /* no lower number is in `forwards` */
+    uint64_t least_seq;  /* a lower bound of the sequence numbers in `forwards` */
 } kvi_upgrade;
 
-/** Sets c->upgrade and c->divert. `begin` starts a forwarded write. KV_ENOMEM. */
+/** Sets c->upgrade and c->divert. `begin` starts a forwarded write. Fails with KV_ENOMEM. */
 int kvi_upgrade_open(kvi_coordinator *c, const kvi_mem *mem,
                      void (*begin)(kvi_coordinator *c, kvi_request *request)) KVI_NODISCARD;
 void kvi_upgrade_close(kvi_coordinator *c);
-/** Handles a message that exists only for 0.5.0. Returns false for any other message. */
+/** Handles a message that exists only for compatibility with nodes of release 0.5.0. Returns false
+ *  for any other message. */
 bool kvi_upgrade_receive(kvi_coordinator *c, uint64_t from, uint64_t from_session_id,
                          const kvi_wire_message *m);
 

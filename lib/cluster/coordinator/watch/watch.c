@@ -12,7 +12,8 @@
 #include "system/base/key_text.h"
 #include "system/base/retry.h"
 
-#define POLL_FACTOR   10u /* a poll waits this many times as long as the last listing took */
+/* The pause before a poll is this many times as long as the last scan of the watched range took. */
+#define POLL_FACTOR   10u
 #define RETRY_NS      (100 * KVI_MS_NS)
 #define EXPIRY_MAX_MS 60000 /* longest timer for a value's expiry, because clocks drift */
 #define TOO_LARGE     "a value is too large for the memory budget of this store (kv_options.memory)"
@@ -24,8 +25,9 @@ typedef struct found {
     kvi_object object;
     kvi_object_room room;
     bool strong;
-    int64_t now_ms;     /* the time against which expiry is judged */
-    uint64_t version;   /* hash of the values' dots, which a repair leaves unchanged; 0: no value */
+    int64_t now_ms; /* the time against which expiry is judged */
+    /* Hash of the values' version ids (dots); a repair does not change it; 0: no value. */
+    uint64_t version;
     int64_t expires_ms; /* when a value expires, so that the key must be read again; 0: never */
 } found;
 
@@ -64,7 +66,8 @@ static void clear_event(kvi_watch_wait *wait)
     kvi_buf_clear(&wait->sealed);
 }
 
-/* Copies the event into the wait: the key, and the values and context that a get would return. */
+/* Copies the event into w->wait for the reader: the key, and the values and context that a get
+ * would return. */
 static int copy_event(const kvi_cluster_watch *w, found *f)
 {
     kvi_watch_wait *wait = w->wait;
@@ -87,7 +90,8 @@ static int copy_event(const kvi_cluster_watch *w, found *f)
         if (!err)
             err = kvi_buf_append(&wait->values, &v, sizeof v);
     }
-    if (f->strong) /* a strong keyspace's context is only the dot of the current value */
+    /* A strong keyspace's context is only the version id (dot) of the current value. */
+    if (f->strong)
         seen = (kvi_vv){.entries = f->version ? &f->object.siblings->dot : NULL,
                         .count = f->version != 0};
     return err ? err : kvi_seal(w->job.jobs, w->range.space, f->key, &seen, &wait->sealed);
@@ -128,7 +132,7 @@ static int error_of(const kvi_request *q)
                          q->err == KV_ETOOBIG ? TOO_LARGE : q->detail);
 }
 
-/* Ends the round after an error. KV_ETOOBIG ends the whole watch. */
+/* Ends the watch's current round of reads after an error. KV_ETOOBIG ends the whole watch. */
 static int fail_round(kvi_cluster_watch *w, int err)
 {
     kvi_watch_reads_drop(w);
@@ -193,12 +197,13 @@ static int take_page(kvi_cluster_watch *w, kvi_watch_read *read)
 
         err = take_entry(w, &e); /* unless this returns KV_OK, `read` may have been freed */
         if (err == KV_OK && last)
-            kvi_buf_deinit(&q->entries); /* free the page now: the next wait may come much later */
+            /* Free the page now: the application may ask for the next event much later. */
+            kvi_buf_deinit(&q->entries);
         return err;
     }
-    /* When a listing ends, the watch gets each known key that the listing has not found. If no part
-     * of the range was readable, those gets would fail, too, so the listing is abandoned
-     * instead. */
+    /* When a listing ends, the watch issues a get for each known key that the listing has not
+     * found. If no part of the range was readable, those gets would fail, too, so the listing is
+     * abandoned instead. */
     w->listed = w->listed || q->scan.read_any;
     goes_on = !q->err && (q->more || w->listed || !q->scan.skipped);
     q->err = q->err ? q->err : q->scan.skipped;
@@ -301,8 +306,8 @@ static int begin_round(kvi_cluster_watch *w)
     return KVI_AGAIN;
 }
 
-/* Takes the next step of a round. If the application is not waiting, the watch stops before any
- * step that could produce an event. */
+/* Takes the next step of the watch's round of reads. If the application is not waiting, the watch
+ * stops before any step that could produce an event. */
 static int take_step(kvi_cluster_watch *w)
 {
     enum kvi_watch_step step = kvi_watch_rounds_step(&w->rounds);

@@ -10,7 +10,7 @@
  *    the cluster nothing, and a watch holds at most one page, or one *batch* of gets. Pages and
  *    batches grow while the reads are quick, and shrink if they are slow.
  * 2. The first round waits until all reachable replicas have confirmed their subscriptions (the
- *    topic has no *gap*), or until the time for that has passed (it has *settled*). Otherwise each
+ *    topic has no *gap*), or until that wait times out (the watch has *settled*). Otherwise each
  *    confirmation would cause another listing.
  * 3. Rounds begin at least KVI_WATCH_ROUND_NS apart, so the notices of all replicas for one write
  *    cause two gets at most.
@@ -54,11 +54,11 @@
 typedef struct kvi_watch_wait {
     uint64_t wait_ns;                      /* KVI_NEVER: no limit */
     const _Atomic ptrdiff_t *result_space; /* free bytes for results; reads pause at 0 or less */
-    /* Set for the wait of kv_watch_open(). That wait returns no event, and ends as soon as later
-     * changes are sure to be noticed. */
+    /* Set for the wait of kv_watch_open(). That wait returns no event, and ends as soon as the
+     * watch is sure to notice all later changes. */
     bool opens;
     /** Called once, from the job or from a cancellation. err is the result for kv_watch_next(), and
-     *  kvi_error_detail() has its text. The callback must not call the watch. */
+     *  kvi_error_detail() has its text. The callback must not call any function of the watch. */
     void (*done)(struct kvi_watch_wait *wait, int err);
     /* The next fields receive the event. The caller must initialize the buffers. */
     uint8_t event; /* KV_EVENT_… */
@@ -70,17 +70,19 @@ typedef struct kvi_watch_wait {
 
 typedef struct kvi_cluster_watch {
     /* Set by the caller; the other fields are 0: */
-    kvi_watch_range range;    /* its key is borrowed until the watch ends */
-    bool forgets;             /* the watch was opened with KV_WATCH_CHANGES */
-    bool alone;               /* only this node's replica answers, as in kvi_request */
-    uint64_t timeout_ns;      /* timeout of each read */
-    kvi_watch_memory *memory; /* for the keys that it tracks; see kvi_watch_rounds_init() */
+    kvi_watch_range range; /* range.key is borrowed until the watch ends */
+    bool forgets;          /* the watch was opened with KV_WATCH_CHANGES */
+    bool alone;            /* only this node's replica answers, as in kvi_request */
+    uint64_t timeout_ns;   /* timeout of each read */
+    /* Memory for the keys that the watch tracks; see kvi_watch_rounds_init(). */
+    kvi_watch_memory *memory;
     size_t limit;
     /** Starts a read, like kvi_coordinator_begin(). It may call `done` at once. */
     void (*begin)(void *user, kvi_request *request);
     void *user;
 
-    /* The watch's job. It outlives kvi_coordinator_cancel_all(), which only fails its reads. */
+    /* The watch's job. kvi_coordinator_cancel_all() does not end this job, but only fails its
+     * reads. */
     kvi_job job;
     kvi_follower follower;
     kvi_watch_rounds rounds;
@@ -89,13 +91,14 @@ typedef struct kvi_cluster_watch {
     int ended;            /* the error that has ended the watch */
     bool settled;         /* the initial wait for the subscriptions is over */
     bool wanted;          /* the application has asked for an event, so the watch may read */
-    bool probed;       /* no get is due to test whether replicas are reachable (KV_WATCH_CHANGES) */
-    bool yields;       /* keys with change notices are read before the next page or batch */
-    bool listed;       /* the current listing has read at least a part of the range */
-    uint64_t round_ns; /* when the last round of reads began */
-    uint64_t again_ns; /* time of the next poll or retry; 0: none is planned */
-    uint64_t paced_ns; /* again_ns, delayed to keep different watches' polls apart; 0: none */
-    uint64_t retry_ns; /* the current backoff after failed reads */
+    /* False while a get is needed to test that the replicas are reachable (KV_WATCH_CHANGES). */
+    bool probed;
+    bool yields;         /* keys with change notices are read before the next page or batch */
+    bool listed;         /* the current scan of the watched range has read at least a part of it */
+    uint64_t round_ns;   /* when the last round of reads began */
+    uint64_t again_ns;   /* time of the next poll or retry; 0: none is planned */
+    uint64_t paced_ns;   /* again_ns, delayed to keep different watches' polls apart; 0: none */
+    uint64_t retry_ns;   /* the current backoff after failed reads */
     uint64_t listing_ns; /* total duration of the reads of the last listing */
 
     /* Used by watch_reads.c. A watch needs a *turn*, a permit from a node-wide pool, to read. */
@@ -104,9 +107,11 @@ typedef struct kvi_cluster_watch {
     /* The pool from which the watch takes its read permits (enum kvi_watch_lane). It does not
      * change while the watch reads or waits for a permit. */
     uint8_t lane;
-    uint32_t turns;                 /* number of read permits that the watch holds */
-    size_t flying;                  /* estimated bytes of the reads in flight */
-    kvi_buf after;                  /* cursor of the next page of the range; empty: its beginning */
+    /* How many of the node's limited permits for concurrent reads this watch holds. */
+    uint32_t turns;
+    size_t flying; /* estimated bytes of the reads in flight */
+    /* Where the next page of the watched range begins; empty: at the start of the range. */
+    kvi_buf after;
     size_t page_bytes, batch_bytes; /* size limits of the next page and next batch of gets */
     bool batch_is_full;             /* the last batch had as many keys as its size limit allows */
     /* Bytes and number of recent results, to compute their mean size. */

@@ -61,9 +61,10 @@ static size_t batch_bytes_max(const kvi_cluster_watch *w)
     return kvi_min_size(KVI_WATCH_BATCH_BYTES, w->memory->changed.limit / POOL_DIVISOR);
 }
 
-/* Adapts the size of the next page. The size shrinks if this page was slow and read nothing,
- * because the page may be too large for the link. The size doubles if this page was quick. It also
- * doubles if the page has skipped unreadable keys, because the failures then explain the delay. */
+/* Adapts the size of the next page. The size shrinks if the request for this page was slow and
+ * returned nothing, because the page may be too large for the link. The size doubles if this page
+ * was quick. It also doubles if the page has skipped unreadable keys, because the failures then
+ * explain the delay. */
 static void measure_page(kvi_cluster_watch *w, const kvi_request *q, uint64_t took_ns)
 {
     bool quick = took_ns < w->timeout_ns / QUICK_DIVISOR;
@@ -137,7 +138,8 @@ static void read_ended(kvi_request *q)
         measure_get(w, read, now_ns - q->begun_ns);
     w->flying -= read->weight;
     pass_turns(w);
-    if (w->received > 2 * batch_bytes_max(w)) /* values are larger than expected: save memory */
+    /* Larger values than expected: drop the reads to save memory. */
+    if (w->received > 2 * batch_bytes_max(w))
         drop_all(w, &w->reads);
     kvi_job_wake(&w->job, now_ns);
 }
@@ -152,7 +154,8 @@ static kvi_slice keep(uint8_t **at, kvi_slice s)
     return kvi_slice_of(copy, s.len);
 }
 
-/* Starts a get of `key`, or a page of the keys with that prefix. The watch holds a read permit. */
+/* Starts a get of `key`, or a scan of one page of the keys that begin with `key`. The watch must
+ * hold a read permit. */
 static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slice key,
                       size_t weight)
 {
@@ -174,7 +177,8 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q->call = call;
     q->space = w->range.space;
     if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
-        /* The write that caused the notice may still be in progress: avoid interrupting it. */
+        /* The write that caused the change notice may still be in progress: avoid interrupting
+         * it. */
         q->flags |= KVI_STRONG_PATIENT;
     q->r = q->alone = w->alone;
     q->timeout_ns = w->timeout_ns;

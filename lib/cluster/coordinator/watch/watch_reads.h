@@ -16,7 +16,7 @@ typedef struct kvi_watch_read {
     bool ended;
     bool probes;              /* the get only tests that the replicas are reachable */
     kvi_wire_items_iter left; /* the entries of a page that the watch has not processed yet */
-    uint8_t bytes[];          /* the key of a get; the prefix and the position of a page */
+    uint8_t bytes[]; /* for a get, the key; for a page of a scan, the prefix and the position */
 } kvi_watch_read;
 
 void kvi_watch_reads_init(kvi_cluster_watch *w);

@@ -7,8 +7,9 @@
 #include "system/base/error.h"
 #include "system/base/retry.h"
 
-/* The state of a source or of a subscription. COVERS: the replica reports changes. GAP: the replica
- * is reachable but might not report changes, so the watches must poll. */
+/* The state of a source (a replica that streams changes to this node), or of one subscription at
+ * it. COVERS: the replica reports changes. GAP: the replica is reachable but might not report
+ * changes, so the watches must poll. */
 enum state { GAP, COVERS, UNREACHABLE };
 
 typedef struct kvi_source {
@@ -19,9 +20,11 @@ typedef struct kvi_source {
     kvi_map subscriptions; /* id -> subscription, for those that still have a topic */
     uint64_t last_id;
 
-    uint64_t stream;               /* the stream's id at the replica; 0: not known yet */
-    bool lost;                     /* the stream has ended; the next one needs a new job id */
-    uint64_t number, acknowledged; /* numbers of the last notices received, and acknowledged */
+    uint64_t stream; /* the stream's id at the replica; 0: not known yet */
+    bool lost;       /* the stream has ended; the next one needs a new job id */
+    /* Sequence numbers of the last change notices that were received, and of the last that were
+     * acknowledged. */
+    uint64_t number, acknowledged;
     uint64_t asked_ns, heard_ns;
     uint64_t pause_ns; /* the pause between the last WATCH and the next one */
 
@@ -29,7 +32,7 @@ typedef struct kvi_source {
      * those whose add or drop request (an *edit*) is in flight. */
     kvi_list adding, dropping, sent;
     uint64_t batch;
-    kvi_buf edits; /* the encoded edits of the subscriptions in `sent` */
+    kvi_buf edits; /* the encoded requests to add or drop the subscriptions in `sent` */
     uint32_t edit_count;
     uint64_t adds_ns; /* after a lack of memory, no subscription is added before this time */
 } kvi_source;
@@ -71,7 +74,8 @@ void kvi_topic_doubt(kvi_topic *t)
     wake_followers(t);
 }
 
-/* Marks a key as changed in all watches of the topic. An empty key stands for any key. */
+/* Marks a key as changed in all watches of the topic, which are the watches of one range. An empty
+ * key stands for any key. */
 static void mark(kvi_topic *t, kvi_slice key)
 {
     if (t->range.prefix && key.len == 0) {
@@ -123,7 +127,8 @@ int64_t kvi_watch_hub_clock_ms(const kvi_cluster *c)
     return c->wall_ms - (int64_t)(c->now_ns / KVI_MS_NS);
 }
 
-/* After the clock has jumped back, expired values are visible again, so all keys must be read. */
+/* If the wall clock has jumped back, expired values are visible again, so the watches must read all
+ * their keys again. */
 void kvi_watch_hub_check_clock(kvi_watch_hub *hub)
 {
     int64_t jump_ms = kvi_watch_hub_clock_ms(hub->jobs->cluster) - hub->clock_ms;
@@ -185,7 +190,8 @@ static void begin_batch(kvi_source *s)
         s->adds_ns = now_ns + KVI_SOURCE_ASK_NS;
 }
 
-/* Ends the batch of adds and drops in flight. The replica has applied the first `taken`. */
+/* Ends the batch in flight, whose requests add or drop subscriptions. The replica has applied the
+ * first `taken` of these requests. */
 static void end_batch(kvi_source *s, uint32_t taken)
 {
     for (uint32_t i = 0; i < s->edit_count; i++) {
@@ -207,7 +213,8 @@ static void end_batch(kvi_source *s, uint32_t taken)
     kvi_buf_deinit(&s->edits);
 }
 
-/* Forgets the stream. All subscriptions are to be added to the next one. */
+/* Forgets the replica's stream of changes. All subscriptions must then be added again, to the next
+ * stream. */
 static void lose_stream(kvi_source *s)
 {
     end_batch(s, 0);
@@ -225,7 +232,8 @@ static void lose_stream(kvi_source *s)
 
 /* --- messages --------------------------------------------------------------------------------- */
 
-/* Sends a WATCH. If the source is this node, its answer is handled before this call returns. */
+/* Sends a WATCH. If the receiving replica is this node, the answer is handled before this call
+ * returns. */
 static void send_watch(kvi_source *s, bool ends)
 {
     kvi_jobs *jobs = s->job.jobs;
@@ -306,7 +314,8 @@ static void take_answer(kvi_source *s, const kvi_wire_watch_answer *a)
     if (a->number > s->number)
         take_notices(s, a);
     else if (a->changes.count == 0 && s->edit_count == 0)
-        s->pause_ns = KVI_SOURCE_ASK_NS; /* idle: the replica pushes the next change unasked */
+        /* idle: the replica will send the next change without a further request. */
+        s->pause_ns = KVI_SOURCE_ASK_NS;
 }
 
 void kvi_source_answer_self(void *user, const kvi_wire_watch_answer *answer)

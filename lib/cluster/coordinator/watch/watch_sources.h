@@ -36,11 +36,11 @@
 /* If a replica has not answered for this time plus one round trip, the watches that subscribe at it
  * begin to poll. */
 #define KVI_SOURCE_SILENT_NS (3 * KVI_SECOND_NS)
-/* Minimum pause before a WATCH that only acknowledges notices. The replica batches further notices
- * meanwhile. */
+/* Minimum pause before a WATCH message that only acknowledges change notices. The replica batches
+ * further notices meanwhile. */
 #define KVI_SOURCE_PAUSE_NS  (5 * KVI_MS_NS)
-/* A new topic waits this long, plus a few round trips, for its subscriptions to be confirmed. After
- * that its watches begin anyway, and poll. */
+/* A new topic (a watched key range) waits this long, plus a few round trips, for its subscriptions
+ * to be confirmed. After that its watches begin anyway, and poll. */
 #define KVI_TOPIC_SETTLE_NS  (250 * KVI_MS_NS)
 #define KVI_TOPIC_JUMP_MS    500 /* least change of the wall clock that counts as a jump */
 
@@ -58,12 +58,13 @@ typedef struct kvi_watch_hub {
     kvi_jobs *jobs;
     kvi_list topics;
     kvi_watch_index index; /* finds the watched ranges that contain a key */
-    kvi_map sources;       /* node id -> kvi_source: the stream of change notices from there */
-    int64_t clock_ms;      /* wall clock minus monotonic clock, as of the wall clock's last jump */
+    kvi_map sources;       /* node id -> kvi_source: the stream of change notices from that node */
+    /* Wall clock minus monotonic clock, measured when the wall clock last jumped. */
+    int64_t clock_ms;
     /* The remaining fields belong to watch.c and watch_reads.c. */
     struct {
         kvi_list waiting;
-        uint32_t taken; /* read permits in use, of KVI_WATCH_TURNS */
+        uint32_t taken; /* read permits in use, at most KVI_WATCH_TURNS */
     } lanes[KVI_WATCH_LANES];
     uint64_t paced_ns; /* earliest time at which any watch may begin its next poll or retry */
 } kvi_watch_hub;
@@ -73,16 +74,16 @@ typedef struct kvi_topic {
     kvi_watch_hub *hub;
     kvi_list link; /* in hub->topics */
     kvi_list followers, subscriptions;
-    /* A fingerprint of the ring document from which the topic's replicas were chosen. It is 0 while
-     * some subscriptions are still to be created. */
+    /* A fingerprint of the ring document from which the replicas of this watched range were chosen.
+     * It is 0 while some subscriptions are still to be created. */
     uint64_t document;
     uint32_t gaps;
     uint64_t settled_ns;
     uint8_t bytes[]; /* storage of range.key */
 } kvi_topic;
 
-/** A watch as a subscriber to the changes of its range. A change marks its key in `rounds`, and
- *  wakes `job`. */
+/** A watch as a subscriber to the changes of its range. Each change marks the changed key in
+ *  `rounds`, and wakes `job`. */
 typedef struct kvi_follower {
     kvi_job *job;
     kvi_watch_rounds *rounds;
@@ -109,11 +110,13 @@ typedef struct kvi_subscription {
 /** Adds f to the topic of a range, whose key is copied. f->job and f->rounds must be set. May fail
  *  with KV_ENOMEM. */
 int kvi_topic_join(kvi_coordinator *c, kvi_follower *f, const kvi_watch_range *range) KVI_NODISCARD;
-/** Removes f from its topic. This may free the topic and the hub. */
+/** Removes f from its topic (the watches of one range). This may free the topic, and the hub that
+ *  holds all topics. */
 void kvi_topic_leave(kvi_follower *f);
 
-/** Chooses the replicas to subscribe at, if the ring document is new. If memory runs out, the
- *  watches poll, and the next call tries again. KV_ENOENT: the keyspace is gone. */
+/** If the ring document has changed, chooses the replicas from which the topic gets change notices.
+ *  If memory runs out, the watches poll, and the next call tries again. KV_ENOENT: the keyspace is
+ *  gone. */
 int kvi_topic_follow_ring(kvi_topic *t) KVI_NODISCARD;
 
 static inline bool kvi_topic_has_gap(const kvi_topic *t)

@@ -5,11 +5,13 @@
 #include "cluster/ring/policy.h"
 #include "system/base/error.h"
 
-#define SETTLE_ROUND_TRIPS 3u /* round trips to wait for new subscriptions, which need two */
+/* Round trips to wait for new subscriptions; setting one up takes two. */
+#define SETTLE_ROUND_TRIPS 3u
 
 /* --- the sources of a topic ------------------------------------------------------------------- */
 
-/* Returns true if the keys of a range can lie in any partition, because no hash tag fixes one. */
+/* Returns true if the keys of a range can lie in any partition, because the range's prefix has no
+ * hash tag that selects a partition. */
 static bool is_wide(const kvi_watch_range *range)
 {
     return range->prefix &&
@@ -109,7 +111,7 @@ static uint64_t document_of(const kvi_ring *ring)
 
 /* After a ring change the watches read all keys again, even if they subscribe at the same nodes: a
  * partition may have moved between two of those nodes, and its former owner deletes keys without
- * notices. */
+ * notifying the watches. */
 int kvi_topic_follow_ring(kvi_topic *t)
 {
     const kvi_cluster *c = t->hub->jobs->cluster;

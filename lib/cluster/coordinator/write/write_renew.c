@@ -1,13 +1,14 @@
 /*
- * Renews a version that replicas refuse because a tombstone collection has begun since its first
- * phase (replica/stored/generations.h). The version cannot simply get the new generation: a replica
- * may have stored it, a client deleted it, and the collection removed that tombstone. So the origin
- * asks the nodes that were sent the version for their objects, until one of two rules applies.
+ * Renews a version that replicas refuse because a tombstone collection has begun since the write's
+ * first phase (replica/stored/generations.h). The version cannot simply get the new generation: a
+ * replica may have stored it, a client deleted it, and the collection removed that tombstone. So
+ * the origin asks the nodes that were sent the version for their objects, until one of two rules
+ * applies.
  *
  * 1. If a node of a newer generation has the version, or a later one that has replaced it, the
  *    origin replicates that node's objects, with that node's generation. The origin also marks in
- *    those objects the versions that the write replaces, because a later version with a dot of the
- *    same issuer need not have seen them.
+ *    those objects the versions that the write replaces, because a later version whose dot the same
+ *    replica has issued need not have seen them.
  * 2. No node can ever store the version if every copy was refused, and each node that was sent a
  *    copy has moved to a newer generation without storing it. The write then begins again, with a
  *    new dot. The count of refusals alone proves nothing, because the network may duplicate a
@@ -23,7 +24,8 @@
 
 static const kvi_backoff POLL = {.first_ns = 10 * KVI_MS_NS, .max_ns = KVI_REQUEST_RESEND_NS};
 
-/* Returns true if an object includes this write's dot or, with last-write-wins, a later stamp. */
+/* Returns true if an object includes this write's version id (dot) or, with last-write-wins, a
+ * later timestamp. */
 static bool covers(const kvi_writer *w, const kvi_object *o)
 {
     const kvi_dot *newest = o->lww && o->count > 0 ? &o->siblings[0].dot : NULL;
@@ -55,8 +57,8 @@ static int add_renewed(const kvi_writer *w, const kvi_write_item *item, kvi_wire
     return err;
 }
 
-/* Appends to `out` those objects of a node that include or supersede this write, and counts
- * them. */
+/* Appends to `out` those of another node's `objects` that include or supersede this write, and
+ * counts them. */
 static int find_covering(const kvi_writer *w, kvi_wire_items objects, kvi_buf *out, uint32_t *count)
 {
     const kvi_write_item *item = w->items;
@@ -122,8 +124,8 @@ void kvi_renew_take(kvi_writer *w, uint64_t from, const kvi_wire_prepared *m)
     kvi_buf_deinit(&objects);
 }
 
-/* Returns the nodes that were sent the version. Sets *refused if these nodes have refused every
- * copy that was sent. */
+/* Returns the nodes that were sent the version. Sets *refused if these nodes have refused the
+ * version every time that it was sent. */
 static uint32_t find_sent(const kvi_writer *w, bool *refused)
 {
     uint32_t sent = 0;

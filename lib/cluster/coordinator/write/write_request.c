@@ -108,7 +108,8 @@ static uint8_t more(uint8_t a, uint8_t b)
     return a > b ? a : b;
 }
 
-/* Raises the quorums of a batch to those of one of its keyspaces, if these are higher. */
+/* If the keyspace `space` needs higher quorums than the batch has so far, raises the batch's
+ * quorums to match. */
 KVI_NOINLINE static int add_quorums(kvi_writer *w, uint32_t space)
 {
     kvi_preflist *all = &w->list, one;
@@ -120,8 +121,8 @@ KVI_NOINLINE static int add_quorums(kvi_writer *w, uint32_t space)
         if (w->state != KVI_WRITER_REPLICATING)
             return kvi_error_set(
                 KV_EINVAL, "a batch cannot write to keyspaces with different numbers of replicas");
-        /* A policy has changed during the write. A quorum of the longest list need not be one of
-         * the shorter lists, so all replicas are required. */
+        /* A policy has changed during the write. A quorum of the longest preference list need not
+         * include a quorum of the shorter lists, so all replicas are required. */
         one.w = all->n = more(all->n, one.n);
         one.other_w = all->other_n = more(all->other_n, one.other_n);
     }

@@ -14,7 +14,7 @@
 
 /* --- what the write replaces ------------------------------------------------------------------ */
 
-/* Returns true if o has seen a write that `known` has not, and that the dot does not cover. */
+/* Returns true if o has seen a write that `known` has not, and that `dot` does not cover. */
 static bool has_news(const kvi_object *o, const kvi_object *known, const kvi_dot *dot)
 {
     for (uint32_t i = 0; i < o->seen.count; i++)
@@ -24,7 +24,8 @@ static bool has_news(const kvi_object *o, const kvi_object *known, const kvi_dot
     return false;
 }
 
-/* Merges the objects of an answer into those of the items, which then borrow from it. */
+/* Merges the objects in a replica's answer into the objects of the write's items. The items then
+ * point into the answer. */
 static int merge_answer(kvi_writer *w, const kvi_asked *a, bool *news)
 {
     kvi_write_item *item = w->items, *end = w->items + w->count;
@@ -55,7 +56,7 @@ static int merge_answer(kvi_writer *w, const kvi_asked *a, bool *news)
 }
 
 /* Sets each item's object to the merge of all answers. Sets *news if the replica that issued the
- * dot lacked a write that another has. */
+ * dot lacked a write that another replica has. */
 static int merge_answers(kvi_writer *w, unsigned issuer, bool *news)
 {
     const kvi_asked *first = &w->asked[issuer];
@@ -95,8 +96,8 @@ static int prepare_again(kvi_writer *w, unsigned wanted, bool whole)
     return err ? err : KVI_AGAIN;
 }
 
-/* Returns true if a tombstone collection may lie between the answers, whose merge could then show a
- * deleted value (coordinator/read/read.h). */
+/* Returns true if a tombstone collection may have run between the times of the replicas' answers.
+ * Merging those answers could bring back a deleted value (coordinator/read/read.h). */
 static bool spans_collection(const kvi_writer *w)
 {
     for (uint32_t left = w->first.read; left != 0; left &= left - 1)
@@ -107,7 +108,8 @@ static bool spans_collection(const kvi_writer *w)
 
 /* Refuses a put that would replace siblings which the caller has not seen. Siblings with equal
  * values are no conflict: they arise when a put is repeated after an uncertain outcome. So the
- * check needs the values, and repeats the first phase if it lacks them. */
+ * check needs the values, and repeats the write's first phase if that phase has not fetched
+ * them. */
 static int check_siblings(kvi_writer *w)
 {
     int64_t wall_ms = w->job.cluster->wall_ms;
@@ -124,8 +126,8 @@ static int check_siblings(kvi_writer *w)
     return KV_OK;
 }
 
-/* For a delete that has found nothing, reports the replicas that were read as its
- * acknowledgements. */
+/* For a delete that has found nothing to delete: counts each replica that was read as an
+ * acknowledgement of the delete. */
 static void count_answers(kvi_writer *w)
 {
     uint32_t counted = kvi_prepare_counted(w);
@@ -217,7 +219,8 @@ static int64_t expiry_of(const kvi_cluster *c, uint64_t ttl_ms)
     return ttl_ms == 0 ? 0 : at_ms > 0 ? at_ms : 1;
 }
 
-/* Turns item->object into the version, which has only the new value, and appends it. */
+/* Makes item->object the version to write, which has only the new value, and appends it to the
+ * write's objects. */
 static int add_object(kvi_writer *w, kvi_write_item *item)
 {
     kvi_object *o = &item->object;

@@ -54,23 +54,25 @@ static inline uint64_t kvi_ballot_floor_own(const kvi_cluster *c, uint64_t gener
     return kvi_register_first_of(generation) + c->ballots.own;
 }
 
-/** Returns the counter of the least ballot that all replicas may vote on, as far as this node
- *  knows. */
+/** Returns the counter of the lowest Paxos ballot that no replica refuses as too low, as far as
+ *  this node knows. */
 static inline uint64_t kvi_ballot_floor_highest(const kvi_cluster *c, uint64_t generation)
 {
     return kvi_register_first_of(generation) + c->ballots.highest;
 }
 
-/** Returns true if this node will refuse all ballots up to this counter after a restart, so that a
- *  promise of such a ballot need not be synced. `generation` must be durable on this node. */
+/** Returns true if this node would refuse all Paxos ballots up to this counter after a restart. A
+ *  promise of such a ballot then need not be synced. The tombstone generation `generation` must be
+ *  durable on this node. */
 static inline bool kvi_ballot_floor_covers(const kvi_cluster *c, uint64_t generation,
                                            uint64_t counter)
 {
     return counter < kvi_register_first_of(generation) + c->ballots.bound;
 }
 
-/** Asks the node to persist a new bound, below which promises need no sync. Does nothing if the
- *  bound is already KVI_BALLOT_FLOOR_STEP above the highest known ballot floor. */
+/** Asks the node to persist a new ballot bound. Paxos promises for ballots below that bound need no
+ *  sync. Does nothing if the bound is already KVI_BALLOT_FLOOR_STEP above the highest known ballot
+ *  floor. */
 static inline void kvi_ballot_floor_extend(kvi_cluster *c)
 {
     uint32_t bound =
@@ -90,8 +92,8 @@ static inline void kvi_ballot_floor_inherit(kvi_cluster *c)
 }
 
 /** Returns true if this node will have at least this ballot floor after a restart. Also returns
- *  true if the node persists no bound for its ballots at all, because the votes of such a node are
- *  not trusted after a restart. */
+ *  true if the node never stores a ballot bound, because the votes of such a node are not trusted
+ *  anyway after a restart. */
 static inline bool kvi_ballot_floor_is_durable(const kvi_cluster *c, uint32_t floor)
 {
     return !c->logged || !c->raise_ballot_bound || c->ballots.bound >= floor;

@@ -27,10 +27,11 @@
 #define KVI_GUARDS_MAX   64u
 #define KVI_GUARD_MAX_NS (2 * KVI_SECOND_NS)
 
-/** A proposer's request for a guard. */
+/** A proposer's request for a guard: a period in which the voter refuses other proposers of the
+ *  register. */
 typedef struct kvi_guard_wish {
     uint64_t rank;
-    uint64_t hold_ns; /* how long the guard is to last; 0: the proposer wants none */
+    uint64_t hold_ns; /* how long voters should refuse rival proposers; 0: not at all */
 } kvi_guard_wish;
 
 typedef struct kvi_guard {

@@ -8,9 +8,9 @@
  * 2. A promise is dropped when the stored register has the same one or a higher one.
  * 3. A promise that is never followed by a version stays in the table. If such promises fill the
  *    table, the floor of this session is raised above all of them, and the table is emptied.
- *    Raising the floor costs requests in flight a round trip, and the floor can rise only so often.
- *    So the table is emptied at most every KVI_PROMISES_CLEAR_NS. While it is full, promises are
- *    written to disk.
+ *    Raising the floor costs requests in flight a round trip, and the floor can be raised only a
+ *    limited number of times. So the table is emptied at most every KVI_PROMISES_CLEAR_NS. While it
+ *    is full, promises are written to disk.
  * 4. A new owner raises its floor above the promises that the old owners, its donors, hold in
  *    memory (rebalance/donor_floors.h). Proposals under the ring document of that moment are
  *    exempt, or the new owner would refuse every write in flight. The exemption is safe, because
@@ -31,12 +31,14 @@
 typedef struct kvi_promises {
     const kvi_mem *mem;
     kvi_cluster *cluster;
-    kvi_map ballots;   /* hash of a register -> kvi_paxos_ballot */
-    uint32_t floor;    /* raising the ballot floor to this would cover all of `ballots` */
-    uint64_t clear_ns; /* when the table may be emptied again */
-    /* plan_floor is this node's ballot floor before kvi_promises_inherit() raised it. That older
-     * floor still applies to the ACCEPTs of ring epoch plan_epoch (0: none), because the old owners
-     * vote on them too. */
+    kvi_map ballots; /* hash of a register -> kvi_paxos_ballot */
+    /* A ballot floor (the least ballot that this node accepts) high enough to replace all promises
+     * in `ballots`. */
+    uint32_t floor;
+    uint64_t clear_ns; /* earliest time at which `ballots` may be cleared again */
+    /* plan_floor is the lowest ballot that this node accepted before kvi_promises_inherit() raised
+     * that limit. The older limit still applies to the ACCEPTs of ring epoch plan_epoch (0: none),
+     * because the old owners vote on these ACCEPTs too. */
     uint64_t plan_epoch;
     uint32_t plan_floor;
 } kvi_promises;
@@ -52,12 +54,14 @@ kvi_paxos_ballot kvi_promises_find(const kvi_promises *p, uint64_t hash);
 bool kvi_promises_keep(kvi_promises *p, uint64_t hash, kvi_paxos_ballot ballot, uint64_t generation)
     KVI_NODISCARD;
 
-/** Drops the in-memory promise for a register, unless it is above the ballot now on disk. */
+/** Drops the in-memory promise for a register, unless it is above `stored`, the ballot now on
+ *  disk. */
 void kvi_promises_drop(kvi_promises *p, uint64_t hash, kvi_paxos_ballot stored);
 
-/** Raises a new owner's ballot floor above the promises that the old owners hold in memory.
- *  Proposals made under ring epoch plan_epoch are exempt from the new floor. Pass 0 as plan_epoch
- *  unless each decision of that epoch needs a majority of the old owners. */
+/** Raises a new owner's ballot floor, the lowest ballot that it accepts, above the promises that
+ *  the old owners hold in memory. Proposals made under ring epoch plan_epoch are exempt from the
+ *  new floor. Pass 0 as plan_epoch unless each decision of that epoch needs a majority of the old
+ *  owners. */
 void kvi_promises_inherit(kvi_promises *p, uint64_t plan_epoch);
 
 #endif

@@ -58,7 +58,8 @@ void kvi_removals_prepare(kvi_removals *r, uint32_t range)
         (void)add(r, &r->ranges, range, (note){range, floor_of(r, range)});
 }
 
-/* Frees the notes of single keys, and keeps only the highest counter of each partition. */
+/* Frees the per-key records of removed registers, and keeps only the highest ballot counter of each
+ * partition. */
 static void fold(kvi_removals *r)
 {
     KVI_MAP_EACH(i, &r->keys) {

@@ -24,22 +24,24 @@
 
 #define KVI_REMOVALS_KEYS_MAX 4096u
 
-/* A vote reports the bound of removed counters in kvi_wire_register_answer.epoch, with this bit
- * set. */
+/* If this bit is set in a vote's kvi_wire_register_answer.epoch, the other bits are an upper bound
+ * of the ballot counters of removed versions. */
 #define KVI_REMOVALS_REPORTED (UINT64_C(1) << 63)
 
 typedef struct kvi_removals {
     const kvi_generations *generations;
-    kvi_map keys;   /* hash of a register -> highest ballot counter of its removed versions */
-    kvi_map ranges; /* kvi_ring_range() -> that bound for the partition's other registers */
+    kvi_map keys; /* maps a register's hash to the highest ballot counter of its removed versions */
+    /* kvi_ring_range() -> upper bound of those counters for the partition's registers that are not
+     * in `keys`. */
+    kvi_map ranges;
 } kvi_removals;
 
 void kvi_removals_init(kvi_removals *r, const kvi_generations *generations);
 void kvi_removals_deinit(kvi_removals *r);
 
-/** Called before a tombstone collection begins a new generation of a partition. The notes on
- *  registers that earlier sessions have removed are lost. So this records the partition's current
- *  generation as the upper bound for the ballots of those registers. */
+/** Called before a tombstone collection begins a new generation of a partition. This node no longer
+ *  knows which registers its earlier sessions have removed. So this function records the
+ *  partition's current generation as the upper bound for the ballots of those registers. */
 void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 
 /** Notes that the register with this hash may be removed. `counter` is the counter of its version's
@@ -47,11 +49,12 @@ void kvi_removals_prepare(kvi_removals *r, uint32_t range);
 int kvi_removals_note(kvi_removals *r, uint64_t token, uint64_t hash, uint64_t counter)
     KVI_NODISCARD;
 
-/** Returns an upper bound for the counters of the register's removed versions. Requires a ring. */
+/** Returns an upper bound for the ballot counters of the register's removed versions. Requires a
+ *  ring. */
 uint64_t kvi_removals_bound(const kvi_removals *r, uint64_t token, uint64_t hash);
 
-/** Extracts from a vote's epoch field the upper bound for the ballot counters of the register's
- *  removed versions. Returns UINT64_MAX if the vote has none. */
+/** A vote's epoch field may carry an upper bound for the ballot counters of the register's removed
+ *  versions. Returns that bound, or UINT64_MAX if the vote carries none. */
 static inline uint64_t kvi_removals_reported(uint64_t epoch)
 {
     return epoch & KVI_REMOVALS_REPORTED ? epoch & ~KVI_REMOVALS_REPORTED : UINT64_MAX;

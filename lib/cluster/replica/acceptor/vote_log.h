@@ -12,7 +12,8 @@
 
 #define KVI_VOTE_LOG_BITS (UINT32_C(1) << 18)
 
-/** A Bloom filter of registers, with one hash. A zeroed one is empty. */
+/** A Bloom filter of the registers that were voted on, with one hash function. A zeroed struct is
+ *  an empty filter. */
 typedef struct kvi_vote_log {
     uint64_t words[KVI_VOTE_LOG_BITS / 64];
 } kvi_vote_log;

@@ -1,6 +1,6 @@
 /*
- * READ and SCAN: answers with the objects of this replica. An error is answered as an error; an
- * unreadable object is never left out silently.
+ * Answers READ and SCAN requests with the objects of this replica. Errors are reported to the
+ * requester: an unreadable object is never left out silently.
  */
 #include "cluster/port/story.h"
 #include "cluster/replica/answers/behind.h"
@@ -11,7 +11,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define SCAN_SHORT_BYTES (8u << 10) /* a longer page reserves most of its buffer in one step */
+/* A page that exceeds this allocates most of its buffer at once. */
+#define SCAN_SHORT_BYTES (8u << 10)
 
 typedef struct read_job {
     kvi_replica *replica;
@@ -22,7 +23,7 @@ typedef struct read_job {
     kvi_buf value;
     kvi_store_read read;
     size_t key_len;
-    uint8_t key[]; /* KVI_KEY_HEAD_MAX bytes, then the user's key */
+    uint8_t key[]; /* KVI_KEY_HEAD_MAX bytes for the stored key's prefix, then the user's key */
 } read_job;
 
 typedef struct scan_job {
@@ -233,8 +234,8 @@ static int put_entry(scan_job *job, kvi_slice physical, kvi_slice value)
     return err;
 }
 
-/* Encodes an entry of the store for the answer, on the executor. Encoding it there saves a copy of
- * the page. */
+/* Encodes an entry of the store into the answer. Runs on the executor. Encoding it there saves a
+ * copy of the page. */
 static int visit_entry(kvi_store_scan *scan, kvi_slice physical, kvi_slice value,
                        kvi_slice *skip_to)
 {

@@ -34,12 +34,15 @@
 #define HANDOVER_NS KVI_HOUR_NS
 
 #define OBJECT_COPIES   2u /* a job holds each object twice: as received, and as stored */
-#define APPLIES_DIVISOR 4u /* the jobs in progress may take a quarter of the budget */
-#define RESERVE_DIVISOR 4u /* hints and repairs leave a quarter of that share free */
-/* This many jobs of any size are admitted, so that one can arrive while another is written. */
+#define APPLIES_DIVISOR 4u /* APPLY jobs in progress may use a quarter of the memory budget */
+/* Jobs for hints and repairs leave a quarter of the jobs' memory share free. */
+#define RESERVE_DIVISOR 4u
+/* This many APPLY jobs are always admitted, whatever their size, so that one can arrive while
+ * another is written. */
 #define APPLIES_ALWAYS  2u
 
-/* While writes are throttled, only as many jobs are admitted as the disk writes in this time. */
+/* While writes are throttled, APPLY requests are admitted only up to the amount of data that the
+ * disk writes in this time. */
 #define QUEUE_MS            2000u
 #define BACKGROUND_QUEUE_MS 500u
 
@@ -57,12 +60,12 @@ typedef struct apply_job {
     uint8_t flags;
     bool written;       /* the objects are readable */
     kvi_buf bytes;      /* copy of the items, unless they are in `shared` */
-    kvi_shared *shared; /* a counted reference, or NULL */
+    kvi_shared *shared; /* reference to the shared buffer with the items, or NULL */
     uint32_t count;
-    /* For some items, the stored last-write-wins stamp may beat the incoming one. This is the index
-     * of the item with the newest such stamp, or NONE. */
+    /* The index of an item whose stored last-write-wins timestamp beats the incoming one, or NONE.
+     * Of several such items, it is the one with the newest stored timestamp. */
     uint32_t newer;
-    uint64_t newer_stamp; /* the stamp of `newer` */
+    uint64_t newer_stamp; /* the stored timestamp of the item at index `newer` */
     kvi_update update;
     apply_object incoming[]; /* one for each item */
 } apply_job;
@@ -142,14 +145,14 @@ static int apply_decide(kvi_update *u)
             return err;
         refused += newer;
     }
-    if (refused == u->count) /* nothing is stored that a hint could refer to */
+    if (refused == u->count) /* all objects were refused, so write no hint */
         u->hint_for = 0;
     return KV_OK;
 }
 
 /* Reports the current tombstone generation to the sender of an outdated object. For a client's
- * write, also reports it to the other primaries, because the write's origin needs their objects to
- * resend the write with the new generation (write/write_renew.c). */
+ * write, also reports it to the other primaries, because the write's coordinator needs those
+ * primaries' objects to resend the write with the new generation (write/write_renew.c). */
 static void report_generation(const apply_job *job)
 {
     kvi_generations *g = &job->replica->generations;
@@ -161,7 +164,8 @@ static void report_generation(const apply_job *job)
         kvi_generations_send(g, job->from, job->update.token);
 }
 
-/* Returns kvi_wire_apply_ack.durability for an update that has failed. */
+/* Handles a failed update. Returns the value for the `durability` field of its
+ * kvi_wire_apply_ack. */
 KVI_COLD static uint8_t note_failure(const apply_job *job, int err, uint8_t reached)
 {
     kvi_replica *r = job->replica;

@@ -15,7 +15,8 @@
 
 #include "cluster/port/cluster.h"
 
-/** Returns false if kvi_cut_off_check() cannot fail. */
+/** Returns whether kvi_cut_off_check() may fail, which requires that a plan has switched reads to
+ *  the new owners. */
 static inline bool kvi_cut_off_is_possible(const kvi_cluster *c)
 {
     return KVI_UNLIKELY(c->ring && kvi_ring_is_turned(c->ring));

@@ -16,7 +16,7 @@ typedef struct kvi_page_request {
     kvi_list link; /* in kvi_replica.scans, in the order of arrival */
     enum kvi_wire_kind kind;
     uint64_t from, id;
-    uint64_t asked_ns; /* when the last copy has arrived */
+    uint64_t asked_ns; /* when the request, or its latest retransmission, arrived */
 } kvi_page_request;
 
 static inline void kvi_page_request_begin(kvi_replica *r, kvi_page_request *q,

@@ -1,6 +1,7 @@
 /*
- * PREPARE, the first phase of a write (coordinator/write/write.h): tells the origin which versions
- * this replica has and whether it can store the write, and issues a dot (dots.h).
+ * PREPARE, the first phase of a write (coordinator/write/write.h): tells the write's coordinator
+ * (its origin) which versions this replica has and whether it can store the write, and issues a
+ * dot, the id of the new version (dots.h).
  *
  * 1. Nothing is stored, and nothing is remembered of the origin.
  * 2. The dot is issued after the objects were read. A replica issues a dot even if it cannot read
@@ -27,7 +28,7 @@ typedef struct prepare_job {
     uint64_t from;
     kvi_wire_prepare ask; /* its slices point into `bytes` */
     kvi_wire_prepared answer;
-    kvi_dot dot; /* its counter is 0 until it is issued */
+    kvi_dot dot; /* the write's version id; its counter is 0 until this replica issues it */
     kvi_buf objects;
     kvi_update update;
     kvi_store_put trial_puts[2];
@@ -43,8 +44,8 @@ static size_t size_of(const kvi_wire_prepare *m)
 /* --- the objects ------------------------------------------------------------------------------ */
 
 /* Checks the number and size of the siblings that would remain after a write with a context.
- * Tombstones and expired values count only towards a much higher limit, which leaves space for the
- * merges of replicas. */
+ * Tombstones and expired values count only towards a much higher limit, which leaves room for the
+ * siblings that merges between replicas add. */
 static int check_kept(const prepare_job *job, const kvi_object *o, const kvi_vv *context)
 {
     const kvi_cluster *c = job->replica->cluster;
@@ -99,7 +100,7 @@ static int add_object(prepare_job *job, kvi_update_item *item, bool whole)
     return KV_OK;
 }
 
-/* The update's `decide`. It changes no stored object. */
+/* The `decide` callback of the kvi_update. It changes no stored object. */
 static int describe(kvi_update *u)
 {
     prepare_job *job = u->user;

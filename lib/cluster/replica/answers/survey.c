@@ -11,9 +11,12 @@
 
 /* Reading an entry is one unit of work, and one more for each UNIT_BYTES of it. */
 #define UNIT_BYTES   512u
-#define WORK_PER_KEY 128u   /* units of work allowed for each key that a survey may find */
-#define WORK_MAX     65536u /* so that a survey keeps the executor for milliseconds only */
-#define RUNS         32u    /* a survey that skips all keys reports its position about this often */
+/* Units of work allowed for each key that a survey (an iterator's scan of a replica) may return. */
+#define WORK_PER_KEY 128u
+/* Most units of work, so that a survey occupies the executor only for milliseconds. */
+#define WORK_MAX     65536u
+/* A survey that skips all keys reports its position about this many times. */
+#define RUNS         32u
 
 /* If an iterator page is divided among many nodes, one node's byte limit may be less than one
  * object. So a survey may always report FEW_KEYS keys without their objects, and exceed its byte
@@ -75,9 +78,9 @@ static int stop(kvi_survey *s)
     return KVI_AGAIN;
 }
 
-/* Appends a finding, whose `bytes` the caller has set. `object` is the key's object, or empty for a
- * mark, which only reports a position. With `sends`, the finding includes the object if that
- * fits. */
+/* Appends a finding (one result of the survey), whose `bytes` the caller has set. `object` is the
+ * key's object, or empty for a mark, which only reports a position. If `sends` is set, the finding
+ * includes the object if that fits. */
 static int add_finding(kvi_survey *s, kvi_wire_finding *f, kvi_slice object, bool sends)
 {
     size_t len = KVI_SURVEY_FINDING_BYTES + f->key.len;
@@ -113,9 +116,9 @@ static int end_cell(kvi_survey *s)
     s->run = 0;
     if (s->gap == 0)
         return KV_OK;
-    /* The position mark that ends the partition must not sort before any deleted key in it. So the
-     * mark gets the partition's last token, and also the last deleted key if that key has the same
-     * token. */
+    /* The position mark that ends this partition in the answer must not sort before any deleted key
+     * of the partition. So the mark gets the partition's last token, and also the last deleted key
+     * if that key has the same token. */
     return add_mark(s, s->last,
                     s->passed_token < s->last ? kvi_slice_of(NULL, 0) : kvi_buf_slice(&s->passed));
 }
@@ -258,7 +261,8 @@ static bool may_skip(const kvi_survey *s, const kvi_run *run, kvi_slice physical
            !needs_mark(s, s->run + run->facts.work) && s->work + run->facts.work <= work_max(s);
 }
 
-/* Skips a run of keys without values, and counts its work and its sum of deleted registers. */
+/* Skips a run of keys without values, and adds the run's read cost and the hash sum of its deleted
+ * registers to the survey's totals. */
 static int skip_run(kvi_survey *s, const kvi_run *run, kvi_slice *skip_to)
 {
     bool sums = has_flag(s, KVI_WIRE_SURVEY_REGISTERS);
@@ -344,7 +348,7 @@ static int check_cells(kvi_survey *s)
         if (kvi_cut_off_check(c, s->ask.space, s->first, s->last))
             return KV_EUNAVAILABLE;
     if (s->ask.epoch == kvi_ring_epoch(c->ring))
-        return KV_OK; /* the sender has chosen the cells by the same document */
+        return KV_OK; /* the sender chose the partitions by the same ring document as this node's */
     if (has_flag(s, KVI_WIRE_SURVEY_REGISTERS) && s->ask.epoch < kvi_ring_epoch(c->ring))
         return KV_EBUSY;
     for (bool any = first_cell(s); any; any = next_cell(s))

@@ -39,8 +39,10 @@
 #include "cluster/replica/replica.h"
 #include "cluster/vclock/object.h"
 
-#define KVI_SURVEY_LIMIT_MAX     16384u /* most keys in an answer */
-#define KVI_SURVEY_FINDING_BYTES 24u    /* size of a finding without its key and object */
+/* Most keys in the answer to a survey (an iterator's scan of a replica). */
+#define KVI_SURVEY_LIMIT_MAX     16384u
+/* Size of one item of the answer, without its key and object. */
+#define KVI_SURVEY_FINDING_BYTES 24u
 
 typedef struct kvi_survey {
     /** Called once after kvi_survey_begin(), never from inside it. Set by the caller. */
@@ -58,22 +60,23 @@ typedef struct kvi_survey {
     uint64_t first, last; /* the token range of the current partition */
     bool full;            /* the current partition's objects are wanted, not only digests */
     bool ended;
-    uint32_t keys;      /* number of keys found, not counting position marks */
-    uint32_t visited;   /* number of entries that the store has shown */
-    uint64_t weight;    /* size that the findings would have with all their objects */
-    uint64_t work, run; /* units of reading work: in total, and since the last finding */
-    uint64_t gap;       /* sum of the hashes of deleted registers since the last finding */
+    uint32_t keys;    /* number of keys found, not counting entries that only mark a position */
+    uint32_t visited; /* number of entries that the scan has read from the store */
+    /* Size that the answer's entries would have if each included its whole object. */
+    uint64_t weight;
+    uint64_t work, run; /* cost of the reading so far: in total, and since the last reported item */
+    uint64_t gap;       /* sum of the hashes of deleted registers since the last reported item */
     uint64_t passed_token;
     kvi_buf passed; /* the key of the last deleted register that `gap` includes */
     kvi_object object;
-    kvi_buf from, to, skip; /* physical keys */
+    kvi_buf from, to, skip; /* keys in the engine's encoding (physical keys) */
     kvi_run_reader runs;
     kvi_store_scan scan;
     kvi_store_sync sync;
 } kvi_survey;
 
-/** Prepares a survey, and copies the request. KV_EINVAL, KV_ENOMEM. The caller calls
- *  kvi_survey_deinit() also after a failure. */
+/** Prepares to answer a SURVEY request, and copies the request. Fails with KV_EINVAL or KV_ENOMEM.
+ *  The caller calls kvi_survey_deinit() also after a failure. */
 int kvi_survey_init(kvi_survey *s, kvi_replica *r, const kvi_wire_survey *ask) KVI_NODISCARD;
 /** Frees the memory of s. Must not be called between kvi_survey_begin() and `done`. */
 void kvi_survey_deinit(kvi_survey *s);
@@ -82,7 +85,7 @@ void kvi_survey_begin(kvi_survey *s);
 
 /** Computes the survey's result synchronously, on behalf of a node that has refused the survey.
  *  `page` is that node's answer to a SCAN of the survey's whole range. Unlike in a real survey, the
- *  registers in the page might not be durable. */
+ *  Paxos registers in the page might not be durable. */
 void kvi_survey_page(kvi_survey *s, const kvi_wire_scan_answer *page);
 
 void kvi_survey_receive(kvi_replica *r, uint64_t from, const kvi_wire_message *m);

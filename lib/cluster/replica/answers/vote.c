@@ -15,8 +15,10 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define VERSION_COPIES 3u /* a vote holds its version as received, as decoded and as stored */
-/* Votes are refused once they take 2/8 of the memory budget; ACCEPTs only at 3/8. */
+/* A vote in progress holds three copies of the proposed version: received, decoded and stored. */
+#define VERSION_COPIES 3u
+/* New requests for a vote are refused once the votes in progress take 2/8 of the memory budget.
+ * ACCEPTs are refused only at 3/8. */
 #define VOTES_DIVISOR  8u
 
 static_assert((int)KVI_WIRE_REGISTER_READ == (int)KVI_PAXOS_READ &&
@@ -31,7 +33,7 @@ typedef struct kvi_vote {
     uint32_t space;
     uint64_t epoch; /* the epoch of the proposer's ring document */
     uint64_t token;
-    uint64_t hash; /* the register's hash, for promises.h */
+    uint64_t hash; /* hash of the register's key, to look up its promise (promises.h) */
     kvi_slice key;
     kvi_paxos_request request; /* the value of an ACCEPT is an encoded version with its history */
     int64_t expired_ms;        /* the answer omits a value that has expired by then; 0: none */
@@ -39,23 +41,25 @@ typedef struct kvi_vote {
     bool brief;                /* a READ that needs only the ballot */
     bool bare;                 /* a READ that needs the version, but not its value */
     bool puts;                 /* a PREPARE of a put, which a full disk may refuse */
-    bool needed;               /* an ACCEPT for a key that changes owners; ignores a full disk */
-    bool awaited;              /* an ACCEPT that a get or delete awaits; may use the disk reserve */
+    bool needed;  /* an ACCEPT for a key that moves to new owners; not refused for a full disk */
+    bool awaited; /* an ACCEPT that a get or delete waits for; may use the reserved disk space */
     bool regains; /* an ACCEPT of this node's proposer that may overwrite a corrupt register */
     bool updates; /* `update` and `proposed` are initialized */
     bool counted; /* the vote is counted in kvi_replica.voting */
 
     kvi_paxos_answer answer; /* set by vote() */
-    kvi_buf found;           /* the stored register, if a READ has read it without an update */
-    kvi_buf value;           /* the value of the answer, unless that is in `found` */
+    kvi_buf found; /* the stored register, if a READ has loaded it without using `update` */
+    kvi_buf value; /* the value of the answer, unless that is in `found` */
     kvi_store_read read;
     kvi_update update;
     kvi_object proposed;
     kvi_object_room room; /* storage of `proposed` */
-    uint32_t entries;     /* number of entries in proposed.seen before its ballots were removed */
+    /* Number of entries in proposed.seen before the Paxos ballots were removed from that vector. */
+    uint32_t entries;
     kvi_arena arena;
     KVI_ARENA_REGION(region, 2048); /* enough for values of about 150 bytes */
-    uint8_t bytes[]; /* KVI_KEY_HEAD_MAX bytes for a key prefix, the key, the request's value */
+    /* KVI_KEY_HEAD_MAX bytes for a key prefix, then the key, then the request's value. */
+    uint8_t bytes[];
 } kvi_vote;
 
 static size_t size_of(kvi_slice key, kvi_slice value)
@@ -82,11 +86,11 @@ static void count_out(kvi_vote *v)
 
 /* --- deciding --------------------------------------------------------------------------------- */
 
-/* Returns the least ballot that this replica may vote on. Lower ones may break a promise of an
- * earlier session, or belong to an earlier generation. If the replica chooses the ballot itself,
- * the ballot must also exceed the least ballots that the other voters accept. It must exceed the
- * counter 1 too, which a register's history may use for its oldest entry, the horizon
- * (register.h). */
+/* Returns the least ballot that this replica may vote on. A vote on a lower ballot may break a
+ * promise made before a restart, or the ballot may belong to an earlier tombstone generation. If
+ * the replica chooses the ballot itself, the ballot must also exceed the least ballots that the
+ * other voters accept. It must exceed the counter 1 too, which a register's history may use for its
+ * oldest entry, the horizon (register.h). */
 static kvi_paxos_ballot least_ballot(const kvi_vote *v)
 {
     const kvi_cluster *c = v->replica->cluster;
@@ -116,7 +120,8 @@ static bool passes_guard(const kvi_vote *v)
            kvi_guards_admit(&r->guards, v->hash, proposer, v->guard, r->cluster->now_ns);
 }
 
-/* Casts the vote against the stored ballots *r. Returns true if it has changed them. */
+/* Decides the Paxos vote on the basis of the stored ballots *r. Returns true if the vote has
+ * changed those ballots. */
 static bool vote(kvi_vote *v, kvi_register *r)
 {
     kvi_generations *g = &v->replica->generations;
@@ -190,8 +195,8 @@ static int encode_wanted(kvi_vote *v, const kvi_object *o)
     return kvi_object_encode(&shown, &v->value);
 }
 
-/* Adds the accepted version to the answer. o must have no ballots. `encoded` is the encoding of o
- * and lives as long as v, or is empty if the caller has none. */
+/* Adds the accepted version to the answer. o must contain no Paxos ballots. `encoded` is the
+ * encoding of o, and must live as long as v. It is empty if the caller has no encoding. */
 static int show_version(kvi_vote *v, const kvi_object *o, kvi_slice encoded)
 {
     int err;
@@ -333,8 +338,8 @@ static void finish(kvi_vote *v, int err)
 
     if (err == KV_ECANCELED)
         r->closing = true;
-    /* After an I/O error the vote might not be durable. It stays counted in `voting`, so that READs
-     * of the key wait for a sync and never return the vote from memory. */
+    /* After an I/O error the vote might not be durable. So leave it counted in `voting`, so that
+     * READs of the key wait for a sync and never return the vote from memory. */
     if (err != KV_EIO)
         count_out(v);
     KVI_STORY(r->cluster, subject, v, 0, "%s for %s", deed(v, err),
@@ -422,7 +427,8 @@ static int read_register(kvi_vote *v, kvi_slice found)
         err = kvi_register_take(&o, &r);
     if (!err) {
         (void)vote(v, &r);
-        /* The stored bytes can be sent as they are if they have no ballots, as is usual. */
+        /* The stored bytes can be sent as they are if they contain no Paxos ballots, as is
+         * usual. */
         err = show_version(v, &o, o.seen.count == entries ? found : kvi_slice_of(NULL, 0));
     }
     kvi_object_deinit(&o);

@@ -14,7 +14,8 @@
 #define VOTED_MAX (KVI_REGISTER_GENERATION_MAX / 2)
 
 struct kvi_generation_record {
-    kvi_buf key; /* the copy's key: the prefix of KVI_KEYSPACE_COPIES, then the record's key */
+    /* Key of the redundant copy: the prefix of KVI_KEYSPACE_COPIES, then the record's key. */
+    kvi_buf key;
     uint8_t value[VALUE_LEN];
 };
 
@@ -142,8 +143,9 @@ static void written(kvi_store_write *s)
     w->of->effects->ops->sync(w->of->effects, &w->sync);
 }
 
-/* Prepares the record of one partition. The record gets the highest generation of all writes in
- * progress, so that the stored generation never decreases, whichever write ends last. */
+/* Prepares the record with one partition's tombstone generation. The record gets the highest
+ * generation of all writes in progress, so that the stored generation never decreases, whichever
+ * write ends last. */
 static int fill(kvi_generations_write *w, uint32_t i, uint32_t range)
 {
     kvi_generation *at = kvi_map_find(&w->of->ranges, range);
@@ -217,8 +219,8 @@ int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w)
     return err;
 }
 
-/* Returns the lowest generation that is at least `least`, and is assigned to this node. Generations
- * are assigned to the members round-robin, by their order in the ring. */
+/* Returns the lowest tombstone generation number that is at least `least`, and is assigned to this
+ * node. Generations are assigned to the members round-robin, by their order in the ring. */
 static uint64_t next_own(const kvi_cluster *c, uint64_t least)
 {
     uint32_t count;

@@ -42,11 +42,12 @@
 #define KVI_GENERATION_SEND_AFTER_NS (500 * KVI_MS_NS)
 
 typedef struct kvi_generation {
-    uint32_t range;      /* kvi_ring_range() */
-    uint64_t own, floor; /* the generation that this node sends, and the least that it accepts */
-    uint64_t kept;       /* the highest generation that is durable or being written */
-    uint32_t writes;     /* writes in progress that include this partition */
-    uint64_t raised_ns;  /* when the floor was last raised */
+    uint32_t range; /* kvi_ring_range() */
+    /* The tombstone generation that this node sends, and the lowest that it accepts. */
+    uint64_t own, floor;
+    uint64_t kept;      /* the highest tombstone generation that is durable or being written */
+    uint32_t writes;    /* writes in progress that include this partition */
+    uint64_t raised_ns; /* when `floor`, the least accepted generation, was last raised */
     /** Ring epoch when `floor` was last raised; 0 if that was before this node's last start. */
     uint64_t epoch;
 } kvi_generation;
@@ -55,11 +56,12 @@ typedef struct kvi_generations {
     const kvi_mem *mem;
     kvi_effects *effects;
     kvi_cluster *cluster;
-    kvi_map ranges; /* kvi_generation of each range that has one */
-    uint64_t voted; /* the highest generation of a ballot that this session has voted for */
+    kvi_map ranges; /* maps a token range to its kvi_generation, if it has one */
+    /* The highest tombstone generation in any Paxos ballot that this session has voted for. */
+    uint64_t voted;
 } kvi_generations;
 
-/** A write that raises the generation of some partitions. */
+/** A write that raises the tombstone generation of some partitions. */
 typedef struct kvi_generations_write {
     void (*done)(struct kvi_generations_write *w); /* set by the caller */
     int err;                                       /* out: the result of the write */
@@ -79,11 +81,11 @@ void kvi_generations_init(kvi_generations *g, const kvi_mem *mem, kvi_effects *e
 /** Frees the memory of g. No write may be in progress. */
 void kvi_generations_deinit(kvi_generations *g);
 
-/** Returns the generations that this node sends and accepts for a range; zeros if it has none.
- *  `ring` is the document that defines the range, and may be newer than the cluster's. */
+/** Returns the tombstone generations that this node sends and accepts for a range; zeros if it has
+ *  none. `ring` is the document that defines the range, and may be newer than the cluster's. */
 kvi_generation kvi_generations_of(const kvi_generations *g, const kvi_ring *ring, uint32_t range);
 
-/** Returns the generations that this node sends and accepts for a token's partition. */
+/** Returns the tombstone generations that this node sends and accepts for a token's partition. */
 static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64_t token)
 {
     const kvi_ring *ring = g->cluster->ring;
@@ -93,7 +95,8 @@ static inline kvi_generation kvi_generations_at(const kvi_generations *g, uint64
     return kvi_generations_of(g, ring, kvi_ring_range(ring, token));
 }
 
-/** Returns the generation to send with objects of a token that are read after this call. */
+/** Returns this node's tombstone generation for a token. It is sent with the token's objects that
+ *  are read after this call. */
 static inline uint64_t kvi_generations_own(const kvi_generations *g, uint64_t token)
 {
     return kvi_generations_at(g, token).own;
@@ -104,18 +107,19 @@ static inline uint64_t kvi_generations_floor(const kvi_generations *g, uint64_t 
     return kvi_generations_at(g, token).floor;
 }
 
-/** Returns true while the generation of a token's partition is being raised. */
+/** Returns true while the tombstone generation of a token's partition is being raised. */
 static inline bool kvi_generations_is_rising(const kvi_generations *g, uint64_t token)
 {
     return kvi_generations_floor(g, token) > kvi_generations_own(g, token);
 }
 
-/** Returns the generation to send with objects of the tokens from first to last: the least one of
- *  their partitions. The tokens span several partitions if this node has split a partition and the
- *  requester has not yet. */
+/** Returns the tombstone generation to send with objects of the tokens from first to last: the
+ *  lowest generation among their partitions. The tokens span several partitions if this node has
+ *  split a partition and the requester has not yet. */
 uint64_t kvi_generations_own_between(const kvi_generations *g, uint64_t first, uint64_t last);
 
-/** Raises the least generation that this node accepts for a range, in memory only. KV_ENOMEM. */
+/** Raises the least tombstone generation that this node accepts for a range, in memory only.
+ *  KV_ENOMEM. */
 int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generation) KVI_NODISCARD;
 
 /** Persists a tombstone generation for these ranges. The caller must already have raised the ranges
@@ -126,32 +130,32 @@ int kvi_generations_raise(kvi_generations *g, uint32_t range, uint64_t generatio
 int kvi_generations_save(kvi_generations *g, kvi_generations_write *w, const uint32_t *ranges,
                          uint32_t count, uint64_t generation) KVI_NODISCARD;
 
-/** Writes all generations again, because the disk may have lost some, then calls done. On failure
- *  done is not called: KV_ENOMEM, KV_ENOTFOUND if there are none. w belongs to the caller, and must
- *  stay valid until done has begun. */
+/** Writes all tombstone generations again, because the disk may have lost some, then calls done. On
+ *  failure done is not called: KV_ENOMEM, or KV_ENOTFOUND if there are no generations. w belongs to
+ *  the caller, and must stay valid until done has begun. */
 int kvi_generations_save_all(kvi_generations *g, kvi_generations_write *w) KVI_NODISCARD;
 
 /** Begins a new tombstone generation for the partitions between two tokens, and persists it as
  *  kvi_generations_save() does. The new generation exceeds the current generation of each of these
  *  partitions, and the generation of every ballot that this session has voted for. It skips at
  *  least `skipped` further numbers, and no other member would choose the same number. Afterwards
- *  this node refuses the operations that other nodes began earlier, until those nodes learn the new
- *  generation. */
+ *  this node refuses operations that other nodes began in an earlier generation, until those nodes
+ *  learn the new generation. */
 int kvi_generations_begin_new(kvi_generations *g, kvi_generations_write *w, uint64_t first,
                               uint64_t last, uint64_t skipped) KVI_NODISCARD;
 
-/** Sends `node` the least generation that this node accepts for the token. Called after an object
- *  from `node` was refused as outdated. Does nothing for KVI_GENERATION_SEND_AFTER_NS after that
- *  generation was raised. */
+/** Sends `node` the lowest tombstone generation that this node accepts for the token. Called after
+ *  an object from `node` was refused as outdated. Does nothing for KVI_GENERATION_SEND_AFTER_NS
+ *  after that generation was raised. */
 void kvi_generations_send(kvi_generations *g, uint64_t node, uint64_t token);
 /** Calls kvi_generations_send() for each owner of the partitions between two tokens. Used when
- *  objects read from those owners were outdated. */
+ *  objects read from those owners had an outdated tombstone generation. */
 void kvi_generations_send_between(kvi_generations *g, uint64_t first, uint64_t last);
 void kvi_generations_receive(kvi_generations *g, const kvi_wire_generation *m);
-/** During a ring change, raises the least generation that this node accepts to the generation of an
- *  object from another node. So new owners learn generations from the data that they fetch. This
- *  cannot make a tombstone collection fail, because none runs during a ring change. At other times,
- *  does nothing. */
+/** During a ring change, raises the minimum tombstone generation that this node accepts to the
+ *  generation of an object from another node. So new owners learn generations from the data that
+ *  they fetch. This cannot make a tombstone collection fail, because none runs during a ring
+ *  change. At other times, does nothing. */
 void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generation);
 
 /* Records: key = prefix of KVI_KEYSPACE_GENERATIONS, range u32 big-endian; value = format u8,
@@ -161,9 +165,9 @@ void kvi_generations_adopt(kvi_generations *g, uint64_t token, uint64_t generati
 
 #define KVI_GENERATION_FORMAT 1u
 
-/** Loads a generation record or its backup copy while the store is opened. The key of a copy is
- *  passed without the prefix of KVI_KEYSPACE_COPIES. If the record and its copy differ, the higher
- *  generation applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
+/** Loads a tombstone generation record or its backup copy while the store is opened. The key of a
+ *  copy is passed without the prefix of KVI_KEYSPACE_COPIES. If the record and its copy differ, the
+ *  higher generation applies. Called before any other function. KV_ECORRUPT, KV_ENOMEM. */
 int kvi_generations_restore(kvi_generations *g, kvi_slice key, kvi_slice value) KVI_NODISCARD;
 
 #endif

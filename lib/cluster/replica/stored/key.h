@@ -38,8 +38,8 @@ static inline uint64_t kvi_key_hash(uint32_t space, uint64_t token, kvi_slice ke
 /** The most bytes that precede the user's key in a data key. */
 #define KVI_KEY_HEAD_MAX (KVI_KEYSPACE_PREFIX_MAX + 8u)
 
-/** Makes a data key in place, by writing its prefix and token before the user's key. The caller
- *  provides KVI_KEY_HEAD_MAX writable bytes there. */
+/** Makes a data key in place, by writing its prefix and token before the user's key. The
+ *  KVI_KEY_HEAD_MAX bytes before `key` must be writable. */
 kvi_slice kvi_key_data_before(uint8_t *key, size_t key_len, uint32_t space, uint64_t token);
 
 /** These two functions append a data key or a hint's key to out, which belongs to the caller. After
@@ -51,12 +51,12 @@ int kvi_key_hint(kvi_buf *out, uint64_t owner, uint32_t space, uint64_t token, k
 /** Appends the common prefix of all hints for owner to out. KV_ENOMEM. */
 int kvi_key_hints_of(kvi_buf *out, uint64_t owner) KVI_NODISCARD;
 
-/** Replaces out with the key of a stored Merkle tree. KV_ENOMEM. */
+/** Sets out to the key under which a partition's Merkle tree is stored. KV_ENOMEM. */
 int kvi_key_tree(kvi_buf *out, uint32_t space, uint32_t partition) KVI_NODISCARD;
-/** Replaces out with the key of a partition's generation. KV_ENOMEM. */
+/** Sets out to the key under which a partition's tombstone generation is stored. KV_ENOMEM. */
 int kvi_key_generation(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
-/** Replaces out with the key of the copy of a partition's generation: the prefix of
- *  KVI_KEYSPACE_COPIES, then the generation's key. KV_ENOMEM. */
+/** Replaces out with the key under which the redundant copy of a partition's tombstone generation
+ *  is stored: the prefix of KVI_KEYSPACE_COPIES, then the generation's key. KV_ENOMEM. */
 int kvi_key_generation_copy(kvi_buf *out, uint32_t partition) KVI_NODISCARD;
 
 /** Turns a prefix into the end of its range: the least key that is greater than all keys with that

@@ -81,14 +81,16 @@ int kvi_register_put(kvi_object *o, const kvi_register *ballots)
 
 /* The session ids of the two kinds of history entries that are not writers. The horizon shows how
  * far back the history is complete, and a mark dates the entries before it (register.h). The lower
- * half of a mark's id is a time in seconds. If a real session draws such an id, its entry is merely
- * dropped at another time. */
+ * half of a mark's id is a time in seconds. If a real session happens to get such an id, the only
+ * effect is that its entry leaves the history at a different time. */
 #define HORIZON UINT64_C(0x686f72697a6f6e00)
 #define MARK    UINT64_C(0x6d61726b00000000)
 
-#define SHORTEST (KVI_REGISTER_WHOLE + 1) /* a history is never shortened below this many entries */
+/* A register's history is never shortened below this many entries. */
+#define SHORTEST (KVI_REGISTER_WHOLE + 1)
 
-/* Returns the index of the oldest entry other than the horizon. Such an entry must exist. */
+/* Returns the index of the oldest entry of the register's history, not counting the entry that
+ * marks where the history begins (the horizon). Such an entry must exist. */
 static uint32_t find_oldest(const kvi_vv *seen)
 {
     uint32_t oldest = seen->entries[0].actor.session_id == HORIZON;
@@ -105,8 +107,9 @@ static int raise_horizon(kvi_object *o, uint64_t counter)
     return add(o, KVI_REGISTER_WRITE, (kvi_paxos_ballot){kvi_max_u64(counter, 1), HORIZON});
 }
 
-/* Returns true if the counter is the first of a generation. The history's oldest entry, its
- * horizon, has such a counter only while the history has dropped no entry. */
+/* Returns true if the counter is the first ballot counter of a tombstone generation. The oldest
+ * entry of a register's write history (the horizon) has such a counter only while the history has
+ * dropped no entry. */
 static bool is_beginning(uint64_t counter)
 {
     return counter == kvi_register_first_of(counter >> KVI_REGISTER_GENERATION_BITS);
@@ -118,7 +121,7 @@ static uint32_t seconds_of(int64_t ms)
 }
 
 /* Returns true if the times are more than KVI_REGISTER_KEEP_MS apart, in either direction.
- * If only one direction counted, a time from a clock that was far ahead would keep history entries
+ * If only past times counted, history entries stamped by a clock that was far ahead would be kept
  * for ever. */
 static bool are_far_apart(uint32_t seconds, uint32_t other)
 {
@@ -126,14 +129,15 @@ static bool are_far_apart(uint32_t seconds, uint32_t other)
            KVI_REGISTER_KEEP_MS / 1000;
 }
 
-/* Drops the entries of the history that are older than KVI_REGISTER_KEEP_MS at `now`, in seconds,
- * and adds a mark, an entry that records a time for the remaining entries. `last` is the version
- * before the new one. */
+/* Drops the entries of the register's history that are older than KVI_REGISTER_KEEP_MS. Then adds a
+ * mark: an entry that records a time for the remaining entries. `now` is in seconds. `last` is the
+ * version before the new one. */
 static int shorten(kvi_object *o, const kvi_sibling *last, uint32_t now)
 {
     kvi_vv *seen = &o->seen;
     uint64_t old = are_far_apart(seconds_of(last->written_ms), now) ? last->dot.counter : 0;
-    bool marked = old > 0; /* if the last version is old, all entries are, so none needs dating */
+    /* If the last version is old, so are all entries, and none needs a time mark. */
+    bool marked = old > 0;
     int err = KV_OK;
 
     for (uint32_t i = 0; i < seen->count; i++) {
@@ -172,7 +176,7 @@ int kvi_register_write(kvi_object *o, const kvi_sibling *s)
     if (!err && whole && o->seen.count == KVI_REGISTER_WHOLE) {
         uint64_t oldest = o->seen.entries[find_oldest(&o->seen)].counter;
 
-        /* Add the horizon entry, which shows how far back the history is complete, at the
+        /* The horizon entry shows how far back the history is complete. Add it with the
          * generation's first counter. If the oldest writer has that very counter, the horizon gets
          * the next one. With equal counters, the writer could be dropped and the horizon kept. The
          * horizon would then wrongly claim that no writer was dropped. */

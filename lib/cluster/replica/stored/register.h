@@ -17,9 +17,9 @@
  *    out whether its version took effect (kvi_register_find()). Entries are dropped in the order of
  *    their counters, so the history has every writer that wrote after its oldest entry. A history
  *    of fewer than KVI_REGISTER_WHOLE entries has dropped none.
- * 4. `seen` also has the ballots of the voter, as entries with other births. The ballots are left
- *    out in the usual case: the version was accepted with its own ballot, and the next ballot is
- *    promised to the same writer.
+ * 4. `seen` also has the ballots of the voter, as entries whose actors have other birth numbers.
+ *    The ballots are left out in the usual case: the version was accepted with its own ballot, and
+ *    the next ballot is promised to the same writer.
  * 5. Ballots rise with the generation of the partition (generations.h). A deleted register is
  *    removed when a generation begins, with its history. So a history tells nothing about writes
  *    from a generation before that of its oldest entry. The voters report whether the register was
@@ -42,23 +42,25 @@
 #include "cluster/vclock/object.h"
 #include "system/base/hash.h"
 
-/* A history with fewer entries has dropped none. Nodes of all versions rely on this value, so it
- * must not change. */
+/* A register's history with fewer entries than this is complete: no entry was dropped from it.
+ * Nodes of all versions rely on this value, so it must not change. */
 #define KVI_REGISTER_WHOLE       5u
-#define KVI_REGISTER_HISTORY_MAX 4000u /* most entries of a history, even if all are recent */
+/* Most entries in a register's history of writes, even if all are recent. */
+#define KVI_REGISTER_HISTORY_MAX 4000u
 #define KVI_REGISTER_KEEP_MS     20000
 
 static_assert(KVI_REGISTER_HISTORY_MAX + 3 <= KVI_VV_ACTORS_MAX,
               "a full history can take a writer, a mark and a horizon, or the ballots");
 
-/* Each generation has 2^28 ballots. A key that needs more ballots continues with those of the next
- * generation, and is not removed before that generation has begun. Each tombstone collection begins
- * a generation, in all keyspaces. At 100 collections per second, the generations last for ten
- * years. */
+/* Each tombstone generation has 2^28 Paxos ballots. A key that needs more ballots continues with
+ * those of the next generation, and is not removed before that generation has begun. Each tombstone
+ * collection begins a generation, in all keyspaces. At 100 collections per second, the generations
+ * last for ten years. */
 #define KVI_REGISTER_GENERATION_BITS 28u
 #define KVI_REGISTER_GENERATION_MAX  (UINT64_MAX / 2 >> KVI_REGISTER_GENERATION_BITS)
 
-/* The kind of an entry in `seen`, which is stored as the birth number of its actor. */
+/* The kinds of entries in a register's version vector (`seen`). An entry's kind is stored in the
+ * birth number field of its actor. */
 enum { KVI_REGISTER_WRITE = 0, KVI_REGISTER_ACCEPTED = 1, KVI_REGISTER_PROMISED = 2 };
 
 /** The ballots of a voter. A counter of 0 means that there is no such ballot. */
@@ -74,9 +76,9 @@ static inline kvi_paxos_ballot kvi_register_next(kvi_paxos_ballot accepted)
 }
 
 /** Returns the writer id for the tombstones that replace expired or missing values. The id differs
- *  from the session id, because gets and refreshes may write these tombstones while a write of the
- *  same session is pending. That write must not mistake such a tombstone in the history for its own
- *  version. */
+ *  from the session id, because gets and Paxos repairs (refreshes) may write these tombstones while
+ *  a write of the same session is pending. That write must not mistake such a tombstone in the
+ *  history for its own version. */
 static inline uint64_t kvi_register_sweeper(uint64_t session_id)
 {
     return ~session_id;
@@ -101,17 +103,18 @@ static inline uint64_t kvi_register_hash(uint32_t space, uint64_t token, kvi_sli
 }
 
 /** Moves the ballots of a stored register from o to *out, so that o is left with the version and
- *  its history. An empty object has none. KV_ECORRUPT: o is not a register. */
+ *  its history. An empty object has no ballots. KV_ECORRUPT: o is not a register. */
 int kvi_register_take(kvi_object *o, kvi_register *out) KVI_NODISCARD;
 
-/** Adds ballots to a version and its history: the reverse of kvi_register_take(). KV_ENOMEM. */
+/** Stores the voter's ballots in o, which holds a version and its history. This is the reverse of
+ *  kvi_register_take(). KV_ENOMEM. */
 int kvi_register_put(kvi_object *o, const kvi_register *ballots) KVI_NODISCARD;
 
-/** Replaces the version in o by s. o must have no ballots, and the counter of s's dot must be
+/** Replaces the version in o by s. o must have no Paxos ballots, and the counter in s->dot must be
  *  greater than that of the old version. o borrows the value. KV_ENOMEM. */
 int kvi_register_write(kvi_object *o, const kvi_sibling *s) KVI_NODISCARD;
 
-/** What the history tells about a write. */
+/** What a register's history of writers tells about a given write. */
 enum kvi_register_found {
     KVI_REGISTER_ABSENT,   /* this version does not descend from the write */
     KVI_REGISTER_INCLUDED, /* this version is the write, or descends from it */
@@ -123,10 +126,12 @@ enum kvi_register_found {
 enum kvi_register_found kvi_register_find(const kvi_object *o, uint64_t session_id, uint64_t first,
                                           uint64_t next);
 
-/** Returns true if the history has dropped no writer since the register was created. */
+/** Returns true if no writer's entry was dropped from the register's history since the register was
+ *  created. */
 bool kvi_register_is_uncut(const kvi_object *o);
 
-/** Returns true if all ballots of a stored register are from before this generation. */
+/** Returns true if all ballots of a stored register belong to tombstone generations before
+ *  `generation`. */
 bool kvi_register_is_before(const kvi_object *o, uint64_t generation);
 
 static inline const kvi_sibling *kvi_register_version(const kvi_object *o)

@@ -41,19 +41,20 @@ static inline bool kvi_sum_eq(kvi_sum a, kvi_sum b)
     return a.low == b.low && a.high == b.high;
 }
 
-/** Returns true for the sum of no objects. Other sets have this sum with negligible probability. */
+/** Returns true for the checksum of an empty set of objects. Other sets have this checksum with
+ *  negligible probability. */
 static inline bool kvi_sum_none(kvi_sum s)
 {
     return s.low == 0 && s.high == 0;
 }
 
-/** Returns the part of an object's sum that depends on its key alone. */
+/** Returns the part of an object's hash sum that depends on its key alone. */
 static inline uint64_t kvi_sum_key_seed(uint64_t seed, kvi_slice physical)
 {
     return kvi_hash64(physical.data, physical.len, seed);
 }
 
-/** Returns the sum of one object, or the empty sum if `object` is empty. */
+/** Returns the checksum of a set with one object, or that of the empty set if `object` is empty. */
 static inline kvi_sum kvi_sum_with(uint64_t key_seed, kvi_slice object)
 {
     uint64_t hash[2] = {0, 0};
